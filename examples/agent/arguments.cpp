@@ -67,7 +67,7 @@ Commands, of which each is answered by one line, in order:
   send NAME TEXT, send-reliably NAME TEXT, broadcast TEXT
                       messages; they come as events: {"event":"message","from":..,"kind":..,"text":..}
                       a NAME with a space stands in quotes: send "node 1" hello
-  graves              failed and left members that are remembered
+  tombstones              failed and left members that are remembered
   forget NAME         take a failed member for left everywhere
   agreement           whether the peers hold the same ring, and for how long they have
   key add KEY|FILE    hold one more key, in hexadecimal or base64, or those of a file
@@ -109,7 +109,8 @@ problem_text read_cap(std::string_view text, std::uint32_t& to) {
 problem_text read_weight(std::string_view text, lifering::weight& to) {
   const auto value = lifering::weight::parse(text);
   if (!value) {
-    return "--weight takes 0, or 0.01 to 1000000 with at most three decimals, not " + in_quotes(text);
+    return "--weight takes 0, or 0.01 to 1000000 with at most three decimals, not " +
+           in_quotes(text);
   }
   to = *value;
   return std::nullopt;

@@ -26,7 +26,7 @@ std::string shown(std::string_view given) {
 
 /// Commands that stand alone. Who writes "leave node-2" means something else than `leave`.
 bool stands_alone(std::string_view command) {
-  constexpr std::array<std::string_view, 10> all{"members",   "fingerprint", "stats", "graves",
+  constexpr std::array<std::string_view, 10> all{"members",   "fingerprint", "stats", "tombstones",
                                                  "agreement", "ready",       "drain", "keys",
                                                  "leave",     "quit"};
   return std::find(all.begin(), all.end(), command) != all.end();
@@ -152,7 +152,7 @@ std::optional<std::string> carry_out(lifering::cluster& cluster, std::string_vie
 std::optional<std::string> answer_to(lifering::cluster& cluster, std::string_view command,
                                      std::string_view rest) {
   if (command == "members") return list_line("members", cluster.members());
-  if (command == "graves") return list_line("graves", cluster.graves());
+  if (command == "tombstones") return list_line("tombstones", cluster.tombstones());
   if (command == "agreement") return agreement_line(cluster);
   if (command == "owner") return owner_line(cluster, rest);
   if (command == "owners") return owners_line(cluster, rest);

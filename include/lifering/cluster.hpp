@@ -277,10 +277,10 @@ class LIFERING_API cluster {
   bool wait_for(std::size_t n, milliseconds timeout) const;
   bool wait_for(std::size_t n, milliseconds timeout, std::error_code& error) const;
 
-  /// The failed and left members that are remembered, sorted by name: those that `limits.graves`
-  /// and `protocol.grave_time` leave. Failed ones are still looked for, unless they are forgotten.
-  /// At most a second old.
-  std::vector<member> graves() const;
+  /// The failed and left members that are remembered, sorted by name: those that
+  /// `limits.tombstones` and `protocol.tombstone_time` leave. Failed ones are still looked for,
+  /// unless they are forgotten. At most a second old.
+  std::vector<member> tombstones() const;
 
   /// Whether peers place keys as we do; at most a second old.
   ring_agreement agreement() const;

@@ -73,7 +73,7 @@ struct protocol_options {
   std::chrono::milliseconds stream_timeout{10000};
 
   /// How long failed and left members are remembered. At least 10 probe intervals; at most 7 days.
-  std::chrono::milliseconds grave_time{std::chrono::hours{24}};
+  std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
   /// A member that flaps is held down: from its second failure within five times this on it stays
   /// out of the ring for this long after it spoke up again, doubling with each further failure up
@@ -91,8 +91,8 @@ struct limit_options {
   /// by each member over a stream when it changes, shortly after the `updated` or `joined` event
   /// that tells of it without it; another `updated` follows once it is there.
   std::size_t metadata = 16384;
-  std::size_t members = 16384;  ///< Present members, 2 to 1,000,000.
-  std::size_t graves = 4096;    ///< Failed and left members remembered, 16 to 1,000,000.
+  std::size_t members = 16384;    ///< Present members, 2 to 1,000,000.
+  std::size_t tombstones = 4096;  ///< Failed and left members remembered, 16 to 1,000,000.
   /// Streams open at once, 4 to 10,000. Others may open three quarters of them, those who aren't at
   /// a member's address five eighths.
   std::size_t streams = 192;

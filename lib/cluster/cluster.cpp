@@ -227,8 +227,8 @@ bool cluster::wait_for(std::size_t n, milliseconds timeout, std::error_code& err
   return false;
 }
 
-std::vector<member> cluster::graves() const {
-  return core_->graves();
+std::vector<member> cluster::tombstones() const {
+  return core_->tombstones();
 }
 
 ring_agreement cluster::agreement() const {
@@ -302,8 +302,8 @@ void cluster::start_forget(std::string name, operation_ptr done) {
 void cluster::forget(std::string_view name) {
   auto result = run(*core_, swim::forget_command{{}, std::string(name)}, default_timeout);
   if (result.error == errc::unknown_member) {
-    result.why =
-        "no failed member that is remembered is called " + quoted(name) + "; graves() lists them";
+    result.why = "no failed member that is remembered is called " + quoted(name) +
+                 "; tombstones() lists them";
   }
   throw_if_failed(result);
 }

@@ -403,11 +403,11 @@ std::error_code core::may_send_to(std::string_view name) const {
   return there ? std::error_code() : errc::unknown_member;
 }
 
-std::vector<member> core::graves() const {
+std::vector<member> core::tombstones() const {
   std::vector<swim::view_row> rows;
   {
     const std::lock_guard lock(mutex_);
-    rows = graves_;
+    rows = tombstones_;
   }
   std::vector<member> result;
   result.reserve(rows.size());

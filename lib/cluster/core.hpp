@@ -90,7 +90,7 @@ class core : public std::enable_shared_from_this<core> {
   endpoint local_address() const;
   member self() const;
   numbers take_numbers() const;
-  std::vector<member> graves() const;
+  std::vector<member> tombstones() const;
 
   /// Whether the machine holds another member of that name present, and we are one ourselves. Not
   /// behind it, as the published list may be.
@@ -127,7 +127,7 @@ class core : public std::enable_shared_from_this<core> {
   void sync_self();
   batch finished_batch(batch next);
   void refresh();
-  void refresh_graves();
+  void refresh_tombstones();
   void refresh_each_second();
 
   ring_pace make_pace();
@@ -166,7 +166,7 @@ class core : public std::enable_shared_from_this<core> {
   std::thread::id starter_;  ///< Which thread is in start().
   std::optional<strand> strand_;
   numbers numbers_;
-  std::vector<swim::view_row> graves_;
+  std::vector<swim::view_row> tombstones_;
   roster::list latest_;  ///< Published or soon to be.
   swim::record_ptr self_;
   endpoint local_address_;

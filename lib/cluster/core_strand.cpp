@@ -111,7 +111,7 @@ void core::on_completed(const swim::completed& effect, batch& next) {
   const auto found = pending_.find(effect.command);
   if (found == pending_.end()) return;
   if (found->second.kind == command_kind::join) log_join(effect, found->second.has_seeds);
-  if (found->second.kind == command_kind::forget) refresh_graves();
+  if (found->second.kind == command_kind::forget) refresh_tombstones();
   next.completions.push_back(
       {std::move(found->second.done), effect.error, effect.count, reasons_of(effect)});
   pending_.erase(found);
@@ -178,17 +178,17 @@ void core::refresh() {
   fresh.sick = health_.sick() ? 1 : 0;
   const auto now = steady_now();
   fresh.agreement = to_agreement(machine.agreement(now), publisher_->ring().fingerprint(), now);
-  bool graves_changed = false;
+  bool tombstones_changed = false;
   {
     const std::lock_guard lock(mutex_);
     numbers_ = fresh;
-    graves_changed = graves_.size() != machine.graves();
+    tombstones_changed = tombstones_.size() != machine.tombstones();
   }
-  if (graves_changed) refresh_graves();
+  if (tombstones_changed) refresh_tombstones();
 }
 
 /// Looks at the whole table, so not at every turn.
-void core::refresh_graves() {
+void core::refresh_tombstones() {
   std::vector<swim::view_row> fresh;
   const auto& machine = driver_->protocol();
   const auto keep = [&](const swim::record_ptr& subject, std::uint64_t incarnation,
@@ -196,17 +196,17 @@ void core::refresh_graves() {
     const bool gone = state == member_state::failed || state == member_state::left;
     if (gone && subject->name() != options_.name) fresh.push_back({subject, incarnation, state});
   };
-  if (machine.graves() > 0) machine.for_each_member(keep);
+  if (machine.tombstones() > 0) machine.for_each_member(keep);
   const std::lock_guard lock(mutex_);
-  graves_ = std::move(fresh);
+  tombstones_ = std::move(fresh);
 }
 
 void core::refresh_each_second() {
   sync_phase();
   sync_self();
   refresh();
-  refresh_graves();
-  if (peers_) peers_->keep(peers_file::choose(*latest_, options_.name, graves_));
+  refresh_tombstones();
+  if (peers_) peers_->keep(peers_file::choose(*latest_, options_.name, tombstones_));
   // On a tenth of a second, so that members of one machine wake it together.
   const auto next =
       base::round_up(steady_now() + std::chrono::seconds(1), std::chrono::milliseconds(100));
@@ -222,7 +222,7 @@ numbers core::take_numbers() const {
   {
     const std::lock_guard lock(mutex_);
     result = numbers_;
-    for (const auto& row : graves_)
+    for (const auto& row : tombstones_)
       ++(row.state == member_state::left ? result.left : result.failed);
   }
   result.events = dispatcher_->count();

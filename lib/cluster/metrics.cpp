@@ -141,7 +141,7 @@ void add_machine(const swim::stats& n, table& to) {
   to.count("updates_sent", "Pieces of news sent.", n.updates_sent);
   to.count("updates_received", "Pieces of news received.", n.updates_received);
   to.count("updates_new", "Pieces of news that were new to us.", n.updates_new);
-  to.count("graves_evicted", "Graves forgotten for want of room.", n.graves_evicted);
+  to.count("tombstones_evicted", "Tombstones forgotten for want of room.", n.tombstones_evicted);
   to.count("broadcasts_delivered", "Broadcasts of applications that arrived.",
            n.broadcasts_delivered);
   to.count("broadcasts_early", "Broadcasts of a life that was not known yet.", n.broadcasts_early);

@@ -133,7 +133,7 @@ void check_protocol(const protocol_options& given, checker& check) {
                          "; it must be 0 (no timer) or " + in_words(100ms) + " to " + in_words(24h);
                 });
   check.range("protocol.stream_timeout", given.stream_timeout, 10ms, 10min);
-  check.range("protocol.grave_time", given.grave_time, 10 * given.probe_interval, 168h);
+  check.range("protocol.tombstone_time", given.tombstone_time, 10 * given.probe_interval, 168h);
   check.require(given.hold_down == 0ms || (given.hold_down >= 1s && given.hold_down <= 1h),
                 errc::invalid_option, [&] {
                   return "protocol.hold_down is " + in_words(given.hold_down) +
@@ -144,7 +144,7 @@ void check_protocol(const protocol_options& given, checker& check) {
 void check_limits(const options& given, checker& check) {
   check.range("limits.datagram", given.limits.datagram, 512, 65507);
   check.range("limits.members", given.limits.members, 2, 1'000'000);
-  check.range("limits.graves", given.limits.graves, 16, 1'000'000);
+  check.range("limits.tombstones", given.limits.tombstones, 16, 1'000'000);
   check.range("limits.streams", given.limits.streams, 4, 10'000);
   check.range("limits.streams_per_source", given.limits.streams_per_source, 1, 10'000);
   check.range("limits.event_queue", given.limits.event_queue, 16, 1'000'000);

@@ -113,7 +113,7 @@ void driver::impl::answer_challenge(const endpoint& from, const wire::proof& wit
   const std::size_t around = codec_.overhead() + wire::proof_size_max;
   const std::size_t limit = options_.protocol.limits.datagram - swim::size_bound(*dropped);
   const std::size_t room = std::min(size_max, limit);
-  auto again = machine_->news_within(room > around ? room - around : 0);
+  auto again = machine_->updates_within(room > around ? room - around : 0);
   again.body = std::move(*dropped);
   if (with.challenge != 0) ++count_.challenges_sent;
   datagrams_->queue(from, [&](std::vector<std::uint8_t>& out) { codec_.encode(again, out, with); });
@@ -126,7 +126,7 @@ void driver::impl::send_proof(const endpoint& to, const wire::proof& with, std::
   const std::size_t room = std::min(size_max, options_.protocol.limits.datagram);
   const std::size_t around = codec_.overhead() + wire::proof_size_max;
   swim::packet said;
-  if (with.echo != 0 && room > around) said = machine_->news_within(room - around);
+  if (with.echo != 0 && room > around) said = machine_->updates_within(room - around);
   if (said.updates.empty()) said = bare_packet();
   if (!codec_.encode_within(said, with, room, encoded->bytes)) {
     ++count_.replies_withheld;

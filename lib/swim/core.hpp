@@ -54,8 +54,8 @@ struct core {
   own_hold hold;
   own_standing stand;
   base::time_point asking_until;  ///< What is held of us is being asked; no doubt is contradicted.
-  /// We stood still for longer than graves last: what we hold of others may be long gone. Told to
-  /// nobody until somebody's view has been merged.
+  /// We stood still for longer than tombstones last: what we hold of others may be long gone. Told
+  /// to nobody until somebody's view has been merged.
   bool outdated = false;
 
   std::uint64_t ring_fingerprint = 0;

@@ -111,7 +111,7 @@ struct update_command {
   std::optional<endpoint> address{};  ///< Where we are reached from now on; the life is the same.
 };
 
-/// Take a failed member for left, here and everywhere: its grave no longer asks to be contacted
+/// Take a failed member for left, here and everywhere: its tombstone no longer asks to be contacted
 /// again. Completes with errc::unknown_member unless that name is held as failed.
 struct forget_command {
   command_id id;

@@ -63,7 +63,7 @@ void machine::wake_from_stall(base::duration late) {
   if (failed_perhaps) core_.hold.note_stall(core_.now);
   members_.after_stall(late + members_.shortest_suspicion());
   members_.relapse();
-  if (late >= base::duration(core_.settings.timing.grave_time)) {
+  if (late >= base::duration(core_.settings.timing.tombstone_time)) {
     core_.outdated = true;
     core_.gossip.clear();
   }

@@ -66,11 +66,11 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
   count(held, hash, true);
   if (was_present && !held.present()) {
     if (held.order_slot != no_row) leave_order(id);
-    graves_.push_back({id, now});
+    tombstones_.push_back({id, now});
   } else if (!was_present && held.present() && probed_[id]) {
     enter_order(id, random);
   } else if (!was_present && !held.present() && anew) {
-    graves_.push_back({id, now});  // the entry of before no longer counts
+    tombstones_.push_back({id, now});  // the entry of before no longer counts
   }
 }
 
@@ -85,11 +85,11 @@ void member_table::erase(row_id id) {
 }
 
 void member_table::bury(row_id id, base::time_point since) {
-  // By time, though we may be told of an old grave late.
-  auto place = graves_.end();
-  while (place != graves_.begin() && std::prev(place)->since > since)
+  // By time, though we may be told of an old tombstone late.
+  auto place = tombstones_.end();
+  while (place != tombstones_.begin() && std::prev(place)->since > since)
     --place;
-  graves_.insert(place, {id, since});
+  tombstones_.insert(place, {id, since});
 }
 
 void member_table::mark_failures(row_id id, std::uint32_t failures,
@@ -121,25 +121,25 @@ row_id member_table::random_other(base::rng& random) const {
   return order_.empty() ? no_row : order_[static_cast<std::size_t>(random.below(order_.size()))];
 }
 
-row_id member_table::oldest_grave() {
-  while (!graves_.empty()) {
-    const grave& oldest = graves_.front();
+row_id member_table::oldest_tombstone() {
+  while (!tombstones_.empty()) {
+    const tombstone& oldest = tombstones_.front();
     const row& candidate = rows_[oldest.id];
     if (candidate.subject && !candidate.present() && candidate.since <= oldest.since) {
       return oldest.id;
     }
-    graves_.pop_front();
+    tombstones_.pop_front();
   }
   return no_row;
 }
 
 row_id member_table::random_failed(base::rng& random, std::size_t within) {
-  if (oldest_grave() == no_row) return no_row;
-  const std::size_t range = graves_.size() < within ? graves_.size() : within;
-  const std::size_t start = graves_.size() - range;
+  if (oldest_tombstone() == no_row) return no_row;
+  const std::size_t range = tombstones_.size() < within ? tombstones_.size() : within;
+  const std::size_t start = tombstones_.size() - range;
   const auto offset = static_cast<std::size_t>(random.below(range));
   for (std::size_t i = 0; i < range; ++i) {
-    const grave& at = graves_[start + (offset + i) % range];
+    const tombstone& at = tombstones_[start + (offset + i) % range];
     const row& candidate = rows_[at.id];
     if (candidate.subject && candidate.state == member_state::failed) return at.id;
   }

@@ -1,5 +1,5 @@
 // Everybody known: one compact row a member, found by name, with the order in which they are
-// probed, the graves of the gone, and a digest over the present.
+// probed, the tombstones of the gone, and a digest over the present.
 //
 // The table keeps facts and their bookkeeping together; which claim wins is decided by evidence.hpp
 // and what follows from it by membership.hpp.
@@ -28,12 +28,13 @@ using row_id = std::uint32_t;
 inline constexpr row_id no_row = base::slot_index::none;
 
 struct row {
-  record_ptr subject;                 ///< Null in a free slot.
-  std::uint64_t incarnation = 0;      ///< Recorded; at least the record's own, never goes down.
-  base::time_point since{};           ///< In this state.
-  base::time_point heard{};           ///< Last packet of this life that reached us.
-  base::time_point failed_at{};       ///< When it was last declared failed, if `failures`.
-  std::uint32_t order_slot = no_row;  ///< Place in the probe order; none for ourselves and graves.
+  record_ptr subject;             ///< Null in a free slot.
+  std::uint64_t incarnation = 0;  ///< Recorded; at least the record's own, never goes down.
+  base::time_point since{};       ///< In this state.
+  base::time_point heard{};       ///< Last packet of this life that reached us.
+  base::time_point failed_at{};   ///< When it was last declared failed, if `failures`.
+  std::uint32_t order_slot =
+      no_row;  ///< Place in the probe order; none for ourselves and tombstones.
   member_state state = member_state::alive;
   bool agrees = false;        ///< Its ring fingerprint equalled ours when last heard.
   bool ever_heard = false;    ///< `heard` means something.
@@ -58,7 +59,7 @@ class member_table {
 
   /// Adds a member whose name is not known yet. `probed` puts it into the probe order at a random
   /// place (SWIM 4.3) while it is present; ourselves are not. `since` is when it came into that
-  /// state: of a grave that we are told of, before now.
+  /// state: of a tombstone that we are told of, before now.
   row_id insert(record_ptr subject, std::uint64_t incarnation, member_state state, bool probed,
                 base::time_point since, base::rng& random);
 
@@ -77,7 +78,7 @@ class member_table {
   void mark_heard(row_id id, base::time_point now, bool agrees) noexcept;
 
   std::size_t present() const noexcept { return present_; }
-  std::size_t graves() const noexcept { return size_ - present_; }
+  std::size_t tombstones() const noexcept { return size_ - present_; }
   std::uint64_t digest() const noexcept { return digest_; }
 
   /// The digest of one bucket of `count` (a power of two up to view_buckets_max): the members whose
@@ -97,10 +98,10 @@ class member_table {
   /// A present member but ourselves, uniformly. no_row if there is none.
   row_id random_other(base::rng& random) const;
 
-  /// The oldest grave, no_row if there is none.
-  row_id oldest_grave();
+  /// The oldest tombstone, no_row if there is none.
+  row_id oldest_tombstone();
 
-  /// A failed (not left) member's grave, uniformly among the newest `within`. no_row if none.
+  /// A failed (not left) member's tombstone, uniformly among the newest `within`. no_row if none.
   row_id random_failed(base::rng& random, std::size_t within);
 
  private:
@@ -118,11 +119,11 @@ class member_table {
   base::slot_index index_;  ///< By the hash of the name.
   std::vector<row_id> order_;
   std::size_t cursor_ = 0;
-  struct grave {
+  struct tombstone {
     row_id id;
     base::time_point since;
   };
-  std::deque<grave> graves_;  ///< By time; stale entries are skipped.
+  std::deque<tombstone> tombstones_;  ///< By time; stale entries are skipped.
   std::size_t size_ = 0;
   std::size_t present_ = 0;
   std::uint64_t digest_ = 0;

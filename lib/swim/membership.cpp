@@ -16,7 +16,7 @@ membership::membership(core& shared, std::function<void(row_id)> probe_now,
       probe_now_(std::move(probe_now)),
       on_record_(std::move(on_record)),
       verify_(std::move(verify)),
-      graves_checked_(shared.now) {}
+      tombstones_checked_(shared.now) {}
 
 void membership::apply(const update& news, row_id from, bool by_itself) {
   ++shared_.counters.updates_received;
@@ -77,7 +77,7 @@ void membership::advance() {
   look_after_hold();
   look_for_rival();
   look_at_burials();
-  expire_graves();
+  expire_tombstones();
 }
 
 base::time_point membership::next_deadline() const noexcept {
@@ -97,17 +97,17 @@ void membership::after_stall(base::duration by) {
     each.asked = shared_.now;
 }
 
-void membership::expire_graves() {
-  if (shared_.now - graves_checked_ < std::chrono::milliseconds(100)) return;
-  graves_checked_ = shared_.now;
-  const base::duration keep = shared_.settings.timing.grave_time;
+void membership::expire_tombstones() {
+  if (shared_.now - tombstones_checked_ < std::chrono::milliseconds(100)) return;
+  tombstones_checked_ = shared_.now;
+  const base::duration keep = shared_.settings.timing.tombstone_time;
   for (;;) {
-    const row_id oldest = shared_.table.oldest_grave();
+    const row_id oldest = shared_.table.oldest_tombstone();
     if (oldest == no_row) return;
     const bool expired = shared_.now - shared_.table.at(oldest).since >= keep;
-    if (!expired && shared_.table.graves() <= shared_.settings.limits.graves) return;
+    if (!expired && shared_.table.tombstones() <= shared_.settings.limits.tombstones) return;
     if (oldest == shared_.self_row) return;
-    if (!expired) ++shared_.counters.graves_evicted;
+    if (!expired) ++shared_.counters.tombstones_evicted;
     shared_.gossip.remove(oldest);
     shared_.table.erase(oldest);
   }

@@ -77,13 +77,13 @@ struct sync_request {
   friend bool operator==(const sync_request&, const sync_request&) = default;
 };
 
-/// One row of a view: a present member's record, or the grave of a failed or left one.
+/// One row of a view: a present member's record, or the tombstone of a failed or left one.
 struct view_row {
-  record_ptr subject;             ///< Present members and graves alike.
+  record_ptr subject;             ///< Present members and tombstones alike.
   std::uint64_t incarnation = 0;  ///< As recorded; may be above the record's own.
   member_state state = member_state::alive;
   std::uint32_t failures = 0;     ///< How often this life was declared failed lately.
-  std::uint32_t age_seconds = 0;  ///< Of a grave, so that it ends everywhere at about one time.
+  std::uint32_t age_seconds = 0;  ///< Of a tombstone, so that it ends everywhere at about one time.
 
   bool present() const noexcept {
     return state == member_state::alive || state == member_state::suspect;

@@ -5,8 +5,8 @@
 namespace lifering::swim {
 
 bool newcomers::must_prove() const noexcept {
-  return shared_.now - shared_.started >= base::duration(shared_.settings.timing.grave_time) ||
-         shared_.counters.graves_evicted > 0;
+  return shared_.now - shared_.started >= base::duration(shared_.settings.timing.tombstone_time) ||
+         shared_.counters.tombstones_evicted > 0;
 }
 
 void newcomers::ask(const record_ptr& life, bool by_itself) {

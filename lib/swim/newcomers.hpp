@@ -1,8 +1,8 @@
-// Lives that nobody here knows and that might be long gone: one whose grave has ended looks like
-// one that never was. A member that has been here for longer than graves last can't tell the two
-// apart by what it remembers, so it admits an unknown life only once that has answered a probe
-// itself. Nobody admits an unknown life on its own word alone, which may be wrong about where it
-// is, nor on that of another stranger.
+// Lives that nobody here knows and that might be long gone: one whose tombstone has ended looks
+// like one that never was. A member that has been here for longer than tombstones last can't tell
+// the two apart by what it remembers, so it admits an unknown life only once that has answered a
+// probe itself. Nobody admits an unknown life on its own word alone, which may be wrong about where
+// it is, nor on that of another stranger.
 #pragma once
 
 #include <cstdint>

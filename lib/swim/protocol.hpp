@@ -73,13 +73,13 @@ class protocol {
 
   /// A packet of ours with as much news as fits into `budget` bytes altogether, none if nothing
   /// does. The news doesn't count as sent: anybody may ask for it, again and again.
-  packet news_within(std::size_t budget) const;
+  packet updates_within(std::size_t budget) const;
 
   /// Our own record as it is gossiped now.
   const record_ptr& self() const noexcept;
 
   /// Calls `visit(const record_ptr&, incarnation, member_state)` for every member known, ourselves
-  /// and graves included, in no particular order.
+  /// and tombstones included, in no particular order.
   using visitor = std::function<void(const record_ptr&, std::uint64_t, member_state)>;
   void for_each_member(const visitor& visit) const;
 
@@ -88,7 +88,7 @@ class protocol {
 
   /// Present members, ourselves included (not after a leave).
   std::size_t present_members() const noexcept;
-  std::size_t graves() const noexcept;
+  std::size_t tombstones() const noexcept;
   std::size_t queued_updates() const noexcept;
   std::size_t suspicions() const noexcept;
 

@@ -55,7 +55,7 @@ struct stats {
   std::uint64_t updates_sent = 0;
   std::uint64_t updates_received = 0;
   std::uint64_t updates_new = 0;
-  std::uint64_t graves_evicted = 0;
+  std::uint64_t tombstones_evicted = 0;
 
   // Broadcasts of applications.
   std::uint64_t broadcasts_delivered = 0;

@@ -210,7 +210,7 @@ TEST_CASE("an agent that isn't ready, drains or isn't well owns nothing and stay
   CHECK(first.count_events("left", "n1") == 0);
 }
 
-TEST_CASE("agreement and graves tell what the others hold and who is gone", "[agent]") {
+TEST_CASE("agreement and tombstones tell what the others hold and who is gone", "[agent]") {
   auto all = form_cluster(3);
   const auto end = process::clock::now() + agent_patience;
   const auto agreement = [&] { return all[0]->ask("agreement")["agreement"]; };
@@ -222,16 +222,16 @@ TEST_CASE("agreement and graves tell what the others hold and who is gone", "[ag
   CHECK(agreement()["agreed_ms"].number() >= 0);
   all[2]->kill();
   all[0]->wait_for_event("failed", "n2");
-  const auto grave = [&] { return all[0]->ask("graves")["graves"]; };
-  while (grave().size() == 0 && process::clock::now() < end) {
+  const auto tombstone = [&] { return all[0]->ask("tombstones")["tombstones"]; };
+  while (tombstone().size() == 0 && process::clock::now() < end) {
   }
-  REQUIRE(grave().size() == 1);
-  CHECK(grave()[0]["name"].text() == "n2");
-  CHECK(grave()[0]["state"].text() == "failed");
+  REQUIRE(tombstone().size() == 1);
+  CHECK(tombstone()[0]["name"].text() == "n2");
+  CHECK(tombstone()[0]["state"].text() == "failed");
   CHECK(all[0]->ask("forget n2")["ok"].boolean());
-  while (grave()[0]["state"].text() != "left" && process::clock::now() < end) {
+  while (tombstone()[0]["state"].text() != "left" && process::clock::now() < end) {
   }
-  CHECK(grave()[0]["state"].text() == "left");
+  CHECK(tombstone()[0]["state"].text() == "left");
 }
 
 TEST_CASE("events carry what they are about, and rings their fingerprint", "[agent]") {

@@ -63,7 +63,7 @@ void call_everything(cluster& member, std::error_code& waiting) {
   CHECK_FALSE(error);
   member.send("nobody", "from inside", error);
   CHECK(error == errc::unknown_member);
-  static_cast<void>(member.graves());
+  static_cast<void>(member.tombstones());
   member.async_join({}, [](std::error_code, std::size_t) {});
   member.async_send_reliably("nobody", "from inside", [](std::error_code) {});
   member.async_forget("nobody", [](std::error_code) {});

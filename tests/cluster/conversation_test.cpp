@@ -168,7 +168,7 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
   CHECK(one.ask("broadcast " + std::string(2000, 'b')).has("error"));
   CHECK(one.ask("broadcast to nobody")["ok"].boolean());
   CHECK(one.ask("set-service " + std::string(256, 's')).has("error"));
-  CHECK(one.ask("graves")["graves"].size() == 0);
+  CHECK(one.ask("tombstones")["tombstones"].size() == 0);
   CHECK(one.ask("agreement")["agreement"]["agreeing"].number() == 0);
   CHECK(one.ask(std::string("mem\0bers", 8)).has("error"));
   CHECK(one.ask("owner " + std::string(100'000, 'k'))["owner"].text() == "a");
@@ -183,7 +183,7 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
 
 TEST_CASE("a command that stands alone isn't obeyed with something after it", "[conversation]") {
   agent one("a");
-  for (const auto* command : {"leave", "quit", "members", "fingerprint", "stats", "graves",
+  for (const auto* command : {"leave", "quit", "members", "fingerprint", "stats", "tombstones",
                               "agreement", "ready", "drain", "keys"}) {
     INFO(command);
     CHECK(one.ask(command + std::string(" node-2"))["error"].text() ==

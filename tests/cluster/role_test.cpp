@@ -148,10 +148,10 @@ TEST_CASE("what is set after a leave is what the next life says", "[role]") {
   CHECK(eventually([&] { return both.first.find("b")->phase == member_phase::draining; }));
 }
 
-TEST_CASE("graves are listed with how they went, and forgotten ones as left", "[role]") {
+TEST_CASE("tombstones are listed with how they went, and forgotten ones as left", "[role]") {
   cluster first(member_options("a"));
   first.start();
-  CHECK(first.graves().empty());
+  CHECK(first.tombstones().empty());
   {
     cluster crashes(member_options("crashed"));
     crashes.start();
@@ -161,15 +161,15 @@ TEST_CASE("graves are listed with how they went, and forgotten ones as left", "[
     leaves.join(seeds_of(first));
     leaves.leave();
   }
-  REQUIRE(eventually([&] { return first.graves().size() == 2; }));
-  auto graves = first.graves();
-  CHECK(graves[0].name == "crashed");
-  CHECK(graves[0].state == lifering::member_state::failed);
-  CHECK(graves[1].name == "gone");
-  CHECK(graves[1].state == lifering::member_state::left);
+  REQUIRE(eventually([&] { return first.tombstones().size() == 2; }));
+  auto tombstones = first.tombstones();
+  CHECK(tombstones[0].name == "crashed");
+  CHECK(tombstones[0].state == lifering::member_state::failed);
+  CHECK(tombstones[1].name == "gone");
+  CHECK(tombstones[1].state == lifering::member_state::left);
 
   first.async_forget("crashed", asio::use_future).get();
-  CHECK(first.graves()[0].state == lifering::member_state::left);
+  CHECK(first.tombstones()[0].state == lifering::member_state::left);
   CHECK_THROWS_AS(first.async_forget("crashed", asio::use_future).get(), std::system_error);
   CHECK_THROWS_AS(first.async_forget("nobody", asio::use_future).get(), std::system_error);
 }

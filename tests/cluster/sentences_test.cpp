@@ -66,7 +66,7 @@ TEST_CASE("a refused call throws one sentence that names the value", "[cluster]"
       {"forget nobody", [&] { first.forget("nobody"); }, errc::unknown_member, "\"nobody\""},
       {"forget oneself", [&] { first.forget("a"); }, errc::unknown_member,
        "no failed member that is remembered is called \"a\""},
-      {"forget a live one", [&] { first.forget("b"); }, errc::unknown_member, "graves() lists"},
+      {"forget a live one", [&] { first.forget("b"); }, errc::unknown_member, "tombstones() lists"},
       {"leave twice", [&] { second.leave(), second.leave(); }, errc::stopped, "has left"},
       {"speak after a leave", [&] { second.send("a", "x"); }, errc::stopped, "has left"},
   });

@@ -34,7 +34,7 @@ bool is_whole(const cluster& member) {
   static_cast<void>(member.owns("key"));
   static_cast<void>(member.find("a"));
   static_cast<void>(member.self());
-  static_cast<void>(member.graves());
+  static_cast<void>(member.tombstones());
   static_cast<void>(member.agreement());
   static_cast<void>(member.stats());
   return sorted && (!owner || !owner->name.empty()) && ring.size() <= 3;

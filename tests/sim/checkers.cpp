@@ -51,8 +51,8 @@ std::string_view broken_self(const std::optional<evidence>& own, bool leaving,
 
 std::string_view broken_limit(const table_sizes& sizes, const swim::config& limits) noexcept {
   if (sizes.present > limits.limits.members) return "more members than the limit";
-  if (sizes.graves > limits.limits.graves) return "more graves than the limit";
-  if (sizes.queued > sizes.present + sizes.graves + 1) return "more news queued than subjects";
+  if (sizes.tombstones > limits.limits.tombstones) return "more tombstones than the limit";
+  if (sizes.queued > sizes.present + sizes.tombstones + 1) return "more news queued than subjects";
   if (sizes.suspicions > sizes.present) return "more suspicions than members";
   if (sizes.health > limits.local_health_max) return "local health beyond its scale";
   return {};
@@ -145,7 +145,7 @@ void checkers::check_row(node_id at, node_id subject) {
 
 void checkers::check_sizes(node_id at) {
   const auto& machine = cluster_.at(at).machine();
-  const table_sizes sizes{machine.present_members(), machine.graves(), machine.queued_updates(),
+  const table_sizes sizes{machine.present_members(), machine.tombstones(), machine.queued_updates(),
                           machine.suspicions(), machine.local_health()};
   const auto wrong = broken_limit(sizes, machine.settings());
   if (!wrong.empty()) cluster_.broken.add(at, std::string(wrong));

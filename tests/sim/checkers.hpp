@@ -32,7 +32,7 @@ std::string_view broken_self(const std::optional<swim::evidence>& own, bool leav
 /// The sizes of a machine's tables against their limits.
 struct table_sizes {
   std::size_t present = 0;
-  std::size_t graves = 0;
+  std::size_t tombstones = 0;
   std::size_t queued = 0;
   std::size_t suspicions = 0;
   unsigned health = 0;

@@ -56,7 +56,7 @@ TEST_CASE("a life that left stays left", "[sim][checkers]") {
   CHECK(record_rule({1, 5, failed}, {1, 5, left}).empty());
 }
 
-TEST_CASE("a present member that is forgotten is found, a grave may go", "[sim][checkers]") {
+TEST_CASE("a present member that is forgotten is found, a tombstone may go", "[sim][checkers]") {
   CHECK_FALSE(broken_record(evidence{1, 5, alive}, std::nullopt).empty());
   CHECK_FALSE(broken_record(evidence{1, 5, suspect}, std::nullopt).empty());
   CHECK(broken_record(evidence{1, 5, failed}, std::nullopt).empty());
@@ -77,7 +77,7 @@ TEST_CASE("a running member that lists itself dead is found", "[sim][checkers]")
 TEST_CASE("tables and queues beyond their limits are found", "[sim][checkers]") {
   swim::config limits;
   limits.limits.members = 10;
-  limits.limits.graves = 16;
+  limits.limits.tombstones = 16;
   limits.local_health_max = 8;
   CHECK(broken_limit({10, 16, 27, 10, 8}, limits).empty());
   CHECK_FALSE(broken_limit({11, 0, 0, 0, 0}, limits).empty());

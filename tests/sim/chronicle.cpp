@@ -97,7 +97,7 @@ void chronicle::failed(node_id at, node_id subject, std::uint64_t epoch) {
 void chronicle::on_step(node_id at, const swim::packet*) {
   if (cluster_.running(at)) {
     const auto& machine = cluster_.at(at).machine();
-    rows_max_ = std::max(rows_max_, machine.present_members() + machine.graves());
+    rows_max_ = std::max(rows_max_, machine.present_members() + machine.tombstones());
   }
   look();
 }

@@ -61,7 +61,7 @@ profile memberlist() {
   timing.retransmit_multiplier = 4;
   timing.push_pull_interval = 30s;
   timing.stream_timeout = 10s;
-  timing.grave_time = 30s;
+  timing.tombstone_time = 30s;
   timing.hold_down = 0s;
   result.machine.suspicion_confirmations = 2;
   result.machine.local_health_max = 7;
@@ -162,14 +162,14 @@ bool set_parameter(swim::config& machine, std::string_view name, std::string_vie
     return assign(timing.retransmit_multiplier, value, zero::refused);
   if (name == "push_pull_interval") return assign(timing.push_pull_interval, value);
   if (name == "stream_timeout") return assign(timing.stream_timeout, value, zero::refused);
-  if (name == "grave_time") return assign(timing.grave_time, value, zero::refused);
+  if (name == "tombstone_time") return assign(timing.tombstone_time, value, zero::refused);
   if (name == "hold_down") return assign(timing.hold_down, value);
   if (name == "local_health_max") return assign(machine.local_health_max, value);
   if (name == "suspicions_per_interval")
     return assign(machine.suspicions_per_interval, value, zero::refused);
   if (name == "leave_acks") return assign(machine.leave_acks, value);
   if (name == "members") return assign(limits.members, value, zero::refused);
-  if (name == "graves") return assign(limits.graves, value, zero::refused);
+  if (name == "tombstones") return assign(limits.tombstones, value, zero::refused);
   if (name == "streams") return assign(limits.streams, value, zero::refused);
   return false;
 }

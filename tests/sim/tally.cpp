@@ -42,7 +42,7 @@ constexpr std::pair<const char*, field> fields[] = {
     {"updates_sent", &swim::stats::updates_sent},
     {"updates_received", &swim::stats::updates_received},
     {"updates_new", &swim::stats::updates_new},
-    {"graves_evicted", &swim::stats::graves_evicted},
+    {"tombstones_evicted", &swim::stats::tombstones_evicted},
 };
 
 void add_machine(counts& to, const swim::stats& from) {

@@ -3,7 +3,7 @@
 lifering_test(swim
   SOURCES
     admission_story_test.cpp admission_test.cpp bounds_test.cpp broadcast_test.cpp contacts_test.cpp evidence_test.cpp gossip_queue_test.cpp hostile_test.cpp
-    grave_test.cpp hearsay_test.cpp hold_down_test.cpp isolation_test.cpp join_test.cpp local_health_test.cpp member_table_test.cpp
+    tombstone_test.cpp hearsay_test.cpp hold_down_test.cpp isolation_test.cpp join_test.cpp local_health_test.cpp member_table_test.cpp
     membership_test.cpp metadata_test.cpp news_test.cpp packet_test.cpp paper_test.cpp partition_test.cpp prober_test.cpp record_test.cpp rival_test.cpp second_life_test.cpp stage.cpp
     stall_test.cpp standing_test.cpp suspicion_test.cpp user_message_test.cpp village.cpp
   FLOORS base swim)

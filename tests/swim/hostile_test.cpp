@@ -139,7 +139,7 @@ TEST_CASE("packets about ourselves before we know anybody do no harm", "[swim][h
   const auto life = fresh.self()->epoch;
   fresh.handle(curtain, packet_received{others.part(1)->address, first}, out);
   CHECK(fresh.present_members() == 1);
-  CHECK(fresh.self()->epoch > life);  // of the grave it was told
+  CHECK(fresh.self()->epoch > life);  // of the tombstone it was told
   view_row row;
   REQUIRE(fresh.find_member("m0", row));
   CHECK(row.state == member_state::alive);
@@ -376,7 +376,7 @@ TEST_CASE("claims about unknown members but alive make no rows", "[swim][hostile
   s.hear(1, s.left(500));
   view_row row;
   CHECK_FALSE(s.machine.find_member("m500", row));
-  CHECK(s.machine.graves() == 0);
+  CHECK(s.machine.tombstones() == 0);
   CHECK(s.machine.queued_updates() == 0);
 }
 

@@ -63,7 +63,7 @@ struct twin {
 
 void compare(member_table& table, const twin& expected) {
   REQUIRE(table.present() == expected.present());
-  REQUIRE(table.graves() == expected.members.size() - expected.present());
+  REQUIRE(table.tombstones() == expected.members.size() - expected.present());
   REQUIRE(table.digest() == expected.digest());
   const auto others = table.others();
   REQUIRE(std::set<row_id>(others.begin(), others.end()) == expected.others());
@@ -95,14 +95,14 @@ member_table with(std::size_t members, base::rng& random) {
 
 }  // namespace
 
-TEST_CASE("an empty table knows nobody, has nobody to probe and no grave", "[swim]") {
+TEST_CASE("an empty table knows nobody, has nobody to probe and no tombstone", "[swim]") {
   member_table table;
   base::rng random(1);
   CHECK(table.find("a") == no_row);
   CHECK(table.find("") == no_row);
   CHECK(table.next_in_round(random) == no_row);
   CHECK(table.random_other(random) == no_row);
-  CHECK(table.oldest_grave() == no_row);
+  CHECK(table.oldest_tombstone() == no_row);
   CHECK(table.random_failed(random, 10) == no_row);
   CHECK(table.digest() == 0);
 }
@@ -153,7 +153,7 @@ TEST_CASE("under random operations the table equals its dumb twin", "[swim]") {
   }
 }
 
-TEST_CASE("the digest tells neither order nor states nor graves, but lives and incarnations",
+TEST_CASE("the digest tells neither order nor states nor tombstones, but lives and incarnations",
           "[swim]") {
   base::rng random(1);
   member_table one, two;
@@ -290,27 +290,27 @@ TEST_CASE("ourselves are in the digest but never drawn", "[swim]") {
     CHECK(table.next_in_round(random) == other);
 }
 
-TEST_CASE("the oldest grave is the one that fell first; who came back has none", "[swim]") {
+TEST_CASE("the oldest tombstone is the one that fell first; who came back has none", "[swim]") {
   base::rng random(12);
   member_table table = with(4, random);
   const row_id a = table.find("n0"), b = table.find("n1"), c = table.find("n2");
   table.change(a, nullptr, 1, member_state::failed, start + 1s, random);
   table.change(b, nullptr, 1, member_state::left, start + 2s, random);
   table.change(c, nullptr, 1, member_state::failed, start + 3s, random);
-  CHECK(table.oldest_grave() == a);
+  CHECK(table.oldest_tombstone() == a);
   table.change(a, make("n0", 1, 2), 2, member_state::alive, start + 4s, random);
-  CHECK(table.oldest_grave() == b);
+  CHECK(table.oldest_tombstone() == b);
   table.change(a, nullptr, 2, member_state::failed, start + 5s, random);
   table.erase(b);
-  CHECK(table.oldest_grave() == c);
+  CHECK(table.oldest_tombstone() == c);
   table.erase(c);
-  CHECK(table.oldest_grave() == a);
+  CHECK(table.oldest_tombstone() == a);
   table.erase(a);
-  CHECK(table.oldest_grave() == no_row);
-  CHECK(table.graves() == 0);
+  CHECK(table.oldest_tombstone() == no_row);
+  CHECK(table.tombstones() == 0);
 }
 
-TEST_CASE("a failed member is drawn among the newest graves, a left one never", "[swim]") {
+TEST_CASE("a failed member is drawn among the newest tombstones, a left one never", "[swim]") {
   base::rng random(13);
   member_table table = with(10, random);
   for (std::size_t i = 0; i < 9; ++i) {

@@ -248,15 +248,15 @@ TEST_CASE("news in place of what a round could tell nobody is as urgent as any",
   CHECK(s.mentions(1, update_kind::left) > 0);
 }
 
-TEST_CASE("a life that is told of the grave of a later one outgrows it, however old it is",
+TEST_CASE("a life that is told of the tombstone of a later one outgrows it, however old it is",
           "[swim]") {
   stage s(9);
   s.run_for(GENERATE(3s, 600s));
-  update grave = s.failed(0, 1, 3);
-  grave.epoch = make_epoch(2, 9);
-  s.hear(1, grave);
+  update tombstone = s.failed(0, 1, 3);
+  tombstone.epoch = make_epoch(2, 9);
+  s.hear(1, tombstone);
   CHECK(s.count(event_kind::superseded) == 0);
-  CHECK(s.machine.self()->epoch > grave.epoch);
+  CHECK(s.machine.self()->epoch > tombstone.epoch);
 }
 
 TEST_CASE("of more news than a packet holds, each piece goes round as fast as one alone",

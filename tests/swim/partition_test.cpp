@@ -172,9 +172,9 @@ TEST_CASE("who was forgotten and lives comes back as a new life", "[swim][forget
   CHECK(v.machine(4).self()->epoch > before);
 }
 
-TEST_CASE("graves end after their time, not before", "[swim][forget]") {
+TEST_CASE("tombstones end after their time, not before", "[swim][forget]") {
   config settings;
-  settings.timing.grave_time = 20s;
+  settings.timing.tombstone_time = 20s;
   village v(4, settings);
   v.form();
   v.leave(3);
@@ -183,15 +183,15 @@ TEST_CASE("graves end after their time, not before", "[swim][forget]") {
   v.crash(3);
   v.run_to(left + 19900ms);
   for (std::size_t i = 0; i < 3; ++i)
-    CHECK(v.machine(i).graves() == 1);
+    CHECK(v.machine(i).tombstones() == 1);
   v.run_to(left + 22s);
   for (std::size_t i = 0; i < 3; ++i)
-    CHECK(v.machine(i).graves() == 0);
+    CHECK(v.machine(i).tombstones() == 0);
 }
 
-TEST_CASE("graves beyond their limit go, the oldest first", "[swim][forget]") {
+TEST_CASE("tombstones beyond their limit go, the oldest first", "[swim][forget]") {
   config settings;
-  settings.limits.graves = 3;
+  settings.limits.tombstones = 3;
   village v(10, settings);
   v.form();
   for (std::size_t i = 9; i > 4; --i) {
@@ -200,17 +200,17 @@ TEST_CASE("graves beyond their limit go, the oldest first", "[swim][forget]") {
     v.crash(i);
     v.run_for(1s);
   }
-  CHECK(v.machine(0).graves() == 3);
-  CHECK(v.machine(0).stats().graves_evicted == 2);
+  CHECK(v.machine(0).tombstones() == 3);
+  CHECK(v.machine(0).stats().tombstones_evicted == 2);
   view_row row;
   CHECK_FALSE(v.machine(0).find_member("m10", row));
   CHECK_FALSE(v.machine(0).find_member("m9", row));
   CHECK(v.machine(0).find_member("m8", row));
 }
 
-TEST_CASE("a grave that turns from failed to left still ends", "[swim][forget]") {
+TEST_CASE("a tombstone that turns from failed to left still ends", "[swim][forget]") {
   config settings;
-  settings.timing.grave_time = 20s;
+  settings.timing.tombstone_time = 20s;
   village v(4, settings);
   v.form();
   v.vanish(3);
@@ -220,8 +220,8 @@ TEST_CASE("a grave that turns from failed to left still ends", "[swim][forget]")
   v.command(0, forget_command{command_id{700}, "m4"});
   v.run_to(forgotten + 19s);
   for (std::size_t i = 0; i < 3; ++i)
-    CHECK(v.machine(i).graves() == 1);
+    CHECK(v.machine(i).tombstones() == 1);
   v.run_to(forgotten + 25s);
   for (std::size_t i = 0; i < 3; ++i)
-    CHECK(v.machine(i).graves() == 0);
+    CHECK(v.machine(i).tombstones() == 0);
 }

@@ -74,9 +74,9 @@ TEST_CASE("a member outgrows a newer life of its name that is in doubt or has en
     s.hear(1, news_of(rival));
     s.run_for(3s);
   }
-  update grave = GENERATE_REF(s.failed(0, 1, 3), s.left(0), s.suspect(0, 1));
-  grave.epoch = rival.epoch;
-  s.hear(1, grave);
+  update tombstone = GENERATE_REF(s.failed(0, 1, 3), s.left(0), s.suspect(0, 1));
+  tombstone.epoch = rival.epoch;
+  s.hear(1, tombstone);
   CHECK(s.count(event_kind::superseded) == 0);
   CHECK(s.machine.self()->epoch > rival.epoch);
   // An answer that comes after all is that of a life that counts as older now.

@@ -176,7 +176,7 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
       {"v1-broadcast-pull", with_body(swim::broadcast_pull{"b", 0x2'0001, 300})},
       {"v1-news", news()},
       {"v1-flapping", flapping()},
-      {"v1-old-grave",
+      {"v1-old-tombstone",
        with_body(swim::view_delta{{{record_d(), 9, member_state::failed, 2, 3600}}, {}})},
       {"v1-metadata-pull", with_body(swim::metadata_pull{"d", 0x1'0002, 0x1234})},
       {"v1-metadata-push", with_body(swim::metadata_push{0x1234, std::string("\x00m", 2)})},

@@ -1,5 +1,5 @@
 // What is remembered of the gone, for how long, and what happens past that: nobody is revived by a
-// late word, and no grave goes round for ever.
+// late word, and no tombstone goes round for ever.
 #include <algorithm>
 #include <memory>
 
@@ -13,9 +13,9 @@ using namespace lifering::swim::test;
 
 namespace {
 
-config with_graves_of(std::chrono::milliseconds time) {
+config with_tombstones_of(std::chrono::milliseconds time) {
   config settings = papers();
-  settings.timing.grave_time = time;
+  settings.timing.tombstone_time = time;
   return settings;
 }
 
@@ -48,32 +48,32 @@ update alive_update(const record_ptr& life) {
 
 }  // namespace
 
-TEST_CASE("A15 a grave that has ended isn't learned again from peers that still remember it",
-          "[swim][grave]") {
-  stage s(9, with_graves_of(20s));
+TEST_CASE("A15 a tombstone that has ended isn't learned again from peers that still remember it",
+          "[swim][tombstone]") {
+  stage s(9, with_tombstones_of(20s));
   s.hear(1, s.left(9));
   s.run_for(25s);
-  REQUIRE(s.machine.graves() == 0);
+  REQUIRE(s.machine.tombstones() == 0);
   s.hear(1, s.saying(1, telling(s, 9, member_state::left, 25)));
-  CHECK(s.machine.graves() == 0);
+  CHECK(s.machine.tombstones() == 0);
 }
 
-TEST_CASE("a grave learned from a peer ends when it does there", "[swim][grave]") {
-  stage s(9, with_graves_of(20s));
+TEST_CASE("a tombstone learned from a peer ends when it does there", "[swim][tombstone]") {
+  stage s(9, with_tombstones_of(20s));
   s.hear(1, s.left(9));
   s.run_for(25s);
-  REQUIRE(s.machine.graves() == 0);
+  REQUIRE(s.machine.tombstones() == 0);
   const auto told = s.now();
   s.hear(1, s.saying(1, telling(s, 9, member_state::failed, 15)));
-  CHECK(s.machine.graves() == 1);
+  CHECK(s.machine.tombstones() == 1);
   s.run_to(told + 4900ms);
-  CHECK(s.machine.graves() == 1);
+  CHECK(s.machine.tombstones() == 1);
   s.run_to(told + 6s);
-  CHECK(s.machine.graves() == 0);
+  CHECK(s.machine.tombstones() == 0);
 }
 
-TEST_CASE("rows tell how old a grave is", "[swim][grave]") {
-  stage s(9, with_graves_of(60s));
+TEST_CASE("rows tell how old a tombstone is", "[swim][tombstone]") {
+  stage s(9, with_tombstones_of(60s));
   s.hear(1, s.left(9));
   s.run_for(25s);
   view_delta want;
@@ -88,10 +88,10 @@ TEST_CASE("rows tell how old a grave is", "[swim][grave]") {
   CHECK(rows.front().age_seconds == 25);
 }
 
-TEST_CASE("A17 past the grave an old claim revives nobody: an unknown life must answer a probe",
-          "[swim][grave]") {
+TEST_CASE("A17 past the tombstone an old claim revives nobody: an unknown life must answer a probe",
+          "[swim][tombstone]") {
   config settings;
-  settings.timing.grave_time = 10s;
+  settings.timing.tombstone_time = 10s;
   village v(4, settings);
   v.form();
   view_row row;
@@ -111,9 +111,9 @@ TEST_CASE("A17 past the grave an old claim revives nobody: an unknown life must 
   CHECK(v.machine(0).stats().dropped_unanswered == 1);
 }
 
-TEST_CASE("an unknown life past the graves is admitted once it has answered, by itself",
-          "[swim][grave]") {
-  stage s(5, with_graves_of(10s));
+TEST_CASE("an unknown life past the tombstones is admitted once it has answered, by itself",
+          "[swim][tombstone]") {
+  stage s(5, with_tombstones_of(10s));
   s.run_for(11s);
   const record_ptr life = stranger("new", 1);
   s.datagrams.clear();
@@ -137,8 +137,8 @@ TEST_CASE("an unknown life past the graves is admitted once it has answered, by 
   CHECK(s.count(event_kind::joined, "new") == 1);
 }
 
-TEST_CASE("a lost ping to an unknown life is repeated, and silence ends it", "[swim][grave]") {
-  stage s(5, with_graves_of(10s));
+TEST_CASE("a lost ping to an unknown life is repeated, and silence ends it", "[swim][tombstone]") {
+  stage s(5, with_tombstones_of(10s));
   s.run_for(11s);
   const record_ptr life = stranger("new", 1);
   s.datagrams.clear();
@@ -151,24 +151,26 @@ TEST_CASE("a lost ping to an unknown life is repeated, and silence ends it", "[s
   CHECK(s.machine.stats().dropped_unanswered == 1);
 }
 
-TEST_CASE("before any grave can have ended an unknown life joins at once", "[swim][grave]") {
-  stage s(5, with_graves_of(10s));
+TEST_CASE("before any tombstone can have ended an unknown life joins at once",
+          "[swim][tombstone]") {
+  stage s(5, with_tombstones_of(10s));
   s.run_for(9s);
   s.hear(1, alive_update(stranger("new", 1)));
   CHECK(s.count(event_kind::joined, "new") == 1);
 }
 
-TEST_CASE("the unknown that must prove themselves are bounded", "[swim][grave]") {
-  stage s(5, with_graves_of(10s));
+TEST_CASE("the unknown that must prove themselves are bounded", "[swim][tombstone]") {
+  stage s(5, with_tombstones_of(10s));
   s.run_for(11s);
   for (int i = 0; i < 1100; ++i)
     s.hear(1, alive_update(stranger("n" + std::to_string(i), static_cast<std::uint8_t>(i % 250))));
   CHECK(s.machine.stats().dropped_unanswered == 1100 - 1024);
 }
 
-TEST_CASE("members of an old cluster join, restart and find each other again", "[swim][grave]") {
+TEST_CASE("members of an old cluster join, restart and find each other again",
+          "[swim][tombstone]") {
   config settings;
-  settings.timing.grave_time = 10s;
+  settings.timing.tombstone_time = 10s;
   village v(5, settings);
   v.form();
   v.run_for(30s);
@@ -176,7 +178,7 @@ TEST_CASE("members of an old cluster join, restart and find each other again", "
   v.join(added, 0);
   REQUIRE(v.run_until([&] { return v.all_see(6) && v.same_view(); }, 5s));
   v.crash(2);
-  v.run_for(30s);  // its grave is gone
+  v.run_for(30s);  // its tombstone is gone
   v.restart(2);
   v.join(2, 0);
   REQUIRE(v.run_until([&] { return v.all_see(6) && v.same_view(); }, 5s));
@@ -191,9 +193,10 @@ TEST_CASE("members of an old cluster join, restart and find each other again", "
   REQUIRE(v.run_until([&] { return v.all_see(6) && v.same_view(); }, 120s));
 }
 
-TEST_CASE("who stood still for longer than graves last tells nothing of others before it has asked",
-          "[swim][grave]") {
-  stage s(5, with_graves_of(30s));
+TEST_CASE(
+    "who stood still for longer than tombstones last tells nothing of others before it has asked",
+    "[swim][tombstone]") {
+  stage s(5, with_tombstones_of(30s));
   s.run_for(3s);
   s.skip_to(s.now() + 60s);
   s.datagrams.clear();
