@@ -3,9 +3,11 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <lifering/config.hpp>
 #include <lifering/endpoint.hpp>
 #include <lifering/weight.hpp>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -33,6 +35,10 @@ enum class member_phase : std::uint8_t {
 LIFERING_API std::string_view to_string(member_state state) noexcept;
 LIFERING_API std::string_view to_string(member_phase phase) noexcept;
 
+/// Service addresses by name, such as {"http", "10.0.0.1:8080"}. A name has 1 to 255 bytes and an
+/// address up to 255; all together have at most 512, counting 2 more for each pair.
+using service_map = std::map<std::string, std::string, std::less<>>;
+
 /// A member as a plain value; a copy that no later change touches.
 struct member {
   /// Stable across restarts, unique in the cluster, 1 to 255 bytes. The ring hashes this and
@@ -59,6 +65,9 @@ struct member {
   /// Where the application's own traffic reaches it: whatever the application put there, up to
   /// 255 bytes. Empty when it gave none.
   std::string service;
+
+  /// Further addresses, so that libraries beside the application can each publish their own.
+  service_map services{};
 
   /// Failure domain, up to 64 bytes; replicas spread over distinct zones first. May be empty.
   std::string zone;

@@ -32,7 +32,7 @@ std::uint32_t hash_of(const endpoint& address) {
 }
 
 std::uint32_t short_id(std::string_view name, std::uint64_t epoch) {
-  return static_cast<std::uint32_t>(swim::life_id(name, epoch));
+  return static_cast<std::uint32_t>(swim::instance_id(name, epoch));
 }
 
 }  // namespace

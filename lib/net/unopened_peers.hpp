@@ -38,7 +38,7 @@ class unopened_peers {
   struct peer {
     std::uint32_t at = 0;
     std::uint32_t last_opened = 0;     // In ticks.
-    std::uint32_t life = 0;            // The low bits of its life_id().
+    std::uint32_t life = 0;            // The low bits of its instance_id().
     std::uint32_t last_ping : 31 = 0;  // The low bits of its number.
     std::uint32_t in_doubt : 1 = 0;    // The last packet could not be opened.
   };

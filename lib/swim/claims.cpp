@@ -5,20 +5,10 @@
 #include "swim/membership.hpp"
 
 namespace lifering::swim {
-namespace {
-
-/// Whether an application sees a difference: not where only accusations were contradicted.
-bool differs(const record& old, const record& now) noexcept {
-  return old.address != now.address || old.weight != now.weight || old.phase != now.phase ||
-         old.zone() != now.zone() || old.service() != now.service() ||
-         old.metadata_hash != now.metadata_hash || old.metadata() != now.metadata();
-}
-
-}  // namespace
 
 /// A newer record of the same life was taken in.
 void membership::tell_of(row_id id, const record& before) {
-  if (differs(before, *shared_.table.at(id).subject)) {
+  if (!same_for_application(before, *shared_.table.at(id).subject)) {
     shared_.notify(event_kind::updated, id);
   } else {
     shared_.show_renewed(id);

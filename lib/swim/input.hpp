@@ -109,6 +109,7 @@ struct update_command {
   std::optional<std::string> metadata;
   std::optional<std::string> service;
   std::optional<endpoint> address{};  ///< Where we are reached from now on; the life is the same.
+  std::optional<service_map> services{};
 };
 
 /// Take a failed member for left, here and everywhere: its tombstone no longer asks to be contacted

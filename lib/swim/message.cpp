@@ -1,54 +1,13 @@
 #include "swim/message.hpp"
 
-#include <bit>
 #include <utility>
+
+#include "swim/encoded_size.hpp"
 
 namespace lifering::swim {
 namespace {
 
-// Protobuf's costs. A tag takes one byte, since all field numbers are below 16; a field of value
-// zero or without bytes isn't written at all. What belongs to one item is counted exactly, for
-// every byte here is one that no other news can use. What a packet has once is counted at its
-// largest: it may still change between the counting and the sending.
-constexpr std::size_t tag = 1;
-constexpr std::size_t any_varint64 = tag + 10;
-constexpr std::size_t any_varint32 = tag + 5;
-constexpr std::size_t any_fixed64 = tag + 8;
-constexpr std::size_t small = tag + 1;   // A flag or an enumeration.
-constexpr std::size_t prefix = tag + 3;  // Before up to 2 MiB.
-
-constexpr std::size_t varint_size(std::uint64_t value) noexcept {
-  return static_cast<std::size_t>(std::bit_width(value | 1) + 6) / 7;
-}
-
-constexpr std::size_t number(std::uint64_t value) noexcept {
-  return value == 0 ? 0 : tag + varint_size(value);
-}
-
-constexpr std::size_t flag(bool value) noexcept {
-  return value ? small : 0;
-}
-
-/// A message inside another one, also if it is empty.
-constexpr std::size_t nested(std::size_t size) noexcept {
-  return tag + varint_size(size) + size;
-}
-
-constexpr std::size_t bytes(std::string_view value) noexcept {
-  return value.empty() ? 0 : nested(value.size());
-}
-
-std::size_t address(const endpoint& value) noexcept {
-  return nested(nested(value.is_v4() ? 4 : 16) + number(value.port) + number(value.scope));
-}
-
-std::size_t content(const record& value) noexcept {
-  return bytes(value.name()) + number(value.epoch) + number(value.incarnation) +
-         address(value.address) + number(value.weight.thousandths()) +
-         flag(value.phase != member_phase::serving) + bytes(value.zone()) + bytes(value.service()) +
-         (value.metadata_hash == 0 ? bytes(value.metadata()) : 1 + any_fixed64) +
-         number(value.broadcasts) + value.unknown_fields().size();
-}
+using namespace encoded_size;
 
 constexpr std::size_t packed_fixed64(std::size_t count) noexcept {
   return prefix + 8 * count;
@@ -132,10 +91,6 @@ void packet::ask(std::uint64_t sequence, std::string_view target, std::uint64_t 
 void packet::ask_helper(std::uint64_t sequence, const record& target, std::uint32_t timeout_ms) {
   spare.assign(target.name());
   body = ping_request{sequence, std::move(spare), target.epoch, target.address, timeout_ms};
-}
-
-std::size_t size_bound(const record& value) noexcept {
-  return nested(content(value));
 }
 
 std::size_t size_bound(const update& value) noexcept {

@@ -276,7 +276,6 @@ struct packet {
 // Upper bounds of the encoded sizes, as pure functions, so that the protocol can fill a datagram
 // without knowing the codec. The codec's tests prove that no encoding exceeds them.
 
-std::size_t size_bound(const record& value) noexcept;
 std::size_t size_bound(const update& value) noexcept;
 std::size_t size_bound(const broadcast& value) noexcept;
 std::size_t size_bound(const view_row& value) noexcept;

@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <new>
+#include <optional>
 
 #include "base/check.hpp"
+#include "swim/encoded_size.hpp"
 
 namespace lifering::swim {
 namespace {
@@ -17,7 +19,63 @@ constexpr std::uint64_t finalise(std::uint64_t h) noexcept {  // MurmurHash3's 6
   return h;
 }
 
+std::string_view to_text(const std::string& value) noexcept {
+  return value;
+}
+
+/// Names and addresses alternate, sorted by name; one byte before each gives its length.
+std::string to_text(const service_map& value) {
+  LIFERING_CHECK(within_limits(value));
+  std::string text;
+  for (const auto& [name, address] : value)
+    text += static_cast<char>(name.size()) + name + static_cast<char>(address.size()) + address;
+  return text;
+}
+
+/// Removes one length byte and that many bytes from the front of `text`, and returns the latter.
+std::optional<std::string_view> take_counted(std::string_view& text) noexcept {
+  if (text.empty() || static_cast<unsigned char>(text.front()) >= text.size()) return std::nullopt;
+  const auto taken = text.substr(1, static_cast<unsigned char>(text.front()));
+  text.remove_prefix(1 + taken.size());
+  return taken;
+}
+
+/// Whether the gossiped fields that the application sets are equal.
+bool same_settings(const record& a, const record& b) noexcept {
+  for (const auto& about : text_descriptions) {
+    if (a.gossiped_text(about.field) != b.gossiped_text(about.field)) return false;
+  }
+  return a.address == b.address && a.weight == b.weight && a.phase == b.phase &&
+         a.metadata_hash == b.metadata_hash;
+}
+
 }  // namespace
+
+bool from_text(std::string_view text, std::string& value) {
+  value = text;
+  return true;
+}
+
+bool from_text(std::string_view text, service_map& value) {
+  value.clear();
+  for (std::string_view previous; !text.empty();) {
+    const auto name = take_counted(text);
+    const auto address = take_counted(text);
+    if (!name || !address || *name <= previous) return false;
+    value.emplace_hint(value.end(), *name, *address);
+    previous = *name;
+  }
+  return true;
+}
+
+bool within_limits(const service_map& services) noexcept {
+  std::size_t sum = 0;
+  for (const auto& [name, address] : services) {
+    if (name.empty() || name.size() > service_max || address.size() > service_max) return false;
+    sum += 2 + name.size() + address.size();
+  }
+  return sum <= services_max;
+}
 
 std::uint64_t hash_bytes(std::string_view bytes) noexcept {
   std::uint64_t h = 0xcbf29ce484222325u;
@@ -39,27 +97,28 @@ record::record(const record_fields& from) noexcept
       address(from.address),
       weight(from.weight),
       state(from.state),
-      phase(from.phase),
-      name_size_(static_cast<std::uint8_t>(from.name.size())),
-      zone_size_(static_cast<std::uint8_t>(from.zone.size())),
-      service_size_(static_cast<std::uint8_t>(from.service.size())),
-      metadata_size_(static_cast<std::uint16_t>(from.metadata.size())),
-      unknown_size_(static_cast<std::uint16_t>(from.unknown_fields.size())) {
-  char* end = reinterpret_cast<char*>(this + 1);
-  for (const auto* text :
-       {&from.name, &from.zone, &from.service, &from.metadata, &from.unknown_fields}) {
-    end = std::copy(text->begin(), text->end(), end);
-  }
-}
+      phase(from.phase) {}
 
 record_ptr make_record(const record_fields& from) {
-  LIFERING_CHECK(from.name.size() <= name_max && from.zone.size() <= zone_max &&
-                 from.service.size() <= service_max && from.metadata.size() <= metadata_max &&
-                 from.unknown_fields.size() <= unknown_fields_max);
-  const std::size_t texts = from.name.size() + from.zone.size() + from.service.size() +
-                            from.metadata.size() + from.unknown_fields.size();
-  void* const memory = ::operator new(sizeof(record) + texts);
-  return record_ptr(::new (memory) record(from));
+  LIFERING_CHECK(from.unknown_fields.size() <= unknown_fields_max);
+  std::size_t size = from.unknown_fields.size();
+  for_each_text<const member>(from, [&](const text_description& about, const auto& value) {
+    const std::size_t text_size = to_text(value).size();
+    LIFERING_CHECK(text_size <= about.size_max);
+    size += text_size;
+  });
+  auto* const made = ::new (::operator new(sizeof(record) + size)) record(from);
+  record_ptr owner(made);
+  std::size_t end = 0;
+  auto next_end = made->text_ends_.begin();
+  const auto append = [&](std::string_view text) {
+    end += text.copy(reinterpret_cast<char*>(made + 1) + end, text.size());
+    *next_end++ = static_cast<std::uint16_t>(end);
+  };
+  for_each_text<const member>(from,
+                              [&](const auto&, const auto& value) { append(to_text(value)); });
+  append(from.unknown_fields);
+  return owner;
 }
 
 void remove_owner(const record* of) noexcept {
@@ -69,26 +128,41 @@ void remove_owner(const record* of) noexcept {
 }
 
 bool operator==(const record& a, const record& b) noexcept {
-  const bool same_metadata =
-      a.metadata_hash == b.metadata_hash && (a.metadata_hash != 0 || a.metadata() == b.metadata());
-  return same_metadata && a.name() == b.name() && a.epoch == b.epoch &&
-         a.incarnation == b.incarnation && a.address == b.address && a.weight == b.weight &&
-         a.state == b.state && a.phase == b.phase && a.zone() == b.zone() &&
-         a.service() == b.service() && a.broadcasts == b.broadcasts &&
-         a.unknown_fields() == b.unknown_fields();
+  return a.epoch == b.epoch && a.incarnation == b.incarnation && a.state == b.state &&
+         a.broadcasts == b.broadcasts && a.unknown_fields() == b.unknown_fields() &&
+         same_settings(a, b);
+}
+
+bool same_for_application(const record& a, const record& b) noexcept {
+  return same_settings(a, b) && a.lacks_metadata() == b.lacks_metadata();
+}
+
+std::size_t size_bound(const record& value) noexcept {
+  using namespace encoded_size;
+  std::size_t sum = number(value.epoch) + number(value.incarnation) + address(value.address) +
+                    number(value.weight.thousandths()) +
+                    flag(value.phase != member_phase::serving) + number(value.broadcasts) +
+                    value.unknown_fields().size();
+  if (value.metadata_hash != 0) sum += tag + any_fixed64;
+  for (const auto& about : text_descriptions) {
+    const auto text = value.gossiped_text(about.field);
+    if (!text.empty()) sum += bytes(text) + (about.wire_number < 16 ? 0 : tag);
+  }
+  return nested(sum);
 }
 
 member to_member(const record& from) {
-  return {.name = std::string(from.name()),
-          .epoch = from.epoch,
-          .incarnation = from.incarnation,
-          .state = from.state,
-          .phase = from.phase,
-          .address = from.address,
-          .weight = from.weight,
-          .service = std::string(from.service()),
-          .zone = std::string(from.zone()),
-          .metadata = std::string(from.metadata())};
+  member made;
+  made.epoch = from.epoch;
+  made.incarnation = from.incarnation;
+  made.state = from.state;
+  made.phase = from.phase;
+  made.address = from.address;
+  made.weight = from.weight;
+  for_each_text(made, [&](const text_description& about, auto& value) {
+    from_text(from.text(about.field), value);
+  });
+  return made;
 }
 
 record_fields fields_of(const record& from) {
@@ -103,7 +177,7 @@ record_ptr believed(const record_ptr& from, std::uint64_t incarnation, member_st
   return make_record(newer);
 }
 
-std::uint64_t life_id(std::string_view name, std::uint64_t epoch) noexcept {
+std::uint64_t instance_id(std::string_view name, std::uint64_t epoch) noexcept {
   return digest_of(hash_bytes(name), epoch, 0);
 }
 

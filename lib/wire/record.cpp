@@ -1,4 +1,4 @@
-// Records and addresses, both ways.
+// Records and addresses to Protobuf messages and back.
 #include <algorithm>
 #include <lifering/weight.hpp>
 
@@ -14,6 +14,28 @@ constexpr std::size_t v6_size = 16;
 static_assert(static_cast<int>(member_phase::serving) == pb::PHASE_SERVING);
 static_assert(static_cast<int>(member_phase::joining) == pb::PHASE_JOINING);
 static_assert(static_cast<int>(member_phase::draining) == pb::PHASE_DRAINING);
+
+/// The generated getter and setter of one text field.
+struct text_accessors {
+  const std::string& (pb::Record::*get)() const;
+  std::string* (pb::Record::*set)();
+};
+
+constexpr text_accessors accessors_of(swim::text_field field) noexcept {
+  switch (field) {
+    case swim::text_field::name:
+      return {&pb::Record::name, &pb::Record::mutable_name};
+    case swim::text_field::zone:
+      return {&pb::Record::zone, &pb::Record::mutable_zone};
+    case swim::text_field::service:
+      return {&pb::Record::service, &pb::Record::mutable_service};
+    case swim::text_field::services:
+      return {&pb::Record::services, &pb::Record::mutable_services};
+    case swim::text_field::metadata:
+      return {&pb::Record::metadata, &pb::Record::mutable_metadata};
+  }
+  return {};
+}
 
 }  // namespace
 
@@ -45,20 +67,17 @@ decode_error read_endpoint(const pb::Endpoint& from, endpoint& to) {
 
 void write_record(const swim::record& from, pb::Record& to) {
   LIFERING_CHECK(!from.name().empty());
-  to.mutable_name()->assign(from.name());
   write_endpoint(from.address, *to.mutable_address());
-  // In messages of proto2 what is set takes room, also a zero.
+  // In proto2 a field that is set is encoded even if it is zero or empty.
   if (from.epoch != 0) to.set_epoch(from.epoch);
   if (from.incarnation != 0) to.set_incarnation(from.incarnation);
   if (!from.weight.owns_nothing()) to.set_weight_thousandths(from.weight.thousandths());
   if (from.phase != member_phase::serving) to.set_phase(static_cast<std::uint32_t>(from.phase));
-  if (!from.zone().empty()) to.mutable_zone()->assign(from.zone());
-  if (!from.service().empty()) to.mutable_service()->assign(from.service());
-  if (from.metadata_hash != 0) {
-    to.set_metadata_hash(from.metadata_hash);
-  } else if (!from.metadata().empty()) {
-    to.mutable_metadata()->assign(from.metadata());
+  for (const auto& about : swim::text_descriptions) {
+    const auto text = from.gossiped_text(about.field);
+    if (!text.empty()) (to.*accessors_of(about.field).set)()->assign(text);
   }
+  if (from.metadata_hash != 0) to.set_metadata_hash(from.metadata_hash);
   if (from.broadcasts != 0) to.set_broadcasts(from.broadcasts);
   if (!from.unknown_fields().empty()) {
     to.mutable_unknown_fields()->assign(from.unknown_fields());
@@ -71,24 +90,22 @@ decode_error read_record(const pb::Record& from, swim::record_ptr& to) {
   if (from.name().empty() || !weight || from.phase() > pb::Phase_MAX || twice) {
     return decode_error::bad_field;
   }
-  const bool fits = from.name().size() <= swim::name_max && from.zone().size() <= swim::zone_max &&
-                    from.service().size() <= swim::service_max &&
-                    from.metadata().size() <= swim::metadata_max &&
-                    from.unknown_fields().size() <= swim::unknown_fields_max;
-  if (!fits) return decode_error::over_limit;
+  if (from.unknown_fields().size() > swim::unknown_fields_max) return decode_error::over_limit;
   swim::record_fields value;
-  if (const auto error = read_endpoint(from.address(), value.address);
-      error != decode_error::none) {
-    return error;
-  }
-  value.name = from.name();
+  auto error = read_endpoint(from.address(), value.address);
+  swim::for_each_text<member>(value, [&](const swim::text_description& about, auto& field) {
+    const std::string& text = (from.*accessors_of(about.field).get)();
+    if (text.size() > about.size_max) {
+      error = decode_error::over_limit;
+    } else if (!swim::from_text(text, field)) {
+      error = decode_error::bad_field;
+    }
+  });
+  if (error != decode_error::none) return error;
   value.epoch = from.epoch();
   value.incarnation = from.incarnation();
   value.weight = *weight;
   value.phase = static_cast<member_phase>(from.phase());
-  value.zone = from.zone();
-  value.service = from.service();
-  value.metadata = from.metadata();
   value.metadata_hash = from.metadata_hash();
   value.broadcasts = from.broadcasts();
   value.unknown_fields = from.unknown_fields();

@@ -64,7 +64,7 @@ replay_guard::slot replay_guard::find(std::uint64_t id) const {
 
 replay_guard::verdict replay_guard::accept(std::string_view name, std::uint64_t epoch,
                                            std::uint64_t number) {
-  const auto id = swim::life_id(name, epoch);
+  const auto id = swim::instance_id(name, epoch);
   if (const slot known = find(id); known != none) {
     leave(known);
     enter(known);
@@ -102,13 +102,13 @@ void replay_guard::leave(slot which) {
 }
 
 void replay_guard::prove(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
-  const auto id = swim::life_id(name, epoch);
+  const auto id = swim::instance_id(name, epoch);
   const slot known = find(id);
   prove(known != none ? known : add(id), number);
 }
 
 void replay_guard::vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
-  const auto id = swim::life_id(name, epoch);
+  const auto id = swim::instance_id(name, epoch);
   const slot known = find(id);
   if (known == none && lives_.size() == lives_max_ && unproven_.back() == none) return;
   prove(known != none ? known : add(id), number);
@@ -124,12 +124,12 @@ void replay_guard::prove(slot which, std::uint64_t number) {
 }
 
 bool replay_guard::is_proven(std::string_view name, std::uint64_t epoch) const {
-  const slot known = find(swim::life_id(name, epoch));
+  const slot known = find(swim::instance_id(name, epoch));
   return known != none && lives_[known].proven;
 }
 
 std::uint64_t replay_guard::last_proven(std::string_view name, std::uint64_t epoch) const {
-  const slot known = find(swim::life_id(name, epoch));
+  const slot known = find(swim::instance_id(name, epoch));
   return known != none && lives_[known].proven ? lives_[known].window.highest() : 0;
 }
 

@@ -20,7 +20,9 @@ std::uint64_t content_of(const swim::record& from) {
                             from.address.bytes.size()));
   hash.add(from.address.port).add(from.weight.thousandths());
   hash.add(static_cast<std::uint64_t>(from.phase));
-  hash.add(from.zone()).add(from.service()).add(from.metadata()).add(from.unknown_fields());
+  for (const auto& about : swim::text_descriptions)
+    hash.add(from.text(about.field));
+  hash.add(from.unknown_fields());
   return hash.value();
 }
 

@@ -16,6 +16,7 @@ record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service
   made.name.assign(name, 'n');
   made.zone.assign(zone, 'z');
   made.service.assign(service, 's');
+  if (service != 0) made.services = {{std::string(service, 'k'), made.service}};
   made.metadata.assign(metadata, 'm');
   made.unknown_fields.assign(unknown, 'u');
   return made;
@@ -59,6 +60,7 @@ TEST_CASE("records are equal if all that they say is", "[swim][record]") {
   CHECK(differs([](record_fields& r) { r.name = "nnm"; }));
   CHECK(differs([](record_fields& r) { r.zone = "zz"; }));
   CHECK(differs([](record_fields& r) { r.service = ""; }));
+  CHECK(differs([](record_fields& r) { r.services["http"] = ""; }));
   CHECK(differs([](record_fields& r) { r.metadata = "mmmm"; }));
   CHECK(differs([](record_fields& r) { r.unknown_fields = "x"; }));
   CHECK(differs([](record_fields& r) { r.epoch = 9; }));
@@ -83,4 +85,20 @@ TEST_CASE("a member is believed as its record says, unless something newer is kn
   said.state = member_state::suspect;
   CHECK(to_member(*believed(kept, 6, member_state::suspect)) == said);
   CHECK(kept->incarnation == 4);
+}
+
+TEST_CASE("the application sees a change of any text, and none of the protocol's own fields",
+          "[swim][record]") {
+  const record_fields given = with_texts(3, 3, 3, 3, 3);
+  const record_ptr before = make_record(given);
+  record_fields changed = given;
+  changed.incarnation = changed.broadcasts = 9;
+  changed.unknown_fields = "x";
+  CHECK(same_for_application(*before, *make_record(changed)));
+  for_each_text<member>(changed, [&](const text_description& about, auto& value) {
+    value.clear();
+    CHECK(make_record(changed)->text(about.field).empty());
+    CHECK_FALSE(same_for_application(*before, *make_record(changed)));
+    changed = given;
+  });
 }

@@ -92,6 +92,24 @@ TEST_CASE("A record's texts are limited", "[wire]") {
   CHECK(outcome_of_record(record(raw_bytes(9, of_size(16385)))) == decode_error::over_limit);
 }
 
+TEST_CASE("Named services are whole pairs, sorted by name, and limited in sum", "[wire]") {
+  const auto outcome_of_services = [](std::initializer_list<std::string> parts,
+                                      std::size_t cut = 0) {
+    std::string text;
+    for (const auto& part : parts)
+      text += static_cast<char>(part.size()) + part;
+    return outcome_of_record(record(raw_bytes(17, text.substr(0, text.size() - cut))));
+  };
+  CHECK(outcome_of_services({"a", "", "b", "host:1"}) == decode_error::none);
+  CHECK(outcome_of_services({"a", "host:1"}, 1) == decode_error::bad_field);
+  CHECK(outcome_of_services({"a"}) == decode_error::bad_field);
+  CHECK(outcome_of_services({"", "host:1"}) == decode_error::bad_field);
+  CHECK(outcome_of_services({"b", "", "a", ""}) == decode_error::bad_field);
+  CHECK(outcome_of_services({"a", "", "a", ""}) == decode_error::bad_field);
+  CHECK(outcome_of_services({"a", of_size(255), "b", of_size(251)}) == decode_error::none);
+  CHECK(outcome_of_services({"a", of_size(255), "b", of_size(252)}) == decode_error::over_limit);
+}
+
 TEST_CASE("A record's unknown fields are limited in sum", "[wire]") {
   CHECK(outcome_of_record(record(raw_bytes(100, of_size(1020)))) == decode_error::none);
   CHECK(outcome_of_record(record(raw_bytes(100, of_size(1021)))) == decode_error::over_limit);

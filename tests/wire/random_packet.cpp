@@ -114,6 +114,7 @@ class maker {
     made.phase = static_cast<member_phase>(random_.below(3));
     made.zone = text(swim::zone_max);
     made.service = text(swim::service_max);
+    if (random_.chance(1, 3)) made.services = {{"http", text(200)}, {"rpc" + text(40), text(200)}};
     made.metadata = text(size_ == extent::small ? 64 : swim::metadata_max);
     if (random_.chance(1, 3)) made.metadata_hash = number();
     if (random_.chance(1, 4)) made.broadcasts = number();

@@ -1,0 +1,48 @@
+// How many bytes Protobuf takes for a field. A zero or an empty text takes none.
+//
+// Fields of an update are counted exactly, so that as many updates as possible fit in a datagram.
+// Fields that a packet has once are counted at their largest (`any_`), because they may still
+// change between counting and sending.
+#pragma once
+
+#include <bit>
+#include <cstddef>
+#include <cstdint>
+#include <lifering/endpoint.hpp>
+#include <string_view>
+
+namespace lifering::swim::encoded_size {
+
+inline constexpr std::size_t tag = 1;  // Field numbers from 16 on take one byte more.
+inline constexpr std::size_t any_varint64 = tag + 10;
+inline constexpr std::size_t any_varint32 = tag + 5;
+inline constexpr std::size_t any_fixed64 = tag + 8;
+inline constexpr std::size_t small = tag + 1;   // A flag or an enumeration.
+inline constexpr std::size_t prefix = tag + 3;  // Tag and length of up to 2 MiB.
+
+constexpr std::size_t varint_size(std::uint64_t value) noexcept {
+  return static_cast<std::size_t>(std::bit_width(value | 1) + 6) / 7;
+}
+
+constexpr std::size_t number(std::uint64_t value) noexcept {
+  return value == 0 ? 0 : tag + varint_size(value);
+}
+
+constexpr std::size_t flag(bool value) noexcept {
+  return value ? small : 0;
+}
+
+/// A message inside another one, also if it is empty.
+constexpr std::size_t nested(std::size_t size) noexcept {
+  return tag + varint_size(size) + size;
+}
+
+constexpr std::size_t bytes(std::string_view value) noexcept {
+  return value.empty() ? 0 : nested(value.size());
+}
+
+inline std::size_t address(const endpoint& value) noexcept {
+  return nested(nested(value.is_v4() ? 4 : 16) + number(value.port) + number(value.scope));
+}
+
+}  // namespace lifering::swim::encoded_size
