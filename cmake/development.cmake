@@ -41,6 +41,8 @@ if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
 endif()
 
 # Paths below the source tree are cached as relative ones, so that a clone in another folder finds what is there.
+# A unity build names its sources by absolute paths, which __FILE__ would put into every object.
+target_compile_options(lifering_development INTERFACE -fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=)
 find_program(LIFERING_CCACHE ccache)
 mark_as_advanced(LIFERING_CCACHE)
 if(LIFERING_CCACHE AND NOT DEFINED CMAKE_CXX_COMPILER_LAUNCHER)

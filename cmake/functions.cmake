@@ -26,7 +26,8 @@ function(lifering_floor name)
     CXX_EXTENSIONS OFF
     CXX_VISIBILITY_PRESET hidden
     VISIBILITY_INLINES_HIDDEN ON
-    POSITION_INDEPENDENT_CODE ON)
+    POSITION_INDEPENDENT_CODE ON
+    UNITY_BUILD_BATCH_SIZE 0)
   target_compile_options(${target} PRIVATE ${LIFERING_EXACT_FLOATS})
   # Generated sources aren't ours to tidy.
   foreach(source IN LISTS arg_SOURCES)

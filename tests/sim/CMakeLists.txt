@@ -41,7 +41,7 @@ target_include_directories(lifering_sim PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(lifering_sim
   PUBLIC lifering_base lifering_ring lifering_swim lifering_wire
   PRIVATE lifering_development)
-set_target_properties(lifering_sim PROPERTIES CXX_EXTENSIONS OFF)
+set_target_properties(lifering_sim PROPERTIES CXX_EXTENSIONS OFF UNITY_BUILD_BATCH_SIZE 0)
 
 # Its floors are objects, which it names all: it uses what isn't exported.
 add_executable(lifering-sim main.cpp)

@@ -13,10 +13,6 @@ using swim::evidence;
 /// Clusters up to this size have every row looked at after every step.
 constexpr node_id rows_at_once = 8;
 
-bool is_present(member_state state) noexcept {
-  return state == member_state::alive || state == member_state::suspect;
-}
-
 }  // namespace
 
 std::string_view broken_record(const std::optional<evidence>& before,

@@ -7,10 +7,6 @@
 namespace lifering::sim {
 namespace {
 
-bool is_present(member_state state) noexcept {
-  return state == member_state::alive || state == member_state::suspect;
-}
-
 }  // namespace
 
 std::string_view misplaced_event(event_kind kind, std::optional<member_state> before,

@@ -14,6 +14,10 @@
 
 namespace lifering::sim {
 
+inline bool is_present(member_state state) noexcept {
+  return state == member_state::alive || state == member_state::suspect;
+}
+
 /// What an event says about order: whether it may follow what was believed before. Empty: it may.
 std::string_view misplaced_event(event_kind kind, std::optional<member_state> before,
                                  member_state after) noexcept;
