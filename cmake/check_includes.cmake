@@ -9,7 +9,9 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring swim wire net cluster    the headers of that floor of lib/
+#   base ring compat swim wire net cluster    the headers of that floor of lib/
+#   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
+#   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
 #   asio protobuf spdlog sodium xxhash    the libraries from outside
 #   support sim catch benchmark        what only tests may see
 #   local     the file's own folder, where that isn't a floor
@@ -22,7 +24,8 @@ set(rules
   "include/lifering/ring.hpp     : std impure value"
   "include                       : std value"
   "lib/base                      : std impure system value base spdlog"
-  "lib/ring/compat/xxhash.cpp    : ring xxhash"
+  "lib/compat/xxhash.cpp         : compat xxhash"
+  "lib/compat                    : std impure value base compat compat_api ring_interface"
   "lib/ring                      : std impure system value base ring"
   "lib/swim                      : std value base swim"
   "lib/wire                      : std value base swim wire protobuf sodium"
@@ -33,7 +36,8 @@ set(rules
   "tests/support                 : std impure system local support catch"
   "tests/base                    : std impure system value base local support catch"
   "tests/ring                    : std impure system value base ring local support catch"
-  "tests/stress                  : std impure system value base ring local support catch"
+  "tests/compat                  : std impure system value base ring compat compat_api local support catch"
+  "tests/stress                  : std impure system value base ring compat_api local support catch"
   "tests/model                   : std impure system value base ring local support catch"
   "tests/swim                    : std impure system value base swim local support catch"
   "tests/wire                    : std impure system value base swim wire local support catch protobuf sodium"
@@ -46,7 +50,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers compat config endpoint error event hash keyring member options placement ring transport weight)
+set(value_headers config endpoint error event hash keyring member options placement ring transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -59,6 +63,10 @@ function(kind_of include own_folder out)
     set(kind "relative")
   elseif(path MATCHES "\\.pb\\.h$" OR path MATCHES "^google/protobuf/")
     set(kind "protobuf")
+  elseif(path STREQUAL "lifering/compat.hpp")
+    set(kind "compat_api")
+  elseif(path STREQUAL "ring/foreign.hpp")
+    set(kind "ring_interface")
   elseif(path MATCHES "^lifering/")
     set(kind "public")
     if(name IN_LIST value_headers)
@@ -70,7 +78,7 @@ function(kind_of include own_folder out)
     set(kind "xxhash")
   elseif(path MATCHES "^catch2/" OR path STREQUAL "support/catch.hpp")
     set(kind "catch")
-  elseif(include MATCHES "^\"(base|ring|swim|wire|net|cluster|support|sim)/")
+  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|cluster|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")
@@ -97,6 +105,12 @@ function(kinds_allowed_in file out)
     if(is_about)
       if("public" IN_LIST kinds)
         list(APPEND kinds value)
+        if(NOT file MATCHES "^lib/")
+          list(APPEND kinds compat_api)
+        endif()
+      endif()
+      if("ring" IN_LIST kinds)
+        list(APPEND kinds ring_interface)
       endif()
       set(${out} ${kinds} PARENT_SCOPE)
       return()

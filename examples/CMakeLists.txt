@@ -8,7 +8,7 @@ foreach(program hello_cluster shard_cache tenant_router)
 endforeach()
 
 if(LIFERING_COMPAT)
-  lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp)
+  lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat)
 endif()
 
 # Speaks HTTP and JSON, which nothing else here does.

@@ -19,23 +19,17 @@ endforeach()
 foreach(header asio cluster config endpoint error event hash keyring lifering member options placement ring transport weight)
   list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/${header}.hpp)
 endforeach()
-if(LIFERING_COMPAT)
-  list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/compat.hpp)
-endif()
 target_sources(lifering PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${public_headers})
 
 target_compile_features(lifering PUBLIC cxx_std_20)
 target_compile_definitions(lifering PUBLIC
   ${asio_definitions}
-  $<$<BOOL:${BUILD_SHARED_LIBS}>:LIFERING_SHARED>
-  $<$<BOOL:${LIFERING_COMPAT}>:LIFERING_COMPAT>)
+  $<$<BOOL:${BUILD_SHARED_LIBS}>:LIFERING_SHARED>)
 
 # Asio and the threads show in the public headers; whatever else a floor links stays inside.
 get_property(links GLOBAL PROPERTY LIFERING_FLOOR_LINKS)
 list(REMOVE_DUPLICATES links)
 list(REMOVE_ITEM links lifering::asio Threads::Threads)
-# A header that only sources include: whoever links the static library needn't find it.
-list(TRANSFORM links REPLACE "^(lifering::xxhash)$" "$<BUILD_INTERFACE:\\1>")
 target_link_libraries(lifering
   PUBLIC lifering::asio Threads::Threads
   PRIVATE ${links} $<BUILD_INTERFACE:lifering_development>)
@@ -50,3 +44,7 @@ set_target_properties(lifering PROPERTIES
   LINKER_LANGUAGE CXX
   VERSION ${PROJECT_VERSION}
   SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR})
+
+if(LIFERING_COMPAT)
+  add_subdirectory(compat)
+endif()

@@ -1,2 +1,3 @@
 lifering_program(lifering-agent SOURCES arguments.cpp commands.cpp json.cpp keys.cpp main.cpp output.cpp
-  traps.cpp)
+  traps.cpp
+  LINKS $<TARGET_NAME_IF_EXISTS:lifering::compat>)

@@ -44,7 +44,6 @@ commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave
   --vnodes N          classic, mixed: points of a node of weight 1 (default 150)
   --label L           classic, mixed: what is hashed for a point (default {node}#{i})
   --segments K        slots: 2^K segments (default 18)
-  --cap E             slots: no node owns more than 1 + E of its fair share, as 0.05 (default: no cap)
   --log LEVEL         debug, info (default), warning, error or off
   --not-ready         own no keys until the command ready
   --quit-on-eof       quit when stdin ends
@@ -91,19 +90,6 @@ problem_text read_number(std::string_view flag, std::string_view text, Number& t
   if (error == std::errc{} && end == text.data() + text.size()) return std::nullopt;
   return std::string(flag) + " takes a whole number up to " +
          std::to_string(std::numeric_limits<Number>::max()) + ", not " + in_quotes(text);
-}
-
-/// A decimal with up to three places, in thousandths.
-problem_text read_cap(std::string_view text, std::uint32_t& to) {
-  const std::size_t point = text.find('.');
-  std::string digits(text.substr(0, point));
-  std::string places(point == std::string_view::npos ? "" : text.substr(point + 1));
-  const bool ends_well = point == std::string_view::npos || !places.empty();
-  if (ends_well && places.size() <= 3 && !digits.empty() && digits.size() < 4) {
-    places.resize(3, '0');
-    if (!read_number("--cap", digits + places, to) && to <= 10'000) return std::nullopt;
-  }
-  return "--cap takes 0 for none, or up to 10 with at most three decimals, not " + in_quotes(text);
 }
 
 problem_text read_weight(std::string_view text, lifering::weight& to) {
@@ -231,8 +217,6 @@ constexpr flag flags[] = {
      [](std::string_view value, arguments& to) {
        return read_number("--segments", value, to.options.placement.segments);
      }},
-    {"--cap", [](std::string_view value,
-                 arguments& to) { return read_cap(value, to.options.placement.cap); }},
     {"--log",
      [](std::string_view value, arguments& to) { return read_level(value, to.options.level); }},
 };

@@ -70,9 +70,8 @@ void read_placement(const std::string& text, lifering::placement_options& placem
   }
   const std::string name = text.substr(0, text.find(':'));
   if (lifering::parse_placement(name)) {
-    throw usage_error(
-        "placement " + name +
-        " takes no options after a colon; use --vnodes, --label, --segments or --cap");
+    throw usage_error("placement " + name +
+                      " takes no options after a colon; use --vnodes, --label or --segments");
   }
   std::string words = "classic, mixed or slots";
 #if defined(LIFERING_COMPAT)
@@ -91,24 +90,6 @@ void read_placement(const std::string& text, lifering::placement_options& placem
   throw usage_error("placement \"" + name + "\" is unknown; use " + words);
 }
 
-/// A part of the fair share, in thousandths.
-std::uint32_t read_cap(const std::string& text) {
-  const std::size_t point = std::min(text.find('.'), text.size());
-  std::string places = text.substr(std::min(point + 1, text.size()));
-  const bool is_short = point > 0 && point <= 2 && places.size() <= 3;
-  const bool ends_well = point == text.size() || !places.empty();
-  places.resize(3, '0');
-  const std::string digits = text.substr(0, point) + places;
-  std::uint32_t part = 0;
-  const char* end = digits.data() + digits.size();
-  const auto [stopped, error] = std::from_chars(digits.data(), end, part);
-  if (!is_short || !ends_well || error != std::errc{} || stopped != end || part > 10'000) {
-    throw usage_error("cap is \"" + text +
-                      "\"; use 0 for none or a part such as 0.05, 0.001 to 10");
-  }
-  return part;
-}
-
 }  // namespace
 
 lifering::placement_options default_placement() {
@@ -124,8 +105,6 @@ bool take_placement_flag(arguments& args, lifering::placement_options& placement
     placement.label = args.value();
   } else if (args.flag() == "--segments") {
     placement.segments = args.number();
-  } else if (args.flag() == "--cap") {
-    placement.cap = read_cap(args.value());
   } else {
     return false;
   }

@@ -44,7 +44,7 @@ class arguments {
 /// That of a cluster which is told none, so that both name the same owners.
 lifering::placement_options default_placement();
 
-/// Takes a flag that describes a placement (--placement, --vnodes, --label, --segments, --cap);
+/// Takes a flag that describes a placement (--placement, --vnodes, --label, --segments);
 /// false if it is another one.
 bool take_placement_flag(arguments& args, lifering::placement_options& placement);
 

@@ -1,5 +1,6 @@
 // Placements that agree, key for key, with the systems around a service: what nginx, HAProxy, a
 // memcached client, Envoy, Redis Cluster or a Kafka producer says of a key, a ring says too.
+// A library of its own: link `lifering::compat`, or `lifering-compat` with pkg-config.
 //
 //     lifering::compat::haproxy proxy;                     // hash-type consistent
 //     lifering::hash_ring ring{proxy.placement()};
@@ -14,7 +15,7 @@
 // clusters work alike. It differs where the other system does. Two of its promises may be weaker
 // than ours: a change of one node may move keys of others (ketama with weights, envoy_ring, maglev,
 // every modulo), and a node may own nothing (a weight that rounds to no point). And it is always
-// built from nothing, which takes longer than our changes do. The page lib/ring/compat/README.md
+// built from nothing, which takes longer than our changes do. The page lib/compat/README.md
 // has figures.
 //
 // The key is what the other system hashes, after whatever it does first: URI slices, header rules

@@ -13,8 +13,8 @@ namespace lifering {
 ///
 /// Computed in hardware where the processor can, chosen once at run time: carry-less multiplication
 /// on x86-64, the CRC instructions on ARMv8, eight tables elsewhere. (The `crc32` instruction of
-/// SSE4.2 is of no use here: it computes another polynomial.) All ways give the same values, and
-/// none reads outside the given bytes.
+/// SSE4.2 is of no use here: it computes another polynomial.) All implementations give the same
+/// values, and none reads outside the given bytes.
 ///
 /// Safe from any thread, wait-free, allocates nothing. The empty string gives 0.
 LIFERING_API std::uint32_t crc32(std::string_view bytes) noexcept;

@@ -16,7 +16,7 @@
 #include <lifering/transport.hpp>
 #include <lifering/weight.hpp>
 
-// Defined for whoever uses a library that was built with the placements of other systems.
+// Defined for programs that link lifering::compat.
 #if defined(LIFERING_COMPAT)
 #include <lifering/compat.hpp>
 #endif

@@ -25,14 +25,14 @@ class foreign_rule;
 
 /// Our three rules, and those of other systems. Weighted nodes own shares in proportion to their
 /// weights in each of our own, and a change of one node's weight moves keys only to that node or
-/// from it (not so with a cap).
+/// from it.
 enum class placement_kind : std::uint8_t {
   /// The ring that most programs have: each node puts `vnodes` points on a circle of 2^32 at the
   /// hash of its label ("name#0", "name#1", ...); a key belongs to the first point at or after its
   /// own hash. Choose it to agree with other programs, with the very names that those use (often
   /// `ip:port`). Shares are uneven: the busiest of 100 nodes easily gets twice its share, since
   /// CRC-32 is linear. For the same reason short keys that are alike, such as partition numbers,
-  /// fall close together: of 64 such keys 16 nodes share, some 5 nodes get none (`slots`: 0.3).
+  /// fall close together: 64 such keys leave about 5 of 16 nodes idle (`slots`: 0.3).
   classic,
 
   /// The same with mix32() over the hash of points and of keys: shares spread as those of random
@@ -41,7 +41,7 @@ enum class placement_kind : std::uint8_t {
 
   /// 2^segments equal segments of the circle, each owned by the node that scores highest for it
   /// (weighted rendezvous hashing). A lookup is a hash and one table read; shares are within a few
-  /// per cent, or under a chosen cap; a join touches only the segments that it wins, a leave only
+  /// per cent; a join touches only the segments that it wins, a leave only
   /// those that were held. The default of a cluster.
   slots,
 
@@ -111,11 +111,6 @@ struct LIFERING_API placement_options {
   /// growing cluster would reshuffle its keys.
   std::uint32_t segments = 18;
 
-  /// `slots`: no node owns more than its fair share and this many thousandths of it (50: at most
-  /// 1.05 times the fair share, rounded to whole segments). 0: no cap; at most 10,000. A cap trades
-  /// movement and build time for evenness: see the table in the README.
-  std::uint32_t cap = 0;
-
   /// Replaces CRC-32 for keys, and for the points of `classic` and `mixed`. Null: CRC-32.
   hash_function hash = nullptr;
 
@@ -123,12 +118,12 @@ struct LIFERING_API placement_options {
   /// hash, 0 without; take any random number and keep it.
   std::uint64_t hash_id = 0;
 
-  /// `foreign`: whose rule.
+  /// `foreign`: the other system's rule, made by <lifering/compat.hpp>.
   foreign_placement foreign{};
 
   static placement_options classic();  ///< 150 points a node, labels `{node}#{i}`.
   static placement_options mixed();    ///< 150 points a node, mixed.
-  static placement_options slots();    ///< 2^18 segments, no cap.
+  static placement_options slots();    ///< 2^18 segments.
 
   /// What is wrong, in one sentence that names the value and what would be right, or nothing.
   std::optional<problem> validate() const;
@@ -139,8 +134,8 @@ struct LIFERING_API placement_options {
   /// the header of the placement says, as a cluster can't refuse what its members are.
   std::optional<problem> validate(std::span<const ring_node> nodes) const;
 
-  /// What would surprise whoever uses the placement with these nodes, a sentence each: labels that
-  /// say two things, nodes that get no key. With `slots` it takes the time of a build.
+  /// A sentence for each surprise that the placement has with these nodes: labels that two nodes
+  /// share, nodes that get no key. With `slots` it takes the time of a build.
   std::vector<std::string> warnings(std::span<const ring_node> nodes) const;
 
   /// The placement in a word or, for another system's, as foreign_placement::text().

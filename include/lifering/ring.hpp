@@ -43,20 +43,38 @@ namespace lifering {
 
 namespace ring_detail {
 class snapshot;
-class ring_core;
+class ring_writer;
 }  // namespace ring_detail
 
-/// A node of the ring, all that decides who owns what.
+/// A node of the ring. Names and weights decide the owners, zones the further replicas.
 struct ring_node {
   std::string name;           ///< 1 to 255 bytes, any values; what the ring hashes.
   lifering::weight weight{};  ///< Its share against the others; 0 owns nothing.
   std::string zone{};         ///< Failure domain, up to 64 bytes, may be empty.
 
+  /// Which instance of that name this is: in a cluster, member::epoch. A new epoch means a restart,
+  /// after which the node has lost what it held in memory. It moves no key and is not part of the
+  /// fingerprint, but it is published as a new state, and diff() reports it.
+  std::uint64_t epoch = 0;
+
   friend bool operator==(const ring_node&, const ring_node&) = default;
 };
 
-/// Says of a node whether to pass it over. Refers to a callable `bool(const ring_node&)`, which
-/// must outlive the call that it is given to; it is called from within that call only.
+/// Whether two owners, usually of one key in two states, have the same name and epoch, or are both
+/// null.
+inline bool same_instance(const ring_node* a, const ring_node* b) noexcept {
+  return a == nullptr || b == nullptr ? a == b : a->epoch == b->epoch && a->name == b->name;
+}
+
+/// When diff() takes two owners for the same.
+enum class diff_by : std::uint8_t {
+  name,      ///< Equal names: a restart moves nothing. For routing, and for data on disk.
+  instance,  ///< same_instance(): all ranges of a restarted node count as moved. For data in
+             ///< memory.
+};
+
+/// A predicate that is true for the nodes to skip. Refers to a callable `bool(const ring_node&)`,
+/// which must outlive the call that it is given to; it is called from within that call only.
 class node_filter {
  public:
   template <class Skip>
@@ -97,6 +115,12 @@ class node_load {
 
 class ring_diff;
 class ring_snapshot;
+class ring_table;
+
+/// Compares two states, of one ring or of two, also with different placements. Takes time and
+/// memory in proportion to the rings; keep it off the request path.
+LIFERING_API ring_diff diff(const ring_table& before, const ring_table& after,
+                            diff_by identity = diff_by::name);
 
 /// The questions that can be asked of one state of a ring. All answers of one object are from the
 /// same state; every pointer to a node that it returns lives as long as the object (or any other
@@ -106,7 +130,7 @@ class ring_snapshot;
 /// allocates nothing and doesn't throw.
 class LIFERING_API ring_table {
  public:
-  // Who owns a key.
+  // Owners.
 
   /// The owner of a key, or null: an empty key has no owner, and nobody owns anything in a ring
   /// without nodes of positive weight. Constant time, but for circles on which very many points
@@ -118,6 +142,11 @@ class LIFERING_API ring_table {
   /// reads overlap. `out` must be as long as `keys` (checked).
   void owner(std::span<const std::string_view> keys,
              std::span<const ring_node*> out) const noexcept;
+
+  /// The index of the key's owner in nodes(), or nothing where owner() is null: for arrays of your
+  /// own, such as a connection for each node. Indexes hold for this state only, so keep the array
+  /// with the snapshot that it was made for.
+  std::optional<std::size_t> owner_index(std::string_view key) const noexcept;
 
   /// A key's place on the circle of 2^32: its CRC-32 or custom hash, mixed in `mixed` and `slots`.
   /// In a foreign placement, the other system's hash or slot as a place; of a 64-bit hash the upper
@@ -131,7 +160,7 @@ class LIFERING_API ring_table {
   /// Whether the node of that name owns the key.
   bool owns(std::string_view name, std::string_view key) const noexcept;
 
-  // Who holds the replicas.
+  // Replicas.
 
   /// The first n distinct nodes in the key's preference order, fewer if the ring has fewer; none
   /// for an empty key. The first is `owner(key)`; the list for n is a prefix of the list for n + 1.
@@ -139,14 +168,15 @@ class LIFERING_API ring_table {
   /// Preference is clockwise order (classic, mixed) or order of score (slots). With zones it is
   /// taken in rounds: the first node of each zone in that order, then the second of each, and so
   /// on, so that any number of replicas is spread over the zones as evenly as can be: 4 over 2
-  /// zones are 2 and 2. A zone that has no more nodes is passed over, so a zone of one node holds
-  /// one replica of each key; nodes without a zone count as one zone.
+  /// zones are 2 and 2. A zone that has no more nodes is passed over, so 4 over zones of 1 and 9
+  /// nodes are 1 and 3. Nodes without a zone count as one zone. The owner follows the weights
+  /// alone, but replicas follow the zones: nodes of a small zone hold more of them, and the only
+  /// node of a zone holds every key once n reaches the number of zones.
   ///
   /// When a node or a zone goes, each replica that it held is taken over by one other node, and the
-  /// others stay. Without zones and without a cap the list just closes up: the second takes over
+  /// others stay. Without zones the list just closes up: the second takes over
   /// from the first. With zones the new owner may be another node, as the first's zone becomes
-  /// free; with a cap the owner comes first, though it may not be the highest score, and where its
-  /// keys go is decided by the capacity of others too.
+  /// free.
   ///
   /// `slots` take time in proportion to the nodes; `classic` and `mixed` to the points passed; with
   /// zones, each node passed is compared with those before it. Writes to `out` and returns how
@@ -161,6 +191,11 @@ class LIFERING_API ring_table {
   /// The same as a vector.
   std::vector<const ring_node*> owners(std::string_view key, std::size_t n) const;
   std::vector<const ring_node*> owners(std::string_view key, std::size_t n, node_filter skip) const;
+
+  /// The preference list of a place, for callers that keep hashes or walk the ranges of a diff():
+  /// `owners_at(place(key), n) == owners(key, n)` for every key but the empty one.
+  std::size_t owners_at(std::uint32_t place, std::span<const ring_node*> out) const;
+  std::vector<const ring_node*> owners_at(std::uint32_t place, std::size_t n) const;
 
   /// Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018): the first node
   /// in the order of owners() whose load is below `factor` thousandths of its fair share of
@@ -178,7 +213,7 @@ class LIFERING_API ring_table {
   const ring_node* pick(std::string_view key, node_load load,
                         std::uint32_t factor) const LIFERING_LIFETIMEBOUND;
 
-  // What the ring is.
+  // Nodes, size and identity.
 
   /// All nodes, sorted by name (unsigned bytes), those of weight 0 among them.
   std::span<const ring_node* const> nodes() const noexcept LIFERING_LIFETIMEBOUND;
@@ -205,15 +240,28 @@ class LIFERING_API ring_table {
 
   const placement_options& placement() const noexcept;
 
-  /// A node's exact part of the circle, of 2^32 in all; 0 for an unknown name. Takes time in
-  /// proportion to the ring.
+  /// Each node's exact part of the circle, of 2^32 in all, in the order of nodes(). One pass over
+  /// the ring; allocates 8 bytes a point meanwhile.
+  std::vector<std::uint64_t> shares() const;
+
+  /// One node's part, 0 for an unknown name. Costs as much as shares().
   std::uint64_t share(std::string_view name) const;
+
+  // Other states.
+
+  /// The state that this one would become if the node joined, or replaced the node of its name: for
+  /// example to fetch its keys before it is ready. Publishes nothing, and keeps this version().
+  /// Costs as much as hash_ring::add(), and throws std::system_error for an invalid node likewise.
+  ring_snapshot with(const ring_node& node) const;
+
+  /// Likewise if the node of that name left; this very state if there is none.
+  ring_snapshot without(std::string_view name) const;
 
   /// An owning handle on the same state, to keep. An atomic increment on shared memory.
   ring_snapshot keep() const;
 
  protected:
-  friend LIFERING_API ring_diff diff(const ring_table& before, const ring_table& after);
+  friend ring_diff diff(const ring_table& before, const ring_table& after, diff_by identity);
 
   explicit ring_table(const ring_detail::snapshot* state) noexcept : state_(state) {}
   ~ring_table() = default;
@@ -237,12 +285,12 @@ class LIFERING_API ring_table {
 class LIFERING_API ring_view : public ring_table {
  public:
   ring_view(ring_view&& other) noexcept
-      : ring_table(other), slot_(std::exchange(other.slot_, nullptr)) {}
+      : ring_table(other), hazard_(std::exchange(other.hazard_, nullptr)) {}
   ring_view& operator=(ring_view&& other) noexcept {
     if (this != &other) {
       release();
       state_ = other.state_;
-      slot_ = std::exchange(other.slot_, nullptr);
+      hazard_ = std::exchange(other.hazard_, nullptr);
     }
     return *this;
   }
@@ -250,24 +298,28 @@ class LIFERING_API ring_view : public ring_table {
 
  private:
   friend class hash_ring;
-  ring_view(const ring_detail::snapshot* state, std::atomic<const void*>* slot) noexcept
-      : ring_table(state), slot_(slot) {}
+  ring_view(const ring_detail::snapshot* state, std::atomic<const void*>* hazard) noexcept
+      : ring_table(state), hazard_(hazard) {}
 
   void release() noexcept {
-    if (slot_ != nullptr) {
+    if (hazard_ != nullptr) {
       // (3) Release: what this thread read of the state comes before its reuse by a writer that
-      // finds the slot empty. Pairs with the acquire load (4) of publication::collect.
-      slot_->store(nullptr, std::memory_order_release);
-      slot_ = nullptr;
+      // finds the hazard pointer null. Pairs with the acquire load (4) of publication::collect.
+      hazard_->store(nullptr, std::memory_order_release);
+      hazard_ = nullptr;
     }
   }
 
-  std::atomic<const void*>* slot_;
+  std::atomic<const void*>* hazard_;
 };
 
 /// A state with shared ownership: copyable, may outlive its hash_ring. For use off the request
-/// path, such as diff() or a report.
+/// path, such as diff() or a report. One that was moved from may only be destroyed or assigned to.
 class LIFERING_API ring_snapshot : public ring_table {
+ public:
+  /// A ring without nodes, of the classic placement and version 0.
+  ring_snapshot();
+
  private:
   friend class ring_table;
   explicit ring_snapshot(std::shared_ptr<const ring_detail::snapshot> state) noexcept
@@ -287,7 +339,7 @@ struct moved_range {
   std::uint64_t size() const noexcept { return std::uint64_t{to} - from + 1; }
 };
 
-/// What moved between two states, by name of the owner. Holds both states, so that the nodes in its
+/// The ranges that changed owner between two states. Holds both states, so that the nodes in its
 /// ranges live as long as it.
 class LIFERING_API ring_diff {
  public:
@@ -296,38 +348,39 @@ class LIFERING_API ring_diff {
   std::span<const moved_range> ranges() const& noexcept { return ranges_; }
   std::span<const moved_range> ranges() && = delete;  // They would not outlive the statement.
 
-  /// The ranges that a node gains, or gives up, for one that hands data over.
+  /// The ranges that a node gains, or loses: the data that it must fetch, or hand over.
   std::vector<moved_range> moved_to(std::string_view name) const&;
   std::vector<moved_range> moved_to(std::string_view name) && = delete;
   std::vector<moved_range> moved_from(std::string_view name) const&;
   std::vector<moved_range> moved_from(std::string_view name) && = delete;
 
+  /// The nodes of the later state that the earlier state has with another epoch, sorted by name.
+  std::span<const ring_node* const> restarted() const& noexcept { return restarted_; }
+  std::span<const ring_node* const> restarted() && = delete;
+
   /// The sum of all ranges, of 2^32 in all.
   std::uint64_t moved() const noexcept;
 
  private:
-  friend LIFERING_API ring_diff diff(const ring_table& before, const ring_table& after);
+  friend ring_diff diff(const ring_table& before, const ring_table& after, diff_by identity);
   ring_diff(ring_snapshot before, ring_snapshot after) noexcept
       : before_(std::move(before)), after_(std::move(after)) {}
 
   ring_snapshot before_;
   ring_snapshot after_;
   std::vector<moved_range> ranges_;
+  std::vector<const ring_node*> restarted_;
 };
 
-/// Compares two states, of one ring or of two, also with different placements. Takes time and
-/// memory in proportion to the rings; keep it off the request path.
-LIFERING_API ring_diff diff(const ring_table& before, const ring_table& after);
-
-/// What a change did.
+/// The result of a change of a hash_ring.
 struct ring_change {
-  bool changed = false;       ///< False: the nodes were so already, nothing was published.
-  std::uint64_t version = 0;  ///< Of the state that now holds, as is the fingerprint.
+  bool changed = false;       ///< False: the nodes were the same, so nothing was published.
+  std::uint64_t version = 0;  ///< Of the current state, like the next two.
   std::uint64_t fingerprint = 0;
   std::size_t nodes = 0;
   std::uint64_t moved = 0;  ///< How much of the circle changed owner, exactly, of 2^32.
 
-  /// The same as a share, 0 to 1; for people.
+  /// The same as a share, 0 to 1; for display.
   double moved_share() const noexcept { return static_cast<double>(moved) / 4294967296.0; }
 };
 
@@ -340,8 +393,8 @@ struct ring_change {
 /// the ring as it was.
 ///
 /// A join or leave takes time in proportion to the bytes of the ring (a copy), a batch about one
-/// build at the most: put many changes into one assign(). With a cap, and in a foreign placement,
-/// every change is a build.
+/// build at the most: put many changes into one assign(). In a foreign placement every join or
+/// leave is a build. A change of zones or epochs alone copies only the nodes.
 class LIFERING_API hash_ring {
  public:
   /// An empty ring with the classic placement, 150 points a node: the ring that most programs have.
@@ -404,7 +457,7 @@ class LIFERING_API hash_ring {
   const placement_options& placement() const noexcept;
 
  private:
-  std::unique_ptr<ring_detail::ring_core> core_;
+  std::unique_ptr<ring_detail::ring_writer> writer_;
 };
 
 }  // namespace lifering

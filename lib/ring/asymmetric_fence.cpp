@@ -18,21 +18,21 @@ constinit std::atomic<bool> asymmetric_fence::membarrier_works_{false};
 namespace {
 
 #if defined(__linux__)
-bool command(int which) noexcept {
+bool membarrier(int which) noexcept {
   return ::syscall(SYS_membarrier, which, 0U, 0) == 0;
 }
 
-bool enrol() noexcept {
-  return command(MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED);
+bool register_process() noexcept {
+  return membarrier(MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED);
 }
 
 bool barrier() noexcept {
-  // A child made by fork() may have to enrol again.
-  return command(MEMBARRIER_CMD_PRIVATE_EXPEDITED) ||
-         (errno == EPERM && enrol() && command(MEMBARRIER_CMD_PRIVATE_EXPEDITED));
+  // A child made by fork() may have to register again.
+  return membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) ||
+         (errno == EPERM && register_process() && membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED));
 }
 #else
-bool enrol() noexcept {
+bool register_process() noexcept {
   return false;
 }
 bool barrier() noexcept {
@@ -43,14 +43,14 @@ bool barrier() noexcept {
 }  // namespace
 
 void asymmetric_fence::prepare() noexcept {
-  static const bool works = enrol() && barrier();
+  static const bool works = register_process() && barrier();
   membarrier_works_.store(works, std::memory_order_relaxed);
 }
 
 void asymmetric_fence::heavy() noexcept {
   full();
   if (membarrier_works_.load(std::memory_order_relaxed)) {
-    // Readers rely on it already, so there is no way on without it.
+    // Readers already omit their fence, so going on without the barrier would be unsafe.
     LIFERING_CHECK(barrier());
   }
 }

@@ -1,4 +1,4 @@
-// A fence that is cheap on the side that runs often and dear on the side that runs seldom.
+// A fence that is cheap on the side that runs often and costly on the side that runs seldom.
 //
 // A reader must make its pin visible before it looks at the current state again; a writer must make
 // the new state visible before it looks at the pins. Between a store and a later load, processors
@@ -13,7 +13,7 @@ namespace lifering::ring_detail {
 
 class asymmetric_fence {
  public:
-  /// Finds out, once, what the system offers. Whoever publishes calls it before anybody reads.
+  /// Registers the process for membarrier, once. A publication calls it before its first reader.
   static void prepare() noexcept;
 
   /// The reader's side. Keeps the order of the stores before and the loads after it, as seen by a
@@ -28,9 +28,6 @@ class asymmetric_fence {
 
   /// The writer's side.
   static void heavy() noexcept;
-
-  /// Whether readers are spared the fence; for reports and tests.
-  static bool is_asymmetric() noexcept { return membarrier_works_.load(std::memory_order_relaxed); }
 
   /// A fence on both sides, where the kernel doesn't help.
   static void full() noexcept;

@@ -1,5 +1,4 @@
-// How long a change of a ring will take, before it is made: for whoever must decide which thread
-// makes it.
+// An estimate of how long a change of a ring will take, by which a cluster chooses its thread.
 #pragma once
 
 #include <chrono>

@@ -1,4 +1,4 @@
-// CRC-32 by tables, the portable way, and the choice among all ways.
+// CRC-32 by tables, the portable implementation, and the choice among all implementations.
 #include "ring/crc32.hpp"
 
 #include <array>
@@ -72,8 +72,8 @@ namespace {
 
 std::uint32_t first_call(std::uint32_t crc, const char* bytes, std::size_t size);
 
-// The way in use. It starts as a function that chooses, so that a hash is right even inside
-// another file's static initialisation; every thread that chooses chooses the same.
+// The implementation in use. It starts as a function that chooses, so that a hash is right even
+// inside another file's static initialisation; every thread that chooses chooses the same.
 constinit std::atomic<crc32_function> in_use{first_call};
 
 std::uint32_t first_call(std::uint32_t crc, const char* bytes, std::size_t size) {

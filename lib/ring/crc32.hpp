@@ -1,4 +1,4 @@
-// The ways to compute CRC-32 (IEEE), each usable alone so that tests can hold them against each
+// The implementations of CRC-32 (IEEE), each usable alone so that tests can hold them against each
 // other. `lifering::crc32` runs the best one that this processor has.
 #pragma once
 
@@ -24,7 +24,7 @@ struct crc32_path {
   bool (*supported)() noexcept;
 };
 
-/// All ways compiled in, the best one first; the last is portable and always supported.
+/// All implementations compiled in, the best one first; the last is portable and always supported.
 std::span<const crc32_path> crc32_paths() noexcept;
 
 /// The first supported one. Decided once.

@@ -1,4 +1,5 @@
-// The tables of the portable CRC-32, made at compile time, and what the other ways borrow from it.
+// The tables of the portable CRC-32, made at compile time, and what the other implementations
+// borrow from it.
 #pragma once
 
 #include <array>

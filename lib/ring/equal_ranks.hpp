@@ -1,5 +1,5 @@
-// Who wins a segment where all nodes weigh the same: the node in whose order it comes first. No
-// logarithm is needed, and many segments are decided at once. Likewise the other direction: the
+// The winner of a segment where all nodes weigh the same: the node in whose order it comes first.
+// No logarithm is needed, and many segments are decided at once. Likewise the other direction: the
 // segments that come first in a node's order, many at once.
 #pragma once
 
@@ -15,7 +15,7 @@ namespace lifering::ring_detail {
 inline constexpr std::size_t equal_ranks_batch = 16;
 
 struct segment_batch {
-  std::uint32_t segments[equal_ranks_batch];  ///< In.
+  std::uint32_t segments[equal_ranks_batch];  ///< The input.
   std::uint32_t winners[equal_ranks_batch];   ///< The first of the nodes with the smallest rank.
   std::uint32_t ranks[equal_ranks_batch];     ///< That rank.
   std::uint32_t ties[equal_ranks_batch];      ///< Not 0 where another node has that rank too.

@@ -1,84 +1,68 @@
-// What a ring asks of another system's placement. lib/ring/compat answers it, a file for each
-// system; everything else (snapshots, views, preference, differences) is the ring's own.
+// The interface between the ring and lifering::compat, which implements it once for each system.
 //
-// A rule turns a set of nodes into points of the circle of 2^32 and says the place of a key. A key
-// belongs to the first point at or after its place. Systems that think otherwise are brought into
-// this form: a table of slots becomes a point at the end of each stretch of slots of one owner, the
-// nearest of two points a point halfway between them, and a circle of 2^64 one of 2^32 on which no
-// two points meet.
+// A rule turns a set of nodes into points on the circle of 2^32 and hashes keys to places. A key
+// belongs to the first point at or after its place. Systems that work otherwise are translated into
+// this form: a table of slots becomes a point at the end of each run of slots of one owner, "the
+// nearer of two points" becomes a point halfway between them, and a circle of 2^64 becomes one of
+// 2^32 on which no two points meet.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/ring.hpp>
 #include <memory>
 #include <optional>
-#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "ring/point_table.hpp"
+#include "ring/point.hpp"
 
 namespace lifering::ring_detail {
 
-/// Sorted by name, each name once.
-using node_span = std::span<const ring_node* const>;
-
-/// The other system's view of one set of nodes. Immutable; pure; any thread.
+/// What the other system needs for a lookup, besides the points. Immutable, safe from any thread.
+/// May outlive the nodes that it was built for.
 class foreign_table {
  public:
-  foreign_table() = default;
-  foreign_table(const foreign_table&) = delete;
-  foreign_table& operator=(const foreign_table&) = delete;
   virtual ~foreign_table() = default;
 
   /// The place of a key, the empty one too.
   virtual std::uint32_t place(std::string_view key) const noexcept = 0;
 
-  /// Whether limit() is this system's own rule of bounded loads.
-  virtual bool has_limits() const noexcept { return false; }
-
-  /// A node may take another request while it has fewer than this, of `total` that all nodes have.
-  virtual std::uint64_t limit(const ring_node& /*node*/, std::uint64_t /*total*/,
-                              std::uint32_t /*factor*/) const noexcept {
-    return 0;
+  /// The load from which a node takes no more requests, if the system has bounded loads. `total`
+  /// and `factor` are those of ring_table::pick().
+  virtual std::optional<std::uint64_t> load_limit(node_number /*node*/, std::uint64_t /*total*/,
+                                                  std::uint32_t /*factor*/) const noexcept {
+    return std::nullopt;
   }
 
-  /// What it occupies beside the points.
+  /// Memory of this object.
   virtual std::size_t bytes() const noexcept { return sizeof(*this); }
 };
 
 /// A system with its parameters. Immutable.
 class foreign_rule {
  public:
-  foreign_rule() = default;
-  foreign_rule(const foreign_rule&) = delete;
-  foreign_rule& operator=(const foreign_rule&) = delete;
   virtual ~foreign_rule() = default;
 
-  /// All that decides owners, written in one way only.
+  /// The system's name and every parameter that decides owners, in canonical form.
   virtual std::string_view text() const noexcept = 0;
 
-  /// What is wrong with the parameters.
+  /// The first invalid parameter, if any.
   virtual std::optional<problem> validate() const = 0;
 
-  /// What these nodes have that the system can't have.
+  /// The first name or weight among the nodes that the system would not accept, if any.
   virtual std::optional<problem> refuse(node_span nodes) const = 0;
 
-  /// Traps that these nodes are in, a sentence each.
+  /// Appends a sentence for each surprise with these nodes, such as a node that gets no key.
   virtual void warn(node_span nodes, std::vector<std::string>& found) const = 0;
 
-  /// At least as many as build() makes.
+  /// An upper bound of the number of points that build() makes.
   virtual std::uint64_t count_points(node_span nodes) const = 0;
 
-  /// Appends the points in order of place, those of equal place in the order in which they count:
-  /// the first owns. An owner is its index in `nodes` and one, or 0 for a stretch of nobody's.
+  /// Appends the points, sorted by place; of equal places the first one owns. An arc without an
+  /// owner ends in a point of no_node.
   virtual std::unique_ptr<const foreign_table> build(node_span nodes,
                                                      std::vector<point>& points) const = 0;
-
-  /// A key's slot or partition, where the system has such.
-  virtual std::optional<std::uint32_t> slot(std::string_view key) const = 0;
 };
 
 }  // namespace lifering::ring_detail

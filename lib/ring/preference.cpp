@@ -1,165 +1,139 @@
-// Walking the circle for replicas and for bounded loads.
-#include "ring/preference.hpp"
-
+// Preference lists: replicas spread over zones, filters, and bounded loads.
 #include <algorithm>
+#include <array>
+#include <lifering/ring.hpp>
 
 #include "base/check.hpp"
 #include "base/wide.hpp"
+#include "ring/snapshot.hpp"
 
 namespace lifering {
-
 namespace ring_detail {
-
-bool preference::is_new(std::uint32_t slot) {
-  const std::size_t earlier_ones = found_ - 1;
-  if (earlier_ones < first_slots_.size()) {
-    const auto end = first_slots_.begin() + static_cast<std::ptrdiff_t>(earlier_ones);
-    if (std::find(first_slots_.begin(), end, slot) != end) {
-      return false;
-    }
-    first_slots_[earlier_ones] = slot;
-    return true;
-  }
-  if (seen_.empty()) {
-    seen_.resize(state_.slots_end());
-    for (const std::uint32_t earlier : first_slots_) {
-      seen_[earlier] = true;
-    }
-  }
-  if (seen_[slot]) {
-    return false;
-  }
-  seen_[slot] = true;
-  return true;
-}
-
-const ring_node* preference::next() {
-  if (found_ == state_.owning_nodes()) {
-    return nullptr;
-  }
-  ++found_;
-  return state_.has_slots() ? next_fit() : next_point();
-}
-
-const ring_node* preference::next_fit() {
-  const auto segment = static_cast<std::uint32_t>(index_);
-  const std::uint32_t owner = state_.segments().get(segment);
-  if (found_ == 1) {  // The table knows the owner, and with a cap only the table does.
-    return state_.in_slot(owner);
-  }
-  const rendezvous& scores = state_.scores();
-  if (fits_ == 0) {
-    fits_ = scores.nearest(segment, std::span{first_fits_}.first(likely_));
-  }
-  std::uint32_t slot = owner;
-  while (slot == owner) {
-    if (next_fit_ == fits_ && all_fits_.empty()) {
-      all_fits_.resize(scores.size());
-      for (std::uint32_t node = 0; node < scores.size(); ++node) {
-        all_fits_[node] = scores.of(node, segment);
-      }
-      std::sort(all_fits_.begin(), all_fits_.end());
-    }
-    slot = scores.slot((all_fits_.empty() ? first_fits_[next_fit_] : all_fits_[next_fit_]).node);
-    ++next_fit_;
-  }
-  return state_.in_slot(slot);
-}
-
-const ring_node* preference::next_point() {
-  const point_table& points = state_.point_ring();
-  for (;;) {
-    if (index_ == points.size()) {
-      index_ = 0;
-    }
-    const std::uint32_t slot = points.owner(index_++);
-    if (slot == 0) {  // A stretch that another system gives to nobody, see redis_slots.
-      if (found_ == 1) {
-        found_ = state_.owning_nodes();
-        return nullptr;
-      }
-      continue;
-    }
-    if (is_new(slot)) {
-      return state_.in_slot(slot);
-    }
-  }
-}
-
-const ring_node* zoned_preference::next_unskipped() {
-  const ring_node* node = order_.next();
-  while (node != nullptr && skip_ != nullptr && skip_->skips(*node)) {
-    node = order_.next();
-  }
-  return node;
-}
-
-/// Looks at one more node; false when there is none.
-bool zoned_preference::see_next() {
-  const ring_node* node = next_unskipped();
-  if (node == nullptr) return false;
-  std::size_t round = 0;
-  for (std::size_t i = seen_.size(); i-- > 0 && round == 0;) {
-    if (seen_[i].node->zone == node->zone) round = seen_[i].round + 1;
-  }
-  seen_.push_back({node, round});
-  return true;
-}
-
-const ring_node* zoned_preference::next() {
-  if (state_.zones_beyond(0) <= 1) return next_unskipped();
-  for (;;) {
-    if (wanted_ == 0) {
-      next_seen_ = 0;
-      wanted_ = state_.zones_beyond(++round_);
-      if (wanted_ == 0) return nullptr;
-    }
-    if (next_seen_ == seen_.size() && !see_next()) {
-      wanted_ = 0;  // The filter skips what was still wanted.
-      continue;
-    }
-    const seen_node each = seen_[next_seen_++];
-    if (each.round == round_) {
-      --wanted_;
-      return each.node;
-    }
-  }
-}
-
 namespace {
 
-/// The preference list of a place, as much as `out` holds; returns how many there are.
-std::size_t fill(const snapshot& state, std::uint32_t place, std::span<const ring_node*> out,
-                 const node_filter* skip) {
-  zoned_preference order{state, place, out.size(), skip};
-  std::size_t count = 0;
-  while (count < out.size()) {
-    const ring_node* node = order.next();
-    if (node == nullptr) {
-      break;
-    }
-    out[count++] = node;
+/// Reads a place's preference list from the table, as far as it is needed, and gives each node the
+/// round in which it is taken: 0 for the first node of its zone, 1 for the second, and so on.
+class preference_reader {
+ public:
+  /// `likely` is the number of nodes that the caller expects to look at.
+  preference_reader(const snapshot& state, std::uint32_t place, std::size_t likely,
+                    const node_filter* skip)
+      : state_(state), place_(place), likely_(likely), skip_(skip) {
+    short_storage_[0] = state.table().owner_at(place);
+    size_ = short_storage_[0] == no_node ? 0 : state.candidates();
   }
+  preference_reader(const preference_reader&) = delete;
+  preference_reader& operator=(const preference_reader&) = delete;
+
+  /// Calls `visit(number)` for the nodes in the table's order, until it returns true.
+  template <class Visit>
+  void visit_ignoring_zones(Visit visit) {
+    for (std::size_t i = 0; i < size_; ++i) {
+      if (i == numbers_.size()) read_more();
+      if (!is_skipped(i) && visit(numbers_[i])) return;
+    }
+  }
+
+  /// The same in rounds, which spreads any prefix of the list evenly over the zones.
+  template <class Visit>
+  void visit_in_rounds(Visit visit) {
+    if (state_.zones_larger_than(0) <= 1) return visit_ignoring_zones(visit);
+    likely_ = std::max(likely_, std::min(2 * likely_, short_size));  // Some nodes are passed over.
+    std::size_t known_rounds = 0;
+    for (std::uint32_t round = 0; state_.zones_larger_than(round) > 0; ++round) {
+      std::size_t missing = state_.zones_larger_than(round);
+      for (std::size_t i = 0; i < size_ && missing > 0; ++i) {
+        if (i == numbers_.size()) read_more();
+        if (i == known_rounds) rounds_[known_rounds++] = round_of(i);
+        if (rounds_[i] != round) continue;
+        if (visit(numbers_[i])) return;
+        --missing;
+      }
+    }
+  }
+
+ private:
+  static constexpr std::size_t short_size = owner_table::short_list_max;
+  static constexpr std::uint32_t never = ~std::uint32_t{0};  ///< The round of a skipped node.
+
+  const ring_node& node(std::size_t i) const { return *state_.by_number()[numbers_[i]]; }
+  bool is_skipped(std::size_t i) const { return skip_ != nullptr && skip_->skips(node(i)); }
+
+  std::uint32_t round_of(std::size_t i) const {
+    if (is_skipped(i)) return never;
+    for (std::size_t earlier = i; earlier-- > 0;) {
+      if (rounds_[earlier] != never && node(earlier).zone == node(i).zone)
+        return rounds_[earlier] + 1;
+    }
+    return 0;
+  }
+
+  /// Reads a longer prefix: the likely one, then all that fits without allocation, then fourfold.
+  void read_more() {
+    const std::size_t known = numbers_.size();
+    const node_number last_known = numbers_.back();
+    std::size_t wanted = known < short_size ? short_size : 4 * known;
+    if (known < likely_) wanted = likely_;
+    wanted = std::min(wanted, size_);
+    if (wanted > short_size) {
+      std::vector<std::uint32_t> larger(2 * wanted);
+      std::copy_n(rounds_, known, larger.data() + wanted);
+      long_storage_ = std::move(larger);
+      rounds_ = long_storage_.data() + wanted;
+    }
+    numbers_ = {wanted > short_size ? long_storage_.data() : short_storage_.data(), wanted};
+    state_.table().preference_list(place_, numbers_);
+    LIFERING_CHECK(numbers_[known - 1] == last_known);  // A shorter list is a prefix of a longer.
+  }
+
+  const snapshot& state_;
+  std::uint32_t place_;
+  std::size_t likely_;
+  const node_filter* skip_;
+  std::size_t size_;  ///< The length of the whole list.
+
+  // Either storage holds the node numbers in its first half and their rounds in the second.
+  std::array<std::uint32_t, 2 * short_size> short_storage_{};
+  std::vector<std::uint32_t> long_storage_;
+  std::span<node_number> numbers_{short_storage_.data(), 1};
+  std::uint32_t* rounds_ = short_storage_.data() + short_size;
+};
+
+std::size_t write_owners(const snapshot& state, std::uint32_t place,
+                         std::span<const ring_node*> out, const node_filter* skip) {
+  if (out.empty()) return 0;
+  std::size_t count = 0;
+  preference_reader{state, place, out.size(), skip}.visit_in_rounds([&](node_number number) {
+    out[count++] = state.by_number()[number];
+    return count == out.size();
+  });
   return count;
 }
 
 }  // namespace
-
 }  // namespace ring_detail
 
+std::size_t ring_table::owners_at(std::uint32_t place, std::span<const ring_node*> out) const {
+  return ring_detail::write_owners(*state_, place, out, nullptr);
+}
+
+std::vector<const ring_node*> ring_table::owners_at(std::uint32_t place, std::size_t n) const {
+  std::vector<const ring_node*> out(std::min(n, size()));
+  out.resize(owners_at(place, std::span{out}));
+  return out;
+}
+
 std::size_t ring_table::owners(std::string_view key, std::span<const ring_node*> out) const {
-  return key.empty() ? 0 : ring_detail::fill(*state_, place(key), out, nullptr);
+  return key.empty() ? 0 : owners_at(place(key), out);
 }
 
 std::size_t ring_table::owners(std::string_view key, std::span<const ring_node*> out,
                                node_filter skip) const {
-  return key.empty() ? 0 : ring_detail::fill(*state_, place(key), out, &skip);
+  return key.empty() ? 0 : ring_detail::write_owners(*state_, place(key), out, &skip);
 }
 
 std::vector<const ring_node*> ring_table::owners(std::string_view key, std::size_t n) const {
-  std::vector<const ring_node*> out(std::min(n, size()));
-  out.resize(owners(key, std::span{out}));
-  return out;
+  return key.empty() ? std::vector<const ring_node*>{} : owners_at(place(key), n);
 }
 
 std::vector<const ring_node*> ring_table::owners(std::string_view key, std::size_t n,
@@ -169,43 +143,34 @@ std::vector<const ring_node*> ring_table::owners(std::string_view key, std::size
   return out;
 }
 
-namespace ring_detail {
-namespace {
-
-/// The first node of an order that may take one more, or the first of all.
-template <class Order, class MayTake>
-const ring_node* first_with_room(Order order, MayTake may_take) {
-  const ring_node* owner = order.next();
-  for (const ring_node* node = owner; node != nullptr; node = order.next()) {
-    if (may_take(*node)) {
-      return node;
-    }
-  }
-  return owner;
-}
-
-}  // namespace
-}  // namespace ring_detail
-
 const ring_node* ring_table::pick(std::string_view key, node_load load, std::uint64_t total,
                                   std::uint32_t factor) const {
   LIFERING_CHECK(factor > 1000);
-  if (key.empty()) {
-    return nullptr;
-  }
+  if (key.empty()) return nullptr;
+  const ring_detail::owner_table& table = state_->table();
+  const std::uint32_t at = place(key);
+  ring_detail::node_number chosen = table.owner_at(at);
+  if (chosen == ring_detail::no_node) return nullptr;
+
+  const auto choose_if_below_bound = [&](ring_detail::node_number number) {
+    const ring_node& node = *state_->by_number()[number];
+    const auto limit = table.load_limit(number, total, factor);
+    // In whole numbers: load / (total + 1) < factor / 1000 * weight / weights.
+    const std::uint64_t part = std::uint64_t{factor} * node.weight.thousandths();
+    const bool has_room = limit ? load.of(node) < *limit
+                                : base::multiply(load.of(node), 1000 * state_->weights()) <
+                                      base::multiply(total, part, part);
+    if (has_room) chosen = number;
+    return has_room;
+  };
   constexpr std::size_t likely = 4;
-  if (const auto* foreign = state_->foreign(); foreign != nullptr && foreign->has_limits()) {
-    return ring_detail::first_with_room(
-        ring_detail::preference{*state_, place(key), likely},
-        [&](const ring_node& node) { return load.of(node) < foreign->limit(node, total, factor); });
+  ring_detail::preference_reader order{*state_, at, likely, nullptr};
+  if (table.load_limit(chosen, total, factor)) {  // The other system knows no zones.
+    order.visit_ignoring_zones(choose_if_below_bound);
+  } else {
+    order.visit_in_rounds(choose_if_below_bound);
   }
-  // Whole numbers throughout: load / (total + 1) < factor / 1000 * weight / weights.
-  const std::uint64_t weights = 1000 * state_->weights();
-  return ring_detail::first_with_room(
-      ring_detail::zoned_preference{*state_, place(key), likely}, [&](const ring_node& node) {
-        const std::uint64_t part = std::uint64_t{factor} * node.weight.thousandths();
-        return base::multiply(load.of(node), weights) < base::multiply(total, part, part);
-      });
+  return state_->by_number()[chosen];
 }
 
 const ring_node* ring_table::pick(std::string_view key, node_load load,

@@ -37,7 +37,7 @@ struct rendezvous_kernels {
     const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
     const unsigned half = (bits + 1) / 2;
     for (std::size_t g = first; g < end; ++g) {
-      const auto* n = reinterpret_cast<const words*>(groups + g);  // Six in a row.
+      const auto* n = reinterpret_cast<const words*>(groups + g);  // The six arrays of a group.
       words x = (n[0] ^ segment) & mask;
       x = (x * n[1]) & mask;
       x ^= x >> half;
@@ -78,15 +78,15 @@ struct rendezvous_kernels {
 #endif
 };
 
-rendezvous::rendezvous(const node_set& nodes, std::span<const std::uint32_t> slots, unsigned bits)
-    : bits_(bits) {
+rendezvous::rendezvous(node_span nodes, unsigned bits) : bits_(bits), indexes_(nodes.size()) {
   orders_.reserve(nodes.size());
   nodes_.reserve(nodes.size());
   for (std::size_t i = 0; i < nodes.size(); ++i) {
-    const std::uint32_t thousandths = nodes[i]->node.weight.thousandths();
+    const std::uint32_t thousandths = nodes[i]->weight.thousandths();
     if (thousandths != 0) {
-      orders_.push_back(nodes[i]->order.fitted(bits));
-      nodes_.push_back({reciprocal_of(thousandths), slots[i], thousandths});
+      indexes_[i] = static_cast<std::uint32_t>(nodes_.size());
+      orders_.push_back(permutation{hash64{1}.add(nodes[i]->name).value()}.fitted(bits));
+      nodes_.push_back({reciprocal_of(thousandths), static_cast<node_number>(i + 1), thousandths});
       weights_ += thousandths;
     }
   }
@@ -100,7 +100,7 @@ rendezvous::rendezvous(const node_set& nodes, std::span<const std::uint32_t> slo
   for (std::size_t i = 0; i < groups_.size() * lanes; ++i) {
     lane_group& group = groups_[i / lanes];
     const std::size_t lane = i % lanes;
-    // Lanes past the last node are passed over; they hold the first one for good measure.
+    // Lanes past the last node repeat the first node; nearest() ignores them.
     const std::size_t node = i < nodes_.size() ? i : 0;
     const permutation& order = orders_[node];
     group.flips[lane] = order.flips;
@@ -130,15 +130,17 @@ std::uint32_t rendezvous::rank_beyond(std::uint32_t node, std::uint64_t limit) c
 
 std::uint32_t rendezvous::bound_of(std::uint64_t score) const noexcept {
   // score + 2 >= 1.4426 * 2^(57 - bits) * rank / weight >= 1.4426 * 2^25 * bound / lightest, so no
-  // node with a greater bound has that score. The factor is above log(2).
+  // node with a greater bound has that score. The factor is above log(2). A score times the
+  // lightest weight is below 2^63.
   constexpr std::uint64_t log_of_2 = 0xb176'0000'0000'0000U;  // 0.69321, of 2^64.
-  const std::uint64_t scaled = (((score + 2) >> 25) + 1) * lightest_;
+  const std::uint64_t scaled = (((score + 2) * lightest_) >> 25) + 1;
   const auto bound = base::multiply(scaled, log_of_2).high + 1;
   return static_cast<std::uint32_t>(std::min<std::uint64_t>(bound, ~std::uint32_t{0}));
 }
 
 std::size_t rendezvous::nearest(std::uint32_t segment, std::span<fit> best) const noexcept {
   static const rendezvous_kernels::search search = rendezvous_kernels::choose();
+  LIFERING_CHECK(!best.empty() && segment < segments());
   std::size_t found = 0;
   std::uint32_t limit = ~std::uint32_t{0};
   std::array<std::uint32_t, lanes> bounds;
@@ -171,7 +173,7 @@ std::size_t rendezvous::nearest(std::uint32_t segment, std::span<fit> best) cons
 
 std::size_t rendezvous::bytes() const noexcept {
   return orders_.capacity() * sizeof(permutation) + nodes_.capacity() * sizeof(scored_node) +
-         groups_.capacity() * sizeof(lane_group);
+         groups_.capacity() * sizeof(lane_group) + indexes_.capacity() * sizeof(indexes_[0]);
 }
 
 }  // namespace lifering::ring_detail

@@ -5,12 +5,12 @@
 #include <compare>
 #include <cstddef>
 #include <cstdint>
-#include <memory>
+#include <optional>
 #include <span>
 #include <vector>
 
 #include "ring/equal_ranks.hpp"
-#include "ring/node_set.hpp"
+#include "ring/point.hpp"
 #include "ring/score.hpp"
 
 namespace lifering::ring_detail {
@@ -24,19 +24,23 @@ struct fit {
   friend auto operator<=>(const fit&, const fit&) = default;
 };
 
-/// The nodes of positive weight, laid out for scoring many at once. Immutable.
+/// The nodes of positive weight, laid out for scoring many at once. Immutable. Here a `node` is an
+/// index among these nodes.
 class rendezvous {
  public:
-  rendezvous() = default;
-  rendezvous(const node_set& nodes, std::span<const std::uint32_t> slots, unsigned bits);
+  /// For 2^bits segments.
+  rendezvous(node_span nodes, unsigned bits);
 
   std::size_t size() const noexcept { return nodes_.size(); }
   unsigned bits() const noexcept { return bits_; }
   std::uint32_t segments() const noexcept { return std::uint32_t{1} << bits_; }
   std::uint64_t weights() const noexcept { return weights_; }
 
-  std::uint32_t slot(std::uint32_t node) const noexcept { return nodes_[node].slot; }
-  std::uint32_t weight(std::uint32_t node) const noexcept { return nodes_[node].thousandths; }
+  node_number number(std::uint32_t node) const noexcept { return nodes_[node].number; }
+  /// The inverse of number(); nothing for a node of weight 0.
+  std::optional<std::uint32_t> index_of(node_number number) const noexcept {
+    return indexes_[number - 1];
+  }
   const permutation& order(std::uint32_t node) const noexcept { return orders_[node]; }
   bool of_equal_weights() const noexcept { return equal_weights_; }
 
@@ -78,25 +82,36 @@ class rendezvous {
   /// best.size() and size(). Looks at every node: about 0.4 ns each with AVX2.
   std::size_t nearest(std::uint32_t segment, std::span<fit> best) const noexcept;
 
-  /// Says of each of these segments `each(segment, winning node, its rank)`. For nodes of equal
-  /// weights, of which there is one; about 0.4 ns for each node and segment with AVX2.
+  /// Calls `each(segment, winning node)` for these segments, and returns an upper bound of the
+  /// winners' scores. Needs at least one node; about 0.4 ns for each node and segment with AVX2.
   template <class Each>
-  void decide(std::span<const std::uint32_t> segments, Each each) const {
+  std::uint64_t decide(std::span<const std::uint32_t> segments, Each each) const {
+    std::uint64_t worst_score = 0;
+    const auto winner_by_score = [&](std::uint32_t segment) {
+      fit best;
+      nearest(segment, {&best, 1});
+      worst_score = std::max(worst_score, best.score);
+      return best.node;
+    };
+    if (!equal_weights_) {
+      for (const std::uint32_t segment : segments) {
+        each(segment, winner_by_score(segment));
+      }
+      return worst_score;
+    }
+    std::uint32_t worst_rank = 0;
     segment_batch batch{};
     for (std::size_t first = 0; first < segments.size(); first += equal_ranks_batch) {
       const std::size_t count = std::min(equal_ranks_batch, segments.size() - first);
       std::copy_n(segments.begin() + static_cast<std::ptrdiff_t>(first), count, batch.segments);
       decide_by_rank(orders_, bits_, batch);
       for (std::size_t i = 0; i < count; ++i) {
-        std::uint32_t winner = batch.winners[i];
-        if (batch.ties[i] != 0) {  // The fractions of the ranks decide.
-          fit best;
-          nearest(batch.segments[i], {&best, 1});
-          winner = best.node;
-        }
-        each(batch.segments[i], winner, batch.ranks[i]);
+        const std::uint32_t segment = batch.segments[i];
+        each(segment, batch.ties[i] == 0 ? batch.winners[i] : winner_by_score(segment));
+        worst_rank = std::max(worst_rank, batch.ranks[i]);
       }
     }
+    return greatest_score(0, worst_rank);
   }
 
   std::size_t bytes() const noexcept;
@@ -104,7 +119,7 @@ class rendezvous {
  private:
   struct scored_node {
     std::uint64_t reciprocal;
-    std::uint32_t slot;
+    node_number number;
     std::uint32_t thousandths;
   };
 
@@ -119,7 +134,7 @@ class rendezvous {
     std::uint32_t lightness[lanes];  ///< lightest / weight, of 2^(32 - bits), rounded down.
   };
 
-  /// What a node's bound must not exceed for its score to be as good as this.
+  /// The greatest `rank * lightness` with which a node can still reach this score.
   std::uint32_t bound_of(std::uint64_t score) const noexcept;
 
   friend struct rendezvous_kernels;
@@ -127,10 +142,11 @@ class rendezvous {
   unsigned bits_ = 0;
   std::uint32_t lightest_ = 0;
   std::uint64_t weights_ = 0;
-  bool equal_weights_ = false;  ///< Of one node or more.
+  bool equal_weights_ = false;  ///< False without nodes.
   std::vector<permutation> orders_;
   std::vector<scored_node> nodes_;
   std::vector<lane_group> groups_;
+  std::vector<std::optional<std::uint32_t>> indexes_;
 };
 
 }  // namespace lifering::ring_detail

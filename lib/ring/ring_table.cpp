@@ -1,31 +1,36 @@
-// The questions that one state answers.
+// The queries of one snapshot, except for preference lists, and the difference of two snapshots.
 #include <algorithm>
+#include <iterator>
 #include <lifering/ring.hpp>
 
 #include "base/check.hpp"
-#include "ring/arcs.hpp"
-#include "ring/node_set.hpp"
-#include "ring/preference.hpp"
+#include "base/text.hpp"
 #include "ring/snapshot.hpp"
 
 namespace lifering {
 
 const ring_node* ring_table::owner(std::string_view key) const noexcept {
-  return key.empty() ? nullptr : state_->owner_at(state_->place(key));
+  return key.empty() ? nullptr : state_->table().look_up(key, state_->by_number());
 }
 
 void ring_table::owner(std::span<const std::string_view> keys,
                        std::span<const ring_node*> out) const noexcept {
   LIFERING_CHECK(keys.size() == out.size());
-  state_->owners_of(keys, out.data());
+  state_->table().look_up(keys, state_->by_number(), out.data());
+}
+
+std::optional<std::size_t> ring_table::owner_index(std::string_view key) const noexcept {
+  const ring_node* node = owner(key);
+  if (node == nullptr) return std::nullopt;
+  return static_cast<std::size_t>(node - state_->nodes().front());  // The nodes lie in one array.
 }
 
 std::uint32_t ring_table::place(std::string_view key) const noexcept {
-  return state_->place(key);
+  return state_->table().place(key);
 }
 
 const ring_node* ring_table::owner_at(std::uint32_t place) const noexcept {
-  return state_->owner_at(place);
+  return state_->by_number()[state_->table().owner_at(place)];
 }
 
 bool ring_table::owns(std::string_view name, std::string_view key) const noexcept {
@@ -38,12 +43,11 @@ std::span<const ring_node* const> ring_table::nodes() const noexcept {
 }
 
 const ring_node* ring_table::find(std::string_view name) const noexcept {
-  const auto [index, found] = ring_detail::find_node(state_->records(), name);
-  return found ? nodes()[index] : nullptr;
+  return state_->by_number()[state_->find(name)];
 }
 
 std::size_t ring_table::points() const noexcept {
-  return state_->size_in_points();
+  return state_->table().size();
 }
 std::size_t ring_table::bytes() const noexcept {
   return state_->bytes();
@@ -56,29 +60,92 @@ std::uint64_t ring_table::version() const noexcept {
 }
 
 const placement_options& ring_table::placement() const noexcept {
-  return state_->rules().options;
+  return state_->placement();
+}
+
+std::vector<std::uint64_t> ring_table::shares() const {
+  std::vector<std::uint64_t> sums(size());
+  std::uint64_t from = 0;
+  for (const auto [last, owner] : state_->table().arcs()) {
+    if (owner != ring_detail::no_node) sums[owner - 1] += std::uint64_t{last} + 1 - from;
+    from = std::uint64_t{last} + 1;
+  }
+  LIFERING_CHECK(from == std::uint64_t{1} << 32);
+  return sums;
 }
 
 std::uint64_t ring_table::share(std::string_view name) const {
-  std::uint64_t sum = 0;
-  std::uint64_t from = 0;
-  for (const ring_detail::arc& arc : ring_detail::arcs_of(*state_)) {
-    if (arc.owner != nullptr && arc.owner->name == name) {
-      sum += std::uint64_t{arc.last} + 1 - from;
-    }
-    from = std::uint64_t{arc.last} + 1;
-  }
-  return sum;
+  const auto number = state_->find(name);
+  return number == ring_detail::no_node ? 0 : shares()[number - 1];
 }
 
 ring_snapshot ring_table::keep() const {
   return ring_snapshot{state_->shared_from_this()};
 }
 
-ring_diff diff(const ring_table& before, const ring_table& after) {
+namespace {
+
+/// A snapshot in which `replacement`, or no node, stands for the node of that name.
+auto replace_node(const ring_detail::snapshot& state, std::string_view name,
+                  const ring_node* replacement) {
+  auto nodes = state.copy_nodes();
+  std::erase_if(nodes, [name](const ring_node& node) { return node.name == name; });
+  if (replacement != nullptr) nodes.push_back(*replacement);
+  std::error_code error;
+  auto next = state.successor(std::move(nodes), state.version(), error);
+  if (error) throw std::system_error(error, "ring node " + base::quoted(name));
+  return next;
+}
+
+const std::shared_ptr<const ring_detail::snapshot>& empty_snapshot() {
+  // Never destroyed, as threads may still make events while the process exits.
+  static const auto* const empty = new auto(ring_detail::snapshot::make_empty({}));
+  return *empty;
+}
+
+}  // namespace
+
+ring_snapshot ring_table::with(const ring_node& node) const {
+  return ring_snapshot{replace_node(*state_, node.name, &node)};
+}
+
+ring_snapshot ring_table::without(std::string_view name) const {
+  return ring_snapshot{replace_node(*state_, name, nullptr)};
+}
+
+ring_snapshot::ring_snapshot() : ring_snapshot(empty_snapshot()) {}
+
+ring_diff diff(const ring_table& before, const ring_table& after, diff_by identity) {
   ring_diff result{before.keep(), after.keep()};
-  result.ranges_ = ring_detail::compare(ring_detail::arcs_of(*before.state_),
-                                        ring_detail::arcs_of(*after.state_));
+  // By node number in `before`: the node of `after` that counts as the same owner, or the old node.
+  std::vector<const ring_node*> counterparts{nullptr};
+  for (const ring_node* old : before.nodes()) {
+    const ring_node* now = after.find(old->name);
+    const bool restarted = now != nullptr && now->epoch != old->epoch;
+    if (restarted) result.restarted_.push_back(now);
+    const bool is_gone = now == nullptr || (restarted && identity == diff_by::instance);
+    counterparts.push_back(is_gone ? old : now);
+  }
+
+  const auto old_arcs = before.state_->table().arcs();
+  const auto new_arcs = after.state_->table().arcs();
+  auto& ranges = result.ranges_;
+  std::uint32_t from = 0;
+  for (auto old = old_arcs.begin(), now = new_arcs.begin(); old != old_arcs.end();) {
+    LIFERING_CHECK(now != new_arcs.end());  // Both lists end at the last place.
+    const moved_range range{from, std::min(old->place, now->place),
+                            before.state_->by_number()[old->owner],
+                            after.state_->by_number()[now->owner]};
+    if (!ranges.empty() && ranges.back().to + 1 == from &&
+        ranges.back().old_owner == range.old_owner && ranges.back().new_owner == range.new_owner) {
+      ranges.back().to = range.to;
+    } else if (counterparts[old->owner] != range.new_owner) {
+      ranges.push_back(range);
+    }
+    if (old->place == range.to) ++old;
+    if (now->place == range.to) ++now;
+    from = range.to + 1;
+  }
   return result;
 }
 

@@ -44,7 +44,7 @@ const std::vector<std::string>& keys() {
   return result;
 }
 
-enum placement : std::int64_t { classic, mixed, slots, slots_22, slots_capped };
+enum placement : std::int64_t { classic, mixed, slots, slots_22 };
 
 placement_options options_of(std::int64_t which) {
   placement_options options = which == classic ? placement_options::classic()
@@ -52,9 +52,6 @@ placement_options options_of(std::int64_t which) {
                                                : placement_options::slots();
   if (which == slots_22) {
     options.segments = 22;
-  }
-  if (which == slots_capped) {
-    options.cap = 50;
   }
   return options;
 }
@@ -227,14 +224,12 @@ BENCHMARK(join_and_leave)
     ->ArgsProduct({{classic, slots}, {10, 100, 1000}, {0, 1}})
     ->Args({classic, 10'000, 0})
     ->Args({slots, 10'000, 0})
-    ->Args({slots_capped, 1000, 0})
     ->Unit(benchmark::kMicrosecond);
 BENCHMARK(build)
     ->ArgNames({"placement", "nodes", "weighted"})
     ->ArgsProduct({{classic, mixed, slots}, {10, 100, 1000, 10'000}, {0}})
     ->Args({classic, 1000, 1})
     ->Args({slots, 1000, 1})
-    ->Args({slots_capped, 1000, 0})
     ->Args({slots_22, 1000, 0})
     ->Unit(benchmark::kMillisecond);
 BENCHMARK(crc)->Arg(8)->Arg(10)->Arg(16)->Arg(24)->Arg(32)->Arg(64)->Arg(256)->Arg(1400);

@@ -18,8 +18,7 @@ import json, statistics, subprocess, sys
 
 program = sys.argv[1]
 plans = [("classic", []), ("mixed", []), ("slots", []), ("slots, 2^20", ["--segments", "20"]),
-         ("slots, 2^22", ["--segments", "22"]), ("slots, cap 0.05", ["--cap", "0.05"]),
-         ("slots, 2^17, cap 0.05", ["--segments", "17", "--cap", "0.05"])]
+         ("slots, 2^22", ["--segments", "22"])]
 print("| placement | nodes | busiest / fair | moved by a join / (1/(N+1)) | memory | build |")
 print("|---|---|---|---|---|---|")
 for word, more in plans:

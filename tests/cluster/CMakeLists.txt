@@ -4,6 +4,7 @@ set(all_floors base swim ring wire net cluster)
 
 if(LIFERING_COMPAT)
   set(compat foreign_placement_test.cpp)
+  list(APPEND all_floors compat)
 endif()
 lifering_test(cluster_parts
   SOURCES

@@ -7,17 +7,17 @@
  * reordering that matters, a store after a later load, is the one that is modelled.
  *
  * READERS readers take and release a view TAKES times each. One writer publishes PUBLICATIONS new states and frees what
- * no slot names. States are numbers; the writer takes the lowest free one, so that a freed number comes back at once, as
+ * no hazard pointer protects. States are numbers; the writer takes the lowest free one, so that a freed number comes back at once, as
  * memory does. The claim is the assertion in `use`: a reader never reads a freed state, nor one that was freed and came
  * back as another.
  *
  * Each of these takes a part out, and the check must then fail:
- *   NO_READER_FENCE  the reader's compiler fence: the second load may run before the store to the slot
- *   NO_WRITER_FENCE  the writer's fence: its store may still wait, and so may those of readers, when it reads the slots
+ *   NO_READER_FENCE  the reader's compiler fence: the second load may run before the store to the hazard pointer
+ *   NO_WRITER_FENCE  the writer's fence: its store may still wait, and so may those of readers, when it reads the hazard pointers
  *   NO_MEMBARRIER    half of it: the writer waits for its own store only
  *   NO_REREAD        the reader doesn't look at the current state again
- *   NO_SCAN          the writer frees without a look at the slots
- *   NO_RELEASE       the release of a slot may overtake the reads of the state before it
+ *   NO_SCAN          the writer frees without a look at the hazard pointers
+ *   NO_RELEASE       the release of a hazard pointer may overtake the reads of the state before it
  * FULL_FENCE replaces the asymmetric fence by a full one on both sides, as where membarrier is missing; with it,
  * NO_READER_FENCE leaves out the reader's.
  */
@@ -36,11 +36,11 @@
 #define NONE 255
 
 byte current = 0;          /* The state that is published, in memory. */
-byte slot[READERS];        /* What each reader pins, in memory. */
+byte hazard[READERS];        /* What each reader pins, in memory. */
 bool alive[STATES];        /* Whether a state's memory is in use as that state. */
 byte generation[STATES];   /* How often its number was used. */
 
-/* The buffered store of a reader: the only place it writes is its own slot. Two stores may wait, the later behind. */
+/* The buffered store of a reader: the only place it writes is its own hazard pointer. Two stores may wait, the later behind. */
 byte waiting[READERS];     /* How many. */
 byte first[READERS];
 byte second[READERS];
@@ -50,7 +50,7 @@ bool publishing = false;
 byte published;
 
 /* A store into the buffer. A full buffer blocks the thread, as in a processor. */
-inline store_slot(r, value) {
+inline store_hazard(r, value) {
   atomic {
     waiting[r] < 2;
     if
@@ -64,7 +64,7 @@ inline store_slot(r, value) {
 /* Carries the oldest store of a reader to memory. */
 inline drain_one(r) {
   d_step {
-    slot[r] = first[r];
+    hazard[r] = first[r];
     first[r] = second[r];
     second[r] = NONE;
     waiting[r]--
@@ -107,11 +107,11 @@ proctype reader(byte r) {
 #ifdef NO_READER_FENCE
         /* Without the fence the compiler, or the processor for the full fence, may run the load before the store. */
         if
-        :: store_slot(r, state); atomic { again = current; seen = generation[again] }
-        :: atomic { again = current; seen = generation[again] }; store_slot(r, state)
+        :: store_hazard(r, state); atomic { again = current; seen = generation[again] }
+        :: atomic { again = current; seen = generation[again] }; store_hazard(r, state)
         fi;
 #else
-        store_slot(r, state);
+        store_hazard(r, state);
 #ifdef FULL_FENCE
         waiting[r] == 0;                   /* A full fence waits for its own buffer. */
 #endif
@@ -129,16 +129,16 @@ proctype reader(byte r) {
      od;
      use(state, life);
 #ifdef NO_RELEASE
-     store_slot(r, NONE);
+     store_hazard(r, NONE);
      use(state, life)
 #else
      use(state, life);
-     store_slot(r, NONE)                   /* (3) release */
+     store_hazard(r, NONE)                   /* (3) release */
 #endif
   od
 }
 
-/* The writer's scan. Each slot is one load; other threads run between them. */
+/* The writer's scan. Each hazard pointer is one load; other threads run between them. */
 proctype writer() {
   byte next, s, r, number;
   bool pinned;
@@ -188,7 +188,7 @@ proctype writer() {
           do
           :: r < READERS ->
              if
-             :: slot[r] == s -> pinned = true    /* (4) acquire */
+             :: hazard[r] == s -> pinned = true    /* (4) acquire */
              :: else
              fi;
              r++
@@ -214,7 +214,7 @@ init {
     r = 0;
     do
     :: r < READERS ->
-       slot[r] = NONE;
+       hazard[r] = NONE;
        first[r] = NONE;
        second[r] = NONE;
        run buffer(r);

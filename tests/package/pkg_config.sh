@@ -12,6 +12,10 @@ export PKG_CONFIG_PATH=${description%/*}
 program=$(mktemp "$scratch/consumer.XXXXXX")
 trap 'rm -f "$program"' EXIT
 
-read -ra flags <<<"$(pkg-config --cflags --libs lifering)"
+package=lifering
+if grep -q lifering::compat "$source" && pkg-config --exists lifering-compat; then
+  package=lifering-compat
+fi
+read -ra flags <<<"$(pkg-config --cflags --libs $package)"
 "$compiler" -std=c++20 "$@" "$source" "${flags[@]}" -o "$program"
 LD_LIBRARY_PATH=$(pkg-config --variable=libdir lifering) "$program"

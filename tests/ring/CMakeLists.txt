@@ -1,16 +1,5 @@
 # Tests of lib/ring: values in, values out, no threads; those are in tests/stress.
 
-if(LIFERING_COMPAT)
-  set(compat
-    compat/envoy_test.cpp
-    compat/haproxy_test.cpp
-    compat/ketama_test.cpp
-    compat/nginx_test.cpp
-    compat/properties_test.cpp
-    compat/slots_test.cpp
-    compat/text_test.cpp)
-endif()
-
 lifering_test(ring
   SOURCES
     balance_test.cpp
@@ -20,11 +9,10 @@ lifering_test(ring
     frozen_test.cpp
     oracle_test.cpp
     placement_test.cpp
+    reference_test.cpp
     replicas_test.cpp
     set_function_test.cpp
-    twin_test.cpp
     weight_test.cpp
-    ${compat}
   FLOORS base ring)
 if(TARGET ring_test)
   target_compile_definitions(ring_test PRIVATE LIFERING_RING_ORACLES="${CMAKE_CURRENT_SOURCE_DIR}/oracles")

@@ -90,7 +90,7 @@ TEST_CASE("a change that finds no memory leaves the ring as it was", "[ring]") {
       {"reset", [](hash_ring& ring) { ring.reset(); }},
   };
   for (const placement_options& placement : all_placements()) {
-    CAPTURE(to_string(placement.kind), placement.cap);
+    CAPTURE(to_string(placement.kind));
     for (const auto& [name, change] : changes) {
       CAPTURE(name);
       hash_ring ring = ring_of(placement, address_nodes(40));

@@ -38,10 +38,9 @@ spread spread_of(const placement_options& placement, const std::vector<ring_node
   return result;
 }
 
-placement_options slots_of(std::uint32_t segments, std::uint32_t cap = 0) {
+placement_options slots_of(std::uint32_t segments) {
   placement_options options = placement_options::slots();
   options.segments = segments;
-  options.cap = cap;
   return options;
 }
 
@@ -121,29 +120,6 @@ TEST_CASE("with two nodes, of which one weighs twice, shares are a third and two
   const hash_ring ring = ring_of(slots_of(20), {{"light"}, {"heavy", weight_of(2000)}});
   const double share = static_cast<double>(ring.view().share("heavy")) / 4294967296.0;
   CHECK(share == Approx(2.0 / 3).margin(0.003));
-}
-
-TEST_CASE("a cap holds, and segments beyond it go to others", "[ring][balance]") {
-  for (const std::uint32_t cap : {30U, 50U, 200U}) {
-    CAPTURE(cap);
-    const spread s = spread_of(slots_of(14, cap), address_nodes(100));
-    CHECK(s.busiest <= 1 + cap / 1000.0 + 1e-9);
-    std::vector<ring_node> weighted = address_nodes(60);
-    for (std::size_t i = 0; i < weighted.size(); ++i) {
-      weighted[i].weight = weight_of(500 * (1 + i % 4));
-    }
-    CHECK(spread_of(slots_of(16, cap), weighted).busiest <= 1 + cap / 1000.0 + 1e-9);
-  }
-}
-
-TEST_CASE("a capped join moves little more than it must", "[ring][balance]") {
-  hash_ring ring = ring_of(slots_of(16, 50), address_nodes(100));
-  double moved = 0;
-  for (int i = 0; i < 10; ++i) {
-    const ring_change change = ring.add({"newcomer-" + std::to_string(i)});
-    moved += change.moved_share() * static_cast<double>(change.nodes);
-  }
-  CHECK(moved / 10 < 1.1);
 }
 
 TEST_CASE("the keys of a node that leaves scatter over the others", "[ring][balance]") {

@@ -51,8 +51,8 @@ floor=("$root"/lib/ring/*.cpp "$root"/lib/base/{check,error,text}.cpp)
 tests=("$root"/tests/ring/*_test.cpp)
 if [[ -e /usr/include/xxhash.h ]]; then
   ln -sfn /usr/include/xxhash.h "$work/include/xxhash.h"
-  floor+=("$root"/lib/ring/compat/*.cpp "$root"/lib/base/endpoint.cpp)
-  tests+=("$root"/tests/ring/compat/*.cpp)
+  floor+=("$root"/lib/compat/*.cpp "$root"/lib/base/endpoint.cpp)
+  tests+=("$root"/tests/compat/*.cpp)
 fi
 
 # build NAME OPTIMISATION SOURCE...: all as one file, whose headers are then read once.

@@ -141,10 +141,42 @@ TEST_CASE("shares add up to the circle", "[ring][diff]") {
     const hash_ring ring = ring_of(placement, address_nodes(17));
     const auto view = ring.view();
     std::uint64_t sum = 0;
-    for (const ring_node* node : view.nodes()) {
-      sum += view.share(node->name);
+    const auto shares = view.shares();
+    REQUIRE(shares.size() == view.size());
+    for (std::size_t i = 0; i < shares.size(); ++i) {
+      const std::string& node = view.nodes()[i]->name;
+      CHECK(shares[i] == diff(view, view.without(node)).moved());
+      CHECK(shares[i] == view.share(node));
+      sum += shares[i];
     }
     CHECK(sum == std::uint64_t{1} << 32);
     CHECK(view.share("nobody") == 0);
+  }
+}
+
+TEST_CASE("a restart moves no key and keeps the fingerprint, and a diff reports it",
+          "[ring][diff]") {
+  for (const placement_options& placement : all_placements()) {
+    hash_ring ring = ring_of(placement, {{"a"}, {.name = "b", .epoch = 1}, {"c"}});
+    const auto before = ring.snapshot();
+    const ring_change change = ring.assign({{"a"}, {.name = "b", .epoch = 2}, {"c"}});
+    const auto after = ring.snapshot();
+    CHECK(change.changed);
+    CHECK(change.moved == 0);
+    CHECK(change.fingerprint == before.fingerprint());
+
+    const auto by_name = diff(before, after);
+    CHECK(by_name.ranges().empty());
+    REQUIRE(by_name.restarted().size() == 1);
+    CHECK(by_name.restarted()[0] == after.find("b"));
+
+    const auto by_instance = diff(before, after, lifering::diff_by::instance);
+    CHECK(by_instance.moved() == after.share("b"));
+    for (const auto& range : by_instance.ranges()) {
+      REQUIRE((range.old_owner->epoch == 1 && range.new_owner->epoch == 2));
+    }
+    for (const std::string& key : some_keys(50)) {
+      REQUIRE(same_instance(before.owner(key), after.owner(key)) == !after.owns("b", key));
+    }
   }
 }

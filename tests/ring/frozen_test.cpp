@@ -48,9 +48,6 @@ std::vector<frozen> all_frozen() {
   groupcache.vnodes = 50;
   placement_options fine = placement_options::slots();
   fine.segments = 20;
-  placement_options capped = placement_options::slots();
-  capped.segments = 14;
-  capped.cap = 50;
   return {
       {"classic", placement_options::classic(), 0xcd3807f72ae41d9bU, 0x6376a98c702adc3cU,
        0x85f49776570660U},
@@ -60,7 +57,6 @@ std::vector<frozen> all_frozen() {
       {"slots", placement_options::slots(), 0x3edb95d71302ee65U, 0x6fb7630684a15eb7U,
        0x338271cb015ed70cU},
       {"slots, 2^20", fine, 0x4c037a8521e88ea2U, 0xcd45a2f0f54209dcU, 0x877cdfd8d589aa0aU},
-      {"slots, capped", capped, 0xca733884861e6758U, 0xd74a6def43306ce4U, 0x8bd843250579de21U},
   };
 }
 

@@ -59,7 +59,7 @@ says "one${tab}heavy"$'\n'"two${tab}heavy" owner --nodes-file nodes --keys-file 
 for placement in classic mixed slots; do
   says "k${tab}only" owner --nodes only --placement $placement k
 done
-says "k${tab}only" owner --nodes only --placement slots --segments 10 --cap 0.05 k
+says "k${tab}only" owner --nodes only --placement slots --segments 10 k
 
 # Files as other systems' editors leave them, flags with a `=`.
 printf '\xef\xbb\xbfone\t1\r\ntwo\t0.5\tz\r\n' >nodes
@@ -105,18 +105,12 @@ refuses 'placement "rendezvous" is unknown; use classic, mixed, slots, nginx, ha
   owner --nodes a --placement rendezvous key
 for own in classic mixed slots; do
   for text in "$own:vnodes=3" "$own:"; do
-    refuses "placement $own takes no options after a colon; use --vnodes, --label, --segments or --cap" \
+    refuses "placement $own takes no options after a colon; use --vnodes, --label or --segments" \
       owner --nodes a --placement "$text" key
   done
 done
-refuses 'label is "x"; it must hold {node} and {i} exactly once each' owner --nodes a --label x key
+refuses 'label is "x"; it must hold {node} and {i} exactly once each' owner --nodes a --placement classic --label x key
 refuses 'segments is 30; use 10 to 22, the base-2 logarithm of their number' owner --nodes a --placement slots --segments 30 k
-for cap in much '' . .5 5. 0.0001 10.001 11 100 -1 0.0.1 nan 1e1; do
-  refuses "cap is \"$cap\"; use 0 for none or a part such as 0.05, 0.001 to 10" owner --nodes a --placement slots "--cap=$cap" k
-done
-for cap in 0 0.001 0.05 1 10 10.000; do
-  says "k${tab}only" owner --nodes only --placement slots --segments 10 "--cap=$cap" k
-done
 refuses '--replicas is 0; use 1 or more' owner --nodes a --replicas 0 key
 refuses 'key "zz" isn'"'"'t pairs of hexadecimal digits' owner --nodes a --hex zz
 refuses 'file "absent" can'"'"'t be read; give one that exists and is readable' owner --nodes-file absent key
@@ -147,11 +141,10 @@ refuses 'file "no/such/folder.svg" can'"'"'t be written; give one in a folder th
 # What the placement doesn't use, whichever flag comes first.
 for other in classic mixed; do
   refuses "segments is 12, of no use to $other; set vnodes and label, or choose slots" owner --nodes a --segments 12 --placement $other k
-  refuses "cap is 100 thousandths, of no use to $other; set vnodes and label, or choose slots" owner --nodes a --placement $other --cap 0.1 k
 done
 refuses 'segments is 12, of no use to classic; set vnodes and label, or choose slots' report --placement classic --nodes 5 --segments 12
-refuses 'vnodes is 5, of no use to slots; set segments and cap, or choose classic or mixed' bench --placement slots --vnodes 5
-refuses 'label is "{i}{node}", of no use to slots; set segments and cap, or choose classic or mixed' owner --nodes a --label '{i}{node}' --placement slots k
+refuses 'vnodes is 5, of no use to slots; set segments, or choose classic or mixed' bench --placement slots --vnodes 5
+refuses 'label is "{i}{node}", of no use to slots; set segments, or choose classic or mixed' owner --nodes a --label '{i}{node}' --placement slots k
 
 # One line, whatever bytes are in it; nothing before an error; and an error when nobody takes the answers.
 refuses 'flag --no\x0ade is unknown to owner; see lifering-ring --help' owner $'--no\nde' a key
@@ -164,7 +157,7 @@ if [[ -w /dev/full ]]; then
 fi
 
 # Reports.
-for placement in classic mixed "slots --segments 12" "slots --segments 12 --cap 0.05"; do
+for placement in classic mixed "slots --segments 12"; do
   # shellcheck disable=SC2086
   "$program" report --placement $placement --nodes 20 --names pod --plot picture.svg >report 2>err || fail "report $placement"
   for field in placement nodes share_max share_min share_sd share_sd_theory moved_on_add moved_on_remove ideal_move \
@@ -203,7 +196,7 @@ refuses 'placement haproxy has no slots; use redis_slots, kafka:partitions=N or 
 refuses 'no keys are given; name some, or use --keys-file FILE' slot
 refuses 'kafka: partitions is 0; use 1 to 1000000' owner --placement kafka k
 refuses 'haproxy: hash is "md5"; use sdbm, djb2, wt6, crc32 or none' owner --nodes a --placement haproxy:hash=md5 k
-refuses 'vnodes, label, segments, cap and hash are for classic, mixed and slots; nginx has options of its own, so leave them as they are' \
+refuses 'vnodes, label, segments and hash are for classic, mixed and slots; nginx has options of its own, so leave them as they are' \
   owner --nodes a --placement nginx --vnodes 5 k
 refuses 'haproxy: "10.0.0.1:1" and "10.0.0.1:2" are both "10.0.0.1:0" there and would share all points; name or number them apart' \
   owner --nodes 10.0.0.1:1,10.0.0.1:2 --placement haproxy:key=addr k

@@ -3,13 +3,10 @@
 #include <lifering/ring.hpp>
 #include <set>
 
-#include "ring/label.hpp"
+#include "ring_support.hpp"
 #include "support/catch.hpp"
 
-using lifering::placement_kind;
-using lifering::placement_options;
-using lifering::ring_detail::label_format;
-using lifering::ring_detail::points_of;
+using namespace ring_test;
 
 namespace {
 
@@ -25,10 +22,15 @@ std::string fault(const placement_options& options) {
   return found ? found->text : "";
 }
 
-std::string label(std::string_view format, std::string_view node, std::uint32_t index) {
-  std::string text;
-  label_format::parse(format).value().write(node, index, text);
-  return text;
+/// The text that a ring hashes for a node's point of that index.
+std::string label(std::string format, std::string node, std::uint32_t index) {
+  static std::string last_hashed;
+  const auto remember = [](std::string_view text) {
+    last_hashed = text;
+    return std::uint32_t{0};
+  };
+  ring_of({.vnodes = index + 1, .label = format, .hash = remember, .hash_id = 1}, {{node}});
+  return last_hashed;
 }
 
 }  // namespace
@@ -65,10 +67,6 @@ TEST_CASE("what is wrong with a placement is one sentence with the value and the
   CHECK(fault(options) == "segments is 9; use 10 to 22, the base-2 logarithm of their number");
   options.segments = 23;
   CHECK(!fault(options).empty());
-
-  options = placement_options::slots();
-  options.cap = 10'001;
-  CHECK(fault(options) == "cap is 10001 thousandths; use 0 for none or 1 to 10000");
 
   options = placement_options::classic();
   options.label = "{node}";
@@ -117,9 +115,6 @@ TEST_CASE("a placement's id differs for all that decides and for nothing else",
   options = placement_options::slots();
   options.segments = 17;
   CHECK(differs(options));
-  options = placement_options::slots();
-  options.cap = 50;
-  CHECK(differs(options));
 
   options = {};
   options.vnodes = 150;
@@ -134,20 +129,16 @@ TEST_CASE("what another kind of placement uses is refused, as it would do nothin
     CHECK(fault(options) ==
           "segments is 12, of no use to " + kind + "; set vnodes and label, or choose slots");
     options.segments = 18;
-    options.cap = 50;
-    CHECK(fault(options) == "cap is 50 thousandths, of no use to " + kind +
-                                "; set vnodes and label, or choose slots");
-    options.cap = 0;
     CHECK(fault(options).empty());
   }
   auto options = placement_options::slots();
   options.vnodes = 200;
   CHECK(fault(options) ==
-        "vnodes is 200, of no use to slots; set segments and cap, or choose classic or mixed");
+        "vnodes is 200, of no use to slots; set segments, or choose classic or mixed");
   options.vnodes = 0;
   options.label = "{node}-{i}";
   CHECK(fault(options) ==
-        "label is \"{node}-{i}\", of no use to slots; set segments and cap, or "
+        "label is \"{node}-{i}\", of no use to slots; set segments, or "
         "choose classic or mixed");
 }
 
@@ -163,18 +154,22 @@ TEST_CASE("a label is the format with name and number filled in", "[ring][placem
   CHECK(label("{node}#{i}", "a", 0) == "a#0");
   CHECK(label("{node}-{i}", "10.0.0.1:80", 149) == "10.0.0.1:80-149");
   CHECK(label("{i}{node}", "x", 12) == "12x");
-  CHECK(label("v1/{i}/{node}!", "{i}", 4294967295U) == "v1/4294967295/{i}!");
+  CHECK(label("v1/{i}/{node}!", "{i}", 65535) == "v1/65535/{i}!");
 }
 
 TEST_CASE("points are in proportion to the weight, rounded, and at least one",
           "[ring][placement]") {
-  const auto weight = [](std::uint32_t t) { return *lifering::weight::from_thousandths(t); };
-  CHECK(points_of(150, weight(1000)) == 150);
-  CHECK(points_of(150, weight(0)) == 0);
-  CHECK(points_of(150, weight(500)) == 75);
-  CHECK(points_of(150, weight(10)) == 2);
-  CHECK(points_of(1, weight(10)) == 1);
-  CHECK(points_of(65'536, weight(100'000)) == 6'553'600);
+  const auto points_of = [](std::uint32_t vnodes, lifering::weight weight) {
+    return ring_of({.vnodes = vnodes}, {{"a", weight}}).points();
+  };
+  CHECK(points_of(150, weight_of(1000)) == 150);
+  CHECK(points_of(150, weight_of(0)) == 0);
+  CHECK(points_of(150, weight_of(500)) == 75);
+  CHECK(points_of(150, weight_of(10)) == 2);
+  CHECK(points_of(1, weight_of(10)) == 1);
+  CHECK(points_of(150, weight_of(100'000)) == 15'000);
+  // Exactly 2^32 points, which must not be taken for none.
+  CHECK_THROWS_AS(points_of(65'536, weight_of(65'536'000)), std::system_error);
 }
 
 TEST_CASE("nodes for which no segment is left are named", "[ring][placement]") {

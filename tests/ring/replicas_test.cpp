@@ -50,12 +50,8 @@ TEST_CASE("the list for n is a prefix of the list for n + 1, and begins with the
   }
 }
 
-TEST_CASE("when the first dies the second takes over, without zones and without a cap",
-          "[ring][replicas]") {
+TEST_CASE("when the first dies the second takes over, without zones", "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
-    if (placement.cap != 0) {
-      continue;
-    }
     random_source random{3};
     const auto nodes = without_zones(strange_nodes(random, 25));
     for (const ring_node& dying : nodes) {
@@ -74,9 +70,6 @@ TEST_CASE("when the first dies the second takes over, without zones and without 
 
 TEST_CASE("a filter gives the list of a ring without those nodes", "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
-    if (placement.cap != 0) {
-      continue;
-    }
     for (const bool zones : {false, true}) {
       random_source random{4};
       auto nodes = strange_nodes(random, 40);
@@ -151,7 +144,6 @@ TEST_CASE("any number of replicas is spread over the zones as evenly as these ha
 TEST_CASE("when a node goes, one other takes each of its replicas, also with zones",
           "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
-    if (placement.cap != 0) continue;
     std::vector<ring_node> nodes = address_nodes(14);
     for (std::size_t i = 0; i < nodes.size(); ++i)
       nodes[i].zone = i < 7 ? "a" : i < 12 ? "b" : "c";
@@ -230,7 +222,7 @@ TEST_CASE("pick tries nodes in the order of owners(), zones and weights included
   }
 }
 
-TEST_CASE("pick counts weights: who weighs twice may carry twice", "[ring][replicas]") {
+TEST_CASE("pick counts weights: twice the weight may carry twice the load", "[ring][replicas]") {
   hash_ring ring = ring_of({}, {{"heavy", weight_of(2000)}, {"light"}});
   std::string key = "k";
   while (ring.owner(key) != "heavy") {

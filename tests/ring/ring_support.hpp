@@ -102,9 +102,7 @@ inline std::vector<placement_options> all_placements() {
   few.label = "{i}{node}";
   placement_options slots = placement_options::slots();
   slots.segments = 11;
-  placement_options capped = slots;
-  capped.cap = 50;
-  return {placement_options::classic(), few, placement_options::mixed(), slots, capped};
+  return {placement_options::classic(), few, placement_options::mixed(), slots};
 }
 
 inline hash_ring ring_of(const placement_options& placement, std::vector<ring_node> nodes) {

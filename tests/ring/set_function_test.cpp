@@ -13,8 +13,7 @@ namespace {
 constexpr int rounds = 12;
 
 std::string name_of_placement(const placement_options& options) {
-  return std::string{to_string(options.kind)} + (options.cap != 0 ? ", capped" : "") + ", label " +
-         options.label;
+  return std::string{to_string(options.kind)} + ", label " + options.label;
 }
 
 }  // namespace
@@ -128,9 +127,6 @@ TEST_CASE("many joins, leaves and changes of weight in one batch give the ring o
 TEST_CASE("a join takes keys only to the new node, and a leave only from the old one",
           "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
-    if (placement.cap != 0) {
-      continue;  // A cap moves others' keys too.
-    }
     CAPTURE(name_of_placement(placement));
     for (int round = 0; round < rounds; ++round) {
       random_source random{200 + static_cast<std::uint64_t>(round)};
@@ -159,9 +155,6 @@ TEST_CASE("a join takes keys only to the new node, and a leave only from the old
 
 TEST_CASE("a change of weight moves keys only to that node or from it", "[ring][property]") {
   for (const placement_options& placement : all_placements()) {
-    if (placement.cap != 0) {
-      continue;
-    }
     CAPTURE(name_of_placement(placement));
     random_source random{300};
     auto nodes = strange_nodes(random, 30);
@@ -242,11 +235,14 @@ TEST_CASE("every way to look a key up gives the same owner", "[ring][property]")
       }
       for (const std::string_view key : keys) {
         const ring_node* owner = view.owner(key);
+        const auto index = view.owner_index(key);
+        REQUIRE((index ? view.nodes()[*index] : nullptr) == owner);
         if (key.empty()) {
           REQUIRE(owner == nullptr);
           continue;
         }
         REQUIRE(view.owner_at(view.place(key)) == owner);
+        REQUIRE(view.owners_at(view.place(key), 3) == view.owners(key, 3));
         const auto first = view.owners(key, 1);
         REQUIRE((first.empty() ? nullptr : first[0]) == owner);
         REQUIRE(ring.owner(key) == (owner == nullptr ? std::nullopt : std::optional{owner->name}));
@@ -287,4 +283,39 @@ TEST_CASE("5000 nodes whose points all collide are a ring like any other", "[rin
     }
     CHECK(same_ring(ring_of(options, nodes), grown));
   }
+}
+
+TEST_CASE("with() and without() give the ring that the change would publish", "[ring][property]") {
+  for (const placement_options& placement : all_placements()) {
+    hash_ring ring = ring_of(placement, address_nodes(30));
+    const auto before = ring.snapshot();
+    const auto joined = before.with({"10.0.0.15:1"});
+    const auto heavier = joined.with({"10.0.0.15:1", weight_of(3000)});
+    CHECK(same_ring(ring.view(), before));
+    CHECK(heavier.version() == before.version());
+
+    ring.add({"10.0.0.15:1"});
+    CHECK(same_ring(ring.view(), joined));
+    ring.set_weight("10.0.0.15:1", weight_of(3000));
+    CHECK(same_ring(ring.view(), heavier));
+    CHECK(same_ring(heavier.without("10.0.0.15:1"), before));
+    CHECK(same_ring(before.without("unknown"), before));
+    CHECK_THROWS_AS(before.with({""}), std::system_error);
+  }
+  CHECK(same_ring(lifering::ring_snapshot{}, hash_ring{}.view()));
+}
+
+TEST_CASE("a table of segments grows past 65,535 nodes and shrinks again", "[ring][property]") {
+  placement_options placement = placement_options::slots();
+  placement.segments = 10;
+  auto nodes = address_nodes(65'535);
+  for (std::size_t i = 3; i < nodes.size(); ++i) {
+    nodes[i].weight = weight_of(0);
+  }
+  hash_ring ring = ring_of(placement, nodes);
+  const std::uint64_t share =
+      ring_of(placement, address_nodes(3)).view().with({"last"}).share("last");
+  CHECK(ring.add({"last"}).moved == share);
+  CHECK(ring.view().share("last") == share);
+  CHECK(ring.remove("last").moved == share);
 }

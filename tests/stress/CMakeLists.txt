@@ -2,11 +2,12 @@
 
 if(LIFERING_COMPAT)
   set(compat compat_stress.cpp)
+  set(compat_floor compat)
 endif()
 lifering_test(stress
   SOURCES
     publication_stress.cpp
     ring_stress.cpp
     ${compat}
-  FLOORS base ring
+  FLOORS base ring ${compat_floor}
   LINKS Threads::Threads)

@@ -100,7 +100,7 @@ outcome run(std::uint64_t publications) {
           if (!is_sound(*pin.state, last)) {
             unsound.fetch_add(1, std::memory_order_relaxed);
           }
-          pin.slot->store(nullptr, std::memory_order_release);
+          pin.hazard->store(nullptr, std::memory_order_release);
           ++count;
         }
         reads += count;
@@ -178,7 +178,7 @@ TEST_CASE("without the reader's second look, one does", "[ring][stress]") {
   CHECK(run<without_second_look>(100'000'000).unsound > 0);
 }
 
-TEST_CASE("without the writer's look at the slots, one does", "[ring][stress]") {
+TEST_CASE("without the writer's look at the hazard pointers, one does", "[ring][stress]") {
   CHECK(run<without_scan>(100'000'000).unsound > 0);
 }
 
@@ -195,26 +195,26 @@ TEST_CASE("a reader that sleeps for ever pins one state and holds up nobody", "[
   CHECK(is_sound(*pin.state, last));
   CHECK(last == 0);
   CHECK(published.is_pinned());
-  pin.slot->store(nullptr, std::memory_order_release);
+  pin.hazard->store(nullptr, std::memory_order_release);
   CHECK(!published.is_pinned());
   CHECK(birds.alive() == 1);
 }
 
-TEST_CASE("threads that come and go leave no slots behind", "[ring][stress]") {
+TEST_CASE("threads that come and go leave no hazard pointers behind", "[ring][stress]") {
   aviary birds;
   publication<canary> published{birds.make(0)};
   const auto read_once = [&published] {
     const auto pin = published.acquire();
     std::uint64_t last = 0;
     CHECK(is_sound(*pin.state, last));
-    pin.slot->store(nullptr, std::memory_order_release);
+    pin.hazard->store(nullptr, std::memory_order_release);
   };
   std::thread{read_once}.join();
-  const std::size_t blocks = reader_slots::blocks();
+  const std::size_t blocks = hazard_pointers::blocks();
   for (int i = 0; i < 300; ++i) {
     std::thread{read_once}.join();
   }
-  CHECK(reader_slots::blocks() == blocks);
+  CHECK(hazard_pointers::blocks() == blocks);
   CHECK(!published.is_pinned());
 }
 
@@ -225,15 +225,15 @@ TEST_CASE("a thread that ends while its view lives on elsewhere leaves the view 
   publication<canary>::pin pin{};
   std::thread{[&] { pin = published.acquire(); }}.join();
   published.publish(birds.make(1));
-  // The slot isn't given to another thread as long as it is full.
+  // The hazard pointer isn't given to another thread as long as it is full.
   std::thread{[&] {
     const auto other = published.acquire();
-    CHECK(other.slot != pin.slot);
-    other.slot->store(nullptr, std::memory_order_release);
+    CHECK(other.hazard != pin.hazard);
+    other.hazard->store(nullptr, std::memory_order_release);
   }}.join();
   std::uint64_t last = 0;
   CHECK(is_sound(*pin.state, last));
   CHECK(published.retired() == 1);
-  pin.slot->store(nullptr, std::memory_order_release);
+  pin.hazard->store(nullptr, std::memory_order_release);
   CHECK(!published.is_pinned());
 }

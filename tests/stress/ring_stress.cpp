@@ -11,7 +11,7 @@
 #include <thread>
 #include <vector>
 
-#include "ring/reader_slots.hpp"
+#include "ring/hazard_pointers.hpp"
 #include "support/catch.hpp"
 
 namespace {
@@ -180,7 +180,7 @@ TEST_CASE("a forked child may read the ring, change it and end it, whatever thre
   view.reset();
 }
 
-TEST_CASE("the end of a ring waits for a slot that names its state without a view",
+TEST_CASE("the end of a ring waits for a hazard pointer that names its state without a view",
           "[ring][stress]") {
   struct opened : lifering::ring_snapshot {
     explicit opened(lifering::ring_snapshot from) : ring_snapshot(std::move(from)) {}
@@ -192,14 +192,14 @@ TEST_CASE("the end of a ring waits for a slot that names its state without a vie
   // As a reader of another ring between its pin and its second look, whose state had this memory.
   std::atomic<bool> pinned{false};
   std::jthread reader([&] {
-    auto& slot = lifering::ring_detail::reader_slots::claim();
-    slot.store(state.state(), std::memory_order_release);
+    auto& hazard = lifering::ring_detail::hazard_pointers::claim();
+    hazard.store(state.state(), std::memory_order_release);
     pinned = true;
     pinned.notify_one();
     std::this_thread::sleep_for(std::chrono::milliseconds{20});
-    slot.store(nullptr, std::memory_order_release);
+    hazard.store(nullptr, std::memory_order_release);
   });
   pinned.wait(false);
-  ring.reset();  // Aborts if it takes the slot for a view.
-  CHECK_FALSE(lifering::ring_detail::reader_slots::name(state.state()));
+  ring.reset();  // Aborts if it takes the hazard pointer for a view.
+  CHECK_FALSE(lifering::ring_detail::hazard_pointers::any_points_to(state.state()));
 }

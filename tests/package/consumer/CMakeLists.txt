@@ -16,4 +16,4 @@ else()
 endif()
 
 add_executable(consumer consumer.cpp)
-target_link_libraries(consumer PRIVATE lifering::lifering)
+target_link_libraries(consumer PRIVATE lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat>)

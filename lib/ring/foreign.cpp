@@ -1,0 +1,111 @@
+// The placement `foreign`: a circle of the points that another system's rule supplies.
+#include "ring/foreign.hpp"
+
+#include <algorithm>
+
+#include "base/check.hpp"
+#include "ring/point_table.hpp"
+
+namespace lifering::ring_detail {
+namespace {
+
+struct foreign_hash {
+  const foreign_table* table;
+
+  std::uint32_t operator()(std::string_view key) const noexcept { return table->place(key); }
+  void operator()(std::span<const std::string_view> keys, place_batch& places) const noexcept {
+    std::transform(keys.begin(), keys.end(), places.begin(), *this);
+  }
+};
+
+class foreign_point_table : public point_table {
+ public:
+  foreign_point_table(std::unique_ptr<const foreign_table> foreign, const owner_table* previous,
+                      const node_changes& changes, std::span<const point> points, std::size_t nodes)
+      : point_table(previous, changes, points, points.size(), nodes),
+        foreign_(std::move(foreign)),
+        has_point_(nodes + 1) {
+    for (const point& p : points) {
+      LIFERING_CHECK(p.owner <= nodes);
+      has_point_[p.owner] = true;
+    }
+  }
+
+  bool is_candidate(node_number node) const noexcept override { return has_point_[node]; }
+  std::optional<std::uint64_t> load_limit(node_number node, std::uint64_t total,
+                                          std::uint32_t factor) const noexcept override {
+    return foreign_->load_limit(node, total, factor);
+  }
+  std::size_t bytes() const noexcept override { return point_table::bytes() + foreign_->bytes(); }
+
+ private:
+  std::unique_ptr<const foreign_table> foreign_;
+  std::vector<bool> has_point_;  ///< By node number: a small weight may round to no point.
+};
+
+class foreign_adapter final : public placement_rule {
+ public:
+  std::optional<problem> validate(const placement_options& options) const override {
+    if (!options.foreign) {
+      return invalid_placement(
+          "the kind is foreign and no foreign placement is given; make one with "
+          "<lifering/compat.hpp>");
+    }
+    if (options != placement_options{.kind = options.kind, .foreign = options.foreign}) {
+      return invalid_placement(
+          "vnodes, label, segments and hash are for classic, mixed and slots; " + options.text() +
+          " has options of its own, so leave them as they are");
+    }
+    return options.foreign.rule()->validate();
+  }
+
+  std::optional<problem> validate(const placement_options& options,
+                                  node_span nodes) const override {
+    return options.foreign.rule()->refuse(nodes);
+  }
+
+  std::vector<std::string> warnings(const placement_options& options,
+                                    node_span nodes) const override {
+    std::vector<std::string> found;
+    options.foreign.rule()->warn(nodes, found);
+    return found;
+  }
+
+  void add_to_id(const placement_options& options, hash64& id) const noexcept override {
+    id.add(options.foreign.text());
+  }
+
+  built_table build(const placement_options& options, node_span nodes, const owner_table* previous,
+                    const node_changes& changes) const override {
+    const foreign_rule& rule = *options.foreign.rule();
+    if (rule.count_points(nodes) > points_max) return {};
+    std::vector<point> points;
+    auto foreign = rule.build(nodes, points);
+    // In other systems a change of one node may move the points of all, so none is reused.
+    node_changes all = changes;
+    std::fill(all.unchanged.begin(), all.unchanged.end(), no_node);
+    const foreign_hash hash{foreign.get()};
+    const auto table = std::make_shared<table_with_lookups<foreign_point_table, foreign_hash>>(
+        hash, std::move(foreign), previous, all, points, nodes.size());
+    return {table, table->moved()};
+  }
+
+  std::uint64_t build_nanoseconds(const placement_options& /*options*/, std::uint64_t points,
+                                  std::uint64_t /*nodes*/,
+                                  std::uint64_t changes) const noexcept override {
+    return 64 * (points + 200 * changes);
+  }
+};
+
+}  // namespace
+
+const placement_rule& foreign_adapter_rule() noexcept {
+  static constexpr foreign_adapter rule;
+  return rule;
+}
+
+}  // namespace lifering::ring_detail
+
+std::string_view lifering::foreign_placement::text() const noexcept {
+  return rule_ == nullptr ? std::string_view{} : rule_->text();
+}

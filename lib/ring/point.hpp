@@ -1,0 +1,56 @@
+// The terms that all placements share: node numbers, and points on the circle of 2^32 places.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstdint>
+#include <lifering/ring.hpp>
+#include <span>
+#include <vector>
+
+namespace lifering::ring_detail {
+
+/// The nodes of a ring, sorted by name, each name once.
+using node_span = std::span<const ring_node* const>;
+
+/// How tables refer to a node: its index in the node_span plus one.
+using node_number = std::uint32_t;
+inline constexpr node_number no_node = 0;
+
+/// A virtual node. It owns the places after the previous point, up to and including its own.
+struct point {
+  std::uint32_t place;
+  node_number owner;
+
+  friend bool operator==(const point&, const point&) = default;
+};
+
+/// The most points that a ring may have; they occupy 256 MB.
+inline constexpr std::uint64_t points_max = std::uint64_t{1} << 26;
+
+/// Stable sort by place: a radix sort in three passes of eleven bits.
+inline void sort_by_place(std::vector<point>& points) {
+  if (points.size() < 2048) {
+    std::stable_sort(points.begin(), points.end(),
+                     [](const point& a, const point& b) { return a.place < b.place; });
+    return;
+  }
+  constexpr unsigned digit_bits = 11;
+  constexpr std::uint32_t digit_mask = (1U << digit_bits) - 1;
+  std::vector<point> other(points.size());
+  for (unsigned low = 0; low < 32; low += digit_bits) {
+    std::array<std::size_t, digit_mask + 2> starts{};
+    for (const point& p : points) {
+      ++starts[((p.place >> low) & digit_mask) + 1];
+    }
+    for (std::size_t digit = 1; digit <= digit_mask; ++digit) {
+      starts[digit] += starts[digit - 1];
+    }
+    for (const point& p : points) {
+      other[starts[(p.place >> low) & digit_mask]++] = p;
+    }
+    points.swap(other);
+  }
+}
+
+}  // namespace lifering::ring_detail

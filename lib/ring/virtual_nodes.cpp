@@ -1,0 +1,171 @@
+// The placements `classic` and `mixed` (Karger et al. 1997): each node has points at the hashes of
+// its labels, and a key belongs to the next point on the circle.
+#include <algorithm>
+#include <charconv>
+
+#include "base/text.hpp"
+#include "ring/point_table.hpp"
+
+namespace lifering::ring_detail {
+namespace {
+
+constexpr std::uint32_t vnodes_default = 150;
+constexpr std::uint32_t vnodes_max = 65536;
+constexpr std::size_t label_bytes_max = 255;
+constexpr std::string_view node_mark = "{node}";
+constexpr std::string_view index_mark = "{i}";
+
+std::uint64_t vnodes_of(const placement_options& options) noexcept {
+  return options.vnodes == 0 ? vnodes_default : options.vnodes;
+}
+
+/// A node's points: in proportion to its weight, rounded, and at least one unless the weight is 0.
+std::uint64_t points_of(const placement_options& options, const ring_node& node) noexcept {
+  if (node.weight.owns_nothing()) return 0;
+  return std::max<std::uint64_t>(1, (vnodes_of(options) * node.weight.thousandths() + 500) / 1000);
+}
+
+std::uint64_t points_of(const placement_options& options, node_span nodes) noexcept {
+  std::uint64_t sum = 0;
+  for (const ring_node* node : nodes) {
+    sum += points_of(options, *node);
+  }
+  return sum;
+}
+
+bool occurs_once(std::string_view text, std::string_view mark) {
+  return text.find(mark) != text.npos && text.find(mark) == text.rfind(mark);
+}
+
+/// Calls `visit` with the label of each of a node's points.
+template <class Visit>
+void for_each_label(const placement_options& options, const ring_node& node, Visit visit) {
+  const std::size_t index_at = options.label.find(index_mark);
+  std::string label = options.label.substr(0, index_at);
+  std::string suffix = options.label.substr(index_at + index_mark.size());
+  std::string& named = label.find(node_mark) != label.npos ? label : suffix;
+  named.replace(named.find(node_mark), node_mark.size(), node.name);
+  const std::size_t prefix_size = label.size();
+  for (std::uint64_t i = 0, count = points_of(options, node); i < count; ++i) {
+    char digits[20];
+    const char* end = std::to_chars(digits, digits + sizeof digits, i).ptr;
+    label.resize(prefix_size);
+    visit(label.append(digits, static_cast<std::size_t>(end - digits)).append(suffix));
+  }
+}
+
+bool is_number(std::string_view text) {
+  return std::all_of(text.begin(), text.end(), [](char c) { return c >= '0' && c <= '9'; });
+}
+
+/// A warning if two nodes have a label in common. That happens where {i} stands right beside
+/// {node}: with {i}{node}, point 1 of "12" and point 11 of "2" are both "112".
+std::optional<std::string> label_ambiguity(std::string_view label, node_span nodes) {
+  const bool number_first = label.find("{i}{node}") != label.npos;
+  if (!number_first && label.find("{node}{i}") == label.npos) {
+    return std::nullopt;
+  }
+  const auto by_name = [](const ring_node* a, std::string_view name) { return a->name < name; };
+  for (const ring_node* node : nodes) {
+    const std::string_view name = node->name;
+    for (std::size_t digits = 1; digits < name.size(); ++digits) {
+      const auto cut = number_first ? digits : name.size() - digits;
+      if (!is_number(number_first ? name.substr(0, cut) : name.substr(cut))) {
+        break;
+      }
+      const std::string_view rest = number_first ? name.substr(cut) : name.substr(0, cut);
+      const auto at = std::lower_bound(nodes.begin(), nodes.end(), rest, by_name);
+      if (at != nodes.end() && (*at)->name == rest) {
+        return "label is " + base::quoted(label) + ", in which " + base::quoted(node->name) +
+               " and " + base::quoted(rest) +
+               " have labels in common: put something between {node} and {i}";
+      }
+    }
+  }
+  return std::nullopt;
+}
+
+template <bool Mixes>
+class virtual_nodes_rule final : public placement_rule {
+ public:
+  std::optional<problem> validate(const placement_options& options) const override {
+    using std::to_string;
+    if (options.vnodes > vnodes_max) {
+      return invalid_placement("vnodes is " + to_string(options.vnodes) + "; use 1 to " +
+                               to_string(vnodes_max) + ", or 0 for " + to_string(vnodes_default));
+    }
+    if (options.label.size() > label_bytes_max) {
+      return invalid_placement("label has " + to_string(options.label.size()) +
+                               " bytes; use at most " + to_string(label_bytes_max));
+    }
+    if (!occurs_once(options.label, node_mark) || !occurs_once(options.label, index_mark)) {
+      return invalid_placement("label is " + base::quoted(options.label) +
+                               "; it must hold {node} and {i} exactly once each");
+    }
+    if (options.segments != placement_options{}.segments) {
+      return invalid_placement("segments is " + to_string(options.segments) + ", of no use to " +
+                               options.text() + "; set vnodes and label, or choose slots");
+    }
+    return std::nullopt;
+  }
+
+  std::optional<problem> validate(const placement_options& options,
+                                  node_span nodes) const override {
+    using std::to_string;
+    const std::uint64_t points = points_of(options, nodes);
+    if (points <= points_max) return std::nullopt;
+    return problem{errc::too_many_points,
+                   "vnodes is " + to_string(vnodes_of(options)) +
+                       ", with which these weights make " + to_string(points) +
+                       " points, which would fill memory; a ring takes up to " +
+                       to_string(points_max) + ", so use fewer or smaller weights"};
+  }
+
+  std::vector<std::string> warnings(const placement_options& options,
+                                    node_span nodes) const override {
+    if (auto text = label_ambiguity(options.label, nodes)) return {*std::move(text)};
+    return {};
+  }
+
+  void add_to_id(const placement_options& options, hash64& id) const noexcept override {
+    id.add(vnodes_of(options)).add(options.label);
+  }
+
+  built_table build(const placement_options& options, node_span nodes, const owner_table* previous,
+                    const node_changes& changes) const override {
+    const std::uint64_t points = points_of(options, nodes);
+    if (points > points_max) return {};
+    const key_hash<Mixes> hash{options};
+    std::vector<point> added;
+    for (const node_number node : changes.added) {
+      for_each_label(options, *nodes[node - 1], [&](std::string_view label) {
+        added.push_back({hash(label), node});
+      });
+    }
+    sort_by_place(added);  // Equal places stay in the order of names.
+    const auto table = std::make_shared<table_with_lookups<point_table, key_hash<Mixes>>>(
+        hash, previous, changes, added, points, nodes.size());
+    return {table, table->moved()};
+  }
+
+  /// All points are copied; those of the changed nodes are also hashed and sorted.
+  std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t /*points*/,
+                                  std::uint64_t nodes,
+                                  std::uint64_t changes) const noexcept override {
+    return vnodes_of(options) * (4 * nodes + 40 * changes);
+  }
+};
+
+}  // namespace
+
+const placement_rule& classic_rule() noexcept {
+  static constexpr virtual_nodes_rule<false> rule;
+  return rule;
+}
+
+const placement_rule& mixed_rule() noexcept {
+  static constexpr virtual_nodes_rule<true> rule;
+  return rule;
+}
+
+}  // namespace lifering::ring_detail

@@ -1,0 +1,224 @@
+// gRPC's and Envoy's ring_hash, and Envoy's Maglev.
+#include <lifering/compat.hpp>
+
+#include "compat/envoy.hpp"
+#include "compat/wide_circle.hpp"
+#include "ring/foreign.hpp"
+#include "ring/oracle_rows.hpp"
+
+using namespace ring_test;
+namespace compat = lifering::compat;
+
+namespace {
+
+/// Nodes `LABEL@WEIGHT,...` in their order; one that is listed twice has both weights.
+std::vector<ring_node> read_nodes(const std::string& list, std::uint32_t unit,
+                                  std::vector<std::string>& order) {
+  std::map<std::string, std::uint64_t> weights;
+  for (const std::string& text : split(list, ',')) {
+    const std::size_t at = text.rfind('@');
+    if (weights.count(text.substr(0, at)) == 0) {
+      order.push_back(text.substr(0, at));
+    }
+    weights[text.substr(0, at)] += std::stoul(text.substr(at + 1));
+  }
+  std::vector<ring_node> nodes;
+  for (const std::string& name : order) {
+    nodes.push_back({name, scaled(weights[name], unit)});
+  }
+  return nodes;
+}
+
+compat::envoy_ring read_ring(const oracle_config& config) {
+  compat::envoy_ring options;
+  options.minimum = config.number("min");
+  options.maximum = config.number("max");
+  options.hash = config.value("hash") == "murmur2" ? compat::envoy_ring::hashes::murmur2
+                                                   : compat::envoy_ring::hashes::xxhash64;
+  return options;
+}
+
+std::optional<answering_ring> grpc_ring(const oracle_config& config) {
+  compat::envoy_ring options = read_ring(config);
+  options.unit = config.id == "w1-100-1000-max512" ? 10 : 1;
+  answering_ring result;
+  result.nodes = read_nodes(config.value("endpoints"), options.unit, options.order);
+  result.placement = options.placement();
+  return result;
+}
+
+/// A rule's points and their owners, apart from a ring: for rows that give a hash, not a key.
+struct bare_ring {
+  explicit bare_ring(const answering_ring& asked) {
+    for (const ring_node& node : asked.nodes) {
+      nodes.push_back(&node);
+    }
+    std::sort(nodes.begin(), nodes.end(),
+              [](const ring_node* a, const ring_node* b) { return a->name < b->name; });
+    table = asked.placement.foreign.rule()->build(nodes, points);
+  }
+
+  std::string owner_of(std::uint64_t hash) const {
+    return owner_at(static_cast<const compat::envoy_table&>(*table).place_of(hash));
+  }
+
+  std::string owner_at(std::uint32_t place) const {
+    for (const auto& point : points) {
+      if (point.place >= place) {
+        return nodes[point.owner - 1]->name;
+      }
+    }
+    return nodes[points.front().owner - 1]->name;
+  }
+
+  std::vector<const ring_node*> nodes;
+  std::vector<lifering::ring_detail::point> points;
+  std::unique_ptr<const lifering::ring_detail::foreign_table> table;
+};
+
+}  // namespace
+
+TEST_CASE("owners are gRPC's in every row", "[compat]") {
+  CHECK(agree("grpc-ring-hash.tsv", grpc_ring) == agreement{1688, 0});
+}
+
+TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
+  // Left out: one ring with a weight of 129,921 beside those of 1, more than a node's weights
+  // can be apart here, and the order in which Envoy passes over an overloaded host, which is
+  // random.
+  std::size_t ring_rows = 0;
+  std::size_t maglev_rows = 0;
+  std::size_t left_out = 0;
+  for (const oracle_config& config : read_oracle("envoy-unit-tests.tsv")) {
+    CAPTURE(config.id);
+    const std::string kind = config.value("kind");
+    answering_ring asked;
+    if (kind == "maglev") {
+      compat::maglev options;
+      options.size = config.number("size");
+      std::vector<std::string> order;
+      asked.nodes = read_nodes(config.value("hosts"), 1, order);
+      asked.placement = options.placement();
+      const bare_ring ring{asked};
+      for (const oracle_row& row : config.rows) {
+        const std::uint64_t slot = std::stoull(row.key) % options.size;
+        const auto middle = ((2 * slot + 1) << 31) / options.size;
+        CHECK(ring.owner_at(static_cast<std::uint32_t>(middle)) == row.owner);
+        ++maglev_rows;
+      }
+    } else if ((kind == "ring" || kind == "count") && config.id != "ring-lopsided-1024") {
+      compat::envoy_ring options = read_ring(config);
+      asked.nodes = read_nodes(config.value("hosts"), 1, options.order);
+      asked.placement = options.placement();
+      const bare_ring ring{asked};
+      std::map<std::string, std::size_t> counts;
+      const std::uint64_t total = kind == "count" ? config.number("total") : 0;
+      for (std::uint64_t i = 0; i < total; ++i) {
+        const std::uint64_t hash = i * (~std::uint64_t{0} / total);
+        ++counts[ring.owner_of(hash)];
+      }
+      for (const oracle_row& row : config.rows) {
+        if (kind == "count") {
+          CHECK(counts[row.owner] == std::stoul(row.key));
+        } else {
+          CHECK(ring.owner_of(std::stoull(row.key)) == row.owner);
+        }
+        ++ring_rows;
+      }
+    } else {
+      left_out += config.rows.size();
+    }
+  }
+  CHECK(ring_rows == 40);
+  CHECK(maglev_rows == 98);
+  CHECK(left_out == 5);
+}
+
+TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", "[compat]") {
+  random_source random{7};
+  for (const std::size_t count : {0U, 1U, 2U, 40U, 1000U}) {
+    for (const bool crowded : {false, true}) {
+      // Crowded: all points in a few places, many of those at the very end.
+      std::vector<compat::wide_point> wide;
+      for (std::size_t i = 0; i < count; ++i) {
+        const std::uint64_t hash = random.next();
+        wide.push_back(
+            {crowded ? hash | 0xffff'fff0'0000'0000U : hash, static_cast<std::uint32_t>(i + 1)});
+      }
+      std::vector<lifering::ring_detail::point> points;
+      const compat::wide_circle circle{wide, points};
+      REQUIRE(points.size() == count);
+      for (std::size_t i = 1; i < points.size(); ++i) {
+        REQUIRE(points[i - 1].place < points[i].place);
+      }
+      if (count == 0) {
+        continue;
+      }
+      std::sort(wide.begin(), wide.end(),
+                [](const auto& a, const auto& b) { return a.hash < b.hash; });
+      const auto check = [&](std::uint64_t hash) {
+        const auto expected =
+            std::lower_bound(wide.begin(), wide.end(), hash,
+                             [](const auto& each, std::uint64_t h) { return each.hash < h; });
+        const auto found =
+            std::lower_bound(points.begin(), points.end(), circle.place(hash),
+                             [](const auto& each, std::uint32_t p) { return each.place < p; });
+        const auto owner = expected == wide.end() ? wide.front().owner : expected->owner;
+        REQUIRE((found == points.end() ? points.front() : *found).owner == owner);
+      };
+      for (const auto& each : wide) {
+        for (const std::uint64_t hash : {each.hash - 1, each.hash, each.hash + 1}) {
+          check(hash);
+        }
+      }
+      for (int i = 0; i < 2000; ++i) {
+        check(random.next());
+        check(random.next() | 0xffff'fff0'0000'0000U);
+      }
+      check(0);
+      check(~std::uint64_t{0});
+    }
+  }
+}
+
+TEST_CASE("rings of impossible sizes are refused, and servers without a point warned of",
+          "[compat]") {
+  compat::envoy_ring options;
+  options.minimum = 0;
+  CHECK(options.placement().validate()->text == "envoy_ring: min is 0; use 1 to 8388608");
+  options.minimum = 5000;
+  options.maximum = 4096;
+  CHECK(options.placement().validate()->text ==
+        "envoy_ring: min is 5000, above max, which is 4096");
+  options.minimum = 1;
+  options.maximum = 2;
+  CHECK_FALSE(options.placement().validate());
+  const std::vector<ring_node> nodes{{"a"}, {"b"}, {"c"}};
+  CHECK(options.placement().warnings(nodes) ==
+        std::vector<std::string>{
+            "envoy_ring: \"c\" gets none of 2 points and so no key; raise max, 2"});
+
+  compat::maglev table;
+  CHECK_FALSE(table.placement().validate());
+  table.size = 65536;
+  CHECK(table.placement().validate()->text ==
+        "maglev: size is 65536; it must be a prime, such as 65537, or servers would not see all "
+        "slots");
+  CHECK_FALSE(compat::slot(table.placement(), "key"));
+  table.size = 2;
+  CHECK(table.placement().warnings(nodes).size() == 1);
+}
+
+TEST_CASE("Maglev's shares are even to a slot or two, in proportion to weights", "[compat]") {
+  const compat::maglev options;
+  std::vector<ring_node> nodes = address_nodes(20);
+  nodes[3].weight = weight_of(3000);
+  const hash_ring ring = ring_of(options.placement(), nodes);
+  const auto view = ring.view();
+  for (const ring_node& node : nodes) {
+    const double slots = static_cast<double>(view.share(node.name)) / 4294967296.0 * 65537;
+    const double fair = 65537.0 * node.weight.thousandths() / 22'000;
+    CHECK(slots > fair - 2);
+    CHECK(slots < fair + 4);
+  }
+}
