@@ -1,4 +1,4 @@
-# The three kinds of target that lifering is made of. Each folder's CMakeLists.txt says with them what it builds.
+# How a floor of the library and a program are built. testing.cmake has the same for tests.
 
 # What every floor is compiled with: the public headers and lib/ on the include path, and all that isn't marked hidden.
 add_library(lifering_usage INTERFACE)
@@ -26,8 +26,7 @@ function(lifering_floor name)
     CXX_EXTENSIONS OFF
     CXX_VISIBILITY_PRESET hidden
     VISIBILITY_INLINES_HIDDEN ON
-    POSITION_INDEPENDENT_CODE ON
-    UNITY_BUILD_BATCH_SIZE 0)
+    POSITION_INDEPENDENT_CODE ON)
   target_compile_options(${target} PRIVATE ${LIFERING_EXACT_FLOATS})
   # Generated sources aren't ours to tidy.
   foreach(source IN LISTS arg_SOURCES)
@@ -50,63 +49,4 @@ function(lifering_program name)
   set_target_properties(${name} PROPERTIES
     CXX_EXTENSIONS OFF
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
-endfunction()
-
-# lifering_test(<name> SOURCES <file>... [FLOORS <floor>...] [LINKS <target>...] [LABELS <label>...] [WAITS])
-#
-# The Catch2 program <name>_test and its ctest entry. OBJECT libraries don't pass their objects on, so FLOORS names each
-# floor that the test needs, also those that it needs through another; a test of the whole library says
-# LINKS lifering::lifering instead. The label is `unit` unless said otherwise. Cases with the tag [long] are an entry of
-# their own, <name>.long, with that label.
-function(lifering_test name)
-  cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS" "" "SOURCES;FLOORS;LINKS;LABELS")
-  if(NOT arg_LABELS)
-    set(arg_LABELS unit)
-  endif()
-  set(waits)
-  if(arg_WAITS)
-    set(waits WAITS)
-  endif()
-  set(target ${name}_test)
-  list(TRANSFORM arg_FLOORS PREPEND lifering_)
-  add_executable(${target} ${arg_SOURCES})
-  target_link_libraries(${target} PRIVATE
-    ${arg_FLOORS} ${arg_LINKS} lifering_test_support lifering_development)
-  set_target_properties(${target} PROPERTIES CXX_EXTENSIONS OFF)
-  lifering_add_test(${name} COMMAND ${target} ~[long] LABELS ${arg_LABELS} ${waits})
-  foreach(source IN LISTS arg_SOURCES)
-    cmake_path(ABSOLUTE_PATH source)
-    file(STRINGS ${source} long_cases REGEX "\\[long\\]" LIMIT_COUNT 1)
-    if(long_cases)
-      lifering_add_test(${name}.long COMMAND ${target} [long] LABELS ${arg_LABELS} long ${waits})
-      return()
-    endif()
-  endforeach()
-endfunction()
-
-# lifering_add_test(<name> COMMAND <word>... [LABELS <label>...] [WAITS] [TIMEOUT <s>] [PROPERTIES <name> <value>...])
-#
-# A ctest entry, which may take 300 s unless said otherwise. Its folder is one more label, and `long` keeps it out of the
-# short run. Tests share the processors in thirds: one that mostly WAITS takes a third, any other one a whole. In a tree with
-# sanitizers its name and its labels say so, since one ctest run may cover several trees.
-function(lifering_add_test name)
-  cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS" "TIMEOUT" "COMMAND;LABELS;PROPERTIES")
-  if(NOT arg_TIMEOUT)
-    set(arg_TIMEOUT 300)
-  endif()
-  set(thirds 3)
-  if(arg_WAITS)
-    set(thirds 1)
-  endif()
-  cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
-  list(APPEND arg_LABELS ${folder})
-  if(LIFERING_SANITIZE MATCHES "^(address|thread)")
-    string(SUBSTRING ${LIFERING_SANITIZE} 0 1 letter)
-    string(PREPEND name "${letter}san.")
-    list(APPEND arg_LABELS "${letter}san")
-  endif()
-  list(REMOVE_DUPLICATES arg_LABELS)
-  add_test(NAME ${name} COMMAND ${arg_COMMAND})
-  set_tests_properties(${name} PROPERTIES
-    LABELS "${arg_LABELS}" TIMEOUT ${arg_TIMEOUT} PROCESSORS ${thirds} ${arg_PROPERTIES})
 endfunction()

@@ -14,32 +14,30 @@ cd "$root"
 
 heading() { printf '\n--- %s, after %d s ---\n' "$1" "$SECONDS"; }
 
-packages=(build test)
-trees=(dev)
-chosen=(--label-exclude long)
-if [[ ${1:-} == all ]]; then
-  shift
-  packages+=(all)
-  trees+=(asan tsan release)
-  chosen=()
-fi
+# build TREE "TARGET..." [cmake argument...]
+build() {
+  local tree=$1 targets
+  read -ra targets <<<"$2"
+  heading "Building $tree"
+  cmake --preset "$tree" "${@:3}"
+  cmake --build --preset "$tree" --parallel "$jobs" --target "${targets[@]}"
+}
 
 heading "Packages"
-bash cmake/install-deps.sh "${packages[@]}"
-
-for tree in "${trees[@]}"; do
-  heading "Building $tree"
-  case $tree in
-    release) cmake --preset "$tree" -D LIFERING_BUILD_BENCHMARKS=ON ;;
-    *) cmake --preset "$tree" ;;
-  esac
-  cmake --build --preset "$tree" --parallel "$jobs"
-done
-
-if ((${#chosen[@]} == 0)); then
-  heading "Compiling each public header alone"
-  cmake --build --preset dev --parallel "$jobs" --target all_verify_interface_header_sets
-  cmake --build --preset asan --parallel "$jobs" --target all_verify_interface_header_sets
+if [[ ${1:-} == all ]]; then
+  shift
+  bash cmake/install-deps.sh build test all
+  build dev "all all_verify_interface_header_sets" -D LIFERING_BUILD_BENCHMARKS=ON
+  build asan "all_tests all_verify_interface_header_sets"
+  build tsan all_tests
+  build release lifering-agent -D LIFERING_WERROR=ON # For the demo.
+  trees=(dev asan tsan)
+  chosen=()
+else
+  bash cmake/install-deps.sh build test
+  build dev short_tests
+  trees=(dev)
+  chosen=(--label-exclude long)
 fi
 
 # One ctest over all trees, so that there is one result.
@@ -52,7 +50,14 @@ if setarch -R true 2>/dev/null; then
   runner=(setarch -R)
 fi
 
-# Tests share the processors in thirds: see lifering_add_test() in cmake/functions.cmake.
+# Each processor runs one test that computes, beside four that mostly wait (WAITS in cmake/testing.cmake).
+cat >build/tests/resources.json <<EOF
+{
+  "version": {"major": 1, "minor": 0},
+  "local": [{"processors": [{"id": "0", "slots": $jobs}], "waiting": [{"id": "0", "slots": $((4 * jobs))}]}]
+}
+EOF
+
 heading "Testing"
-"${runner[@]}" ctest --test-dir build/tests --output-on-failure --parallel "$((3 * jobs))" --no-tests=error \
-  "${chosen[@]}" "$@"
+"${runner[@]}" ctest --test-dir build/tests --output-on-failure --no-tests=error \
+  --parallel "$((5 * jobs))" --resource-spec-file "$root/build/tests/resources.json" "${chosen[@]}" "$@"

@@ -82,12 +82,12 @@ void call_everything(cluster& member, std::error_code& waiting) {
 }  // namespace
 
 /// The places where an object on threads of its own calls the application.
-enum class place { in_event, in_message, in_check, in_completion };
+enum class call_site { in_event, in_message, in_check, in_completion };
 
-/// Runs `act` once at that place of `member`, which `peer` helps to reach. The member has threads
-/// of its own unless it is given a context.
+/// Runs `act` once at that call site of `member`, which `peer` helps to reach. The member has
+/// threads of its own unless it is given a context.
 struct caller {
-  explicit caller(place where, std::function<void(cluster&)> act,
+  explicit caller(call_site where, std::function<void(cluster&)> act,
                   asio::io_context* context = nullptr) {
     auto once = [this, act = std::move(act), called = std::make_shared<bool>(false)] {
       if (std::exchange(*called, true)) return;
@@ -96,7 +96,7 @@ struct caller {
     };
     auto options = member_options("a");
     options.health.interval = 10ms;
-    if (where == place::in_check) {
+    if (where == call_site::in_check) {
       options.health.check = [once] {
         once();
         return true;
@@ -104,15 +104,15 @@ struct caller {
     }
     member = context != nullptr ? std::make_unique<cluster>(*context, options)
                                 : std::make_unique<cluster>(options);
-    if (where == place::in_event) member->on_event([once](const event&) { once(); });
-    if (where == place::in_message) {
+    if (where == call_site::in_event) member->on_event([once](const event&) { once(); });
+    if (where == call_site::in_message) {
       member->on_message([once](const lifering::message&) { once(); });
     }
     member->start();
-    if (where == place::in_completion) {
+    if (where == call_site::in_completion) {
       member->async_join({}, [once](std::error_code, std::size_t) { once(); });
     }
-    if (where == place::in_message) {
+    if (where == call_site::in_message) {
       peer.start();
       peer.async_join(seeds_of(*member), [this](std::error_code, std::size_t) {
         std::error_code error;
@@ -129,8 +129,8 @@ struct caller {
 };
 
 TEST_CASE("every call works inside every callback on the library's own threads", "[callback]") {
-  const auto where =
-      GENERATE(place::in_event, place::in_message, place::in_check, place::in_completion);
+  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_check,
+                              call_site::in_completion);
   std::error_code waiting = errc::busy;
   caller on(where, [&](cluster& member) { call_everything(member, waiting); });
   REQUIRE(on.is_done());
@@ -138,8 +138,8 @@ TEST_CASE("every call works inside every callback on the library's own threads",
 }
 
 TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[callback]") {
-  const auto where =
-      GENERATE(place::in_event, place::in_message, place::in_check, place::in_completion);
+  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_check,
+                              call_site::in_completion);
   SECTION("stopped") {
     caller on(where, [](cluster& member) { member.stop(); });
     REQUIRE(on.is_done());
@@ -155,8 +155,8 @@ TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[ca
 }
 
 TEST_CASE("on the caller's context every callback may stop or destroy the object", "[callback]") {
-  const auto where =
-      GENERATE(place::in_event, place::in_message, place::in_check, place::in_completion);
+  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_check,
+                              call_site::in_completion);
   const bool destroys = GENERATE(false, true);
   asio::io_context context;
   caller* made = nullptr;

@@ -8,6 +8,16 @@ endif()
 
 set(LIFERING_FUZZ_SECONDS 5 CACHE STRING "How long the test run fuzzes each target")
 
+# The fuzzer is guided by the coverage of the code that parses. Elsewhere the counters would only slow other tests down.
+if(LIFERING_SANITIZE MATCHES "^address")
+  add_compile_options(-fsanitize=fuzzer-no-link)
+  foreach(floor base wire net sim)
+    if(TARGET lifering_${floor})
+      target_compile_options(lifering_${floor} PRIVATE -fsanitize=fuzzer-no-link)
+    endif()
+  endforeach()
+endif()
+
 # lifering_fuzz(<target> <floor>... [CORPUS <folder>])
 #
 # The program fuzz_<target>, and where sanitizers are on its ctest entry: a few seconds from the recorded inputs, which

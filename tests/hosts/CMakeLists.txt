@@ -5,9 +5,10 @@ if(NOT TARGET lifering-agent OR NOT CMAKE_SYSTEM_NAME STREQUAL Linux)
   return()
 endif()
 
-add_executable(hosts_test address_test.cpp cut_test.cpp loss_test.cpp network.cpp nowhere_test.cpp own_address_test.cpp)
-target_link_libraries(hosts_test PRIVATE lifering_stories lifering_development)
-set_target_properties(hosts_test PROPERTIES CXX_EXTENSIONS OFF)
+lifering_test_program(hosts_test
+  SOURCES address_test.cpp cut_test.cpp loss_test.cpp network.cpp nowhere_test.cpp own_address_test.cpp
+  LINKS lifering_stories
+  WAITS)
 
 # The cases wait nearly all of their time, so they run side by side as one test.
 lifering_add_test(hosts
@@ -21,9 +22,10 @@ target_include_directories(flooder PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(flooder PRIVATE lifering_base lifering_ring lifering_swim lifering_wire lifering_development)
 set_target_properties(flooder PROPERTIES CXX_EXTENSIONS OFF)
 
-add_executable(flood_test ${PROJECT_SOURCE_DIR}/tests/cluster/resources.cpp flood_test.cpp network.cpp)
-target_link_libraries(flood_test PRIVATE lifering_stories lifering_development)
-set_target_properties(flood_test PROPERTIES CXX_EXTENSIONS OFF)
+lifering_test_program(flood_test
+  SOURCES ${PROJECT_SOURCE_DIR}/tests/cluster/resources.cpp flood_test.cpp network.cpp
+  LINKS lifering_stories
+  WAITS)
 lifering_add_test(flood COMMAND flood_test ~[raw] LABELS process long)
 lifering_add_test(flood.raw COMMAND flood_test [raw] LABELS process long PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 foreach(test IN ITEMS flood_test hosts_test)

@@ -21,9 +21,9 @@ lifering_add_test(package.readme_check_can_fail
     -D PROGRAM=${here}/consumer/consumer.cpp -P ${checks}/check_readme.cmake
   PROPERTIES PASS_REGULAR_EXPRESSION "differs from")
 
-# --- The installed copy, static and shared; what builds the library takes all processors ---
-
-set(whole_machine RUN_SERIAL ON)
+# --- The installed copy, static and shared ---
+#
+# Builds run under `nice`: they use every processor that is idle, and delay no other test.
 
 # consumer_test(<name> OPTIONS <cmake argument>... [LABELS <label>...] [PROPERTIES <name> <value>...])
 #
@@ -31,8 +31,8 @@ set(whole_machine RUN_SERIAL ON)
 function(consumer_test name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "OPTIONS;LABELS;PROPERTIES")
   lifering_add_test(package.${name} LABELS ${arg_LABELS} TIMEOUT 1200
-    COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${here}/consumer ${scratch}/${name}
-      --build-generator ${CMAKE_GENERATOR} --build-options ${arg_OPTIONS}
+    COMMAND nice ${CMAKE_CTEST_COMMAND} --build-and-test ${here}/consumer ${scratch}/${name}
+      --build-noclean --build-generator ${CMAKE_GENERATOR} --build-options ${arg_OPTIONS}
       --test-command consumer
     PROPERTIES ${arg_PROPERTIES})
 endfunction()
@@ -41,17 +41,16 @@ endfunction()
 set(static_build ${PROJECT_BINARY_DIR})
 set(shared_build ${scratch}/shared_build)
 set(shared_options -D BUILD_SHARED_LIBS=ON -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_SIMULATOR=OFF
-  -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O1)
+  -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-Og)
 set(shared_labels long)
-set(shared_properties ${whole_machine})
 
 foreach(kind static shared)
   set(prefix ${scratch}/${kind}/prefix)
 
   lifering_add_test(package.install_${kind} LABELS ${${kind}_labels} TIMEOUT 1200
-    COMMAND ${CMAKE_COMMAND} -D SOURCE=${PROJECT_SOURCE_DIR} -D BUILD=${${kind}_build} -D SCRATCH=${scratch}/${kind}
+    COMMAND nice ${CMAKE_COMMAND} -D SOURCE=${PROJECT_SOURCE_DIR} -D BUILD=${${kind}_build} -D SCRATCH=${scratch}/${kind}
       "-D OPTIONS=${${kind}_options}" -P ${here}/install_copy.cmake
-    PROPERTIES FIXTURES_SETUP installed_${kind} ${${kind}_properties})
+    PROPERTIES FIXTURES_SETUP installed_${kind})
 
   consumer_test(find_package_${kind} OPTIONS -D CMAKE_PREFIX_PATH=${prefix}
     LABELS ${${kind}_labels} PROPERTIES FIXTURES_REQUIRED installed_${kind})
@@ -67,11 +66,11 @@ if(LIFERING_CCACHE)
 endif()
 consumer_test(fetch_content
   OPTIONS -D LIFERING_SOURCE=${PROJECT_SOURCE_DIR} -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 ${launcher}
-  LABELS long PROPERTIES ${whole_machine})
+  LABELS long)
 
 lifering_add_test(package.newest_dependencies LABELS long TIMEOUT 1200
-  COMMAND bash ${here}/newest_dependencies.sh ${scratch}/newest
-  PROPERTIES SKIP_RETURN_CODE 77 ${whole_machine})
+  COMMAND nice bash ${here}/newest_dependencies.sh ${scratch}/newest
+  PROPERTIES SKIP_RETURN_CODE 77)
 
 # Until 1.0 the next minor version is another interface, so asking for it must not find this one.
 math(EXPR next_minor "${PROJECT_VERSION_MINOR} + 1")
@@ -151,5 +150,4 @@ lifering_add_test(package.symbol_check_can_fail
 # --- The first command of the README ---
 
 lifering_add_test(demo LABELS process long TIMEOUT 900
-  COMMAND bash ${PROJECT_SOURCE_DIR}/examples/demo.sh
-  PROPERTIES RUN_SERIAL ON)
+  COMMAND bash ${PROJECT_SOURCE_DIR}/examples/demo.sh)

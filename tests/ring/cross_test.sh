@@ -63,7 +63,7 @@ build() {
   "${cache[@]}" "$compiler" "${flags[@]}" "$level" -c "$work/$name.cpp" -o "$work/$name.o"
 }
 build floor -O2 "${floor[@]}"
-build tests -O1 "${tests[@]/*\/balance_test.cpp/cstdint}"  # Statistics are the same everywhere.
+build tests -Og "${tests[@]/*\/balance_test.cpp/cstdint}"  # Statistics are the same everywhere.
 build main -O0 "$root"/tests/support/catch_main.cpp
 "$compiler" -static -o "$work/ring_test" "$work"/{floor,tests,main}.o -lpthread
 

@@ -41,7 +41,7 @@ target_include_directories(lifering_sim PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(lifering_sim
   PUBLIC lifering_base lifering_ring lifering_swim lifering_wire
   PRIVATE lifering_development)
-set_target_properties(lifering_sim PROPERTIES CXX_EXTENSIONS OFF UNITY_BUILD_BATCH_SIZE 0)
+set_target_properties(lifering_sim PROPERTIES CXX_EXTENSIONS OFF)
 
 # Its floors are objects, which it names all: it uses what isn't exported.
 add_executable(lifering-sim main.cpp)
@@ -56,13 +56,10 @@ if(NOT LIFERING_BUILD_TESTS)
 endif()
 
 # The simulator's own parts.
-lifering_test(sim_world SOURCES world_test.cpp streams_test.cpp FLOORS base ring swim wire sim)
-lifering_test(sim_scenario SOURCES scenario_test.cpp FLOORS base ring swim wire sim)
-lifering_test(sim_checkers SOURCES checkers_test.cpp FLOORS base ring swim wire sim)
-lifering_test(sim_simulation SOURCES simulation_test.cpp FLOORS base ring swim wire sim)
-if(TARGET sim_simulation_test)
-  target_compile_definitions(sim_simulation_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
-endif()
+lifering_test(sim
+  SOURCES checkers_test.cpp scenario_test.cpp simulation_test.cpp streams_test.cpp world_test.cpp
+  FLOORS base ring swim wire sim)
+target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
 # What clusters do: each scenario is one test. Those of a thousand members and more, and those of an hour, are left to
 # whoever measures them; README.md has their numbers.

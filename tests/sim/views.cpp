@@ -5,9 +5,6 @@
 #include "base/check.hpp"
 
 namespace lifering::sim {
-namespace {
-
-}  // namespace
 
 std::string_view misplaced_event(event_kind kind, std::optional<member_state> before,
                                  member_state after) noexcept {

@@ -10,4 +10,5 @@ lifering_test(stress
     ring_stress.cpp
     ${compat}
   FLOORS base ring ${compat_floor}
-  LINKS Threads::Threads)
+  LINKS Threads::Threads
+  OPTIMIZED)

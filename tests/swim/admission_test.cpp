@@ -16,10 +16,6 @@ using namespace lifering::swim::test;
 
 namespace {
 
-const refusal* refused(const stage& s) {
-  return s.frames.empty() ? nullptr : std::get_if<refusal>(&s.frames.front().content.body);
-}
-
 bool welcomed(const stage& s) {
   return !s.frames.empty() && std::holds_alternative<sync_reply>(s.frames.front().content.body);
 }

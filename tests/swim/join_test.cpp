@@ -3,6 +3,7 @@
 #include <lifering/error.hpp>
 #include <set>
 
+#include "newcomer.hpp"
 #include "stage.hpp"
 #include "support/catch.hpp"
 #include "village.hpp"
@@ -12,8 +13,6 @@ using namespace lifering::swim;
 using namespace lifering::swim::test;
 
 namespace {
-
-constexpr stream_id accepted_stream{accepted_stream_bit | 1};
 
 /// A stream on which that actor asks for our view; what the machine answers is in `frames`.
 void ask(stage& s, std::size_t actor, std::uint64_t epoch, sync_request request) {
@@ -36,10 +35,6 @@ stream_id join_through_seed(stage& s) {
   s.give(seed_resolved{seed.to_string(), {seed}, {}});
   REQUIRE(s.streams.size() == 1);
   return s.streams.front().stream;
-}
-
-const refusal* refused(const stage& s) {
-  return s.frames.empty() ? nullptr : std::get_if<refusal>(&s.frames.front().content.body);
 }
 
 }  // namespace

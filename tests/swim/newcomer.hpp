@@ -12,6 +12,11 @@ namespace lifering::swim::test {
 
 inline constexpr stream_id accepted_stream{accepted_stream_bit | 1};
 
+/// The refusal with which the machine answered on a stream, or null.
+inline const refusal* refused(const stage& s) {
+  return s.frames.empty() ? nullptr : std::get_if<refusal>(&s.frames.front().content.body);
+}
+
 inline record_fields newcomer(const std::string& name = "newcomer",
                               const std::string& at = "10.0.0.77:7946") {
   record_fields made;

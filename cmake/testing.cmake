@@ -1,0 +1,112 @@
+# How tests are built and registered with ctest. tests/README.md explains the labels.
+
+# The programs that the tests run: all tests, and those without the label `long`.
+add_custom_target(all_tests)
+add_custom_target(short_tests)
+
+# lifering_test_program(<target> SOURCES <file>... [FLOORS <floor>...] [LINKS <target>...] [WAITS] [OPTIMIZED])
+#
+# A Catch2 program. OBJECT libraries don't pass their objects on, so FLOORS names each floor that it needs, directly or
+# not; a test of the whole library says LINKS lifering::lifering instead.
+#
+# Optimizing Catch2's macros takes longer than running them, so only an OPTIMIZED program gets the flags of its tree.
+# g++ compiles with -Og as fast as with -O0. Clang has no such level: it gets -O0 for a program that mostly WAITS.
+function(lifering_test_program target)
+  cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS;OPTIMIZED" "" "SOURCES;FLOORS;LINKS")
+  list(TRANSFORM arg_FLOORS PREPEND lifering_)
+  add_executable(${target} ${arg_SOURCES})
+  target_link_libraries(${target} PRIVATE ${arg_FLOORS} ${arg_LINKS} lifering_test_support lifering_development)
+  set_target_properties(${target} PROPERTIES CXX_EXTENSIONS OFF)
+  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND NOT arg_OPTIMIZED)
+    target_compile_options(${target} PRIVATE -Og)
+  elseif(arg_WAITS)
+    target_compile_options(${target} PRIVATE -O0)
+  endif()
+endfunction()
+
+# lifering_test(<name> <argument of lifering_test_program>... [LABELS <label>...])
+#
+# The program <name>_test and its ctest entry <name>; the label is `unit` unless others are given. A program that WAITS
+# gets one entry for each source file instead, <name>.<file>, so that the files wait side by side.
+function(lifering_test name)
+  cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS;OPTIMIZED" "" "SOURCES;FLOORS;LINKS;LABELS")
+  if(NOT arg_LABELS)
+    set(arg_LABELS unit)
+  endif()
+  list(FILTER ARGN INCLUDE REGEX "^(WAITS|OPTIMIZED)$")
+  lifering_test_program(${name}_test SOURCES ${arg_SOURCES} FLOORS ${arg_FLOORS} LINKS ${arg_LINKS} ${ARGN})
+  if(NOT arg_WAITS)
+    lifering_add_cases(${name} ${name}_test "" "${arg_SOURCES}" LABELS ${arg_LABELS})
+    return()
+  endif()
+  foreach(source IN LISTS arg_SOURCES)
+    cmake_path(GET source STEM file)
+    string(REGEX REPLACE "_test$" "" subject ${file})
+    lifering_add_cases(${name}.${subject} ${name}_test "[#${file}]" ${source} WAITS LABELS ${arg_LABELS})
+  endforeach()
+endfunction()
+
+# lifering_add_cases(<name> <program> <Catch2 filter> <sources> <argument of lifering_add_test>...)
+#
+# The entry <name>.long for the cases of these sources that have the tag [long], and <name> for the others.
+function(lifering_add_cases name program filter sources)
+  set(text "")
+  foreach(source IN LISTS sources)
+    file(READ ${source} content)
+    string(APPEND text "${content}")
+  endforeach()
+  string(REGEX MATCHALL "TEST_CASE|SCENARIO" cases "${text}")
+  string(REGEX MATCHALL "\\[long\\]" long_cases "${text}")
+  list(LENGTH cases count)
+  list(LENGTH long_cases long_count)
+  set(run COMMAND ${program} --filenames-as-tags)
+  set(some_must_run PROPERTIES FAIL_REGULAR_EXPRESSION "No tests ran")
+  if(NOT count EQUAL long_count)
+    lifering_add_test(${name} ${run} "${filter}~[long]" ${some_must_run} ${ARGN})
+  endif()
+  if(long_count GREATER 0)
+    lifering_add_test(${name}.long ${run} "${filter}[long]" ${some_must_run} ${ARGN} LABELS long)
+  endif()
+endfunction()
+
+# lifering_add_test(<name> COMMAND <word>... [LABELS <label>...] [WAITS] [TIMEOUT <s>] [PROPERTIES <name> <value>...])
+#
+# A ctest entry, which may take 300 s by default. Its folder is one more label, and the label `long` keeps it out of the
+# short run. It occupies a processor unless it mostly WAITS; tests/run.sh says how many of either kind run at once. In a
+# tree with sanitizers its name and its labels say so, since one ctest run may cover several trees.
+function(lifering_add_test name)
+  cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS" "TIMEOUT" "COMMAND;LABELS;PROPERTIES")
+  if(NOT arg_TIMEOUT)
+    set(arg_TIMEOUT 300)
+  endif()
+  set(resource processors)
+  if(arg_WAITS)
+    set(resource waiting)
+  endif()
+  cmake_path(GET CMAKE_CURRENT_SOURCE_DIR FILENAME folder)
+  list(APPEND arg_LABELS ${folder})
+  if(LIFERING_SANITIZE MATCHES "^(address|thread)")
+    string(SUBSTRING ${LIFERING_SANITIZE} 0 1 letter)
+    string(PREPEND name "${letter}san.")
+    list(APPEND arg_LABELS "${letter}san")
+  endif()
+  list(REMOVE_DUPLICATES arg_LABELS)
+  add_test(NAME ${name} COMMAND ${arg_COMMAND})
+  set_tests_properties(${name} PROPERTIES
+    LABELS "${arg_LABELS}" TIMEOUT ${arg_TIMEOUT} RESOURCE_GROUPS ${resource}:1 ${arg_PROPERTIES})
+  if("long" IN_LIST arg_LABELS)
+    set_tests_properties(${name} PROPERTIES COST ${arg_TIMEOUT})  # ctest starts the costliest tests first.
+  endif()
+
+  list(GET arg_COMMAND 0 programs)
+  string(REGEX MATCHALL "TARGET_[A-Z]+:[^>]+" mentioned "${arg_COMMAND}")
+  list(TRANSFORM mentioned REPLACE ".*:" "")
+  foreach(program IN LISTS programs mentioned)
+    if(TARGET ${program})
+      add_dependencies(all_tests ${program})
+      if(NOT "long" IN_LIST arg_LABELS)
+        add_dependencies(short_tests ${program})
+      endif()
+    endif()
+  endforeach()
+endfunction()
