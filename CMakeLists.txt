@@ -20,7 +20,7 @@ option(LIFERING_INSTALL "Generate the install rules" ${PROJECT_IS_TOP_LEVEL})
 option(LIFERING_WERROR "Turn warnings into errors; for lifering's own developers" OFF)
 set(LIFERING_SANITIZE "" CACHE STRING "Sanitizers for all of lifering, as -fsanitize takes them")
 
-# A parent project's modules are none of ours, and ours have names that no others have.
+# A parent project's find modules must not replace ours.
 set(CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
 include(GNUInstallDirs)
 include(cmake/development.cmake)

@@ -1,5 +1,5 @@
 # Finds Protobuf by its own CMake package, which knows what else must be linked (Abseil, since Protobuf 22), or by CMake's
-# module where it has none, as on Debian. What the program has found before us serves: one program can't have both.
+# module where it has none, as on Debian. A Protobuf that the parent project has found is used as it is.
 #
 # Defines the target lifering::protobuf, beside protobuf::protoc.
 

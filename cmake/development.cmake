@@ -1,4 +1,4 @@
-# What lifering's own developers build with, and nobody who uses it: warnings, sanitizers and the compiler cache. All of
+# Settings for developing lifering, which its users don't inherit: warnings, sanitizers and the compiler cache. All of
 # it sits on one interface target that no installed target links.
 
 add_library(lifering_development INTERFACE)

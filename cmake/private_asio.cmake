@@ -8,7 +8,7 @@ set(joined "")
 # link the floor itself share them.
 target_compile_definitions(lifering_net PUBLIC ASIO_SEPARATE_COMPILATION ASIO_DISABLE_VISIBILITY)
 
-# In a shared library that is enough. In an archive, hidden names are as good as any: there the floors that see Asio are
+# In a shared library that is enough. In an archive, hidden names still clash: there the floors that see Asio are
 # linked into one object, in which its names are local. It takes GNU ld, objcopy, and objects that hold machine code,
 # without the kind of symbol that g++ has for static data of templates and that can't be made local.
 string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
@@ -32,7 +32,7 @@ if(NOT BUILD_SHARED_LIBS AND NOT LIFERING_SANITIZE AND CMAKE_OBJCOPY AND linker_
     COMMAND_EXPAND_LISTS VERBATIM)
 endif()
 
-# What programs are told, see <lifering/asio.hpp>.
+# Definitions for the version checks in <lifering/asio.hpp>.
 file(STRINGS ${LIFERING_ASIO_INCLUDE_DIR}/asio/version.hpp asio_version REGEX "#define ASIO_VERSION ")
 string(REGEX MATCH "[0-9]+" asio_version "${asio_version}")
 set(asio_definitions LIFERING_ASIO_VERSION=${asio_version})

@@ -63,7 +63,7 @@ start() {
   fi
 }
 
-# has_gone NAME: no question is put to it any more.
+# has_gone NAME: closes the agent's pipe, and leaves it out of further checks.
 has_gone() {
   local fd=${input[$1]}
   exec {fd}>&-

@@ -28,7 +28,7 @@ static_assert(ASIO_VERSION == LIFERING_ASIO_VERSION,
               LIFERING_TWO_ASIOS "This build of lifering needs the same one in the whole program.");
 #endif
 
-/// A template, so that only those who need it are refused.
+/// A template, so that only programs that share an executor with the library are refused.
 template <int Yours>
 constexpr void require_same_asio() {
   static_assert(Yours == LIFERING_ASIO_VERSION, LIFERING_TWO_ASIOS

@@ -13,7 +13,7 @@
 #define LIFERING_VERSION_PATCH 0
 
 // Everything in the library is hidden unless it is marked. The build defines LIFERING_SHARED for
-// whoever compiles or uses the shared library; in the static one the mark is empty, so that a
+// the shared library and for its users; in the static one the mark is empty, so that a
 // program's own shared objects which absorb lifering don't export it by accident.
 #if defined(LIFERING_SHARED)
 #define LIFERING_API __attribute__((visibility("default")))

@@ -49,13 +49,13 @@ class loop {
  public:
   asio::io_context context;
 
-  /// Begins to count turns as of another kind of work.
+  /// Counts the following turns under another kind of work.
   void begin(std::string kind) {
     report();
     kind_ = std::move(kind);
   }
 
-  /// Runs until it is so. False when that takes too long.
+  /// Runs the loop until the condition holds. Returns false on timeout.
   template <class Condition>
   bool run_until(Condition is_so) {
     const auto limit = clock_type::now() + patience;
@@ -73,7 +73,7 @@ class loop {
     run_until([&] { return clock_type::now() >= end; });
   }
 
-  /// Something that the application calls on its loop.
+  /// Times a call that the application makes on its loop.
   template <class Call>
   void call(Call made) {
     const auto before = thread_nanoseconds();
@@ -101,17 +101,17 @@ class loop {
   std::vector<std::int64_t> turns_;
 };
 
-/// A member that knows a large cluster, of which only itself exists; on a thread of its own.
-class puppet {
+/// A seed on a thread of its own, whose view is filled with members that don't exist.
+class fake_seed {
  public:
-  puppet(std::size_t members, const lifering::options& like) {
+  fake_seed(std::size_t members, const lifering::options& like) {
     lifering::net::driver_options options;
     options.cluster = like.cluster;
     options.bind = *lifering::endpoint::parse("127.0.0.1:0");
-    options.self.name = "puppet";
+    options.self.name = "fake_seed";
     options.seed = 1;
     options.protocol.placement = like.placement.id();
-    // It is to answer, not to find out.
+    // Probes are slow, so that the invented members aren't declared failed.
     options.protocol.timing.probe_interval = 1min;
     options.protocol.timing.probe_timeout = 30s;
     driver_ = std::make_shared<lifering::net::driver>(context_.get_executor(), std::move(options),
@@ -136,14 +136,14 @@ class puppet {
     thread_ = std::thread([this] { context_.run(); });
   }
 
-  ~puppet() {
+  ~fake_seed() {
     asio::post(driver_->get_strand(), [this] { driver_->stop({}); });
     work_.reset();
     thread_.join();
   }
 
-  puppet(const puppet&) = delete;
-  puppet& operator=(const puppet&) = delete;
+  fake_seed(const fake_seed&) = delete;
+  fake_seed& operator=(const fake_seed&) = delete;
 
   std::string address() const { return driver_->local_address().to_string(); }
 
@@ -170,10 +170,10 @@ std::string new_key() {
   return {text.data(), text.size()};
 }
 
-/// Whatever its parts do in a cluster of that size.
+/// Times a member in a large cluster of invented members.
 void measure_large(loop& app, std::size_t members, unsigned rounds) {
   auto options = options_of("subject");
-  const puppet peer(members, options);
+  const fake_seed peer(members, options);
   lifering::cluster subject(app.context, options);
   std::size_t events = 0;
   subject.on_event([&](const lifering::event&) { ++events; });
@@ -217,7 +217,7 @@ void measure_large(loop& app, std::size_t members, unsigned rounds) {
   app.run_for(200ms);
 }
 
-/// What happens with few members, real ones.
+/// Times a member in a small cluster of real members.
 void measure_small(loop& app, unsigned rounds) {
   const auto keys = std::make_shared<lifering::keyring>();
   lifering::throw_if(keys->add(new_key()));

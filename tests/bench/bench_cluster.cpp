@@ -11,7 +11,7 @@
 //            rings each has published by then, its own first one included
 //     idle   a core's share, packets and bytes (as the loopback device counts them) per member and
 //            second; resident memory per member, and what of it is the ring's table
-//     crash  one member ends without a word: seconds until the first and the last survivor
+//     crash  one member stops without a leave: seconds until the first and the last survivor
 //            reported it. Its host refuses what is sent to it; after `-mute`, it swallows it
 //     mass   the last `mass` members end together: seconds until every survivor reported them all
 //     end    failures reported about members that had not ended
@@ -46,8 +46,8 @@ using std::chrono::milliseconds;
 struct plan {
   unsigned n = 100;
   unsigned idle = 15;  ///< Seconds.
-  unsigned kills = 3;  ///< One after the other.
-  unsigned mute = 0;   ///< Further ones, whose hosts are silent afterwards.
+  unsigned kills = 3;  ///< Members that crash, one after the other.
+  unsigned mute = 0;   ///< Further crashes, whose hosts are silent afterwards.
   unsigned mass = 0;
   unsigned port = 20000;
   unsigned limit = 120;  ///< Seconds, for anything that is waited for.
@@ -95,7 +95,7 @@ std::string name_of(unsigned i) {
   return text.data();
 }
 
-/// What one member has reported.
+/// The events that one member has reported.
 class observer {
  public:
   void note(const lifering::event& event) {
@@ -319,7 +319,7 @@ void village::end() {
   std::fflush(stdout);  // A thousand members take a while to go.
 }
 
-/// False, with a sentence on stderr, when the words are wrong.
+/// False, with a sentence on stderr, if the arguments are wrong.
 bool read_plan(int argc, char** argv, plan& plan) {
   const std::map<std::string_view, unsigned*> flags{
       {"-n", &plan.n},       {"-idle", &plan.idle}, {"-kills", &plan.kills}, {"-mute", &plan.mute},

@@ -9,7 +9,7 @@
 # golang-go and golang-github-hashicorp-memberlist-dev. With --loss, everything runs in a network namespace of its own,
 # whose loopback device drops that share of all packets (needs root and nftables). A crash is one of a process on a
 # living host; a vanished host doesn't even refuse what is sent to it. What isn't complete after --limit seconds (120)
-# is given up. Figures mean something on an idle machine only. The rows with loss of the README:
+# is given up. Figures mean something on an idle machine only. The rows with loss in README.md here:
 #
 #   tests/bench/bench_cluster.sh --members 60 --loss 20 --limit 60 --idle 600 --kills 5
 #   tests/bench/bench_cluster.sh --members 60 --loss 40 --limit 60 --idle 10 --kills 5

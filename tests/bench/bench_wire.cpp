@@ -45,7 +45,7 @@ swim::update news(content kind, std::uint64_t number) {
   return made;
 }
 
-/// A ping filled with news up to the limit.
+/// A ping filled with updates up to the limit.
 swim::packet full_packet(content kind, std::size_t budget) {
   swim::packet made;
   made.from = {"cache-12", 0x1'000c, 4, 1, 2, 3, 50};

@@ -43,6 +43,10 @@ set(shared_build ${scratch}/shared_build)
 set(shared_options -D BUILD_SHARED_LIBS=ON -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_SIMULATOR=OFF
   -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-Og)
 set(shared_labels long)
+add_dependencies(short_tests lifering)
+if(LIFERING_COMPAT)
+  add_dependencies(short_tests lifering-compat)
+endif()
 
 foreach(kind static shared)
   set(prefix ${scratch}/${kind}/prefix)

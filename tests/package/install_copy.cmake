@@ -1,4 +1,4 @@
-# Installs a build tree and moves the installed copy to <scratch>/prefix: whoever uses it proves that it may be moved. With
+# Installs a build tree and moves the installed copy to <scratch>/prefix, so that each consumer tests relocation too. With
 # options, the release preset is built with them in that tree before.
 #
 #   cmake -D SOURCE=<source tree> -D BUILD=<build tree> -D SCRATCH=<folder> [-D OPTIONS=<cmake arguments>]

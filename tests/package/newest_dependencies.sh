@@ -32,14 +32,14 @@ configure() {
   cmake -G Ninja -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 "-D CMAKE_PREFIX_PATH=$work/prefix;$env" "$@"
 }
 
-# Built for their meaning, not for their speed: every file of a floor as one.
+# The quickest build: unoptimized, and each floor as one file.
 configure -S "$here/../.." -B library -D CMAKE_UNITY_BUILD=ON -D CMAKE_UNITY_BUILD_BATCH_SIZE=0 \
   -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_TESTS=ON -D LIFERING_TESTS=wire
-cmake --build library --target lifering wire_allocation_test
+cmake --build library --target lifering lifering-compat wire_allocation_test
 library/tests/wire/wire_allocation_test
 cmake --install library --prefix "$work/prefix" >/dev/null
 
-# Who uses gRPC finds Protobuf too, before or after lifering, by its own package or by CMake's module.
+# A project with gRPC finds Protobuf too, before or after lifering, by its own package or by CMake's module.
 for order in "Protobuf CONFIG;lifering" "lifering;Protobuf CONFIG" "Protobuf;lifering"; do
   configure --fresh -S "$here/consumer" -B consumer "-D FIND=$order"
 done

@@ -1,4 +1,4 @@
-// Waiting for what must come.
+// Waits for a condition, with a deadline.
 #pragma once
 
 #include <chrono>
@@ -6,7 +6,7 @@
 
 namespace lifering_test {
 
-/// Asks again and again until it holds; false if it doesn't within a minute, which is generous: ten
+/// Polls until the condition holds. Returns false after a minute, which is generous: ten
 /// processes may share one busy core.
 bool eventually(auto holds) {
   const auto end = std::chrono::steady_clock::now() + std::chrono::seconds(60);

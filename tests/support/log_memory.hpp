@@ -9,7 +9,7 @@
 
 namespace lifering_test {
 
-/// Must outlive whoever has its sink. Lines may come on another thread.
+/// Must outlive every logger that uses its sink. Lines may come on another thread.
 class log_memory {
  public:
   auto sink() {
@@ -24,7 +24,7 @@ class log_memory {
     return lines_;
   }
 
-  /// Whether this is in one of the lines.
+  /// Whether a line contains the text.
   bool says(std::string_view part) const {
     const std::lock_guard lock(mutex_);
     return std::any_of(lines_.begin(), lines_.end(), [part](const std::string& line) {

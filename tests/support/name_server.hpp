@@ -35,7 +35,7 @@ class name_server {
       throw std::runtime_error("the name server finds no port");
     }
     port_ = ntohs(at.sin_port);
-    // Woken now and then to see whether it is over.
+    // The receive times out now and then, so that the thread notices the destructor.
     const timeval pause{0, 50'000};
     ::setsockopt(socket_, SOL_SOCKET, SO_RCVTIMEO, &pause, sizeof pause);
     thread_ = std::thread([this] { serve(); });
@@ -69,7 +69,7 @@ class name_server {
     records_.clear();
   }
 
-  /// For names that aren't in the table: say so, or say nothing at all.
+  /// Chooses between NXDOMAIN and no answer for names that aren't in the table.
   void be_mute(bool mute) { mute_ = mute; }
 
   int questions() const { return questions_; }

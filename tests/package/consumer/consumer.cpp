@@ -1,5 +1,5 @@
 // A user's program, as far as linking can tell: a ring of its own, a cluster of two on its own
-// io_context, and an error of the library that it knows again on its side.
+// io_context, and an error code that must compare equal across the library's boundary.
 #include <asio/io_context.hpp>
 #include <cstddef>
 #include <cstdio>
@@ -57,7 +57,7 @@ bool no_flag_moves_a_key() {
 #endif
 }
 
-bool errors_are_known_again() {
+bool error_codes_compare_equal() {
   lifering::hash_ring ring;
   try {
     ring.remove("nobody");
@@ -106,7 +106,7 @@ int main() {
   const bool all = holds("a ring places keys", ring_places_keys) &&
                    holds("a ring places keys as others do", ring_places_keys_as_others_do) &&
                    holds("no flag moves a key", no_flag_moves_a_key) &&
-                   holds("errors are known again", errors_are_known_again) &&
+                   holds("error codes compare equal", error_codes_compare_equal) &&
                    holds("two members meet and one leaves", two_members_meet_and_one_leaves);
   return all ? 0 : 1;
 }

@@ -1,7 +1,7 @@
-# What a project may bring along to which lifering is added: none of it is lifering's matter.
+# Flags, find modules and targets of a parent project, none of which may affect lifering.
 string(APPEND CMAKE_CXX_FLAGS " -ffast-math")
 
-# Targets of other names than theirs, as in the module that libsodium's own sources offer, and of other content.
+# Find modules that don't define the usual targets, and an Asio target with flags that lifering can't be built with.
 list(PREPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_BINARY_DIR}/modules)
 foreach(package Asio sodium xxhash Protobuf spdlog)
   file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/modules/Find${package}.cmake "set(${package}_FOUND TRUE)\n")

@@ -29,7 +29,7 @@ var (
 	limit = flag.Int("limit", 120, "seconds that anything is waited for")
 )
 
-// What one member was told.
+// The events that one member has reported.
 type witness struct {
 	sync.Mutex
 	present int
