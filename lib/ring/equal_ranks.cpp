@@ -71,8 +71,8 @@ __attribute__((always_inline)) inline void run(const inverse_permutation& order,
   }
 }
 
-using decide = void (*)(std::span<const permutation>, unsigned, segment_batch&) noexcept;
-using invert = void (*)(const inverse_permutation&, std::uint32_t, unsigned,
+using decide_function = void (*)(std::span<const permutation>, unsigned, segment_batch&) noexcept;
+using invert_function = void (*)(const inverse_permutation&, std::uint32_t, unsigned,
                         std::uint32_t*) noexcept;
 
 void plain(std::span<const permutation> orders, unsigned bits, segment_batch& batch) noexcept {
@@ -111,14 +111,14 @@ Function choose() noexcept {
 
 void decide_by_rank(std::span<const permutation> orders, unsigned bits,
                     segment_batch& batch) noexcept {
-  static const decide best = choose<decide>();
+  static const decide_function best = choose<decide_function>();
   LIFERING_CHECK(!orders.empty());
   best(orders, bits, batch);
 }
 
 void segments_by_rank(const inverse_permutation& order, std::uint32_t rank, unsigned bits,
                       std::uint32_t (&segments)[equal_ranks_batch]) noexcept {
-  static const invert best = choose<invert>();
+  static const invert_function best = choose<invert_function>();
   best(order, rank, bits, segments);
 }
 

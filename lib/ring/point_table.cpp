@@ -20,70 +20,114 @@ unsigned bucket_bits(std::size_t points, std::size_t nodes) noexcept {
 
 }  // namespace
 
-template <class Visit>
-void point_table::for_each_point(Visit visit) const {
-  const unsigned bits = bits_;
-  for (std::uint32_t bucket = 0, i = 0; bucket <= owner_mask_; ++bucket) {
-    const std::uint32_t top = bucket << (32 - bits);
-    for (const std::uint32_t end = index_[bucket + 1]; i < end; ++i) {
-      visit(point{top | (entries_[i] >> bits), entries_[i] & owner_mask_});
+/// Writes the points of a new table in ascending order: those of the old table whose nodes are
+/// unchanged, and the inserted ones. Until finish(), the index holds the size of each bucket.
+class point_table::merger {
+ public:
+  merger(const point_table& from, point_table& to, const node_changes& changes)
+      : from_(from), to_(to), changes_(changes), same_buckets_(from.bits_ == to.bits_) {
+    if (same_buckets_)
+      std::adjacent_difference(from.index_.begin(), from.index_.end(), to.index_.begin());
+  }
+
+  void insert(point p) {
+    if (read_ < from_.size()) copy_until(from_.find(p.place));
+    // On an equal place, the points of smaller node numbers come first.
+    for (auto bucket = bucket_; read_ < from_.size() && from_.place_at(read_, bucket) == p.place;) {
+      if (changes_.unchanged[from_.entries_[read_] & from_.owner_mask_] > p.owner) break;
+      copy_until(read_ + 1);
+    }
+    touch(p.place);
+    append(p);
+  }
+
+  void finish() {
+    copy_until(from_.size());
+    touch(last_place);  // The arc that wraps around.
+    LIFERING_CHECK(write_ == to_.size());
+    to_.entries_[write_] = to_.entries_[0];
+    std::partial_sum(to_.index_.begin(), to_.index_.end(), to_.index_.begin());
+    for (const auto [first, last] : touched_) {
+      const bool stays = changes_.same_name[from_.owner_at(last)] == to_.owner_at(last);
+      if (!stays) to_.moved_ += std::uint64_t{last} - first + 1;
     }
   }
-}
+
+ private:
+  struct arc {
+    std::uint32_t first;
+    std::uint32_t last;
+  };
+
+  void copy_until(std::size_t end) {
+    const std::uint32_t mask = from_.owner_mask_;
+    const std::uint32_t* in = from_.entries_.data();
+    const node_number* renumbered = changes_.unchanged.data();
+    std::uint32_t* out = to_.entries_.data();
+    while (read_ < end) {
+      // The common case changes only the owner's bits of an entry.
+      std::size_t i = read_;
+      for (const std::size_t limit = same_buckets_ ? end : 0; i < limit; ++i) {
+        const node_number owner = renumbered[in[i] & mask];
+        if (owner == no_node) break;
+        out[write_++] = (in[i] & ~mask) | owner;
+      }
+      if (i > read_) arc_start_ = std::uint64_t{from_.place_at(i - 1, bucket_)} + 1;
+      read_ = std::min(i + 1, end);
+      if (i == end) return;
+      const point p{from_.place_at(i, bucket_), renumbered[in[i] & mask]};
+      if (same_buckets_) --to_.index_[bucket_ + 1];
+      p.owner == no_node ? touch(p.place) : append(p);
+    }
+  }
+
+  void append(point p) {
+    LIFERING_CHECK(write_ < to_.size() && p.owner <= to_.owner_mask_);
+    to_.entries_[write_++] = (p.place << to_.bits_) | p.owner;
+    ++to_.index_[(p.place >> (32 - to_.bits_)) + 1];
+    arc_start_ = std::uint64_t{p.place} + 1;
+  }
+
+  /// Notes the arc that ends at an inserted or a dropped point: no other can change its owner.
+  void touch(std::uint32_t place) {
+    LIFERING_CHECK(arc_start_ <= std::uint64_t{place} + 1);  // Points arrive sorted.
+    if (arc_start_ <= place) touched_.push_back({static_cast<std::uint32_t>(arc_start_), place});
+    arc_start_ = std::uint64_t{place} + 1;
+  }
+
+  const point_table& from_;
+  point_table& to_;
+  const node_changes& changes_;
+  const bool same_buckets_;
+  std::size_t read_ = 0;
+  std::size_t write_ = 0;
+  std::uint32_t bucket_ = 0;     ///< The cursor of from_.place_at().
+  std::uint64_t arc_start_ = 0;  ///< The place after the latest point of either table.
+  std::vector<arc> touched_;
+};
 
 point_table::point_table(const owner_table* previous, const node_changes& changes,
                          std::span<const point> added, std::size_t points, std::size_t nodes)
     : bits_(bucket_bits(points, nodes)),
       owner_mask_((std::uint32_t{1} << bits_) - 1),
       index_(std::size_t{owner_mask_} + 2),
-      entries_(points + 1 + lanes) {
-  const auto* old = static_cast<const point_table*>(previous);
-
-  // Only an arc that ends at an added or a removed point can have changed its owner.
-  struct arc {
-    std::uint32_t first;
-    std::uint32_t last;
-  };
-  std::vector<arc> touched;
-  std::uint64_t arc_start = 0;
-  const auto touch = [&](std::uint32_t place) {
-    LIFERING_CHECK(arc_start <= std::uint64_t{place} + 1);  // Points arrive sorted.
-    if (arc_start <= place) touched.push_back({static_cast<std::uint32_t>(arc_start), place});
-    arc_start = std::uint64_t{place} + 1;
-  };
-  std::size_t count = 0;
-  const auto append = [&, bits = bits_](point p) {
-    LIFERING_CHECK(count < points);
-    entries_[count++] = (p.place << bits) | p.owner;
-    ++index_[(p.place >> (32 - bits)) + 1];
-    arc_start = std::uint64_t{p.place} + 1;
-  };
-  const auto order = [](point p) { return (std::uint64_t{p.place} << 32) | p.owner; };
-
-  auto next = added.begin();
-  if (old != nullptr) {
-    old->for_each_point([&](point p) {
-      p.owner = changes.unchanged[p.owner];
-      for (; next != added.end() && order(*next) < order(p); ++next) {
-        touch(next->place);
-        append(*next);
-      }
-      p.owner == no_node ? touch(p.place) : append(p);
-    });
+      entries_((previous == nullptr ? 0 : points) + 1 + lanes) {
+  LIFERING_CHECK(previous != nullptr || nodes == 0);
+  if (previous == nullptr) return;
+  merger merge{static_cast<const point_table&>(*previous), *this, changes};
+  for (const point p : added) {
+    merge.insert(p);
   }
-  for (; next != added.end(); ++next) {
-    touch(next->place);
-    append(*next);
-  }
-  touch(last_place);  // The arc that wraps around.
-  LIFERING_CHECK(count == points);
-  entries_[points] = entries_[0];
-  std::partial_sum(index_.begin(), index_.end(), index_.begin());
+  merge.finish();
+}
 
-  for (const auto [first, last] : touched) {
-    const node_number before = old == nullptr ? no_node : old->owner_at(last);
-    if (changes.same_name[before] != owner_at(last)) moved_ += std::uint64_t{last} - first + 1;
+std::uint32_t point_table::place_at(std::size_t index, std::uint32_t& bucket) const noexcept {
+  std::uint32_t found = bucket;
+  while (index_[found + 1] <= index) {
+    ++found;
   }
+  bucket = found;
+  return (found << (32 - bits_)) | (entries_[index] >> bits_);
 }
 
 std::size_t point_table::find_in_large_bucket(std::uint32_t first, std::uint32_t count,
@@ -114,7 +158,9 @@ std::vector<point> point_table::arcs() const {
   const auto append = [&arcs](point p) {
     if (arcs.empty() || arcs.back().place != p.place) arcs.push_back(p);
   };
-  for_each_point(append);
+  for (std::uint32_t i = 0, bucket = 0; i < size(); ++i) {
+    append({place_at(i, bucket), entries_[i] & owner_mask_});
+  }
   append({last_place, owner_at(last_place)});
   return arcs;
 }

@@ -57,8 +57,11 @@ class point_table : public owner_table {
   std::size_t find_in_large_bucket(std::uint32_t first, std::uint32_t count,
                                    std::uint32_t sought) const noexcept;
 
-  template <class Visit>
-  void for_each_point(Visit visit) const;
+  /// The place of the point at `index`. `bucket` is a cursor that starts at 0 and only advances, so
+  /// indexes must not descend from call to call.
+  std::uint32_t place_at(std::size_t index, std::uint32_t& bucket) const noexcept;
+
+  class merger;
 
   unsigned bits_;
   std::uint32_t owner_mask_;

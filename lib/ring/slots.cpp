@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <array>
 #include <bit>
+#include <utility>
 
 #include "base/check.hpp"
 #include "base/pages.hpp"
@@ -40,12 +41,14 @@ class segment_table : public owner_table {
     const auto* old = has_same_width ? static_cast<const segment_table*>(previous) : nullptr;
     if (old != nullptr && is_small_change(*old, changes)) {
       inherit(*old, changes);
-    } else if (scores_.size() == 1) {  // Every member starts so, on the caller's thread.
+      return;
+    }
+    if (scores_.size() == 1) {  // Every member starts so, on the caller's thread.
       std::fill_n(owners_.data(), size(), static_cast<Number>(scores_.number(0)));
       worst_score_ = scores_.greatest_score(0, scores_.segments() - 1);
     } else if (scores_.size() > 1) {
       scores_.of_equal_weights() ? bid_by_rank() : bid_by_score();
-      assign_unowned();
+      assign_unowned([this](std::uint32_t segment) { return owners_[segment]; }, assigner());
     }
     if (old != nullptr) {
       moved_ = moved_from(*old, changes);
@@ -96,6 +99,10 @@ class segment_table : public owner_table {
     owners_[segment] = static_cast<Number>(scores_.number(node));
   }
 
+  auto assigner() noexcept {
+    return [this](std::uint32_t segment, std::uint32_t node) { assign(segment, node); };
+  }
+
   /// Bids of nodes of equal weight: the smallest rank wins, and no logarithm is needed.
   void bid_by_rank() {
     if (scores_.size() < few_nodes) return;
@@ -134,12 +141,13 @@ class segment_table : public owner_table {
     const auto halvings = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 32));
     worst_score_ = (halvings << (log_places + 17)) / scores_.weights();
     for (std::uint32_t node = 0; node < scores_.size(); ++node) {
-      bid(node);
+      bid(node, assigner());
     }
   }
 
-  /// Gives a node each segment for which its score is within worst_score_ and beats the owner's.
-  void bid(std::uint32_t node) {
+  /// Calls `on_win(segment, node)` where the node's score is within worst_score_ and beats the
+  /// owner's.
+  void bid(std::uint32_t node, auto on_win) {
     const inverse_permutation order{scores_.order(node)};
     const std::uint32_t ranks = scores_.rank_beyond(node, worst_score_);
     for (std::uint32_t rank = 0; rank < ranks; ++rank) {
@@ -148,24 +156,26 @@ class segment_table : public owner_table {
       if (rank + 1 == ranks && scores_.of(node, segment).score > worst_score_) break;
       const node_number owner = owners_[segment];
       if (owner == no_node || scores_.prefers(segment, node, *scores_.index_of(owner))) {
-        assign(segment, node);
+        on_win(segment, node);
       }
     }
   }
 
-  /// Scores all nodes for each segment that has no owner yet.
-  void assign_unowned() {
+  /// Scores all nodes for each segment for which `owner_of(segment)` is no_node, and calls
+  /// `on_win(segment, node)` with the winner.
+  void assign_unowned(auto owner_of, auto on_win) {
     std::array<std::uint32_t, 64 * equal_ranks_batch> unowned;
-    for (std::uint32_t segment = 0, end = scores_.segments(); segment < end;) {
-      std::size_t count = 0;
-      for (; segment < end && count < unowned.size(); ++segment) {
-        if (owners_[segment] == no_node) unowned[count++] = segment;
-      }
-      const std::uint64_t worst =
-          scores_.decide({unowned.data(), count},
-                         [this](std::uint32_t won, std::uint32_t node) { assign(won, node); });
-      worst_score_ = std::max(worst_score_, worst);
+    std::size_t count = 0;
+    const auto decide = [&](std::size_t length) {
+      worst_score_ = std::max(worst_score_, scores_.decide({unowned.data(), length}, on_win));
+    };
+    for (std::uint32_t segment = 0, end = scores_.segments(); segment < end; ++segment) {
+      if (owner_of(segment) != no_node) [[likely]]
+        continue;
+      unowned[count++] = segment;
+      if (count == unowned.size()) decide(std::exchange(count, 0));
     }
+    decide(count);
   }
 
   /// Whether starting from the previous owners is faster than bids from all nodes.
@@ -184,11 +194,20 @@ class segment_table : public owner_table {
   void inherit(const segment_table& old, const node_changes& changes) {
     worst_score_ = old.worst_score_;
     least_weights_ = std::min(least_weights_, old.least_weights_);
-    std::transform(old.owners_.data(), old.owners_.data() + size(), owners_.data(),
-                   [&](Number owner) { return static_cast<Number>(changes.unchanged[owner]); });
-    assign_unowned();
+    const auto copy_owner = [from = old.owners_.data(), to = owners_.data(),
+                             renumbered = changes.unchanged.data()](std::uint32_t segment) {
+      return to[segment] = static_cast<Number>(renumbered[from[segment]]);
+    };
+    // Counting here saves a pass over the table. A segment may be won more than once.
+    const auto assign_and_count = [&](std::uint32_t segment, std::uint32_t node) {
+      const node_number before = changes.same_name[old.owners_[segment]];
+      if (owners_[segment] != no_node && owners_[segment] != before) moved_ -= 1U << shift_;
+      assign(segment, node);
+      if (owners_[segment] != before) moved_ += 1U << shift_;
+    };
+    assign_unowned(copy_owner, assign_and_count);
     for (const node_number added : changes.added) {
-      if (const auto node = scores_.index_of(added)) bid(*node);
+      if (const auto node = scores_.index_of(added)) bid(*node, assign_and_count);
     }
   }
 

@@ -152,7 +152,7 @@ class virtual_nodes_rule final : public placement_rule {
   std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t /*points*/,
                                   std::uint64_t nodes,
                                   std::uint64_t changes) const noexcept override {
-    return vnodes_of(options) * (4 * nodes + 40 * changes);
+    return vnodes_of(options) * (2 * nodes + 40 * changes);
   }
 };
 

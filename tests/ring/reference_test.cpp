@@ -216,7 +216,9 @@ TEST_CASE("a table that inherits from its predecessors is right after each chang
       const auto weight = weight_of(random.below(4) == 0 ? 0 : 10 + random.below(9000));
       nodes[random.below(nodes.size())].weight = weight;
     }
-    ring.assign(nodes);
+    const auto before = ring.snapshot();
+    const ring_change change = ring.assign(nodes);
+    REQUIRE(change.moved == diff(before, ring.view()).moved());
     REQUIRE(wrong_segments(ring) == 0);
   }
 }
