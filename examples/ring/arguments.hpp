@@ -37,11 +37,11 @@ class arguments {
   std::vector<std::string> words_;
   std::size_t next_ = 0;
   std::string flag_;
-  std::optional<std::string> value_;  ///< That came after the flag's `=`.
+  std::optional<std::string> value_;  ///< The text after the flag's `=`.
   bool only_words_ = false;           ///< After `--`.
 };
 
-/// That of a cluster which is told none, so that both name the same owners.
+/// A cluster's default placement, so that this tool and a cluster name the same owners.
 lifering::placement_options default_placement();
 
 /// Takes a flag that describes a placement (--placement, --vnodes, --label, --segments);

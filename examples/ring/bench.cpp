@@ -25,8 +25,7 @@ std::vector<std::string> make_keys() {
   return keys;
 }
 
-// Lookups until told to stop, each through the view of its kilo of lookups, as a server's requests
-// would be.
+// Looks keys up until told to stop, with a new view for about every thousand lookups.
 std::uint64_t look_up(const lifering::hash_ring& ring, const std::vector<std::string>& keys,
                       const std::atomic<bool>& stop, std::uint64_t first) {
   std::uint64_t count = 0;

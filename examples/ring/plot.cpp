@@ -43,19 +43,10 @@ void sector(std::ostream& out, double from, double to, double inner, double oute
 }
 
 const lifering::ring_node* busiest(const lifering::ring_table& ring) {
-  const lifering::ring_node* best = nullptr;
-  std::uint64_t most = 0;
-  // Shares by a walk over places would be inexact; shares by name are slow for many nodes. The
-  // picture needs no more than the one that most sectors of a fine division belong to.
-  std::map<const lifering::ring_node*, std::uint64_t> counts;
-  for (std::uint64_t place = 0; place < (std::uint64_t{1} << 32); place += 1U << 12) {
-    const auto* owner = ring.owner_at(static_cast<std::uint32_t>(place));
-    if (owner != nullptr && ++counts[owner] > most) {
-      most = counts[owner];
-      best = owner;
-    }
-  }
-  return best;
+  const auto shares = ring.shares();
+  const auto most = std::max_element(shares.begin(), shares.end());
+  if (most == shares.end() || *most == 0) return nullptr;
+  return ring.nodes()[static_cast<std::size_t>(most - shares.begin())];
 }
 
 void draw_ring(std::ostream& out, const lifering::ring_table& ring) {

@@ -152,22 +152,12 @@ int run_report(arguments args) {
   names.pop_back();
   const auto nodes = as_nodes(names);
 
-  const auto empty = lifering::hash_ring{r.placement}.snapshot();
   lifering::hash_ring ring = make_ring(r.placement, nodes);
   const auto full = ring.snapshot();
-  std::map<std::string, double> shares;
-  for (const auto& node : nodes) {
-    shares[node.name] = 0;
-  }
-  const auto all = diff(empty, full);
-  for (const auto& range : all.ranges()) {
-    shares[range.new_owner == nullptr ? "" : range.new_owner->name] +=
-        static_cast<double>(range.size()) / circle * r.nodes;
-  }
-  shares.erase("");  // Of nobody.
   const auto points = static_cast<double>(full.points());
   summary s{r.placement.text(), r.nodes, {}, 0, theory(r.placement, r.nodes, points)};
-  for (const auto& [name, share] : shares) {
+  for (const std::uint64_t places : full.shares()) {
+    const double share = static_cast<double>(places) / circle * r.nodes;
     s.shares.push_back(share);
     s.deviation += (share - 1) * (share - 1);
   }

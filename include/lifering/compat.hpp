@@ -1,6 +1,6 @@
-// Placements that agree, key for key, with the systems around a service: what nginx, HAProxy, a
-// memcached client, Envoy, Redis Cluster or a Kafka producer says of a key, a ring says too.
-// A library of its own: link `lifering::compat`, or `lifering-compat` with pkg-config.
+// Placements that agree, key for key, with the systems around a service: a ring names the same
+// owner as nginx, HAProxy, a memcached client, Envoy, Redis Cluster or a Kafka producer. A library
+// of its own: link `lifering::compat`, or `lifering-compat` with pkg-config.
 //
 //     lifering::compat::haproxy proxy;                     // hash-type consistent
 //     lifering::hash_ring ring{proxy.placement()};
@@ -52,9 +52,9 @@
 
 namespace lifering::compat {
 
-/// What the other system calls a node, where that isn't the node's name.
+/// A node's identifier in the other system, where it differs from the node's name.
 struct server_id {
-  std::string name;  ///< The node's.
+  std::string name;  ///< The node's name in the ring.
   std::string id;    ///< Not empty.
 
   friend bool operator==(const server_id&, const server_id&) = default;
@@ -80,9 +80,9 @@ struct LIFERING_API nginx {
   /// which alone takes weights that aren't whole.
   std::uint32_t points = 160;
 
-  std::uint32_t unit = 1;          ///< 1 to 1000: see above.
-  std::vector<std::string> order;  ///< See above.
-  std::vector<server_id> ids;      ///< See above.
+  std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000.
+  std::vector<std::string> order;  ///< Node names in the order of the configuration.
+  std::vector<server_id> ids;      ///< Servers as their `server` lines name them.
 
   placement_options placement() const;
 };
@@ -129,13 +129,13 @@ struct LIFERING_API haproxy {
   numbers number = numbers::position;
 
   std::uint32_t unit = 1;          ///< 1 to 1000. Weights there are 0 to 256.
-  std::vector<std::string> order;  ///< See above.
+  std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< Numbers, addresses or GUIDs, as `key` takes them.
 
   placement_options placement() const;
 };
 
-/// Each server's number as the placement counts, in its order of servers, for whoever writes a
+/// Each server's number as the placement counts, in its order of servers, for writing HAProxy's
 /// configuration. The placement is an haproxy one (checked). Numbers are distinct.
 LIFERING_API std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(
     const placement_options& placement, std::span<const ring_node> nodes);
@@ -190,7 +190,7 @@ struct LIFERING_API ketama {
   /// none.
   std::string hash_tag;
 
-  std::uint32_t unit = 1;          ///< 1 to 1000: see above.
+  std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000.
   std::vector<std::string> order;  ///< libmemcached only: decides shared points, and `modula`.
   std::vector<server_id> ids;      ///< "HOST:PORT", or twemproxy's names.
 
@@ -213,8 +213,8 @@ struct LIFERING_API envoy_ring {
   };
   hashes hash = hashes::xxhash64;
 
-  std::uint32_t unit = 1;          ///< 1 to 1000: see above.
-  std::vector<std::string> order;  ///< See above.
+  std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000.
+  std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< Hash keys.
 
   placement_options placement() const;
@@ -230,7 +230,7 @@ struct LIFERING_API envoy_ring {
 struct LIFERING_API maglev {
   std::uint32_t size = 65537;  ///< Slots: a prime, to 5000011. A hundred times the servers or more.
 
-  std::uint32_t unit = 1;      ///< 1 to 1000: see above.
+  std::uint32_t unit = 1;      ///< Multiplies the weights, 1 to 1000.
   std::vector<server_id> ids;  ///< Hash keys, as for envoy_ring.
 
   placement_options placement() const;
@@ -259,7 +259,7 @@ struct LIFERING_API redis_slots {
   /// then moves slots of all nodes. Weights don't count, but for 0.
   std::vector<range> ranges;
 
-  std::vector<std::string> order;  ///< For the even spread: see above.
+  std::vector<std::string> order;  ///< Node names in the order of the even spread.
 
   placement_options placement() const;
 };

@@ -86,8 +86,8 @@ class LIFERING_API foreign_placement {
 };
 
 /// A placement with its parameters: a plain struct with defaults. Start from one of the three
-/// functions below and change what differs. What only another kind uses stays at its default;
-/// validate() refuses the rest, as it would do nothing.
+/// functions below and change what differs. Parameters of other kinds must keep their defaults;
+/// validate() refuses a setting that would have no effect.
 ///
 /// By itself the struct is `classic`, as is a hash_ring; a cluster's default is `slots()`.
 struct LIFERING_API placement_options {
@@ -125,13 +125,14 @@ struct LIFERING_API placement_options {
   static placement_options mixed();    ///< 150 points a node, mixed.
   static placement_options slots();    ///< 2^18 segments.
 
-  /// What is wrong, in one sentence that names the value and what would be right, or nothing.
+  /// The first invalid parameter, as a sentence that names its value and the valid ones; or
+  /// nothing.
   std::optional<problem> validate() const;
 
-  /// The same, or what these nodes have that the placement can't honour: more points than a ring
-  /// takes (67,108,864, which are 256 MB), and for another system's a weight, say, that it can't
-  /// have. A ring refuses too many points; anything else it takes all the same, and then does what
-  /// the header of the placement says, as a cluster can't refuse what its members are.
+  /// Also checks these nodes against the placement's limits: more points than a ring
+  /// takes (67,108,864, which are 256 MB), or a weight or name that the other system would refuse.
+  /// A ring refuses too many points; it accepts the rest as <lifering/compat.hpp> describes,
+  /// because a cluster can't choose its members.
   std::optional<problem> validate(std::span<const ring_node> nodes) const;
 
   /// A sentence for each surprise that the placement has with these nodes: labels that two nodes

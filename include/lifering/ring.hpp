@@ -122,7 +122,7 @@ class ring_table;
 LIFERING_API ring_diff diff(const ring_table& before, const ring_table& after,
                             diff_by identity = diff_by::name);
 
-/// The questions that can be asked of one state of a ring. All answers of one object are from the
+/// The queries on one state of a ring. All answers of one object are from the
 /// same state; every pointer to a node that it returns lives as long as the object (or any other
 /// that holds the same state).
 ///
@@ -444,7 +444,7 @@ class LIFERING_API hash_ring {
   /// The current state, owned: see ring_snapshot.
   ring_snapshot snapshot() const;
 
-  // One question each, answered by copies from a view of its own; for more than one, take a view.
+  // Shortcuts that take a view each and return copies. For several queries, take one view.
 
   /// The name of the owner, or nothing for an empty key or ring.
   std::optional<std::string> owner(std::string_view key) const;

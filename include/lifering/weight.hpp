@@ -17,8 +17,11 @@ namespace lifering {
 ///
 /// Either 0 (a member that owns nothing, such as an observer) or 0.01 to 1000000; an object of this
 /// type never holds anything else. The default is 1. Choose weights by capacity: memory for a
-/// cache, cores for a router; or take those of another system, such as HAProxy's 1 to 256. What is
-/// below a millionth of the others may own nothing at all. A plain value; distinct objects are safe to use from any threads.
+/// cache, cores for a router; or take those of another system, such as HAProxy's 1 to 256. `slots`
+/// takes any weights at the same cost, but a node whose share is below one segment may own nothing
+/// (see placement_options::warnings). `classic` and `mixed` make `vnodes` points per unit of
+/// weight, so by default their weights may add up to 447,392. A plain value; distinct objects are
+/// safe to use from any threads.
 class weight {
  public:
   /// The bounds in thousandths. Between 0 and `thousandths_min` there is nothing: so small a share

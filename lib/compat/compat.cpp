@@ -1,4 +1,4 @@
-// Placements by name, and what is asked of any of them.
+// Parsing a placement by its system's name, and the functions that work for every system.
 #include <lifering/compat.hpp>
 
 #include "base/check.hpp"

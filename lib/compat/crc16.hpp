@@ -19,7 +19,7 @@ inline constexpr auto crc16_table = [] {
   return table;
 }();
 
-/// What is above the lowest 16 bits is what twemproxy forgets to cut off.
+/// The CRC is the low 16 bits of the result. twemproxy doesn't mask the higher ones, so they stay.
 constexpr std::uint32_t crc16_uncut(std::string_view bytes) noexcept {
   std::uint32_t crc = 0;
   for (const char c : bytes) {

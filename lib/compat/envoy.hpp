@@ -1,4 +1,4 @@
-// What Envoy's two placements have in common: what they refuse, weights as parts of their sum in
+// Shared by Envoy's two placements: the check of servers, weights as parts of their sum in
 // double precision, and the table of its ring, which also takes hashes.
 #pragma once
 
@@ -16,10 +16,10 @@
 
 namespace lifering::compat {
 
-/// The greatest weight that a server may have there.
+/// The greatest weight that a server may have in Envoy's placements.
 inline constexpr std::uint32_t envoy_weight_max = 100'000'000;
 
-/// Weights that can't be said there, and hash keys that two servers share.
+/// Refuses weights that Envoy can't be configured with, and hash keys that two servers share.
 inline std::optional<problem> refuse_servers(std::string_view system, ring_detail::node_span nodes,
                                              const std::vector<server>& servers,
                                              std::uint32_t unit) {
@@ -32,14 +32,14 @@ inline std::optional<problem> refuse_servers(std::string_view system, ring_detai
 }
 
 struct normal_weights {
-  std::vector<double> parts;  ///< Of each server.
+  std::vector<double> parts;  ///< Each server's weight divided by the sum.
   double least = 1;
   double greatest = 0;
 };
 
 inline normal_weights normalise(const std::vector<server>& servers) {
   normal_weights result;
-  const auto sum = static_cast<double>(weight_of(servers));
+  const auto sum = static_cast<double>(total_weight(servers));
   for (const server& each : servers) {
     const double part = static_cast<double>(each.weight) / sum;
     result.parts.push_back(part);

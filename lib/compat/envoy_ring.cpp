@@ -21,7 +21,7 @@ std::uint64_t point_hash(envoy_ring::hashes hash, std::string_view text) noexcep
 
 constexpr std::uint64_t ring_max = 8'388'608;
 
-/// The least whole number that isn't below; of numbers that an integer holds.
+/// ceil() without libm, for values that fit in an integer.
 double ceiling(double value) {
   const auto whole = static_cast<double>(static_cast<std::uint64_t>(value));
   return whole < value ? whole + 1 : whole;
@@ -99,7 +99,7 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
   }
 
   std::vector<server> servers(node_span nodes) const {
-    return weighty(servers_of(nodes, options().order, options().ids, options().unit));
+    return with_positive_weight(servers_of(nodes, options().order, options().ids, options().unit));
   }
 };
 

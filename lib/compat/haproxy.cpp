@@ -98,7 +98,7 @@ std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<
       rest.push_back(i);
     }
   }
-  if (by_name) {  // So that of two whose hashes meet the order decides nothing.
+  if (by_name) {  // Hash collisions are resolved by name, not by the order of servers.
     std::sort(rest.begin(), rest.end(), [&servers](std::size_t a, std::size_t b) {
       return servers[a].node->name < servers[b].node->name;
     });
@@ -178,7 +178,7 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
   }
 
   std::uint64_t count_points(node_span nodes) const override {
-    return 2 * points_per_weight * weight_of(servers(nodes));
+    return 2 * points_per_weight * total_weight(servers(nodes));
   }
 
   std::unique_ptr<const foreign_table> build(node_span nodes,
@@ -214,7 +214,7 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     return options().key == haproxy::keys::addr || options().key == haproxy::keys::addr_port;
   }
 
-  /// What two servers must not have in common. Numbers that HAProxy gives are distinct.
+  /// The value that must differ between servers. Numbers that HAProxy assigns always do.
   std::string identity(const server& each) const {
     if (uses_addresses()) {
       auto address = endpoint::parse(each.id).value_or(endpoint{});
@@ -258,9 +258,9 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
                     port == 0 ? 0 : haproxy_mix(port));
   }
 
-  /// The nearest of sorted points as the first at or after: a point's owner has it from halfway to
-  /// the one before, until halfway to the next, halfway itself included. Where several share a
-  /// place, the first has what is before it, the last what is after.
+  /// Translates "the nearest point" into "the first point at or after": a point owns the arc from
+  /// halfway to the one before, until halfway to the next, halfway itself included. Where several
+  /// share a place, the first has what is before it, the last what is after.
   static void append_nearest(const std::vector<point>& own, std::vector<point>& points) {
     const std::size_t old = points.size();
     bool wraps = false;
@@ -270,12 +270,12 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
         points.push_back(own[end++]);
       }
       const std::uint32_t next = own[end == own.size() ? 0 : end].place;
-      const std::uint32_t gap = next - place;  // 0: there is no other, all round.
+      const std::uint32_t gap = next - place;  // 0 if all points share one place.
       const std::uint32_t halfway = place + (gap == 0 ? 0x8000'0000U : gap / 2);
       points.push_back({halfway, own[end - 1].owner});
       wraps = halfway < place;
     }
-    if (wraps) {  // Halfway between the last and the first: the first of all.
+    if (wraps) {  // The midpoint after the last point lies beyond 0, so it sorts first.
       std::rotate(points.begin() + static_cast<std::ptrdiff_t>(old), points.end() - 1,
                   points.end());
     }

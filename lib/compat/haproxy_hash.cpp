@@ -27,7 +27,7 @@ std::uint32_t djb2(std::string_view key) noexcept {
   return hash;
 }
 
-/// Tarreau's, whose rotations depend on what was read.
+/// wt6 (Tarreau), whose rotations depend on the input.
 std::uint32_t wt6(std::string_view key) noexcept {
   std::uint32_t h0 = 0xa53c'965a;
   std::uint32_t h1 = 0x5ca6'953a;
@@ -47,7 +47,7 @@ std::uint32_t wt6(std::string_view key) noexcept {
   return h0 ^ h1;
 }
 
-/// read_int64(): a sign, digits as far as they go, the nearest there is for what is too large.
+/// read_int64(): a sign and the leading digits; saturates on overflow.
 std::uint32_t number(std::string_view key) noexcept {
   constexpr std::uint64_t largest = std::numeric_limits<std::int64_t>::max();
   const bool negative = key.starts_with('-');

@@ -1,4 +1,4 @@
-// Kafka: what producers' partitioners say of a key, and how consumers' assignors deal out
+// Kafka: how producers' partitioners map a key, and how consumers' assignors deal out
 // partitions.
 #include <algorithm>
 #include <lifering/hash.hpp>
@@ -62,7 +62,7 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
   }
 
   void warn(node_span nodes, std::vector<std::string>& found) const override {
-    const auto all = weighty(servers_of(nodes, {}, {}, 1));
+    const auto all = with_positive_weight(servers_of(nodes, {}, {}, 1));
     if (all.size() > options().partitions) {
       found.push_back("kafka: " + std::to_string(all.size()) + " nodes share " +
                       std::to_string(options().partitions) +
@@ -74,11 +74,11 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
 
   std::unique_ptr<const foreign_table> build(node_span nodes,
                                              std::vector<point>& points) const override {
-    const auto all = weighty(servers_of(nodes, {}, {}, 1));
+    const auto all = with_positive_weight(servers_of(nodes, {}, {}, 1));
     if (!all.empty()) {
       const auto count = static_cast<std::uint32_t>(all.size());
       const std::uint32_t each = options().partitions / count;
-      const std::uint32_t longer = options().partitions % count;  // So many have one more.
+      const std::uint32_t longer = options().partitions % count;  // Nodes with one extra.
       even_slots{options().partitions}.append(points, [&](std::uint32_t partition) {
         std::uint32_t node = partition % count;
         if (options().assign == kafka::assignments::range) {

@@ -16,7 +16,7 @@ using hashes = ketama::hashes;
 
 constexpr std::uint32_t unweighted_labels = 100;
 constexpr std::uint32_t ketama_weight_max = 100'000;
-constexpr std::size_t twemproxy_label_max = 85;  ///< It cuts longer ones, and then all are equal.
+constexpr std::size_t twemproxy_label_max = 85;  ///< twemproxy truncates longer labels.
 
 /// Labels of a server with weights, in the single precision of both clients and with the fraction
 /// that they add against rounding. Each step is rounded, so each is a statement.
@@ -28,10 +28,10 @@ std::uint32_t labels_of(std::uint32_t weight, std::uint64_t weights, std::size_t
   const float exact = labels * static_cast<float>(servers);
   const float lifted =
       twemproxy ? static_cast<float>(static_cast<double>(exact) + 1e-10) : exact + 1e-10F;
-  return static_cast<std::uint32_t>(lifted);  // Of what isn't negative, the floor.
+  return static_cast<std::uint32_t>(lifted);  // floor(), as the value isn't negative.
 }
 
-/// What a client writes before the "-i" of a label.
+/// The part of a point's label before "-i".
 std::string label_of(const ketama& options, const server& each) {
   std::string_view host = each.id;
   std::string_view port = "11211";
@@ -53,7 +53,7 @@ std::string label_of(const ketama& options, const server& each) {
   return port == "11211" ? std::string{host} : std::string{host} + ':' + std::string{port};
 }
 
-/// hash_tag: what stands between the first of two bytes and the second after it, if anything does.
+/// hash_tag: the part of the key between the two tag bytes, or the whole key if there is none.
 std::string_view tagged(std::string_view key, const std::array<char, 2>& tag) {
   if (const std::size_t open = key.find(tag[0]); open != key.npos) {
     const std::size_t close = key.find(tag[1], open + 1);
@@ -101,8 +101,8 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     return options.client != ketama::clients::twemproxy;
   }
 
-  /// The hashes that a client has by default, written out.
-  static ketama settled(ketama options) {
+  /// Replaces `automatic` by the client's default hashes.
+  static ketama canonical(ketama options) {
     if (options.hash == hashes::automatic) {
       const bool is_twemproxy = options.client == ketama::clients::twemproxy;
       options.hash = is_twemproxy ? hashes::fnv1a_64
@@ -156,9 +156,9 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     }
     const auto all = servers(nodes);
     for (const server& each : all) {
-      if (labels_of(each.weight, weight_of(all), all.size(), is_twemproxy()) == 0) {
+      if (labels_of(each.weight, total_weight(all), all.size(), is_twemproxy()) == 0) {
         found.push_back("ketama: the weight of " + base::quoted(each.node->name) + ", " +
-                        std::to_string(each.weight) + " of " + std::to_string(weight_of(all)) +
+                        std::to_string(each.weight) + " of " + std::to_string(total_weight(all)) +
                         ", rounds to no point, so it gets no key; raise it");
       }
     }
@@ -167,7 +167,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
   std::uint64_t count_points(node_span nodes) const override {
     const auto all = servers(nodes);
     if (is_modula()) {
-      return is_twemproxy() ? weight_of(all) : all.size();
+      return is_twemproxy() ? total_weight(all) : all.size();
     }
     return all.size() * std::uint64_t{options().weighted ? 164 : unweighted_labels};
   }
@@ -178,7 +178,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     if (is_modula()) {
       return build_modula(all, points);
     }
-    const std::uint64_t weights = weight_of(all);
+    const std::uint64_t weights = total_weight(all);
     for (const server& each : all) {
       const std::uint32_t labels = options().weighted
                                        ? labels_of(each.weight, weights, all.size(), is_twemproxy())
@@ -214,9 +214,10 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
   bool is_twemproxy() const { return options().client == ketama::clients::twemproxy; }
   bool is_modula() const { return options().distribution == ketama::distributions::modula; }
 
-  /// In the order that decides shared points.
+  /// The servers, in the order that decides the owner of a shared point.
   std::vector<server> servers(node_span nodes) const {
-    auto all = weighty(servers_of(nodes, options().order, options().ids, options().unit));
+    auto all =
+        with_positive_weight(servers_of(nodes, options().order, options().ids, options().unit));
     if (is_twemproxy()) {
       std::stable_sort(all.begin(), all.end(), [this](const server& a, const server& b) {
         const std::string first = label_of(options(), a);

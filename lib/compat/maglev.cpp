@@ -95,7 +95,7 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
   }
 
   std::vector<server> servers(node_span nodes) const {
-    auto all = weighty(servers_of(nodes, {}, options().ids, options().unit));
+    auto all = with_positive_weight(servers_of(nodes, {}, options().ids, options().unit));
     std::sort(all.begin(), all.end(), [](const server& a, const server& b) { return a.id < b.id; });
     return all;
   }

@@ -1,4 +1,4 @@
-// Hashes of memcached clients, with the turns that those have taken: bytes that are signed, a
+// Hashes of memcached clients, with their quirks: bytes that are signed, a
 // 64-bit FNV in 32 bits, fifteen bits of a CRC.
 #include "compat/memcached_hash.hpp"
 

@@ -10,7 +10,7 @@ namespace lifering::compat {
 
 namespace {
 
-/// Both read the key by its CRC-32: as it is, or 15 bits of it, which here are the top of a place.
+/// A key's place is its CRC-32 (`consistent`), or 15 bits of that, shifted to the top (`modulo`).
 template <unsigned Shift>
 class nginx_table final : public foreign_table {
  public:
@@ -75,7 +75,7 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
   }
 
   void warn(node_span nodes, std::vector<std::string>& found) const override {
-    auto idle = weighty(servers(nodes));
+    auto idle = with_positive_weight(servers(nodes));
     if (options().method == nginx::methods::consistent) {
       std::erase_if(idle, [this](const server& each) { return points_of(*each.node) > 0; });
       return warn_of_idle(name, idle, "the weight rounds to no point", found);
@@ -133,7 +133,7 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
   }
 
   void append_modulo(node_span nodes, std::vector<point>& points) const {
-    const auto all = weighty(servers(nodes));
+    const auto all = with_positive_weight(servers(nodes));
     std::vector<std::uint64_t> ends;  // Of each server's stretch of the sum of weights.
     std::uint64_t sum = 0;
     for (const server& each : all) {

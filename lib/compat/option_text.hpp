@@ -1,8 +1,8 @@
 // Placements as text, "NAME:option=value,...": reading, writing and checking them.
 //
 // Each system describes its options once, in a function that shows them to a visitor one by one.
-// The four visitors here do the rest. What they write is what equality and ids of placements are
-// made of, so an option that has its default is left out, and there is one way to write a value.
+// The four visitors here do the rest. Equality and ids of placements are based on the written text,
+// so an option that has its default is left out, and there is one way to write a value.
 #pragma once
 
 #include <array>
@@ -27,7 +27,7 @@ struct option_list {
   std::vector<option> options;
 };
 
-/// `NAME[:option=value,...]`, or what is wrong with it.
+/// Splits `NAME[:option=value,...]`; returns the syntax error, if any.
 std::optional<problem> split_options(std::string_view text, option_list& to);
 
 problem bad_option(std::string text);
@@ -76,7 +76,7 @@ class option_reader {
   void ids(std::vector<server_id>& to);
   void ranges(std::vector<redis_slots::range>& to);
 
-  /// What was wrong, or an option that nobody took.
+  /// The first invalid or unknown option, if any.
   std::optional<problem> finish();
 
  private:
@@ -95,7 +95,7 @@ class option_writer {
   template <class Enum, std::size_t Count>
   void word(std::string_view name, const Enum& from,
             const std::array<std::string_view, Count>& words) {
-    // What no word stands for is refused by the checker, and written all the same.
+    // An invalid enumerator is written as a number; option_checker refuses it.
     const auto index = static_cast<std::size_t>(from);
     write(name, index < Count ? std::string{words[index]} : std::to_string(index));
   }
@@ -109,7 +109,7 @@ class option_writer {
   void ids(const std::vector<server_id>& from);
   void ranges(const std::vector<redis_slots::range>& from);
 
-  /// Those that differ from what `defaults` wrote.
+  /// The name, followed by the options that differ from the defaults.
   std::string joined(std::string_view name, const option_writer& defaults) const;
 
  private:

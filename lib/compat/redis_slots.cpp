@@ -13,7 +13,7 @@ namespace {
 
 constexpr even_slots slots{redis_slots::count};
 
-/// The first { and the first } after it, if something stands between.
+/// A key's hash tag is the text between its first { and the next }, if not empty.
 std::uint32_t slot_of(std::string_view key, bool tags) noexcept {
   if (const std::size_t open = tags ? key.find('{') : key.npos; open != key.npos) {
     const std::size_t close = key.find('}', open + 1);
@@ -47,7 +47,7 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
   static constexpr std::string_view name = "redis_slots";
   using system_rule::system_rule;
 
-  static redis_slots settled(redis_slots options) {
+  static redis_slots canonical(redis_slots options) {
     std::sort(options.ranges.begin(), options.ranges.end(),
               [](const auto& a, const auto& b) { return a.first < b.first; });
     return options;
@@ -67,7 +67,7 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
       found.push_back("redis_slots: " + std::to_string(unowned) +
                       " of 16384 slots have no node, so their keys have no owner");
     }
-    auto idle = weighty(servers_of(nodes, options().order, {}, 1));
+    auto idle = with_positive_weight(servers_of(nodes, options().order, {}, 1));
     std::erase_if(idle, [owning = std::set<std::uint32_t>(owners.begin(), owners.end())](
                             const server& each) { return owning.contains(each.owner); });
     warn_of_idle(name, idle, "none of 16384 slots is left", found);
@@ -89,7 +89,7 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
  private:
   std::vector<std::uint32_t> owners_of(node_span nodes) const {
     std::vector<std::uint32_t> owners(redis_slots::count);
-    const auto all = weighty(servers_of(nodes, options().order, {}, 1));
+    const auto all = with_positive_weight(servers_of(nodes, options().order, {}, 1));
     if (options().ranges.empty()) {
       spread(all, owners);
       return owners;

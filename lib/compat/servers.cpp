@@ -1,4 +1,4 @@
-// Ordering, weighing and naming the nodes of another system, and what it couldn't take of them.
+// Ordering, weighing and naming the nodes of another system, and checking them against its limits.
 #include "compat/servers.hpp"
 
 #include <algorithm>
@@ -50,12 +50,12 @@ std::vector<server> servers_of(ring_detail::node_span nodes, const std::vector<s
   return servers;
 }
 
-std::vector<server> weighty(std::vector<server> servers) {
+std::vector<server> with_positive_weight(std::vector<server> servers) {
   std::erase_if(servers, [](const server& each) { return each.weight == 0; });
   return servers;
 }
 
-std::uint64_t weight_of(const std::vector<server>& servers) {
+std::uint64_t total_weight(const std::vector<server>& servers) {
   std::uint64_t sum = 0;
   for (const server& each : servers) {
     sum += each.weight;

@@ -25,17 +25,17 @@ struct server {
 std::vector<server> servers_of(ring_detail::node_span nodes, const std::vector<std::string>& order,
                                const std::vector<server_id>& ids, std::uint32_t unit);
 
-/// Without those of weight 0.
-std::vector<server> weighty(std::vector<server> servers);
+/// Removes the servers of weight 0.
+std::vector<server> with_positive_weight(std::vector<server> servers);
 
 /// The sum of weights.
-std::uint64_t weight_of(const std::vector<server>& servers);
+std::uint64_t total_weight(const std::vector<server>& servers);
 
-/// A weight that isn't whole, or above `max`.
+/// Refuses a weight that isn't whole, or is above `max`.
 std::optional<problem> refuse_weights(std::string_view system, ring_detail::node_span nodes,
                                       std::uint32_t unit, std::uint32_t max);
 
-/// Two servers that have one text to be hashed: all points of the one are points of the other.
+/// Refuses two servers whose hashed texts are equal, as they would share all points.
 std::optional<problem> refuse_equal(
     std::string_view system, const std::vector<std::pair<std::string, const ring_node*>>& texts);
 
@@ -43,7 +43,7 @@ std::optional<problem> refuse_equal(
 void warn_of_idle(std::string_view system, const std::vector<server>& idle, std::string_view why,
                   std::vector<std::string>& found);
 
-/// More points than a ring may have, with their number.
+/// Refuses more points than a ring may have.
 std::optional<problem> refuse_points(std::string_view system, std::uint64_t points);
 
 }  // namespace lifering::compat

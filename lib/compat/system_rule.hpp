@@ -37,8 +37,8 @@ concept has_ids = requires(System system) {
 };
 
 template <class Rule, class System>
-concept settles = requires(System system) {
-  Rule::settled(system);
+concept has_canonical_form = requires(System system) {
+  Rule::canonical(system);
 };
 
 template <class Rule, class System>
@@ -47,8 +47,8 @@ concept sorts_by_itself = requires(System system) {
 };
 
 /// `Rule` is the derived class, with `static constexpr std::string_view name`, a static template
-/// `describe(System&, Visitor&)` and, if it needs them, `check()`, a static `settled(System)` that
-/// writes what means the same in one way, and a static `has_order(System)` that says whether the
+/// `describe(System&, Visitor&)` and, if it needs them, `check()`, a static `canonical(System)`
+/// that gives equivalent options one form, and a static `has_order(System)` that says whether the
 /// order of servers is a parameter.
 template <class Rule, class System>
 class system_rule : public compat_rule {
@@ -77,7 +77,7 @@ class system_rule : public compat_rule {
   }
 
  protected:
-  /// What no range of one option says.
+  /// Checks that go beyond the range of a single option.
   virtual std::optional<problem> check() const { return std::nullopt; }
 
   const System& options() const noexcept { return options_; }
@@ -88,8 +88,8 @@ class system_rule : public compat_rule {
       std::sort(options.ids.begin(), options.ids.end(),
                 [](const server_id& a, const server_id& b) { return a.name < b.name; });
     }
-    if constexpr (settles<Rule, System>) {
-      options = Rule::settled(std::move(options));
+    if constexpr (has_canonical_form<Rule, System>) {
+      options = Rule::canonical(std::move(options));
     }
     return options;
   }
@@ -107,7 +107,7 @@ class system_rule : public compat_rule {
   std::string text_;
 };
 
-/// A placement by a rule.
+/// Wraps a rule in placement options.
 inline placement_options placement_by(std::shared_ptr<const compat_rule> rule) {
   placement_options result;
   result.kind = placement_kind::foreign;
@@ -115,7 +115,7 @@ inline placement_options placement_by(std::shared_ptr<const compat_rule> rule) {
   return result;
 }
 
-/// Reads a system's options from text; null, and what is wrong.
+/// Reads a system's options from text; on an error returns null and sets `wrong`.
 template <class Rule, class System>
 std::shared_ptr<const compat_rule> read_rule(const option_list& given, problem& wrong) {
   System options{};

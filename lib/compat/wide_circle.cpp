@@ -18,7 +18,7 @@ wide_circle::wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::
     places.push_back(std::max(each.hash >> 32, free));
     hashes_.push_back(each.hash);
   }
-  // Those that are past the end now go back before it, and push others back where they must.
+  // Points that were pushed past 2^32 move back, displacing their predecessors if necessary.
   std::uint64_t end = std::uint64_t{1} << 32;
   for (std::size_t i = places.size(); i-- > 0 && places[i] >= end; end = places[i]) {
     places[i] = end - 1;
@@ -47,7 +47,7 @@ std::uint32_t wide_circle::place(std::uint64_t hash) const noexcept {
   const std::uint64_t upper = hash >> 32;
   const std::uint64_t first = next == 0 ? 0 : std::uint64_t{places_[next - 1]} + 1;
   const std::uint64_t last = next == hashes_.size() ? ~std::uint32_t{0} : places_[next];
-  // After the last point, and no place left there: before the first, which comes next.
+  // If no place is left after the last point, place 0 has the same owner.
   return first > last ? 0 : static_cast<std::uint32_t>(std::clamp(upper, first, last));
 }
 

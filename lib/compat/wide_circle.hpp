@@ -25,14 +25,14 @@ class wide_circle {
   /// In any order; of points of equal hash the first counts. Appends to `points` in order.
   wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::point>& points);
 
-  /// Before, at or after the points' places as the hash is to theirs.
+  /// A place that lies between the same two points as the 64-bit hash does.
   std::uint32_t place(std::uint64_t hash) const noexcept;
 
   std::size_t bytes() const noexcept;
 
  private:
   std::vector<std::uint64_t> hashes_;   ///< Of the points, sorted.
-  std::vector<std::uint32_t> places_;   ///< Theirs.
+  std::vector<std::uint32_t> places_;   ///< The place of each hash.
   std::vector<std::uint32_t> buckets_;  ///< Where hashes begin, by their top bits.
   unsigned shift_ = 63;
 };

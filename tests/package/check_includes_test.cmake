@@ -21,6 +21,8 @@ set(rows
   "lib/swim/protocol.cpp        | <thread>                | must not include <thread> (impure)"
   "lib/swim/protocol.cpp        | <cmath>                 | must not include <cmath> (impure)"
   "lib/swim/protocol.cpp        | <sys/socket.h>          | must not include <sys/socket.h> (system)"
+  "lib/compat/nginx.cpp         | \"ring/snapshot.hpp\"   | must not include \"ring/snapshot.hpp\" (ring)"
+  "lib/cluster/options.cpp      | <lifering/compat.hpp>   | must not include <lifering/compat.hpp> (compat_api)"
   "lib/ring/builder.cpp         | \"swim/message.hpp\"    | must not include \"swim/message.hpp\" (swim)"
   "lib/wire/codec.cpp           | <google/protobuf/arena.h> | "
   "lib/wire/codec.cpp           | \"net/driver.hpp\"      | must not include \"net/driver.hpp\" (net)"
