@@ -11,13 +11,15 @@ if(LIFERING_COMPAT)
   lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat)
 endif()
 
-# Speaks HTTP and JSON, which nothing else here does.
-find_path(LIFERING_HTTPLIB_INCLUDE_DIR httplib.h)
-find_library(LIFERING_HTTPLIB cpp-httplib)
+# These speak HTTP. cpp-httplib's classes change with the macros that it was built with, which pkg-config knows.
+find_package(PkgConfig QUIET)
+if(PkgConfig_FOUND)
+  pkg_check_modules(lifering_httplib QUIET IMPORTED_TARGET GLOBAL cpp-httplib)
+endif()
+
 find_package(nlohmann_json QUIET)
-mark_as_advanced(LIFERING_HTTPLIB_INCLUDE_DIR LIFERING_HTTPLIB)
-if(LIFERING_HTTPLIB_INCLUDE_DIR AND LIFERING_HTTPLIB AND nlohmann_json_FOUND)
-  lifering_program(ring_from_consul SOURCES ring_from_consul.cpp LINKS ${LIFERING_HTTPLIB} nlohmann_json::nlohmann_json)
+if(lifering_httplib_FOUND AND nlohmann_json_FOUND)
+  lifering_program(ring_from_consul SOURCES ring_from_consul.cpp LINKS PkgConfig::lifering_httplib nlohmann_json::nlohmann_json)
 else()
-  message(STATUS "ring_from_consul left out: it needs cpp-httplib and nlohmann-json")
+  message(STATUS "ring_from_consul left out: it needs pkg-config, cpp-httplib and nlohmann-json")
 endif()

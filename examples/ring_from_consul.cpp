@@ -10,20 +10,22 @@
 #include <iostream>
 #include <lifering/ring.hpp>
 #include <nlohmann/json.hpp>
+#include <set>
 #include <thread>
 
 namespace {
 
-/// What Consul calls healthy. An instance's `Weights.Passing` is its weight.
+/// A node for each distinct ADDRESS:PORT in Consul's answer, with `Weights.Passing` as its weight.
 std::vector<lifering::ring_node> read_nodes(const std::string& answer) {
   std::vector<lifering::ring_node> nodes;
+  std::set<std::string> names;
   for (const auto& entry : nlohmann::json::parse(answer)) {
     const auto& service = entry.at("Service");
     std::string address = service.at("Address");
     if (address.empty()) address = entry.at("Node").at("Address");
     const auto weight = lifering::weight::parse(service.at("Weights").at("Passing").dump());
-    nodes.push_back(
-        {address + ':' + service.at("Port").dump(), weight.value_or(lifering::weight())});
+    const std::string name = address + ':' + service.at("Port").dump();
+    if (names.insert(name).second) nodes.push_back({name, weight.value_or(lifering::weight())});
   }
   return nodes;
 }
@@ -35,13 +37,15 @@ void follow(const std::string& service, const std::string& consul, lifering::has
   for (unsigned long long index = 0;;) {
     const auto answer = client.Get("/v1/health/service/" + service +
                                    "?passing&wait=5m&index=" + std::to_string(index));
-    if (answer && answer->status == 200) {
+    try {
+      if (!answer) throw std::runtime_error("no answer");
+      if (answer->status != 200) throw std::runtime_error("HTTP " + std::to_string(answer->status));
       const auto change = ring.assign(read_nodes(answer->body));
       const auto next = std::stoull(answer->get_header_value("X-Consul-Index"));
       index = next < index ? 0 : next;  // Consul may have started anew.
       if (change.changed) std::cerr << change.nodes << " instances\n";
-    } else {
-      std::cerr << "Consul at " << consul << " gives no answer; the last list stays\n";
+    } catch (const std::exception& error) {
+      std::cerr << "Consul at " << consul << ": " << error.what() << "; the last list stays\n";
       std::this_thread::sleep_for(std::chrono::seconds(1));
     }
   }

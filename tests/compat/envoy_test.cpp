@@ -29,6 +29,16 @@ std::vector<ring_node> read_nodes(const std::string& list, std::uint32_t unit,
   return nodes;
 }
 
+/// The hosts of one of Envoy's tests. The file abbreviates the 1024 of the lopsided ring.
+std::string hosts_of(const oracle_config& config) {
+  if (config.id != "ring-lopsided-1024") return config.value("hosts");
+  std::string hosts = "127.0.0.1:0@129921";
+  for (int port = 1; port < 1024; ++port) {
+    hosts += ",127.0.0.1:" + std::to_string(port) + "@1";
+  }
+  return hosts;
+}
+
 compat::envoy_ring read_ring(const oracle_config& config) {
   compat::envoy_ring options;
   options.minimum = config.number("min");
@@ -83,9 +93,7 @@ TEST_CASE("owners are gRPC's in every row", "[compat]") {
 }
 
 TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
-  // Left out: one ring with a weight of 129,921 beside those of 1, more than a node's weights
-  // can be apart here, and the order in which Envoy passes over an overloaded host, which is
-  // random.
+  // Left out: the order in which Envoy passes over an overloaded host, which is random.
   std::size_t ring_rows = 0;
   std::size_t maglev_rows = 0;
   std::size_t left_out = 0;
@@ -106,9 +114,9 @@ TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
         CHECK(ring.owner_at(static_cast<std::uint32_t>(middle)) == row.owner);
         ++maglev_rows;
       }
-    } else if ((kind == "ring" || kind == "count") && config.id != "ring-lopsided-1024") {
+    } else if (kind == "ring" || kind == "count") {
       compat::envoy_ring options = read_ring(config);
-      asked.nodes = read_nodes(config.value("hosts"), 1, options.order);
+      asked.nodes = read_nodes(hosts_of(config), 1, options.order);
       asked.placement = options.placement();
       const bare_ring ring{asked};
       std::map<std::string, std::size_t> counts;
@@ -129,9 +137,9 @@ TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
       left_out += config.rows.size();
     }
   }
-  CHECK(ring_rows == 40);
+  CHECK(ring_rows == 44);
   CHECK(maglev_rows == 98);
-  CHECK(left_out == 5);
+  CHECK(left_out == 1);
 }
 
 TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", "[compat]") {

@@ -37,9 +37,9 @@ running+=($!)
 leads() { "$consul" operator raft list-peers 2>/dev/null | grep -q leader; }
 within leads
 
-register() { # NUMBER WEIGHT
+register() { # NUMBER WEIGHT [ID]
   printf '{"service": {"name": "cache", "id": "%s", "address": "10.0.0.%s", "port": 80, "weights": {"passing": %s, "warning": 1}}}' \
-    "$1" "$1" "$2" >"$work/service.json"
+    "${3:-$1}" "$1" "$2" >"$work/service.json"
   "$consul" services register "$work/service.json" >/dev/null
 }
 
@@ -71,6 +71,7 @@ within agrees 1 1 1 1
 within agrees 1 - 1 1
 register 3 5
 within agrees 1 - 5 1
+register 4 1 again  # One address under two ids, as a replaced container leaves behind.
 register 2 1
 within agrees 1 1 5 1
-echo "The example followed four changes of Consul's list."
+echo "The example followed each change of Consul's list."
