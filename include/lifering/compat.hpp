@@ -92,7 +92,9 @@ struct LIFERING_API nginx {
 ///
 /// A key belongs to the nearest point on either side. Points come from a server's number, address
 /// or GUID and never from its name. ring_table::pick() with a factor of 1500 is
-/// `hash-balance-factor 150`: HAProxy's own limits, which count servers in their order.
+/// `hash-balance-factor 150`: HAProxy's own limits, which count servers in their order. When the
+/// owner goes, the nearest point may be the preceding one, whose server then heads the replicas
+/// and, with zones, may displace one.
 struct LIFERING_API haproxy {
   enum class hashes : std::uint8_t {
     sdbm,

@@ -176,7 +176,7 @@ class LIFERING_API ring_table {
   /// When a node or a zone goes, each replica that it held is taken over by one other node, and the
   /// others stay. Without zones the list just closes up: the second takes over
   /// from the first. With zones the new owner may be another node, as the first's zone becomes
-  /// free.
+  /// free. A foreign placement may move more: see <lifering/compat.hpp>.
   ///
   /// `slots` take time in proportion to the nodes; `classic` and `mixed` to the points passed; with
   /// zones, each node passed is compared with those before it. Writes to `out` and returns how

@@ -46,7 +46,7 @@ TEST_CASE("a CRC can be continued", "[ring][crc32]") {
 }
 
 TEST_CASE("every way to compute a CRC agrees for each length to 4096 at each alignment",
-          "[ring][crc32]") {
+          "[ring][crc32][long]") {
   ring_test::random_source random{2};
   const std::string text = random.bytes(4096 + 64);
   // The CRC of each length from each alignment, by the definition, a byte at a time.

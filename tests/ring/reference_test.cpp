@@ -156,7 +156,8 @@ TEST_CASE("the table of segments is that of scoring every node for every segment
   }
 }
 
-TEST_CASE("nodes of equal weights give the same table by their ranks alone", "[ring][reference]") {
+TEST_CASE("nodes of equal weights give the same table by their ranks alone",
+          "[ring][reference][long]") {
   // In a table of 2^10 segments many ranks are equal.
   for (const unsigned bits : {10U, 13U}) {
     for (const std::size_t count : {1U, 2U, 9U, 15U, 16U, 17U, 31U, 70U, 300U, 3000U}) {

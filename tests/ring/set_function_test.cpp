@@ -95,7 +95,7 @@ TEST_CASE("a batch gives the same ring as its changes one by one", "[ring][prope
 }
 
 TEST_CASE("many joins, leaves and changes of weight in one batch give the ring of the set",
-          "[ring][property]") {
+          "[ring][property][long]") {
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
     for (const bool weights : {false, true}) {
@@ -251,7 +251,8 @@ TEST_CASE("every way to look a key up gives the same owner", "[ring][property]")
   }
 }
 
-TEST_CASE("5000 nodes whose points all collide are a ring like any other", "[ring][property]") {
+TEST_CASE("5000 nodes whose points all collide are a ring like any other",
+          "[ring][property][long]") {
   for (const std::uint32_t distinct : {1U, 64U}) {
     CAPTURE(distinct);
     placement_options options;
