@@ -135,10 +135,10 @@ struct mute_host {
   asio::ip::tcp::acceptor streams;
 };
 
-class village {
+class testbed {
  public:
-  explicit village(const plan& plan);
-  ~village();
+  explicit testbed(const plan& plan);
+  ~testbed();
 
   bool join();
   void idle();
@@ -174,7 +174,7 @@ std::shared_ptr<lifering::keyring> keys_with(std::string_view key) {
   return keys;
 }
 
-village::village(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n) {
+testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n) {
   thread_ = std::thread([this] { context_.run(); });
   std::array<char, lifering::key_text_size> text{};
   lifering::generate_key(text);
@@ -194,7 +194,7 @@ village::village(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
   }
 }
 
-village::~village() {
+testbed::~testbed() {
   for (auto& each : members_)
     each.cluster->stop();
   work_.reset();
@@ -202,7 +202,7 @@ village::~village() {
   thread_.join();
 }
 
-bool village::join() {
+bool testbed::join() {
   const auto since = clock_type::now();
   const double used = processor_seconds();
   const std::string seed = "127.0.0.1:" + std::to_string(plan_.port);
@@ -235,7 +235,7 @@ bool village::join() {
   return all;
 }
 
-void village::idle() {
+void testbed::idle() {
   std::this_thread::sleep_for(std::chrono::seconds(5));
   const double used = processor_seconds();
   const auto before = loopback();
@@ -251,13 +251,13 @@ void village::idle() {
   std::fflush(stdout);
 }
 
-void village::end_member(std::size_t index) {
+void testbed::end_member(std::size_t index) {
   ended_.insert(name_of(static_cast<unsigned>(index)));
   members_[index].ended = true;
   members_[index].cluster->stop();
 }
 
-void village::crash(bool mute) {
+void testbed::crash(bool mute) {
   const auto since = clock_type::now();
   end_member(--next_);
   if (mute) {
@@ -267,7 +267,7 @@ void village::crash(bool mute) {
   await_loss(mute ? "mute" : "crash", {name_of(static_cast<unsigned>(next_))}, since);
 }
 
-void village::mass() {
+void testbed::mass() {
   const auto since = clock_type::now();
   std::vector<std::string> victims;
   for (unsigned i = 0; i < plan_.mass; ++i) {
@@ -277,7 +277,7 @@ void village::mass() {
   await_loss("mass", victims, since);
 }
 
-void village::await_loss(const char* what, const std::vector<std::string>& victims,
+void testbed::await_loss(const char* what, const std::vector<std::string>& victims,
                          clock_type::time_point since) {
   double first = 0;
   double last = 0;
@@ -306,7 +306,7 @@ void village::await_loss(const char* what, const std::vector<std::string>& victi
   std::fflush(stdout);
 }
 
-void village::end() {
+void testbed::end() {
   std::size_t wrong = 0;
   for (const auto& each : members_) {
     if (each.ended) continue;
@@ -351,14 +351,14 @@ bool read_plan(int argc, char** argv, plan& plan) {
 int main(int argc, char** argv) {
   plan plan;
   if (!read_plan(argc, argv, plan)) return 2;
-  village village(plan);
-  const bool complete = village.join();
-  if (plan.idle > 0) village.idle();
+  testbed members(plan);
+  const bool complete = members.join();
+  if (plan.idle > 0) members.idle();
   for (unsigned i = 0; i < plan.kills; ++i)
-    village.crash(false);
+    members.crash(false);
   for (unsigned i = 0; i < plan.mute; ++i)
-    village.crash(true);
-  if (plan.mass > 0) village.mass();
-  village.end();
+    members.crash(true);
+  if (plan.mass > 0) members.mass();
+  members.end();
   return complete ? 0 : 1;
 }

@@ -51,17 +51,17 @@ def row(work, ns, yardstick=None, shown=None):
     print(f"| {work} | {shown or f'{ns:.1f} ns'} | {peer} | {ratio} |")
 
 print("| work | lifering | yardstick | ratio |\n|---|---|---|---|")
-for kind, word in kinds.items():
+for kind, title in kinds.items():
     for nodes in (10, 100, 1000, 10000):
-        row(f"lookup, {word}, {nodes} nodes", ours[f"lookup/placement:{kind}/nodes:{nodes}"][0],
+        row(f"lookup, {title}, {nodes} nodes", ours[f"lookup/placement:{kind}/nodes:{nodes}"][0],
             theirs.get(f"Get/nodes={nodes}/one") if kind == 0 else None)
-for kind, word in kinds.items():
+for kind, title in kinds.items():
     one = ours[f"lookup/placement:{kind}/nodes:1000"][1]
     two = ours[f"lookup/placement:{kind}/nodes:1000/threads:2"][1]
-    row(f"two threads, {word}, 1000 nodes", 1e9 / two, theirs.get("Get/nodes=1000/all-cores") if kind == 0 else None,
+    row(f"two threads, {title}, 1000 nodes", 1e9 / two, theirs.get("Get/nodes=1000/all-cores") if kind == 0 else None,
         f"{two / 1e6:.0f} M/s, {two / one:.2f} of one")
     batch = ours[f"lookup_batch/placement:{kind}/nodes:1000"][1]
-    row(f"batches of 64, {word}, 1000 nodes", 1e9 / batch, None, f"{batch / 1e6:.0f} M/s")
+    row(f"batches of 64, {title}, 1000 nodes", 1e9 / batch, None, f"{batch / 1e6:.0f} M/s")
 row("take and release a view", ours["view_and_release/placement:0/nodes:1000"][0])
 for nodes, rate in ((1000, 100), (10, 1000)):
     calm = ours[f"lookup_beside_writer/placement:0/nodes:{nodes}/rate:0"][1]
@@ -71,13 +71,13 @@ for nodes, rate in ((1000, 100), (10, 1000)):
 for kind, nodes, weighted in ((0, 1000, 0), (2, 1000, 0), (0, 1000, 1), (2, 1000, 1), (0, 10000, 0), (2, 10000, 0),
                               (2, 10, 0), (2, 100, 0), (4, 1000, 0)):
     ns = ours[f"join_and_leave/placement:{kind}/nodes:{nodes}/weighted:{weighted}"][0] / 2
-    word = kinds.get(kind, "slots 2^22") + (", weighted" if weighted else "")
-    row(f"one join or leave, {word}, {nodes} nodes", ns,
+    title = kinds.get(kind, "slots 2^22") + (", weighted" if weighted else "")
+    row(f"one join or leave, {title}, {nodes} nodes", ns,
         theirs.get("Add1000") if (kind, nodes, weighted) == (0, 1000, 0) else None, f"{ns / 1e6:.3f} ms")
 for kind, nodes in ((0, 1000), (1, 1000), (2, 1000), (4, 1000), (3, 1000), (0, 10000), (2, 10000)):
     ns = ours[f"build/placement:{kind}/nodes:{nodes}/weighted:0"][0]
-    word = kinds.get(kind, "slots 2^22")
-    row(f"{nodes} nodes in one batch, {word}", ns, None, f"{ns / 1e6:.1f} ms")
+    title = kinds.get(kind, "slots 2^22")
+    row(f"{nodes} nodes in one batch, {title}", ns, None, f"{ns / 1e6:.1f} ms")
 for size in (8, 10, 16, 24, 32, 64, 256, 1400):
     row(f"CRC-32 of {size} bytes", ours[f"crc/{size}"][0])
 PYTHON

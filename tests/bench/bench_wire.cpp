@@ -22,7 +22,7 @@ enum class content : std::uint8_t {
   records,     ///< Members with metadata, each a value of its own in the receiver.
 };
 
-swim::update news(content kind, std::uint64_t number) {
+swim::update make_update(content kind, std::uint64_t number) {
   swim::update made;
   if (kind == content::suspicions) {
     made.kind = swim::update_kind::suspect;
@@ -51,7 +51,7 @@ swim::packet full_packet(content kind, std::size_t budget) {
   made.from = {"cache-12", 0x1'000c, 4, 1, 2, 3, 50};
   made.body = swim::ping{17, "cache-13", 0x1'000d};
   for (std::uint64_t i = 0;; ++i) {
-    const auto next = news(kind, i);
+    const auto next = make_update(kind, i);
     if (swim::size_bound(made) + swim::size_bound(next) > budget) return made;
     made.updates.push_back(next);
   }

@@ -21,8 +21,8 @@ plans = [("classic", []), ("mixed", []), ("slots", []), ("slots, 2^20", ["--segm
          ("slots, 2^22", ["--segments", "22"])]
 print("| placement | nodes | busiest / fair | moved by a join / (1/(N+1)) | memory | build |")
 print("|---|---|---|---|---|---|")
-for word, more in plans:
-    kind = word.split(",")[0]
+for title, more in plans:
+    kind = title.split(",")[0]
     for nodes in (10, 100, 1000):
         sets = []
         for s in range(1, 21):
@@ -30,7 +30,7 @@ for word, more in plans:
                                  check=True, capture_output=True, text=True).stdout
             sets.append(json.loads(out))
         median = lambda f: statistics.median(f(x) for x in sets)
-        print(f"| {word} | {nodes} | {median(lambda x: x['share_max']):.3f} "
+        print(f"| {title} | {nodes} | {median(lambda x: x['share_max']):.3f} "
               f"| {median(lambda x: x['moved_on_add'] / x['ideal_move']):.2f} "
               f"| {median(lambda x: x['bytes']) / 1024:.0f} KiB | {median(lambda x: x['build_ms']):.1f} ms |", flush=True)
 PYTHON

@@ -59,7 +59,7 @@ func (w *witness) sees() int {
 	return w.present
 }
 
-type village struct {
+type testbed struct {
 	members   []*memberlist.Memberlist
 	witnesses []*witness
 	ended     map[string]bool
@@ -73,8 +73,8 @@ func say(line map[string]interface{}) {
 	fmt.Println(string(text))
 }
 
-func build() *village {
-	v := &village{ended: map[string]bool{}, next: *size}
+func build() *testbed {
+	v := &testbed{ended: map[string]bool{}, next: *size}
 	for i := 0; i < *size; i++ {
 		config := memberlist.DefaultLANConfig()
 		config.Name = nameOf(i)
@@ -93,7 +93,7 @@ func build() *village {
 	return v
 }
 
-func (v *village) join() {
+func (v *testbed) join() {
 	since, used := time.Now(), processor()
 	for _, member := range v.members[1:] {
 		if _, err := member.Join([]string{fmt.Sprintf("127.0.0.1:%d", *port)}); err != nil {
@@ -113,7 +113,7 @@ func (v *village) join() {
 		"all_see_all_s": time.Since(since).Seconds(), "complete": complete, "cpu_s": processor() - used})
 }
 
-func (v *village) rest() {
+func (v *testbed) rest() {
 	time.Sleep(5 * time.Second)
 	used := processor()
 	bytes, packets := loopback()
@@ -126,7 +126,7 @@ func (v *village) rest() {
 }
 
 // Ends members; silences their ports if asked to; waits until every survivor knows.
-func (v *village) end(what string, count int, silent bool) {
+func (v *testbed) end(what string, count int, silent bool) {
 	since := time.Now()
 	var victims []string
 	for i := 0; i < count; i++ {
@@ -167,7 +167,7 @@ func (v *village) end(what string, count int, silent bool) {
 	say(map[string]interface{}{"what": what, "size": count, "first_s": first, "all_s": last, "complete": all})
 }
 
-func (v *village) close() {
+func (v *testbed) close() {
 	wrong := 0
 	for i, w := range v.witnesses {
 		w.Lock()
