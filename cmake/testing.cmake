@@ -4,27 +4,24 @@
 add_custom_target(all_tests)
 add_custom_target(short_tests)
 
-# lifering_test_program(<target> SOURCES <file>... [FLOORS <floor>...] [LINKS <target>...] [WAITS] [OPTIMIZED])
+# lifering_test_program(<target> SOURCES <file>... [FLOORS <floor>...] [LINKS <target>...] [OPTIMIZED])
 #
 # A Catch2 program. OBJECT libraries don't pass their objects on, so FLOORS names each floor that it needs, directly or
 # not; a test of the whole library says LINKS lifering::lifering instead.
 #
-# Optimizing Catch2's macros takes longer than running them, so only an OPTIMIZED program gets the flags of its tree.
-# g++ compiles with -Og as fast as with -O0. Clang has no such level: it gets -O0 for a program that mostly WAITS.
+# Optimizing Catch2's macros takes longer than running them, so g++ uses -Og unless the program must be OPTIMIZED.
 function(lifering_test_program target)
-  cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS;OPTIMIZED" "" "SOURCES;FLOORS;LINKS")
+  cmake_parse_arguments(PARSE_ARGV 1 arg "OPTIMIZED" "" "SOURCES;FLOORS;LINKS")
   list(TRANSFORM arg_FLOORS PREPEND lifering_)
   add_executable(${target} ${arg_SOURCES})
   target_link_libraries(${target} PRIVATE ${arg_FLOORS} ${arg_LINKS} lifering_test_support lifering_development)
   set_target_properties(${target} PROPERTIES CXX_EXTENSIONS OFF)
   if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND NOT arg_OPTIMIZED)
     target_compile_options(${target} PRIVATE -Og)
-  elseif(arg_WAITS)
-    target_compile_options(${target} PRIVATE -O0)
   endif()
 endfunction()
 
-# lifering_test(<name> <argument of lifering_test_program>... [LABELS <label>...])
+# lifering_test(<name> <argument of lifering_test_program>... [LABELS <label>...] [WAITS])
 #
 # The program <name>_test and its ctest entry <name>; the label is `unit` unless others are given. A program that WAITS
 # gets one entry for each source file instead, <name>.<file>, so that the files wait side by side.
@@ -33,7 +30,7 @@ function(lifering_test name)
   if(NOT arg_LABELS)
     set(arg_LABELS unit)
   endif()
-  list(FILTER ARGN INCLUDE REGEX "^(WAITS|OPTIMIZED)$")
+  list(FILTER ARGN INCLUDE REGEX "^OPTIMIZED$")
   lifering_test_program(${name}_test SOURCES ${arg_SOURCES} FLOORS ${arg_FLOORS} LINKS ${arg_LINKS} ${ARGN})
   if(NOT arg_WAITS)
     lifering_add_cases(${name} ${name}_test "" "${arg_SOURCES}" LABELS ${arg_LABELS})

@@ -64,12 +64,17 @@ lifering_test(process
   WAITS)
 runs_programs(process_test hello_cluster shard_cache tenant_router)
 
+# These cases start up to fifty agents, which is work for a processor.
+get_property(crowded DIRECTORY PROPERTY TESTS)
+list(FILTER crowded INCLUDE REGEX "restart.long$")
+set_tests_properties(${crowded} PROPERTIES RESOURCE_GROUPS processors:1)
+
 # The next tests need other software, and print a line that begins with SKIPPED where it isn't installed.
 set(may_be_skipped LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 
 if(LIFERING_COMPAT)
   target_compile_definitions(process_test PRIVATE LIFERING_COMPAT)
-  lifering_test_program(proxy_test SOURCES haproxy_test.cpp nginx_test.cpp proxy.cpp LINKS lifering_stories WAITS)
+  lifering_test_program(proxy_test SOURCES haproxy_test.cpp nginx_test.cpp proxy.cpp LINKS lifering_stories)
   runs_programs(proxy_test proxy_upstreams)
   foreach(proxy haproxy nginx)
     lifering_add_cases(process.${proxy} proxy_test "[#${proxy}_test]" ${proxy}_test.cpp ${may_be_skipped})
@@ -80,7 +85,7 @@ endif()
 if(NOT LIFERING_SANITIZE)
   find_file(FAKETIME_LIBRARY libfaketimeMT.so.1 PATHS /usr/lib/${CMAKE_LIBRARY_ARCHITECTURE} /usr/lib PATH_SUFFIXES faketime)
   mark_as_advanced(FAKETIME_LIBRARY)
-  lifering_test_program(clock_test SOURCES clock_test.cpp LINKS lifering_stories WAITS)
+  lifering_test_program(clock_test SOURCES clock_test.cpp LINKS lifering_stories)
   target_compile_definitions(clock_test PRIVATE FAKETIME_LIBRARY="${FAKETIME_LIBRARY}")
   lifering_add_test(process.clock COMMAND clock_test ${may_be_skipped})
 endif()

@@ -7,14 +7,13 @@ endif()
 
 lifering_test_program(hosts_test
   SOURCES address_test.cpp cut_test.cpp loss_test.cpp network.cpp nowhere_test.cpp own_address_test.cpp
-  LINKS lifering_stories
-  WAITS)
+  LINKS lifering_stories)
 
-# The cases wait nearly all of their time, so they run side by side as one test.
+# The cases wait nearly all of their time, so they run side by side as one test. Together they need the whole machine.
 lifering_add_test(hosts
   COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/side_by_side.sh $<TARGET_FILE:hosts_test>
   LABELS process long
-  PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  PROPERTIES RUN_SERIAL ON SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 
 # Floods on loopback, one after the other: each wants the processors for itself.
 add_executable(flooder connections.cpp flood.cpp flooder.cpp pace.cpp)
@@ -24,10 +23,10 @@ set_target_properties(flooder PROPERTIES CXX_EXTENSIONS OFF)
 
 lifering_test_program(flood_test
   SOURCES ${PROJECT_SOURCE_DIR}/tests/cluster/resources.cpp flood_test.cpp network.cpp
-  LINKS lifering_stories
-  WAITS)
-lifering_add_test(flood COMMAND flood_test ~[raw] LABELS process long)
-lifering_add_test(flood.raw COMMAND flood_test [raw] LABELS process long PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  LINKS lifering_stories)
+lifering_add_test(flood COMMAND flood_test ~[raw] LABELS process long PROPERTIES RUN_SERIAL ON)
+lifering_add_test(flood.raw COMMAND flood_test [raw] LABELS process long
+  PROPERTIES RUN_SERIAL ON SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 foreach(test IN ITEMS flood_test hosts_test)
   target_compile_definitions(${test} PRIVATE LIFERING_FLOODER="$<TARGET_FILE:flooder>")
   add_dependencies(${test} flooder)

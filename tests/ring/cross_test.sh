@@ -47,7 +47,7 @@ if [[ $arch == i686 ]]; then
 fi
 
 # Other systems' placements need xxHash, which is a header.
-floor=("$root"/lib/ring/*.cpp "$root"/lib/base/{check,error,text}.cpp)
+floor=("$root"/lib/ring/*.cpp "$root"/lib/base/{check,error,layout,text}.cpp)
 tests=("$root"/tests/ring/*_test.cpp)
 if [[ -e /usr/include/xxhash.h ]]; then
   ln -sfn /usr/include/xxhash.h "$work/include/xxhash.h"
