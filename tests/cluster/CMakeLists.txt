@@ -64,10 +64,10 @@ lifering_test(process
   WAITS)
 runs_programs(process_test hello_cluster shard_cache tenant_router)
 
-# These cases start up to fifty agents, which is work for a processor.
+# These cases start up to fifty agents, so the trees take turns with them.
 get_property(crowded DIRECTORY PROPERTY TESTS)
 list(FILTER crowded INCLUDE REGEX "restart.long$")
-set_tests_properties(${crowded} PROPERTIES RESOURCE_GROUPS processors:1)
+set_tests_properties(${crowded} PROPERTIES RESOURCE_LOCK many_agents)
 
 # The next tests need other software, and print a line that begins with SKIPPED where it isn't installed.
 set(may_be_skipped LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
