@@ -35,6 +35,7 @@ enum class event_kind : std::uint8_t {
   left,        ///< Said goodbye; out of the ring.
   superseded,  ///< About ourselves: a newer life of our name exists. This object has stopped.
   isolated,    ///< About ourselves: nobody was heard for so long that we stopped judging others.
+  evicted,     ///< About ourselves: other members had declared us failed and taken over our keys.
 };
 
 LIFERING_API std::string_view to_string(event_kind kind) noexcept;

@@ -56,6 +56,12 @@ struct protocol_options {
   /// 100.
   unsigned suspicion_stretch = 6;
 
+  /// A host that is silent for no longer than this, as in a failover or a live migration, is not
+  /// declared failed. One that stays silent, and accepts no connection, is known to all as failed
+  /// about half a second later than this. A crash on a running host is found sooner whatever is set
+  /// here, since the host reports the closed port. 0 to 1 h.
+  std::chrono::milliseconds tolerated_outage{2000};
+
   /// News is sent to `gossip_peers` random members every interval while there is any; failures,
   /// leaves and refutations are first sent at once. 1 ms to 1 min, at most 100 peers.
   std::chrono::milliseconds gossip_interval{200};

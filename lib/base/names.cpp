@@ -19,6 +19,20 @@ std::string_view to_string(member_state state) noexcept {
   return "unknown";
 }
 
+std::string_view to_string(standing value) noexcept {
+  switch (value) {
+    case standing::alone:
+      return "alone";
+    case standing::joined:
+      return "joined";
+    case standing::refused:
+      return "refused";
+    case standing::isolated:
+      return "isolated";
+  }
+  return "unknown";
+}
+
 std::string_view to_string(member_phase phase) noexcept {
   switch (phase) {
     case member_phase::serving:
@@ -61,6 +75,8 @@ std::string_view to_string(event_kind kind) noexcept {
       return "superseded";
     case event_kind::isolated:
       return "isolated";
+    case event_kind::evicted:
+      return "evicted";
   }
   return "unknown";
 }

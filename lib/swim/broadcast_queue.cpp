@@ -4,10 +4,10 @@
 
 namespace lifering::swim {
 
-void broadcast_queue::put(const broadcast& news) {
+void broadcast_queue::put(const broadcast& content) {
   entry added;
-  added.news = news;
-  added.bytes = size_bound(news);
+  added.content = content;
+  added.bytes = size_bound(content);
   bytes_ += added.bytes;
   entries_.push_back(std::move(added));
   ++waiting_;
@@ -38,7 +38,7 @@ void broadcast_queue::take(std::size_t budget, unsigned limit, std::vector<broad
     entry& e = entries_[index];
     if (e.bytes > budget) continue;
     budget -= e.bytes;
-    out.push_back(e.news);
+    out.push_back(e.content);
     if (e.sent++ == 0) --fresh_;
     if (e.sent >= limit) {
       e.waits = false;

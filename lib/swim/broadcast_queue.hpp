@@ -1,4 +1,4 @@
-// Broadcasts of applications on their way, and kept for a while after for those who missed one.
+// Application broadcasts that wait to be gossiped, and recent ones that peers may still pull.
 #pragma once
 
 #include <cstddef>
@@ -13,28 +13,30 @@ namespace lifering::swim {
 class broadcast_queue {
  public:
   /// Queues a broadcast that isn't kept yet. Over the limits the oldest are forgotten.
-  void put(const broadcast& news);
+  void put(const broadcast& content);
 
   /// Appends broadcasts of at most `budget` bytes in all to `out`, those sent least often first,
   /// and counts them as sent; each is sent `limit` times.
   void take(std::size_t budget, unsigned limit, std::vector<broadcast>& out);
 
-  /// Calls `visit` for each one kept of that life after number `after`, in order of arrival.
+  /// Calls `visit` for each kept broadcast of that instance after number `after`, in order of
+  /// arrival.
   template <class Visit>
   void for_each_after(std::string_view origin, std::uint64_t epoch, std::uint64_t after,
                       const Visit& visit) const {
     for (const entry& e : entries_) {
-      if (e.news.origin == origin && e.news.origin_epoch == epoch && e.news.sequence > after) {
-        visit(e.news);
+      if (e.content.origin == origin && e.content.origin_epoch == epoch &&
+          e.content.sequence > after) {
+        visit(e.content);
       }
     }
   }
 
-  /// How many are still to be sent, and how many of them never were.
+  /// Broadcasts that are still to be sent, and those among them that were never sent.
   std::size_t waiting() const noexcept { return waiting_; }
   std::size_t fresh() const noexcept { return fresh_; }
 
-  /// How many came in, ever.
+  /// Grows with each broadcast that is queued.
   std::uint64_t generation() const noexcept { return generation_; }
 
   static constexpr std::size_t kept_max = 256;
@@ -42,7 +44,7 @@ class broadcast_queue {
 
  private:
   struct entry {
-    broadcast news;
+    broadcast content;
     std::size_t bytes = 0;
     unsigned sent = 0;
     bool waits = true;
@@ -50,7 +52,7 @@ class broadcast_queue {
 
   void forget_oldest();
 
-  std::vector<entry> entries_;  ///< By arrival; few, so linear.
+  std::vector<entry> entries_;  ///< In order of arrival; few enough for linear search.
   std::vector<std::size_t> order_;
   std::size_t bytes_ = 0;
   std::size_t waiting_ = 0;

@@ -13,7 +13,7 @@ std::size_t broadcaster::payload_max() const {
   largest.origin_epoch = shared_.self->epoch;
   largest.sequence = ~std::uint64_t{0};
   largest.payload.assign(budget, ' ');
-  // Others pass it on beside their own names.
+  // The member that relays it may have the longest possible name.
   const std::size_t sizes =
       size_bound(largest) + size_bound(sender{.name = std::string(name_max, ' ')});
   return budget - std::min(budget, sizes - budget);
@@ -28,7 +28,7 @@ bool broadcaster::send(const std::string& payload) {
   made.payload = payload;
   record_fields changed = fields_of(*shared_.self);
   changed.broadcasts = made.sequence;
-  members_.publish(std::move(changed), gossip_class::metadata);
+  local_.publish(std::move(changed), gossip_class::metadata);
   shared_.broadcasts.put(made);
   return true;
 }
@@ -49,32 +49,32 @@ void broadcaster::on_record(row_id id, bool unknown) {
   const record& subject = *shared_.table.at(id).subject;
   if (subject.broadcasts == 0) return;
   progress& of = progress_of(id);
-  // To one that has just come, what was sent before is history.
-  const base::duration recent = 20 * base::duration(shared_.settings.timing.probe_interval);
+  // A member that has just started does not pull broadcasts from before its time.
+  const base::duration recent = 20 * shared_.probe_interval();
   const bool newcomer = unknown && shared_.now - shared_.started < recent;
   if (newcomer) of.delivered = std::max(of.delivered, subject.broadcasts);
   of.sent = std::max(of.sent, subject.broadcasts);
   if (of.sent > window && of.delivered < of.sent - window) of.delivered = of.sent - window;
-  expect_more(of);
+  schedule_pull(of);
 }
 
 void broadcaster::on_broadcast(const broadcast& heard) {
   if (shared_.is_self(heard.origin)) return;
   const row_id id = shared_.table.find(heard.origin);
   if (id == no_row || shared_.table.at(id).subject->epoch != heard.origin_epoch) {
-    ++shared_.counters.broadcasts_early;  // its record comes, and then it is pulled
+    ++shared_.counters.broadcasts_early;  // Pulled when the origin's record arrives.
     return;
   }
   progress& of = progress_of(id);
-  if (!mark(of, heard.sequence)) return;
+  if (!mark_delivered(of, heard.sequence)) return;
   of.sent = std::max(of.sent, heard.sequence);
-  expect_more(of);
+  schedule_pull(of);
   ++shared_.counters.broadcasts_delivered;
   shared_.broadcasts.put(heard);
   shared_.out->push(user_received{heard.origin, heard.payload, message_kind::broadcast});
 }
 
-bool broadcaster::mark(progress& of, std::uint64_t sequence) {
+bool broadcaster::mark_delivered(progress& of, std::uint64_t sequence) {
   if (sequence <= of.delivered || sequence - of.delivered > window) return false;
   const std::uint64_t bit = std::uint64_t{1} << (sequence - of.delivered - 1);
   if ((of.later & bit) != 0) return false;
@@ -85,15 +85,15 @@ bool broadcaster::mark(progress& of, std::uint64_t sequence) {
   return true;
 }
 
-void broadcaster::expect_more(progress& of) {
+void broadcaster::schedule_pull(progress& of) {
   if (of.delivered >= of.sent) {
     of.pull_at = base::never;
     of.pulls = 0;
     return;
   }
   if (of.pull_at != base::never) return;
-  // Gossip brings it in a few rounds, or not at all.
-  of.pull_at = shared_.now + 3 * base::duration(shared_.settings.timing.gossip_interval);
+  // Gossip brings a broadcast in a few rounds, or not at all.
+  of.pull_at = shared_.now + 3 * shared_.gossip_interval();
   next_pull_ = std::min(next_pull_, of.pull_at);
 }
 
@@ -107,26 +107,25 @@ void broadcaster::advance() {
 }
 
 void broadcaster::pull(row_id id, progress& of) {
-  const row& held = shared_.table.at(id);
-  const bool stale = !held.subject || held.subject->epoch != of.epoch;
+  const row& stored = shared_.table.at(id);
+  const bool stale = !stored.subject || stored.subject->epoch != of.epoch;
   if (stale || of.pulls >= pulls_max) {
     if (!stale) ++shared_.counters.broadcasts_missed;
     of.delivered = of.sent;
     of.pull_at = base::never;
     return;
   }
-  // Its origin knows it best; should that not answer, anybody may.
-  const bool from_origin = of.pulls++ % 2 == 0 && held.present();
-  const row_id asked = from_origin ? id : shared_.table.random_other(shared_.random);
-  of.pull_at = shared_.now +
-               base::duration(shared_.settings.timing.gossip_interval) * std::min(of.pulls, 5u);
+  // The origin and a random member are asked in turns, since the origin may be unreachable.
+  const bool from_origin = of.pulls++ % 2 == 0 && stored.present();
+  const row_id asked = from_origin ? id : shared_.random_peer();
+  of.pull_at = shared_.now + shared_.gossip_interval() * std::min(of.pulls, 5u);
   if (asked == no_row) return;
-  shared_.datagram(shared_.table.at(asked).subject->address).body =
-      broadcast_pull{std::string(held.subject->name()), of.epoch, of.delivered};
+  shared_.datagram(shared_.address_of(asked)).body =
+      broadcast_pull{std::string(stored.subject->name()), of.epoch, of.delivered};
 }
 
 void broadcaster::on_pull(row_id by, const broadcast_pull& asked) {
-  const endpoint to = shared_.table.at(by).subject->address;
+  const endpoint to = shared_.address_of(by);
   packet* answer = nullptr;
   std::size_t used = 0;
   std::size_t datagrams = 0;

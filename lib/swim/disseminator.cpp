@@ -5,21 +5,21 @@
 namespace lifering::swim {
 namespace {
 
-// News that arrives together leaves together, and a storm of it leaves in bounded rounds.
+// An early round waits a moment for further updates, and keeps a distance from the last one.
 constexpr base::duration gather = std::chrono::milliseconds(1);
 constexpr base::duration urgent_gap = std::chrono::milliseconds(10);
 
 }  // namespace
 
-disseminator::disseminator(core& shared)
+disseminator::disseminator(shared_state& shared)
     : shared_(shared),
       next_round_(shared.now + shared.jitter(shared.settings.timing.gossip_interval)),
       next_urgent_(base::never),
       last_urgent_(shared.now - urgent_gap) {}
 
-void disseminator::news_queued() {
-  if (!shared_.settings.parts.urgent_gossip || fresh() == 0 || generation() == untold_) return;
-  if (shared_.others() == 0) return;  // News waits for the first who comes.
+void disseminator::schedule_urgent_round() {
+  if (fresh() == 0 || generation() == unsendable_) return;
+  if (shared_.others() == 0) return;  // Updates wait for the first peer.
   if (next_urgent_ == base::never) {
     next_urgent_ = std::max(shared_.now + gather, last_urgent_ + urgent_gap);
   }
@@ -31,14 +31,13 @@ void disseminator::advance() {
     last_urgent_ = shared_.now;
     const std::size_t before = fresh();
     if (before > 0) round();
-    // What nobody could be told, as all that we know is about the only other member, waits for the
-    // usual rounds.
-    if (fresh() == before) untold_ = generation();
-    news_queued();
+    // An update about the only other member may have no recipient; it waits for regular rounds.
+    if (fresh() == before) unsendable_ = generation();
+    schedule_urgent_round();
   }
   if (next_round_ <= shared_.now) {
     base::duration interval = shared_.settings.timing.gossip_interval;
-    if (shared_.settings.parts.gossip_rounds && waiting()) {
+    if (waiting()) {
       round();
       interval = pace(interval);
     }
@@ -50,25 +49,25 @@ void disseminator::advance() {
 void disseminator::round() {
   const std::size_t wanted =
       std::min<std::size_t>(shared_.settings.timing.gossip_peers, shared_.others());
+  if (wanted == 0) return;
   targets_.clear();
   carried_ = 0;
   for (std::size_t draws = 0; targets_.size() < wanted && draws < 8 * wanted; ++draws) {
-    const row_id drawn = shared_.table.random_other(shared_.random);
+    const row_id drawn = shared_.random_peer();
     if (std::find(targets_.begin(), targets_.end(), drawn) == targets_.end()) {
       targets_.push_back(drawn);
     }
   }
   for (const row_id target : targets_) {
     if (!waiting()) return;
-    tell(target);
+    send_to(target);
   }
-  // Now and then one that failed a short while ago: if it lives, this is how it learns what is
-  // said of it.
+  // Now and then a recently failed member is a target too: if it is alive, it can then refute.
   if (shared_.random.chance(1, 4)) {
     const row_id gone = shared_.table.random_failed(shared_.random, 32);
-    if (gone != no_row && shared_.now - shared_.table.at(gone).since <
-                              60 * base::duration(shared_.settings.timing.probe_interval)) {
-      tell(gone);
+    if (gone != no_row &&
+        shared_.now - shared_.table.at(gone).since < 60 * shared_.probe_interval()) {
+      send_to(gone);
     }
   }
 }
@@ -85,8 +84,8 @@ bool disseminator::waiting() const noexcept {
   return shared_.gossip.size() + shared_.broadcasts.waiting() > 0;
 }
 
-void disseminator::tell(row_id id) {
-  packet& told = shared_.datagram(shared_.table.at(id).subject->address);
+void disseminator::send_to(row_id id) {
+  packet& told = shared_.datagram(shared_.address_of(id));
   shared_.piggyback(told, id);
   carried_ = std::max(carried_, told.updates.size());
 }
@@ -99,7 +98,7 @@ base::duration disseminator::pace(base::duration interval) const noexcept {
 }
 
 base::time_point disseminator::next_deadline() const noexcept {
-  const bool rounds = shared_.settings.parts.gossip_rounds && waiting() && shared_.others() > 0;
+  const bool rounds = waiting() && shared_.others() > 0;
   return std::min(rounds ? next_round_ : base::never, next_urgent_);
 }
 

@@ -1,41 +1,41 @@
-// Gossip rounds: news also travels between probes, and the first copies of it at once.
+// Gossip rounds: updates also travel between probes, and the first copies of each at once.
 #pragma once
 
 #include <vector>
 
-#include "swim/core.hpp"
+#include "swim/shared_state.hpp"
 
 namespace lifering::swim {
 
 class disseminator {
  public:
-  explicit disseminator(core& shared);
+  explicit disseminator(shared_state& shared);
 
-  /// News was queued: sees to a round soon.
-  void news_queued();
+  /// Schedules an early round if the queues hold anything that was never sent.
+  void schedule_urgent_round();
 
   void advance();
   base::time_point next_deadline() const noexcept;
 
  private:
   void round();
-  void tell(row_id id);
+  void send_to(row_id id);
 
-  /// Until the next round. A packet holds only so many pieces of news: of what fits into one, each
-  /// piece goes to gossip_peers members an interval, and of more too, as rounds follow faster.
+  /// The time until the next round. It shrinks when the queue exceeds one packet, so that each
+  /// update still reaches gossip_peers members per interval.
   base::duration pace(base::duration interval) const noexcept;
 
   std::size_t fresh() const noexcept;
   std::uint64_t generation() const noexcept;
   bool waiting() const noexcept;
 
-  core& shared_;
+  shared_state& shared_;
   base::time_point next_round_;
   base::time_point next_urgent_;
   base::time_point last_urgent_;
-  std::uint64_t untold_ = 0;  ///< The generation whose fresh news could be told nobody.
+  std::uint64_t unsendable_ = 0;  ///< The queue generation for which an early round sent nothing.
   std::vector<row_id> targets_;
-  std::size_t carried_ = 0;  ///< The most pieces of news in a packet of the last round.
+  std::size_t carried_ = 0;  ///< The most updates in a packet of the last round.
 };
 
 }  // namespace lifering::swim

@@ -20,13 +20,22 @@
 
 namespace lifering::swim {
 
+/// What admission knows of a datagram's destination. Source addresses can be forged, so the shell
+/// limits what goes to strangers.
+enum class recipient : std::uint8_t {
+  member,          ///< No limit.
+  stranger,        ///< A ping to an unverified address: dropped if the socket is short of room.
+  stranger_reply,  ///< The same, and no more bytes in all than the datagram that is answered.
+};
+
 /// Send packet number `packet` of the buffer to this address.
 struct send_datagram {
   endpoint to;
   std::size_t packet;
+  swim::recipient recipient = recipient::member;
 };
 
-/// Connect to this address; give up after `deadline` from now for the whole life of the stream.
+/// Connect to this address; the stream ends `deadline` from now at the latest.
 struct open_stream {
   stream_id stream;
   endpoint to;
@@ -50,7 +59,7 @@ struct resolve_seed {
   std::string seed;
 };
 
-/// Something happened that the application is told. For `superseded` the shell stops as well.
+/// An event for the application. For `superseded` the shell stops as well.
 struct member_changed {
   event_kind kind;
   record_ptr subject;
@@ -58,22 +67,34 @@ struct member_changed {
   member_state state;
 };
 
-/// A member says of itself what it said before, with a higher incarnation. It is no event, but
-/// whoever shows members holds the newer record from now on, instead of both.
+/// A member has raised its incarnation and changed nothing else. That is no event, but member lists
+/// switch to the newer record, so that the older one can be freed.
 struct member_renewed {
   record_ptr subject;
   std::uint64_t incarnation;
   member_state state;
 };
 
-/// A command is done. `count`: seeds contacted (join), peers that acknowledged (leave).
+/// protocol::standing() has changed. It starts as `alone`, without an effect.
+struct standing_changed {
+  lifering::standing standing;
+};
+
+/// We have refused to admit an instance. For the log; strangers can cause any number of these.
+struct join_refused {
+  std::string name;
+  endpoint address;
+  std::string why;
+};
+
+/// A command is done.
 struct completed {
   command_id command;
   std::error_code error;
-  std::uint32_t count = 0;
-  std::string detail;  ///< For people: why, naming the values concerned. May be empty.
-  std::string
-      lookups{};  ///< Of a join: why seeds have no addresses, which `seed_resolved` brought.
+  std::uint32_t count = 0;  ///< Seeds that answered a join; peers that confirmed a leave or a ring.
+  std::string detail{};     ///< The reason for people, naming the values concerned. May be empty.
+  std::string lookups{};    ///< Of a join: why seeds have no addresses.
+  std::vector<std::string> names{};  ///< Of an agree_command: unconfirmed members, sorted.
 };
 
 /// Bytes of the application arrived.
@@ -83,32 +104,15 @@ struct user_received {
   message_kind kind;
 };
 
-using effect = std::variant<send_datagram, open_stream, send_frame, close_stream, resolve_seed,
-                            member_changed, member_renewed, completed, user_received>;
-
-/// How a packet travels.
-enum class way : std::uint8_t { datagram, stream };
-
-/// One way to a member is closed while the other is open: a firewall, as a rule. For the log and
-/// for people; see protocol::closed_ways().
-struct closed_way {
-  record_ptr peer;
-  way which;
-  base::time_point seen;
-  bool is_certain;  ///< Else once only, and what was sent may have been lost.
-};
-
-/// Why a seed, or an address of one, didn't let us in when it was last asked.
-struct seed_report {
-  std::string seed;
-  std::string why;
-};
+using effect =
+    std::variant<send_datagram, open_stream, send_frame, close_stream, resolve_seed, member_changed,
+                 member_renewed, standing_changed, join_refused, completed, user_received>;
 
 /// The caller's buffer of effects. Packets live in slots that are reused, so that a steady state
 /// allocates nothing. Not thread-safe.
 class effects {
  public:
-  /// Forgets all effects and keeps the storage, but not what a storm of news needed once.
+  /// Forgets all effects and keeps the storage, except what a burst of updates has added.
   void clear() noexcept {
     list_.clear();
     if (list_.capacity() > effects_kept) list_ = std::vector<effect>();
@@ -119,6 +123,7 @@ class effects {
   }
 
   std::span<const effect> list() const noexcept { return list_; }
+  std::span<effect> list() noexcept { return list_; }
   bool empty() const noexcept { return list_.empty(); }
 
   template <class Effect>

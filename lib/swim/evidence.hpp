@@ -1,4 +1,4 @@
-// The order of claims about one member (SWIM 4.2, with lives): which of two wins.
+// The precedence of updates about one member (SWIM 4.2, extended by instances).
 #pragma once
 
 #include <compare>
@@ -7,7 +7,7 @@
 
 namespace lifering::swim {
 
-/// What a claim says, without who says it.
+/// The part of an update that decides which of two updates wins.
 struct evidence {
   std::uint64_t epoch = 0;
   std::uint64_t incarnation = 0;
@@ -16,7 +16,7 @@ struct evidence {
   friend bool operator==(const evidence&, const evidence&) = default;
 };
 
-/// A newer life beats every claim about an older one. Within a life, leaving is final; else
+/// A newer instance beats every update about an older one. Within an instance `left` is final, and
 /// alive(i) < suspect(i) < failed(i) < alive(i + 1) < ...
 constexpr std::strong_ordering operator<=>(const evidence& a, const evidence& b) noexcept {
   if (const auto order = a.epoch <=> b.epoch; order != 0) return order;

@@ -1,7 +1,6 @@
 #include "swim/gossip_queue.hpp"
 
 #include <algorithm>
-#include <utility>
 
 #include "base/check.hpp"
 
@@ -14,9 +13,9 @@ constexpr std::array<std::size_t, gossip_classes> reserved_percent{15, 20, 15, 1
 
 }  // namespace
 
-update gossip_queue::entry::next_news() const {
+update gossip_queue::entry::next_update() const {
   update made;
-  made.kind = claim;
+  made.kind = kind;
   made.subject = about;
   made.incarnation = incarnation;
   made.witnesses = witnesses;
@@ -26,186 +25,153 @@ update gossip_queue::entry::next_news() const {
     made.accuser = by.name;
     made.accuser_epoch = by.epoch;
     made.refused = by.refused;
+    made.unreachable = by.unreachable;
   }
   return made;
 }
 
-void gossip_queue::put(row_id subject, gossip_class kind, const update& news) {
-  LIFERING_CHECK(news.subject != nullptr);
-  if (subject >= by_row_.size()) by_row_.resize(subject + 1, none);
+void gossip_queue::put(row_id subject, gossip_class kind, const update& item) {
+  LIFERING_CHECK(item.subject != nullptr);
+  if (subject >= by_row_.size()) by_row_.resize(subject + 1);
   remove(subject);
-  if (size_bound(news) > largest_) return;
-  std::uint32_t index;
-  if (free_.empty()) {
-    index = static_cast<std::uint32_t>(entries_.size());
-    entries_.emplace_back();
-  } else {
-    index = free_.back();
-    free_.pop_back();
+  if (size_bound(item) > largest_) return;
+  if (spare_.empty()) spare_.emplace_back();
+  const auto added = spare_.begin();
+  added->about = item.subject;
+  added->incarnation = item.incarnation;
+  added->witnesses = item.witnesses;
+  added->failures = item.failures;
+  added->bytes = static_cast<std::uint32_t>(size_bound(item));
+  added->subject = subject;
+  added->sent = 0;
+  added->kind = item.kind;
+  added->urgency = static_cast<std::uint8_t>(kind);
+  added->accusers.clear();
+  if (!item.accuser.empty()) {
+    added->accusers.push_back({item.accuser, item.accuser_epoch, item.refused, item.unreachable});
   }
-  entry& added = entries_[index];
-  added.about = news.subject;
-  added.incarnation = news.incarnation;
-  added.witnesses = news.witnesses;
-  added.failures = news.failures;
-  added.bytes = static_cast<std::uint32_t>(size_bound(news));
-  added.subject = subject;
-  added.sent = 0;
-  added.claim = news.kind;
-  added.kind = kind;
-  added.accusers.clear();
-  if (!news.accuser.empty()) {
-    added.accusers.push_back({news.accuser, news.accuser_epoch, news.refused});
-  }
-  by_row_[subject] = index;
-  push_front(index);
+  list& unsent = list_of(*added);
+  unsent.splice(unsent.begin(), spare_, added);
+  by_row_[subject] = added;
   ++size_;
   ++fresh_;
   ++generation_;
-  ++counts_[static_cast<std::size_t>(kind)];
+  ++counts_[added->urgency];
 }
 
-bool gossip_queue::add_accuser(row_id subject, std::string_view name, std::uint64_t epoch,
-                               bool refused) {
-  if (subject >= by_row_.size() || by_row_[subject] == none) return false;
-  const std::uint32_t index = by_row_[subject];
-  entry& held = entries_[index];
-  if (held.kind != gossip_class::suspicion || held.accusers.size() >= suspicion::accusers_max) {
+bool gossip_queue::add_accuser(row_id subject, const accuser& by) {
+  if (subject >= by_row_.size() || !by_row_[subject]) return false;
+  const auto item = *by_row_[subject];
+  if (gossip_class{item->urgency} != gossip_class::suspicion ||
+      item->accusers.size() >= suspicion::accusers_max) {
     return false;
   }
-  unlink(index);
-  if (held.sent != 0) ++fresh_;
+  list& unsent = lists_[item->urgency].front();
+  unsent.splice(unsent.begin(), list_of(*item), item);
+  if (item->sent != 0) ++fresh_;
   ++generation_;
-  held.sent = 0;
-  // The newest accuser goes first: the others were told of already.
-  held.accusers.insert(held.accusers.begin(), accuser{std::string(name), epoch, refused});
-  // It goes out in the name of any of them, so it counts with the largest.
-  held.bytes = std::max(held.bytes, static_cast<std::uint32_t>(size_bound(held.next_news())));
-  push_front(index);
+  item->sent = 0;
+  // The newest accuser is named first, and the entry is budgeted with the longest name.
+  item->accusers.insert(item->accusers.begin(), by);
+  item->bytes = std::max(item->bytes, static_cast<std::uint32_t>(size_bound(item->next_update())));
   return true;
 }
 
 void gossip_queue::remove(row_id subject) noexcept {
-  if (subject >= by_row_.size() || by_row_[subject] == none) return;
-  const std::uint32_t index = by_row_[subject];
-  unlink(index);
-  drop(index);
-}
-
-void gossip_queue::return_storage() noexcept {
-  if (size_ != 0 || entries_.size() <= kept) return;
-  entries_.clear();
-  free_ = std::vector<std::uint32_t>();  // Not {}, which would keep it.
-  taken_ = std::vector<std::uint32_t>();
+  if (subject >= by_row_.size() || !by_row_[subject]) return;
+  const auto item = *by_row_[subject];
+  drop(list_of(*item), item);
 }
 
 void gossip_queue::clear() noexcept {
-  for (row_id subject = 0; subject < by_row_.size(); ++subject)
-    remove(subject);
+  drop_spent(0);
 }
 
 std::size_t gossip_queue::take(std::size_t budget, unsigned limit, row_id except,
                                std::vector<update>& out) {
-  if (limit < limit_) drop_spent(limit);
+  if (limit < limit_) drop_spent(limit);  // The cluster has shrunk, and the limit with it.
   limit_ = limit;
   if (size_ == 0) return 0;
   std::size_t used = 0;
-  taken_.clear();
-  for (std::size_t kind = 0; kind < gossip_classes; ++kind) {
-    if (counts_[kind] == 0) continue;
-    const std::size_t share = std::min(budget * reserved_percent[kind] / 100, budget - used);
-    used += take_class(kind, share, limit, except, out);
+  for (std::size_t urgency = 0; urgency < gossip_classes; ++urgency) {
+    const std::size_t share = std::min(budget * reserved_percent[urgency] / 100, budget - used);
+    used += take_class(urgency, share, except, out);
   }
-  for (std::size_t kind = 0; kind < gossip_classes && used < budget; ++kind) {
-    if (counts_[kind] != 0) used += take_class(kind, budget - used, limit, except, out);
+  for (std::size_t urgency = 0; urgency < gossip_classes && used < budget; ++urgency)
+    used += take_class(urgency, budget - used, except, out);
+  while (!taken_.empty()) {
+    if (taken_.front().sent >= limit) {
+      drop(taken_, taken_.begin());
+    } else {
+      list& next = list_of(taken_.front());
+      next.splice(next.end(), taken_, taken_.begin());
+    }
   }
-  for (const std::uint32_t index : taken_) {
-    if (entries_[index].sent >= limit)
-      drop(index);
-    else
-      push_back(index);
-  }
-  return_storage();
+  LIFERING_CHECK(used <= budget);
   return used;
 }
 
-void gossip_queue::show(std::size_t budget, std::vector<update>& out) const {
-  for (const auto& levels_of_class : lists_) {
-    for (const list& level : levels_of_class) {
-      for (std::uint32_t index = level.front(); index != none;
-           index = entries_[index].links.after) {
-        const entry& candidate = entries_[index];
-        if (candidate.bytes > budget) return;
-        budget -= candidate.bytes;
-        out.push_back(candidate.next_news());
-      }
-    }
-  }
-}
-
-void gossip_queue::drop_spent(unsigned limit) noexcept {
-  // The cluster shrank, and with it the limit: what was sent more often already would never be
-  // taken again.
-  for (std::uint32_t index = 0; index < entries_.size(); ++index) {
-    const entry& e = entries_[index];
-    if (e.subject == no_row || by_row_[e.subject] != index || e.sent < limit) continue;
-    unlink(index);
-    drop(index);
-  }
-}
-
-std::size_t gossip_queue::take_class(std::size_t kind, std::size_t budget, unsigned limit,
-                                     row_id except, std::vector<update>& out) {
+std::size_t gossip_queue::take_class(std::size_t urgency, std::size_t budget, row_id except,
+                                     std::vector<update>& out) {
+  if (counts_[urgency] == 0) return 0;
   std::size_t used = 0;
   unsigned too_large = 0;
-  for (unsigned level = 0; level < std::min(levels, limit + 1); ++level) {
-    for (std::uint32_t index = lists_[kind][level].front(); index != none;) {
-      entry& candidate = entries_[index];
-      const std::uint32_t following = candidate.links.after;
-      if (candidate.subject != except) {
-        if (used + candidate.bytes > budget) {
-          // A few smaller ones may still fit; a long search isn't worth it.
-          if (++too_large == 4) return used;
-        } else {
-          unlink(index);
-          out.push_back(candidate.next_news());
-          used += candidate.bytes;
-          if (candidate.sent++ == 0) --fresh_;
-          taken_.push_back(index);
-        }
+  for (list& level : lists_[urgency]) {
+    for (auto next = level.begin(); next != level.end();) {
+      const auto item = next++;
+      if (item->subject == except) continue;
+      if (used + item->bytes > budget) {
+        // A smaller update may still fit, but a long search isn't worth it.
+        if (++too_large == 4) return used;
+        continue;
       }
-      index = following;
+      out.push_back(item->next_update());
+      used += item->bytes;
+      if (item->sent++ == 0) --fresh_;
+      taken_.splice(taken_.end(), level, item);
     }
   }
   return used;
 }
 
-gossip_queue::list& gossip_queue::list_of(const entry& e) noexcept {
-  const unsigned level = std::min<unsigned>(e.sent, levels - 1);
-  return lists_[static_cast<std::size_t>(e.kind)][level];
+void gossip_queue::peek(std::size_t budget, std::vector<update>& out) const {
+  for (const auto& levels : lists_) {
+    for (const list& level : levels) {
+      for (const entry& item : level) {
+        if (item.bytes > budget) return;
+        budget -= item.bytes;
+        out.push_back(item.next_update());
+      }
+    }
+  }
 }
 
-void gossip_queue::push_front(std::uint32_t index) noexcept {
-  list_of(entries_[index]).push_front(index, links_by_index());
+/// Drops the entries that were sent `limit` times or more.
+void gossip_queue::drop_spent(unsigned limit) noexcept {
+  for (auto& levels : lists_) {
+    for (std::size_t sent = limit; sent < levels.size(); ++sent) {
+      while (!levels[sent].empty())
+        drop(levels[sent], levels[sent].begin());
+    }
+  }
 }
 
-void gossip_queue::push_back(std::uint32_t index) noexcept {
-  list_of(entries_[index]).push_back(index, links_by_index());
+gossip_queue::list& gossip_queue::list_of(const entry& item) {
+  static_assert(std::is_nothrow_move_constructible_v<list>, "resizing must keep iterators valid");
+  auto& levels = lists_[item.urgency];
+  if (levels.size() <= item.sent) levels.resize(item.sent + std::size_t{1});
+  return levels[item.sent];
 }
 
-void gossip_queue::unlink(std::uint32_t index) noexcept {
-  list_of(entries_[index]).erase(index, links_by_index());
-}
-
-void gossip_queue::drop(std::uint32_t index) noexcept {
-  entry& e = entries_[index];
-  LIFERING_CHECK(by_row_[e.subject] == index);
-  by_row_[e.subject] = none;
-  --counts_[static_cast<std::size_t>(e.kind)];
-  if (e.sent == 0) --fresh_;
-  e.about.reset();
+void gossip_queue::drop(list& from, list::iterator item) noexcept {
+  LIFERING_CHECK(by_row_[item->subject] == item);
+  by_row_[item->subject].reset();
+  --counts_[item->urgency];
   --size_;
-  free_.push_back(index);
+  if (item->sent == 0) --fresh_;
+  item->about.reset();
+  spare_.splice(spare_.begin(), from, item);
+  if (spare_.size() > spare_max) spare_.pop_back();
 }
 
 }  // namespace lifering::swim

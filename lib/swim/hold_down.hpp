@@ -1,62 +1,39 @@
-// Holding down a member that flaps: one that is declared failed, speaks up, fails again, and so on,
-// would move its keys each time. From its second failure within a while on it stays away for a time
-// that doubles with each further one.
+// Hold-down of a flapping member: one that is declared failed, refutes and fails again would move
+// its keys each time. From its second recent failure on it stays out of the ring, for a time that
+// doubles with each further failure.
 //
-// All must agree on when it is back, else their rings differ. So it isn't each observer that counts
-// and waits: a verdict of failure carries how many there have been of this life, and the member
-// itself, told of a verdict that counts two or more, doesn't contradict it before its time is up.
-// Until then everybody, itself included, holds it as failed.
+// All members must agree on when it returns, or their rings differ. So observers run no timers:
+// a `failed` update carries the count of the instance's recent failures, and the member itself
+// delays its refutation.
 //
-// A new life starts without a past: restarts are no flapping. Nor is it when many fail together,
-// which is a cut of the network; should both sides hold themselves down, nobody were left.
+// A new instance starts with no failures, since restarts are not flapping. Mass failures do not
+// count either: they are a partition, and if both sides held themselves down no member would
+// remain.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
+#include <cstdint>
 
 #include "base/time.hpp"
 
 namespace lifering::swim {
 
-/// How long a life stays away after that many failures: nothing after the first, then `first`,
-/// doubling up to 16 times that.
-base::duration hold_time(unsigned failures, base::duration first) noexcept;
+/// How long an instance stays out after that many failures: not at all after the first, then for
+/// `first`, doubling up to 16 times that.
+constexpr base::duration hold_time(unsigned failures, base::duration first) noexcept {
+  if (failures < 2) return base::duration{};
+  return first * (std::int64_t{1} << std::min(failures - 2, 4u));
+}
 
-/// Failures that happened this long ago don't count any more: five times `first` after the
-/// hold-down that they brought.
-base::duration failure_memory(unsigned failures, base::duration first) noexcept;
+/// How long failures count as recent: until five times `first` after their hold-down.
+constexpr base::duration failure_memory(unsigned failures, base::duration first) noexcept {
+  return 5 * first + hold_time(failures, first);
+}
 
-/// Whether a failure is that of a single member: of those known, fewer than a quarter failed
-/// lately, this one included.
-bool is_single_failure(std::size_t failed_lately, std::size_t present) noexcept;
-
-/// Our own hold-down.
-class own_hold {
- public:
-  bool active() const noexcept { return active_; }
-
-  /// A verdict that counts `failures` has reached us.
-  void begin(unsigned failures, base::time_point now, base::duration first) noexcept;
-
-  /// We are unwell again (nobody is heard, or we stood still): the time starts anew, and longer.
-  void relapse(base::time_point now, base::duration first) noexcept;
-  void well() noexcept { unwell_ = false; }
-
-  bool over(base::time_point now) const noexcept { return active_ && ends_ <= now; }
-  base::time_point ends() const noexcept { return active_ ? ends_ : base::never; }
-  unsigned failures() const noexcept { return failures_; }
-  void end() noexcept { active_ = unwell_ = false; }
-
-  /// Stalls, which others may have taken for failures: whether there was one lately. Who wakes from
-  /// the next one asks what is held of it before it contradicts.
-  bool stalled_lately(base::time_point now, base::duration first) const noexcept;
-  void note_stall(base::time_point now) noexcept { stalled_ = now; }
-
- private:
-  base::time_point ends_{};
-  base::time_point stalled_ = base::never;
-  unsigned failures_ = 0;
-  bool active_ = false;
-  bool unwell_ = false;
-};
+/// Whether fewer than a quarter of the members have failed lately, the current failure included.
+constexpr bool is_single_failure(std::size_t failed_lately, std::size_t present) noexcept {
+  return 4 * failed_lately < failed_lately + present;
+}
 
 }  // namespace lifering::swim

@@ -36,7 +36,12 @@ enum class command_id : std::uint64_t {};
 struct packet_received {
   endpoint from;
   const packet& content;
-  bool is_proven = false;  ///< By a seal: whoever sent it holds a key of the cluster.
+  bool is_verified = false;  ///< It was sealed, and its sender has passed the seal's handshake.
+};
+
+/// A sealed datagram of our cluster arrived, and none of our keys opens it.
+struct packet_unopened {
+  endpoint from;
 };
 
 /// A stream that we asked for is connected.
@@ -61,6 +66,7 @@ struct stream_received {
 struct stream_ended {
   stream_id stream;
   std::error_code error;
+  std::string detail{};  ///< A sentence for people, if the shell knows more than the code says.
 };
 
 /// The host at that address answered that nobody listens there (ICMP port unreachable).
@@ -81,7 +87,7 @@ struct seed_resolved {
   std::error_code error;
 };
 
-// Commands of the application. Each but advance() is completed by one `completed` effect.
+// Commands of the application. Each that has an id is completed by one `completed` effect.
 
 /// Contact these seeds; complete when one of them has exchanged its view with ours.
 struct join_command {
@@ -90,10 +96,22 @@ struct join_command {
   base::duration deadline;  ///< From now.
 };
 
-/// Say goodbye; complete when enough peers acknowledged it, or at the deadline.
+/// Announce that we leave; complete when enough peers acknowledged it, or at the deadline.
 struct leave_command {
   command_id id;
   base::duration deadline;
+};
+
+/// Complete when every other present member has been heard with our current ring fingerprint, or
+/// at the deadline with errc::timed_out and the names of the members that have not.
+struct agree_command {
+  command_id id;
+  base::duration deadline;
+};
+
+/// Probe this member now, out of turn. Ignored unless the member is present.
+struct probe_command {
+  std::string name;
 };
 
 /// Ends a pending command early; it completes with errc::canceled.
@@ -108,12 +126,12 @@ struct update_command {
   std::optional<member_phase> phase;
   std::optional<std::string> metadata;
   std::optional<std::string> service;
-  std::optional<endpoint> address{};  ///< Where we are reached from now on; the life is the same.
+  std::optional<endpoint> address{};  ///< A new address of the same instance.
   std::optional<service_map> services{};
 };
 
-/// Take a failed member for left, here and everywhere: its tombstone no longer asks to be contacted
-/// again. Completes with errc::unknown_member unless that name is held as failed.
+/// Mark a failed member as left, here and everywhere, so that no member tries to reconnect to it.
+/// Completes with errc::unknown_member unless that member is failed.
 struct forget_command {
   command_id id;
   std::string name;

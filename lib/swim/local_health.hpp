@@ -1,4 +1,4 @@
-// Local Health Awareness (Lifeguard, section IV): how far this member trusts its own ears.
+// Local Health Awareness (Lifeguard, section IV): an estimate of how slow or cut off we are.
 #pragma once
 
 #include "base/time.hpp"

@@ -1,232 +1,338 @@
 #include "swim/machine.hpp"
 
 #include <algorithm>
+#include <lifering/error.hpp>
+#include <utility>
+
+#include "base/check.hpp"
 
 namespace lifering::swim {
 
-base::time_point machine::vigil() const noexcept {
-  // A pause is seen by what was due in it. While somebody is being judged there must be something:
-  // else a process that was stopped would wake to a verdict that seems to be in time.
-  const bool judging = members_.suspicions() > 0 || prober_.busy();
-  if (!judging || !core_.settings.parts.stall_detector) return base::never;
-  return core_.now + lateness_allowed();
+machine::machine(config settings, record_fields self, base::rng random, base::time_point now)
+    : shared_(std::move(settings), std::move(self), random, now),
+      members_(shared_, local_, detector_,
+               [this](row_id id, bool unknown) { on_record(id, unknown); }),
+      admission_(shared_, members_, local_, detector_,
+                 [this](const record& target, std::uint64_t sequence) {
+                   return streams_.verify(target, sequence);
+                 }) {
+  plan_next_call();
 }
 
-base::duration machine::lateness_allowed() const noexcept {
-  return base::duration(core_.settings.timing.probe_timeout) / 4;
+void machine::on_record(row_id id, bool unknown) {
+  broadcaster_.on_record(id, unknown);
+  metadata_.on_record(id);
+  admission_.on_record(id);
+  if (!shared_.table.at(id).ever_heard) agreement_.recheck();
 }
+
+// Each call.
+
+void machine::begin(base::time_point now, effects& out) {
+  LIFERING_CHECK(shared_.out == nullptr);
+  shared_.now = std::max(shared_.now, now);
+  shared_.out = &out;
+  effects_before_ = out.list().size();
+  tombstones_before_ = shared_.table.tombstones();
+  was_active_ = shared_.active();
+  if (shared_.running()) notice_lateness();
+}
+
+void machine::finish() {
+  if (was_active_ && !shared_.active()) stop_parts();
+  if (shared_.table.tombstones() > tombstones_before_) joiner_.reconnect_soon();
+  if (admission_.take_decisions()) streams_.resume_exchanges();
+  prober_.start_urgent_probes();
+  local_.update_standing();
+  agreement_.check();
+  disseminator_.schedule_urgent_round();
+  admission_.mark_recipients(effects_before_);
+  shared_.out = nullptr;
+  plan_next_call();
+}
+
+void machine::stop_parts() {
+  if (shared_.state == run_state::superseded) {
+    joiner_.stop(errc::name_in_use, name_in_use_sentence(local_.name_holder()));
+  }
+  prober_.abandon();
+  metadata_.stop();
+  admission_.stop();
+  streams_.stop();
+  agreement_.stop();
+}
+
+void machine::advance() {
+  if (!shared_.active()) return;
+  prober_.advance();
+  detector_.advance();
+  local_.advance();
+  members_.advance();
+  anti_entropy_.advance();
+  broadcaster_.advance();
+  metadata_.advance();
+  admission_.advance();
+  joiner_.advance();
+  leaver_.advance();
+  agreement_.advance();
+  disseminator_.advance();
+}
+
+void machine::plan_next_call() noexcept {
+  next_deadline_ = base::never;
+  if (!shared_.active()) return;
+  // A pause of our process shows only as a late call. While a member is being judged we ask for
+  // frequent calls, so that no pause goes unnoticed.
+  const bool is_judging = detector_.suspicions() > 0 || prober_.busy();
+  const base::time_point due = std::min(
+      {prober_.next_deadline(), detector_.next_deadline(), local_.next_deadline(),
+       members_.next_deadline(), anti_entropy_.next_deadline(), broadcaster_.next_deadline(),
+       metadata_.next_deadline(), admission_.next_deadline(), joiner_.next_deadline(),
+       leaver_.next_deadline(), agreement_.next_deadline(), disseminator_.next_deadline(),
+       is_judging ? shared_.now + lateness_allowed() : base::never});
+  next_deadline_ = std::max(shared_.now, due);  // What is overdue now must not look like a stall.
+}
+
+// Late calls and stalls.
 
 void machine::notice_lateness() {
-  const auto& timing = core_.settings.timing;
-  if (!core_.settings.parts.stall_detector || core_.phase != life_phase::running ||
-      planned_ == base::never) {
-    return;
+  const base::duration late = shared_.now - next_deadline_;
+  if (late < lateness_allowed()) return;
+  const base::duration stall = 2 * shared_.probe_interval();
+  shared_.overloaded_until = shared_.now + 2 * std::min(late, stall);
+  if (late < stall) {
+    // Acks may wait in the socket buffer, so deadlines move by the delay and a little more. The
+    // grace is short, so that a process which runs only in bursts still detects failures.
+    ++shared_.counters.late_wakes;
+    const base::duration grace = lateness_allowed() / 2;
+    prober_.postpone(late + grace);
+    return postpone(late + grace, grace);
   }
-  const base::duration late = core_.now - planned_;
-  const base::duration stall = 2 * base::duration(timing.probe_interval);
-  // Who slept for hours isn't behind for as many more.
-  if (late >= lateness_allowed()) core_.behind_until = core_.now + 2 * std::min(late, stall);
-  if (late >= stall) {
-    wake_from_stall(late);
-  } else if (late >= lateness_allowed()) {
-    catch_up(late);
+  ++shared_.counters.stalls;
+  restart_detection(late);
+  shared_.stale_until = shared_.now + shared_.probe_interval();
+  if (late >= shared_.settings.timing.tombstone_time) {
+    shared_.view_outdated = true;
+    shared_.gossip.clear();
   }
+  const bool may_be_failed = late >= detector_.shortest_suspicion();
+  local_.after_stall(may_be_failed);
+  anti_entropy_.after_stall(may_be_failed);
 }
 
-void machine::catch_up(base::duration late) {
-  // Time in which we didn't run is none in which others failed to answer: what they said may wait
-  // in the socket's buffer. So everything that judges somebody is due that much later, and by a
-  // little more, to be read before it is missed: so little that one who runs by moments alone
-  // still comes to a verdict.
-  ++core_.counters.late_wakes;
-  const base::duration grace = lateness_allowed() / 2;
-  prober_.postpone(late + grace);
-  members_.after_stall(late + grace);
-  core_.judging_from = std::max(core_.judging_from, core_.now + grace);
+void machine::postpone(base::duration by, base::duration grace) {
+  detector_.postpone(by, grace);
+  local_.postpone(by);
+  members_.postpone();
 }
 
-void machine::wake_from_stall(base::duration late) {
-  // We stood still: what went unanswered says nothing about others. So forget what is under way,
-  // accuse nobody for an interval, and believe no accusation that may have waited in a buffer for
-  // as long as we stood still. Others may have given us up, if it was for long enough: then
-  // contradict first. A doubt that can't have become a verdict waits in our buffer, and is
-  // contradicted as it is read; if all who run late told all of it, they would run later yet.
-  ++core_.counters.stalls;
-  const base::duration interval = core_.settings.timing.probe_interval;
+/// We were not listening, after a stall or a leave, so the silence of peers was no evidence.
+void machine::restart_detection(base::duration paused_for) {
   prober_.abandon();
-  core_.heard_any = core_.now;
-  core_.judging_from = core_.now + interval;
-  core_.stale_until = core_.now + interval;
-  const base::duration first = core_.settings.timing.hold_down;
-  const bool failed_perhaps = late >= members_.shortest_suspicion();
-  const bool again = failed_perhaps && core_.hold.stalled_lately(core_.now, first);
-  if (failed_perhaps) core_.hold.note_stall(core_.now);
-  members_.after_stall(late + members_.shortest_suspicion());
-  members_.relapse();
-  if (late >= base::duration(core_.settings.timing.tombstone_time)) {
-    core_.outdated = true;
-    core_.gossip.clear();
-  }
-  // Who stands still again and again may be held down for it, and asks first.
-  if (again) core_.asking_until = core_.stale_until;
-  if (failed_perhaps && !again && !core_.hold.active())
-    members_.publish(fields_of(*core_.self), gossip_class::refutation);
-  reconciler_.after_stall(failed_perhaps);
+  shared_.heard_any = shared_.now;
+  postpone(paused_for + detector_.shortest_suspicion(), shared_.probe_interval());
 }
 
-void machine::on_packet(const packet_received& input) {
-  const auto& [from, content, is_proven] = input;
-  const sender& by = content.from;
-  if (by.placement != core_.settings.placement) {
-    ++core_.counters.dropped_wrong_placement;
-    return;
-  }
-  if (by.name.empty() || by.epoch == 0) {
-    ++core_.counters.dropped_bad_sender;
-    return;
-  }
-  row_id row = no_row;
-  if (core_.is_self(by.name)) {
-    if (by.epoch == core_.self->epoch) {
-      ++core_.counters.dropped_from_self;
-      return;
-    }
-  } else {
-    row = core_.table.find(by.name);
-  }
-  if (row != no_row) {
-    members_.heard_from(by, row);
-    if (core_.table.at(row).subject->epoch > by.epoch) {
-      // A new process whose epoch isn't settled yet may be asked all the same.
-      const auto* answer = std::get_if<ack>(&content.body);
-      if (answer != nullptr && streams_.on_ack(answer->sequence, by)) return;
-      // An older life that still speaks may ask whether the newer one lives, which it stops for.
-      const auto* question = std::get_if<ping_request>(&content.body);
-      if (question != nullptr && question->target == by.name)
-        return prober_.on_ping_request(from, row, *question);
-      // Else let it know of that one, and don't listen to it.
-      core_.datagram(from).updates.push_back(core_.update_of(row));
-      return;
-    }
-  }
-  // Sent to whom we have asked for it alone: so that is where we are heard.
-  if (std::holds_alternative<view_summary>(content.body)) answers_from_ = from;
-  bool is_believed = is_proven;
-  for (const update& news : content.updates) {
-    const bool by_itself = news.subject_name() == by.name;
-    // The news before this one may have been that of its own arrival.
-    is_believed = is_believed || holds(by);
-    if (!by_itself && !is_believed && members_.introduces(news)) {
-      hear_of(news.subject);
-      continue;
-    }
-    members_.apply(news, row, by_itself);
-    if (core_.phase == life_phase::superseded) return;
-  }
-  answers_from_ = {};
-  if (row == no_row) row = core_.is_self(by.name) ? no_row : core_.table.find(by.name);
-  // A newer life of a member is no member before it is admitted.
-  if (row != no_row && core_.table.at(row).subject->epoch != by.epoch) row = no_row;
+// Packets.
+
+void machine::handle(const packet_received& input) {
+  if (!shared_.active()) return;
+  const packet& content = input.content;
+  const bool is_reply =
+      std::holds_alternative<view_summary>(content.body) && joiner_.awaits_answer_from(input.from);
+  const judged_sender by = admission_.receive(input, is_reply);
+  if (by.state == sender_state::replaced) return answer_replaced(input, by);
+  if (!by.rights.answered || !shared_.active()) return;
   for (const broadcast& heard : content.broadcasts)
     broadcaster_.on_broadcast(heard);
-  dispatch(from, content, row);
-}
-
-void machine::on_frame(stream_id stream, const packet& content) {
-  const bool probed = streams_.is_probe(stream) && std::holds_alternative<ack>(content.body);
-  streams_.on_frame(stream, content);
-  const sender& by = content.from;
-  if (!probed || core_.is_self(by.name)) return;
-  // Whom datagrams don't reach learns here alone that others have come or gone.
-  if (by.placement == core_.settings.placement) compare_views(by, core_.table.find(by.name));
-}
-
-/// Whether that life is one of those known here, present or not.
-bool machine::holds(const sender& life) const {
-  const row_id id = core_.table.find(life.name);
-  return id != no_row && core_.table.at(id).subject->epoch == life.epoch;
-}
-
-/// Somebody who is no member, and has no key, tells of a life that is none either. He could fill
-/// the table with such that he makes up; but where a cluster forms, many a teller is about to be a
-/// member. So that life is asked itself, while few are.
-void machine::hear_of(const record_ptr& life) {
-  if (!newcomers_.has_room_for_hearsay() || !members_.can_be_member(*life)) {
-    ++core_.counters.dropped_bad_sender;
-  } else if (!streams_.asks(*life)) {
-    newcomers_.ask(life, false);
-  }
-}
-
-bool machine::must_prove(const record_ptr& life, bool by_itself) {
-  // Who answers what we sent to where it says that it is, has proved it.
-  const bool answers = by_itself && life->address == answers_from_;
-  if (answers && contacts_.has_called(answers_from_)) return false;
-  if (!by_itself && !newcomers_.must_prove()) return false;
-  if (!streams_.asks(*life)) newcomers_.ask(life, by_itself);
-  return true;
-}
-
-void machine::on_ack(const sender& by, const ack& answer) {
-  const std::uint64_t sequence = answer.sequence;
-  if (farewell_.on_ack(sequence) || streams_.on_ack(sequence, by)) return;
-  if (members_.on_ack(sequence)) return;
-  if (const record_ptr proved = newcomers_.on_ack(sequence, by)) {
-    members_.admit_proved(proved);
-    const row_id row = core_.table.find(by.name);
-    if (row != no_row && core_.phase == life_phase::running) {
-      reconciler_.welcome(row, by.known_members);
-    }
-    return;
-  }
-  prober_.on_ack(answer, core_.is_self(by.name) ? no_row : core_.table.find(by.name));
-}
-
-void machine::dispatch(const endpoint& from, const packet& content, row_id by) {
-  if (const auto* asked = std::get_if<ping>(&content.body)) {
-    const bool ours = core_.is_self(asked->target) && asked->target_epoch == core_.self->epoch;
-    if (by == no_row && ours) streams_.on_call(from, content.from);
-    prober_.on_ping(from, content.from, by, *asked);
-    compare_views(content.from, by);
-  } else if (const auto* request = std::get_if<ping_request>(&content.body)) {
-    prober_.on_ping_request(from, by, *request);
+  if (const auto* request = std::get_if<ping>(&content.body)) {
+    prober_.on_ping(input.from, by, *request);
+    compare_digests(content.from, by);
   } else if (const auto* answer = std::get_if<ack>(&content.body)) {
-    on_ack(content.from, *answer);
-    compare_views(content.from, by);
-  } else if (const auto* refused = std::get_if<nack>(&content.body)) {
-    prober_.on_nack(refused->sequence);
-  } else if (const auto* message = std::get_if<user_message>(&content.body)) {
-    if (message->sequence != hash_bytes(core_.self->name())) {
-      ++core_.counters.dropped_not_for_us;
-    } else if (by != no_row) {
-      core_.out->push(user_received{content.from.name, message->payload, message_kind::direct});
-    }
-  } else if (by != no_row && core_.phase == life_phase::running) {
-    // Views are compared with members only.
-    if (const auto* compare = std::get_if<view_compare>(&content.body)) {
-      reconciler_.on_compare(by, content.from.known_members, *compare);
-    } else if (const auto* summary = std::get_if<view_summary>(&content.body)) {
-      reconciler_.on_summary(by, *summary);
-    } else if (const auto* pull = std::get_if<broadcast_pull>(&content.body)) {
-      broadcaster_.on_pull(by, *pull);
-    } else if (const auto* delta = std::get_if<view_delta>(&content.body)) {
-      reconciler_.on_delta(by, *delta);
-      compare_views(content.from, by);
-    }
+    on_ack(content.from, by, *answer);
+    compare_digests(content.from, by);
+  } else if (const auto* negative = std::get_if<nack>(&content.body)) {
+    prober_.on_nack(negative->sequence);
+  } else if (by.rights.served) {
+    serve(input, by);
   }
 }
 
-void machine::compare_views(const sender& theirs, row_id by) {
-  if (by == no_row || core_.phase != life_phase::running) return;
-  if (!theirs.speaks_of_view()) return;
-  const row& held = core_.table.at(by);
-  if (!held.present() || held.subject->epoch != theirs.epoch) return;
-  if (theirs.view_digest == core_.table.digest()) {
-    if (!core_.stand.out()) contacts_.on_agreement();
-    reconciler_.digest_agrees();
-  } else {
-    reconciler_.digest_differs(by, theirs.known_members);
+/// An older instance takes part only in settling which instance holds the name: it may be a new
+/// process that is being verified, or may probe the newer instance. Otherwise it is sent that one.
+void machine::answer_replaced(const packet_received& input, const judged_sender& by) {
+  const auto* answer = std::get_if<ack>(&input.content.body);
+  if (answer != nullptr && admission_.on_ack(answer->sequence, input.content.from)) return;
+  const auto* request = std::get_if<ping_request>(&input.content.body);
+  if (request != nullptr && request->target == by.name)
+    return prober_.on_ping_request(input.from, by, *request);
+  shared_.attach(shared_.datagram(input.from), shared_.update_of(shared_.table.find(by.name)));
+}
+
+void machine::serve(const packet_received& input, const judged_sender& by) {
+  LIFERING_CHECK(by.row != no_row);
+  const packet& content = input.content;
+  if (const auto* request = std::get_if<ping_request>(&content.body)) {
+    prober_.on_ping_request(input.from, by, *request);
+  } else if (const auto* message = std::get_if<user_message>(&content.body)) {
+    if (message->sequence == hash_bytes(shared_.self->name())) {
+      shared_.out->push(user_received{content.from.name, message->payload, message_kind::direct});
+    } else {
+      ++shared_.counters.dropped_not_for_us;
+    }
+  } else if (!shared_.running()) {
+    return;
+  } else if (const auto* compare = std::get_if<view_compare>(&content.body)) {
+    anti_entropy_.on_compare(by.row, content.from.known_members, *compare);
+  } else if (const auto* summary = std::get_if<view_summary>(&content.body)) {
+    anti_entropy_.on_summary(by.row, *summary);
+  } else if (const auto* delta = std::get_if<view_delta>(&content.body)) {
+    anti_entropy_.on_delta(by, *delta);
+    compare_digests(content.from, by);
+  } else if (const auto* pull = std::get_if<broadcast_pull>(&content.body)) {
+    broadcaster_.on_pull(by.row, *pull);
   }
+}
+
+void machine::on_ack(const sender& from, const judged_sender& by, const ack& answer) {
+  const std::uint64_t sequence = answer.sequence;
+  if (leaver_.on_ack(sequence) || local_.on_ack(sequence) || agreement_.on_ack(sequence, by.row))
+    return;
+  const candidate* verified = admission_.on_ack(sequence, from);
+  if (verified == nullptr) return prober_.on_ack(answer, by.row);
+  // A candidate that came by stream gets our view there.
+  const row_id id = verified->stream ? no_row : shared_.find_instance(from.name, from.epoch);
+  if (id != no_row && shared_.running()) anti_entropy_.welcome(id, from.known_members);
+}
+
+void machine::compare_digests(const sender& from, const judged_sender& by) {
+  if (by.row == no_row || !shared_.table.at(by.row).present()) return;
+  if (!shared_.running() || !from.has_view()) return;
+  if (from.view_digest != shared_.table.digest())
+    return anti_entropy_.digest_differs(by.row, from.known_members);
+  if (!shared_.is_refused()) joiner_.on_agreement();
+  anti_entropy_.digest_agrees();
+}
+
+void machine::handle(const stream_received& input) {
+  if (!streams_.is_open(input.stream)) return;
+  const judged_sender by = admission_.receive(input.content);
+  if (!shared_.active()) return;
+  streams_.on_frame(input.stream, input.content, by);
+  // A member whose UDP is blocked learns only here that its view differs.
+  if (std::holds_alternative<ack>(input.content.body)) compare_digests(input.content.from, by);
+}
+
+// Evidence from the transport.
+
+void machine::handle(const peer_refused& input) {
+  if (!shared_.active()) return;
+  admission_.on_port_closed(input.address);
+  joiner_.on_port_closed(input.address);
+  prober_.on_port_closed(input.address);
+  leaver_.on_port_closed(input.address);
+}
+
+void machine::handle(const send_failed& input) {
+  // A failed send suggests that we are cut off, unless a candidate has chosen the address. A burst
+  // of failures has one cause, and counts once per interval.
+  if (admission_.is_pinging(input.to) || shared_.now < next_send_failure_) return;
+  next_send_failure_ = shared_.now + shared_.probe_interval();
+  shared_.health.worse(1);
+}
+
+void machine::handle(const seed_resolved& input) {
+  if (shared_.active()) joiner_.on_resolved(input);
+}
+
+// Commands.
+
+void machine::handle(const join_command& command) {
+  if (shared_.state == run_state::leaving)
+    return shared_.out->push(completed{command.id, errc::busy, 0, "leaving"});
+  if (shared_.state == run_state::superseded) {
+    return shared_.out->push(
+        completed{command.id, errc::name_in_use, 0, name_in_use_sentence(local_.name_holder())});
+  }
+  if (shared_.state == run_state::left) {
+    restart_detection(shared_.now - shared_.table.at(shared_.self_row).since);
+    local_.rejoin();
+  }
+  joiner_.join(command);
+}
+
+void machine::handle(const leave_command& command) {
+  joiner_.stop(errc::canceled);
+  leaver_.leave(command);
+}
+
+void machine::handle(const cancel_command& command) {
+  joiner_.cancel(command.target);
+  leaver_.cancel(command.target);
+  agreement_.cancel(command.target);
+}
+
+void machine::handle(const update_command& command) {
+  if (shared_.state == run_state::superseded)
+    return shared_.out->push(completed{command.id, errc::stopped});
+  record_fields changed = fields_of(*shared_.self);
+  if (command.weight) changed.weight = *command.weight;
+  if (command.phase) changed.phase = *command.phase;
+  if (command.metadata) changed.metadata = *command.metadata;
+  if (command.service) changed.service = *command.service;
+  if (command.services) changed.services = *command.services;
+  if (command.address) changed.address = *command.address;
+  if (shared_.running()) {
+    local_.publish(std::move(changed), gossip_class::metadata);
+    if (command.address) joiner_.reconnect_soon();  // The peers may have moved as well.
+    if (!shared_.out_of_ring()) shared_.notify(event_kind::updated, shared_.self_row);
+  } else {  // After a leave the change is kept for the next instance.
+    ++changed.incarnation;
+    shared_.self = make_record(changed);
+  }
+  shared_.out->push(completed{command.id, {}});
+}
+
+void machine::handle(const forget_command& command) {
+  const bool was_failed = members_.forget(command.name);
+  shared_.out->push(completed{command.id, was_failed ? std::error_code() : errc::unknown_member});
+}
+
+void machine::handle(const probe_command& command) {
+  const row_id id = shared_.table.find(command.name);
+  if (id != no_row && id != shared_.self_row) shared_.urgent_probes.push_back(id);
+}
+
+void machine::handle(const send_command& command) {
+  const row_id to = shared_.table.find(command.to);
+  completed result{command.id, {}};
+  if (!shared_.running()) {
+    result.error = errc::stopped;
+  } else if (command.to.empty()) {
+    if (!broadcaster_.send(command.payload)) result.error = errc::message_too_large;
+  } else if (to == no_row || to == shared_.self_row || !shared_.table.at(to).present()) {
+    result.error = errc::unknown_member;
+  } else if (command.reliable) {
+    const auto done = [this, id = command.id](const stream_outcome& how) {
+      shared_.out->push(completed{id, how.error, how.error ? 0u : 1u, how.detail});
+    };
+    if (streams_.deliver(*shared_.table.at(to).subject, command.payload, done)) return;
+    result = {command.id, errc::busy, 0, "too many streams are open"};
+  } else if (command.payload.size() > direct_payload_max()) {
+    result.error = errc::message_too_large;
+  } else {
+    shared_.datagram(shared_.address_of(to)).body =
+        user_message{hash_bytes(command.to), command.payload};
+  }
+  shared_.out->push(std::move(result));
+}
+
+std::size_t machine::direct_payload_max() const {
+  const std::size_t budget = shared_.settings.datagram_budget + shared_.settings.vouching_room;
+  packet largest;
+  largest.from.name = shared_.self->name();
+  largest.body = user_message{~std::uint64_t{0}, std::string(budget, ' ')};
+  return budget - std::min(budget, size_bound(largest) - budget);
 }
 
 }  // namespace lifering::swim

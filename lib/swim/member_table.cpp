@@ -21,11 +21,9 @@ row_id member_table::insert(record_ptr subject, std::uint64_t incarnation, membe
   if (free_.empty()) {
     id = static_cast<row_id>(rows_.size());
     rows_.emplace_back();
-    probed_.push_back(probed);
   } else {
     id = free_.back();
     free_.pop_back();
-    probed_[id] = probed;
   }
   row& added = rows_[id];
   added = row{};
@@ -33,63 +31,66 @@ row_id member_table::insert(record_ptr subject, std::uint64_t incarnation, membe
   added.incarnation = incarnation;
   added.state = state;
   added.since = since;
+  added.probed = probed;
   ++size_;
   index_.insert(id, [this](row_id of) { return hash_of(of); });
   count(added, hash, true);
   if (added.present()) {
     if (probed) enter_order(id, random);
   } else {
-    bury(id, since);
+    add_tombstone(id, since);
   }
   return id;
 }
 
 void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnation,
                           member_state state, base::time_point now, base::rng& random) {
-  row& held = rows_[id];
-  const bool was_present = held.present();
-  const bool new_life = subject && subject->epoch != held.subject->epoch;
-  LIFERING_CHECK(!subject || (subject->name() == held.subject->name() &&
+  row& known = rows_[id];
+  const bool was_present = known.present();
+  const bool new_instance = subject && subject->epoch != known.subject->epoch;
+  LIFERING_CHECK(!subject || (subject->name() == known.subject->name() &&
                               subject->state == member_state::alive));
-  LIFERING_CHECK(new_life || state == member_state::left || incarnation >= held.incarnation);
-  const std::uint64_t hash = hash_bytes(held.subject->name());
-  count(held, hash, false);
-  if (subject) held.subject = std::move(subject);
-  held.incarnation = incarnation;
-  if (new_life) {
-    held.ever_heard = held.agrees = false;
-    held.failures = 0;
+  LIFERING_CHECK(new_instance || state == member_state::left || incarnation >= known.incarnation);
+  const std::uint64_t hash = hash_bytes(known.subject->name());
+  count(known, hash, false);
+  if (subject) known.subject = std::move(subject);
+  known.incarnation = incarnation;
+  if (new_instance) {
+    known.ever_heard = false;
+    known.fingerprint = known.round_trip = 0;
+    known.failures = 0;
   }
-  const bool anew = state != held.state || new_life;
-  if (anew) held.since = now;
-  held.state = state;
-  count(held, hash, true);
-  if (was_present && !held.present()) {
-    if (held.order_slot != no_row) leave_order(id);
+  const bool anew = state != known.state || new_instance;
+  if (anew) known.since = now;
+  known.state = state;
+  count(known, hash, true);
+  if (!known.probed) return;  // Our own row is in neither list: it never expires.
+  if (was_present && !known.present()) {
+    leave_order(id);
     tombstones_.push_back({id, now});
-  } else if (!was_present && held.present() && probed_[id]) {
+  } else if (!was_present && known.present()) {
     enter_order(id, random);
-  } else if (!was_present && !held.present() && anew) {
-    tombstones_.push_back({id, now});  // the entry of before no longer counts
+  } else if (!was_present && !known.present() && anew) {
+    tombstones_.push_back({id, now});  // The older entry is stale now.
   }
 }
 
 void member_table::erase(row_id id) {
   row& gone = rows_[id];
   count(gone, hash_bytes(gone.subject->name()), false);
-  if (gone.order_slot != no_row) leave_order(id);
+  if (gone.order_index != no_row) leave_order(id);
   index_.erase(id, [this](row_id of) { return hash_of(of); });
   gone = row{};
   free_.push_back(id);
   --size_;
 }
 
-void member_table::bury(row_id id, base::time_point since) {
-  // By time, though we may be told of an old tombstone late.
-  auto place = tombstones_.end();
-  while (place != tombstones_.begin() && std::prev(place)->since > since)
-    --place;
-  tombstones_.insert(place, {id, since});
+void member_table::add_tombstone(row_id id, base::time_point since) {
+  // A tombstone from a peer's view may be older than the last of ours.
+  auto position = tombstones_.end();
+  while (position != tombstones_.begin() && std::prev(position)->since > since)
+    --position;
+  tombstones_.insert(position, {id, since});
 }
 
 void member_table::mark_failures(row_id id, std::uint32_t failures,
@@ -98,11 +99,22 @@ void member_table::mark_failures(row_id id, std::uint32_t failures,
   rows_[id].failed_at = when;
 }
 
-void member_table::mark_heard(row_id id, base::time_point now, bool agrees) noexcept {
-  row& held = rows_[id];
-  held.heard = now;
-  held.ever_heard = true;
-  held.agrees = agrees;
+void member_table::mark_heard(row_id id, base::time_point now, std::uint64_t fingerprint) noexcept {
+  row& known = rows_[id];
+  known.heard = now;
+  known.ever_heard = true;
+  known.fingerprint = fingerprint;
+}
+
+void member_table::mark_round_trip(row_id id, base::duration measured) noexcept {
+  const auto microseconds = std::chrono::ceil<std::chrono::microseconds>(measured).count();
+  rows_[id].round_trip = static_cast<std::uint32_t>(microseconds);
+}
+
+row_id member_table::find_address(const endpoint& address) const noexcept {
+  const auto found = std::find_if(order_.begin(), order_.end(),
+                                  [&](row_id id) { return rows_[id].subject->address == address; });
+  return found == order_.end() ? no_row : *found;
 }
 
 row_id member_table::next_in_round(base::rng& random) {
@@ -110,7 +122,7 @@ row_id member_table::next_in_round(base::rng& random) {
   if (cursor_ >= order_.size()) {
     random.shuffle(std::span(order_));
     for (std::size_t i = 0; i < order_.size(); ++i) {
-      rows_[order_[i]].order_slot = static_cast<std::uint32_t>(i);
+      rows_[order_[i]].order_index = static_cast<std::uint32_t>(i);
     }
     cursor_ = 0;
   }
@@ -149,27 +161,27 @@ row_id member_table::random_failed(base::rng& random, std::size_t within) {
 void member_table::enter_order(row_id id, base::rng& random) {
   const auto last = static_cast<std::uint32_t>(order_.size());
   order_.push_back(id);
-  const auto place = static_cast<std::uint32_t>(random.below(last + 1));
-  std::swap(order_[place], order_[last]);
-  rows_[order_[last]].order_slot = last;
-  rows_[order_[place]].order_slot = place;
+  const auto position = static_cast<std::uint32_t>(random.below(last + 1));
+  std::swap(order_[position], order_[last]);
+  rows_[order_[last]].order_index = last;
+  rows_[order_[position]].order_index = position;
 }
 
 void member_table::leave_order(row_id id) {
   const auto move = [this](std::size_t from, std::size_t to) {
     if (from == to) return;
     order_[to] = order_[from];
-    rows_[order_[to]].order_slot = static_cast<std::uint32_t>(to);
+    rows_[order_[to]].order_index = static_cast<std::uint32_t>(to);
   };
-  std::size_t hole = rows_[id].order_slot;
-  if (hole < cursor_) {  // keep those who wait for their turn behind the cursor
+  std::size_t hole = rows_[id].order_index;
+  if (hole < cursor_) {  // Members that wait for their turn must stay behind the cursor.
     --cursor_;
     move(cursor_, hole);
     hole = cursor_;
   }
   move(order_.size() - 1, hole);
   order_.pop_back();
-  rows_[id].order_slot = no_row;
+  rows_[id].order_index = no_row;
 }
 
 void member_table::count(const row& value, std::uint64_t hash, bool add) noexcept {

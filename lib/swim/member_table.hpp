@@ -1,8 +1,5 @@
-// Everybody known: one compact row a member, found by name, with the order in which they are
-// probed, the tombstones of the gone, and a digest over the present.
-//
-// The table keeps facts and their bookkeeping together; which claim wins is decided by evidence.hpp
-// and what follows from it by membership.hpp.
+// All known members: one row each, found by name, with the probe order, the tombstones by age, and
+// a digest over the present members. The table stores; membership.hpp decides what changes.
 #pragma once
 
 #include <array>
@@ -28,22 +25,24 @@ using row_id = std::uint32_t;
 inline constexpr row_id no_row = base::slot_index::none;
 
 struct row {
-  record_ptr subject;             ///< Null in a free slot.
-  std::uint64_t incarnation = 0;  ///< Recorded; at least the record's own, never goes down.
-  base::time_point since{};       ///< In this state.
-  base::time_point heard{};       ///< Last packet of this life that reached us.
-  base::time_point failed_at{};   ///< When it was last declared failed, if `failures`.
-  std::uint32_t order_slot =
-      no_row;  ///< Place in the probe order; none for ourselves and tombstones.
+  record_ptr subject;                  ///< Null in an erased row.
+  std::uint64_t incarnation = 0;       ///< Recorded; at least the record's own, never goes down.
+  base::time_point since{};            ///< When the member entered its state.
+  base::time_point heard{};            ///< When this instance's last packet arrived.
+  base::time_point failed_at{};        ///< When it was last declared failed, if `failures`.
+  std::uint64_t fingerprint = 0;       ///< Of its ring, as of its last packet.
+  std::uint32_t round_trip = 0;        ///< The last one measured, in microseconds; 0 if none.
+  std::uint32_t order_index = no_row;  ///< In the probe order; none for ourselves and tombstones.
   member_state state = member_state::alive;
-  bool agrees = false;        ///< Its ring fingerprint equalled ours when last heard.
-  bool ever_heard = false;    ///< `heard` means something.
-  std::uint8_t failures = 0;  ///< Of this life, as the last verdict counted them (hold_down.hpp).
+  bool probed = false;        ///< Belongs into the probe order while present.
+  bool ever_heard = false;    ///< `heard` is valid.
+  std::uint8_t failures = 0;  ///< Recent failures of this instance (hold_down.hpp).
 
   bool present() const noexcept {
-    return state == member_state::alive || state == member_state::suspect;
+    return subject && (state == member_state::alive || state == member_state::suspect);
   }
-  evidence held() const noexcept { return {subject->epoch, incarnation, state}; }
+  bool alive() const noexcept { return subject && state == member_state::alive; }
+  swim::evidence evidence() const noexcept { return {subject->epoch, incarnation, state}; }
 };
 static_assert(sizeof(row) <= 64, "10,000 full views of 10,000 members must fit into memory");
 
@@ -54,16 +53,15 @@ class member_table {
 
   const row& at(row_id id) const noexcept { return rows_[id]; }
 
-  /// Slots to iterate over; free ones have a null subject.
-  std::size_t slots() const noexcept { return rows_.size(); }
+  /// All row ids are below this; erased rows among them have a null subject.
+  std::size_t id_limit() const noexcept { return rows_.size(); }
 
   /// Adds a member whose name is not known yet. `probed` puts it into the probe order at a random
-  /// place (SWIM 4.3) while it is present; ourselves are not. `since` is when it came into that
-  /// state: of a tombstone that we are told of, before now.
+  /// position (SWIM 4.3); it is false for our own row. `since` is when it entered that state.
   row_id insert(record_ptr subject, std::uint64_t incarnation, member_state state, bool probed,
                 base::time_point since, base::rng& random);
 
-  /// Replaces what is known of a member. A null record keeps the one held.
+  /// Replaces what is known of a member. A null record keeps the stored one.
   void change(row_id id, record_ptr subject, std::uint64_t incarnation, member_state state,
               base::time_point now, base::rng& random);
 
@@ -75,7 +73,8 @@ class member_table {
   /// Puts pulled metadata into the record that lacked it.
   void complete(row_id id, record_ptr subject) noexcept { rows_[id].subject = std::move(subject); }
 
-  void mark_heard(row_id id, base::time_point now, bool agrees) noexcept;
+  void mark_heard(row_id id, base::time_point now, std::uint64_t fingerprint) noexcept;
+  void mark_round_trip(row_id id, base::duration measured) noexcept;
 
   std::size_t present() const noexcept { return present_; }
   std::size_t tombstones() const noexcept { return size_ - present_; }
@@ -87,6 +86,9 @@ class member_table {
 
   /// Finds a row by the hash of its name; any of them if several have it.
   row_id find_hash(std::uint64_t name_hash) const noexcept;
+
+  /// The other present member at that address, or no_row. O(members).
+  row_id find_address(const endpoint& address) const noexcept;
 
   /// The present members but ourselves, in probe order.
   std::span<const row_id> others() const noexcept { return order_; }
@@ -105,16 +107,14 @@ class member_table {
   row_id random_failed(base::rng& random, std::size_t within);
 
  private:
-  // By the hash of the name, which is computed once.
   row_id find(std::string_view name, std::uint64_t hash) const noexcept;
   std::uint64_t hash_of(row_id id) const noexcept { return hash_bytes(rows_[id].subject->name()); }
-  void bury(row_id id, base::time_point since);
+  void add_tombstone(row_id id, base::time_point since);
   void enter_order(row_id id, base::rng& random);
   void leave_order(row_id id);
   void count(const row& value, std::uint64_t hash, bool add) noexcept;
 
-  std::deque<row> rows_;  ///< In blocks, since a table that doubles is a quarter empty.
-  std::vector<bool> probed_;
+  std::deque<row> rows_;  ///< Not a vector, which wastes a quarter of its memory on average.
   std::vector<row_id> free_;
   base::slot_index index_;  ///< By the hash of the name.
   std::vector<row_id> order_;

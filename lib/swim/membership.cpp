@@ -1,5 +1,3 @@
-// What membership is asked and when: its rules are in claims.cpp, other_views.cpp, verdicts.cpp and
-// own_life.cpp.
 #include "swim/membership.hpp"
 
 #include <algorithm>
@@ -9,119 +7,235 @@
 
 namespace lifering::swim {
 
-membership::membership(core& shared, std::function<void(row_id)> probe_now,
-                       std::function<void(row_id, bool)> on_record,
-                       std::function<bool(const record_ptr&, bool)> verify)
-    : shared_(shared),
-      probe_now_(std::move(probe_now)),
-      on_record_(std::move(on_record)),
-      verify_(std::move(verify)),
-      tombstones_checked_(shared.now) {}
+membership::membership(shared_state& shared, local_member& local, failure_detector& detector,
+                       record_handler on_record)
+    : shared_(shared), local_(local), detector_(detector), on_record_(std::move(on_record)) {}
 
-void membership::apply(const update& news, row_id from, bool by_itself) {
-  ++shared_.counters.updates_received;
-  if (shared_.is_self(news.subject_name())) return apply_about_self(news, from);
-  switch (news.kind) {
-    case update_kind::alive:
-      if (!news.subject) break;
-      // What a member tells of others it has learned of those who asked them. What a stranger tells
-      // of itself may be wrong: many don't know where they are reached.
-      if (by_itself && is_stranger(*news.subject) && can_be_member(*news.subject)) {
-        if (verify_(news.subject, true)) break;
-        return admit_proved(news.subject);
-      }
-      apply_alive(news.subject);
-      break;
-    case update_kind::suspect:
-      apply_suspect(news, from);
-      break;
-    case update_kind::failed:
-      apply_failed(news, from);
-      break;
-    case update_kind::left:
-      apply_left(news);
-      break;
+// Gossip.
+
+void membership::apply(const update& item, row_id from) {
+  if (shared_.is_self(item.subject_name())) return local_.on_update(item, from);
+  if (item.kind == update_kind::alive) return apply_alive(item.subject);
+  const row_id id = shared_.find_instance(item.subject_name(), item.subject_epoch());
+  if (id == no_row) return;
+  if (item.kind == update_kind::suspect) return detector_.on_suspect(id, item, from);
+  if (item.kind == update_kind::failed) return detector_.on_failed(id, item, from);
+  apply_left(id, item.incarnation);
+}
+
+void membership::apply_alive(const record_ptr& theirs) {
+  const row_id id = shared_.table.find(theirs->name());
+  LIFERING_CHECK(id != shared_.self_row);
+  if (id == no_row) return insert(theirs);
+  const row& known = shared_.table.at(id);
+  if (evidence{theirs->epoch, theirs->incarnation} > known.evidence()) return replace(id, theirs);
+  if (known.present() && theirs->epoch == known.subject->epoch &&
+      theirs->incarnation > known.subject->incarnation) {
+    // A suspicion has overtaken this record: take its content and keep the suspicion.
+    const record_ptr before = known.subject;
+    shared_.set_row(id, with_known_metadata(theirs, *before), known.incarnation, known.state);
+    report_change(id, *before);
+    on_record_(id, false);
   }
 }
 
-// Packets' sender parts.
+void membership::insert(const record_ptr& theirs) {
+  if (!has_room()) return;
+  const row_id id = shared_.table.insert(shared_.intern(theirs), theirs->incarnation,
+                                         member_state::alive, true, shared_.now, shared_.random);
+  ++shared_.counters.updates_new;
+  shared_.view_changed = shared_.now;
+  shared_.notify(event_kind::joined, id);
+  shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
+  on_record_(id, true);
+}
 
-void membership::heard_from(const sender& from, row_id id) {
-  const row& held = shared_.table.at(id);
-  if (held.subject->epoch != from.epoch) return;
-  if (from.incarnation > held.incarnation &&
-      from.incarnation - held.incarnation > incarnation_window) {
+void membership::replace(row_id id, const record_ptr& theirs) {
+  const row before = shared_.table.at(id);
+  if (!before.present() && !has_room()) return;
+  const bool new_instance = theirs->epoch != before.subject->epoch;
+  detector_.dismiss(id);
+  shared_.set_row(id, with_known_metadata(theirs, *before.subject), theirs->incarnation,
+                  member_state::alive);
+  ++shared_.counters.updates_new;
+  if (!before.present()) {
+    if (!new_instance) detector_.on_return();
+    shared_.notify(event_kind::joined, id);
+  } else if (new_instance) {
+    shared_.notify(event_kind::updated, id);
+  } else {
+    if (!before.alive()) shared_.notify(event_kind::recovered, id);
+    report_change(id, *before.subject);
+  }
+  const bool is_urgent = new_instance || !before.alive();
+  shared_.gossip.put(id, is_urgent ? gossip_class::refutation : gossip_class::metadata,
+                     shared_.update_of(id));
+  on_record_(id, false);
+}
+
+void membership::report_change(row_id id, const record& before) {
+  const row& known = shared_.table.at(id);
+  if (same_for_application(before, *known.subject)) {
+    shared_.out->push(member_renewed{known.subject, known.incarnation, known.state});
+  } else {
+    shared_.notify(event_kind::updated, id);
+  }
+}
+
+bool membership::has_room() noexcept {
+  if (shared_.table.present() < shared_.settings.limits.members) return true;
+  ++shared_.counters.dropped_member_limit;
+  return false;
+}
+
+void membership::apply_left(row_id id, std::uint64_t incarnation) {
+  const row& known = shared_.table.at(id);
+  if (known.state == member_state::left) return;
+  const bool was_present = known.present();
+  detector_.dismiss(id);
+  shared_.set_row(id, nullptr, std::max(known.incarnation, incarnation), member_state::left);
+  ++shared_.counters.updates_new;
+  if (was_present) shared_.notify(event_kind::left, id);
+  shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));
+}
+
+bool membership::forget(std::string_view name) {
+  const row_id id = shared_.table.find(name);
+  if (id == no_row || id == shared_.self_row) return false;
+  if (shared_.table.at(id).state != member_state::failed) return false;
+  apply_left(id, shared_.table.at(id).incarnation);
+  return true;
+}
+
+// Large metadata.
+
+/// Large metadata that has not changed is carried over instead of being pulled again.
+record_ptr membership::with_known_metadata(const record_ptr& theirs, const record& before) const {
+  if (!theirs->lacks_metadata() || before.metadata_hash != theirs->metadata_hash) {
+    return shared_.intern(theirs);
+  }
+  record_fields whole = fields_of(*theirs);
+  whole.metadata = before.metadata();
+  return shared_.intern(make_record(whole));
+}
+
+void membership::take_metadata(row_id id, std::uint64_t hash, const std::string& bytes) {
+  const row& known = shared_.table.at(id);
+  if (!known.subject || !known.subject->lacks_metadata() || known.subject->metadata_hash != hash) {
     return;
   }
-  const bool agrees =
-      from.speaks_of_view() ? from.ring_fingerprint == shared_.ring_fingerprint : held.agrees;
-  if (!agrees) shared_.disagreed = shared_.now;
-  shared_.table.mark_heard(id, shared_.now, agrees);
-  if (held.present()) {
-    if (isolated()) end_isolation(id);
-    shared_.heard_any = shared_.now;
-    told_isolated_ = false;
+  record_fields whole = fields_of(*known.subject);
+  whole.metadata = bytes;
+  hash_metadata(whole);
+  if (whole.metadata_hash != hash) {
+    ++shared_.counters.dropped_bad_record;
+    return;
   }
+  shared_.table.complete(id, shared_.intern(make_record(whole)));
+  ++shared_.counters.metadata_pulled;
+  if (known.present()) shared_.notify(event_kind::updated, id);
 }
 
-// Time.
+// Views of peers.
 
-void membership::advance() {
-  while (suspicion* s = suspicions_.due(shared_.now)) {
-    if (shared_.phase != life_phase::running) {
-      s->deadline = shared_.now + longest_suspicion();
+bool membership::merge(const view_row& theirs, row_id from) {
+  const record& subject = *theirs.subject;
+  if (shared_.is_self(subject.name())) {
+    local_.on_update(to_update(theirs), no_row);
+    return subject.epoch < shared_.self->epoch || theirs.incarnation < shared_.self->incarnation;
+  }
+  const row_id id = shared_.table.find(subject.name());
+  if (id == no_row || subject.epoch > shared_.table.at(id).subject->epoch) {
+    if (theirs.present()) {
+      apply_alive(theirs.subject);
     } else {
-      suspicion_due(*s);
+      merge_new_tombstone(theirs, id);
     }
+    return false;
   }
-  look_after_hold();
-  look_for_rival();
-  look_at_burials();
-  expire_tombstones();
+  const row& known = shared_.table.at(id);
+  if (subject.epoch < known.subject->epoch) return true;
+  if (theirs.state == member_state::left) {
+    apply_left(id, theirs.incarnation);
+    return false;
+  }
+  // The newer record in a tombstone must not revive a member that is failed here too.
+  if (subject.incarnation > known.subject->incarnation && (theirs.present() || known.present())) {
+    apply_alive(theirs.subject);
+  }
+  const evidence reported{subject.epoch, theirs.incarnation, theirs.state};
+  if (theirs.state != member_state::alive && known.present() && reported > known.evidence()) {
+    detector_.on_accusing_row(id, theirs, from);
+  }
+  return reported < known.evidence();
 }
 
-base::time_point membership::next_deadline() const noexcept {
-  base::time_point next = std::min(suspicions_.next_deadline(), shared_.hold.ends());
-  if (has_rival()) next = std::min(next, rival_.ask_at);
-  if (!burials_.empty()) {
-    next = std::min(
-        next, burials_.front().asked + base::duration(shared_.settings.timing.probe_interval));
+// Tombstones.
+
+/// The tombstone is of an unknown name (`id` is no_row), or of a newer instance than row `id`.
+void membership::merge_new_tombstone(const view_row& theirs, row_id id) {
+  if (id == no_row) {
+    // The tombstone keeps its age, or members would pass it around for ever.
+    const base::duration age = std::chrono::seconds(theirs.age_seconds);
+    if (age >= shared_.settings.timing.tombstone_time) return;
+    id = shared_.table.insert(shared_.intern(theirs.subject), theirs.incarnation, theirs.state,
+                              true, shared_.now - age, shared_.random);
+    shared_.table.mark_failures(id, theirs.failures, shared_.now - age);
+  } else if (!shared_.table.at(id).present()) {
+    replace_by_tombstone(id, theirs);
+  } else if (std::none_of(pending_.begin(), pending_.end(),
+                          [id](const auto& each) { return each.id == id; })) {
+    pending_.push_back({id, theirs, shared_.now});
+    detector_.request_refutation(id, theirs.subject, theirs.incarnation);
+    shared_.urgent_probes.push_back(id);
   }
-  return next;
 }
 
-void membership::after_stall(base::duration by) {
-  suspicions_.postpone(by, shared_.now);
-  rival_.give_up += by;
-  for (burial& each : burials_)
-    each.asked = shared_.now;
+void membership::replace_by_tombstone(row_id id, const view_row& newer) {
+  LIFERING_CHECK(!newer.present() && newer.subject->epoch > shared_.table.at(id).subject->epoch);
+  const bool was_present = shared_.table.at(id).present();
+  detector_.dismiss(id);
+  shared_.gossip.remove(id);
+  shared_.set_row(id, newer.subject, newer.incarnation, newer.state);
+  if (!was_present) return;
+  shared_.notify(newer.state == member_state::left ? event_kind::left : event_kind::failed, id);
 }
 
 void membership::expire_tombstones() {
-  if (shared_.now - tombstones_checked_ < std::chrono::milliseconds(100)) return;
-  tombstones_checked_ = shared_.now;
-  const base::duration keep = shared_.settings.timing.tombstone_time;
   for (;;) {
     const row_id oldest = shared_.table.oldest_tombstone();
     if (oldest == no_row) return;
-    const bool expired = shared_.now - shared_.table.at(oldest).since >= keep;
+    LIFERING_CHECK(oldest != shared_.self_row);
+    const bool expired =
+        shared_.now - shared_.table.at(oldest).since >= shared_.settings.timing.tombstone_time;
     if (!expired && shared_.table.tombstones() <= shared_.settings.limits.tombstones) return;
-    if (oldest == shared_.self_row) return;
     if (!expired) ++shared_.counters.tombstones_evicted;
     shared_.gossip.remove(oldest);
     shared_.table.erase(oldest);
   }
 }
 
-bool membership::forget(std::string_view name) {
-  const row_id id = shared_.table.find(name);
-  if (id == no_row || id == shared_.self_row) return false;
-  const row& held = shared_.table.at(id);
-  if (held.state != member_state::failed) return false;
-  update news = shared_.update_of(id);
-  news.kind = update_kind::left;
-  apply_left(news);
-  return true;
+void membership::advance() {
+  while (next_deadline() <= shared_.now) {
+    const pending_tombstone due = std::move(pending_.front());
+    pending_.erase(pending_.begin());
+    const row& known = shared_.table.at(due.id);
+    const record& newer = *due.newer.subject;
+    const bool applies = known.subject && known.subject->name() == newer.name() &&
+                         known.subject->epoch < newer.epoch;
+    const bool has_answered = known.present() && known.heard >= due.asked;
+    if (applies && !has_answered) replace_by_tombstone(due.id, due.newer);
+  }
+  expire_tombstones();
+}
+
+base::time_point membership::next_deadline() const noexcept {
+  return pending_.empty() ? base::never : pending_.front().asked + shared_.probe_interval();
+}
+
+void membership::postpone() noexcept {
+  for (pending_tombstone& each : pending_)
+    each.asked = shared_.now;
 }
 
 }  // namespace lifering::swim

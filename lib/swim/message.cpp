@@ -83,12 +83,13 @@ void packet::clear() {
   broadcasts.clear();
 }
 
-void packet::ask(std::uint64_t sequence, std::string_view target, std::uint64_t epoch) {
+void packet::set_ping(std::uint64_t sequence, std::string_view target, std::uint64_t epoch) {
   spare.assign(target);
   body = ping{sequence, std::move(spare), epoch};
 }
 
-void packet::ask_helper(std::uint64_t sequence, const record& target, std::uint32_t timeout_ms) {
+void packet::set_ping_request(std::uint64_t sequence, const record& target,
+                              std::uint32_t timeout_ms) {
   spare.assign(target.name());
   body = ping_request{sequence, std::move(spare), target.epoch, target.address, timeout_ms};
 }
@@ -99,7 +100,8 @@ std::size_t size_bound(const update& value) noexcept {
   }
   return nested(small + bytes(value.subject_name()) + number(value.subject_epoch()) +
                 number(value.incarnation) + bytes(value.accuser) + number(value.accuser_epoch) +
-                flag(value.refused) + number(value.witnesses) + number(value.failures));
+                flag(value.refused) + flag(value.unreachable) + number(value.witnesses) +
+                number(value.failures));
 }
 
 std::size_t size_bound(const broadcast& value) noexcept {

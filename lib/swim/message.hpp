@@ -19,8 +19,9 @@ namespace lifering::swim {
 inline constexpr std::size_t cluster_id_max = 64;
 inline constexpr std::size_t user_payload_max = std::size_t{1} << 20;
 
-/// Who sends, in every packet. The digest and the fingerprint let two peers see at once whether
-/// they agree; the placement's id lets a peer that places keys otherwise be refused at any contact.
+/// The sender part of every packet. The digest and the fingerprint let two peers see at once
+/// whether they agree; the placement's id lets a peer that places keys otherwise be refused at any
+/// contact.
 struct sender {
   std::string name;
   std::uint64_t epoch = 0;
@@ -30,16 +31,16 @@ struct sender {
   std::uint64_t ring_fingerprint = 0;  ///< Over what decides ownership; 0 when not known.
   std::uint64_t known_members = 0;     ///< Present members in the sender's view, itself included.
 
-  /// Everybody knows itself.
-  bool speaks_of_view() const noexcept { return known_members != 0; }
+  /// False in packets of the seal's handshake, which carry no digest and no fingerprint.
+  bool has_view() const noexcept { return known_members != 0; }
 
   friend bool operator==(const sender&, const sender&) = default;
 };
 
 // Bodies. A packet has at most one of them, beside its updates.
 
-/// Are you there? (SWIM 3.1). Names the life that is meant, so that another one at the same address
-/// doesn't answer for it.
+/// A direct probe (SWIM 3.1). Names its target instance, so that another instance at the same
+/// address does not answer.
 struct ping {
   std::uint64_t sequence = 0;
   std::string target;
@@ -47,7 +48,7 @@ struct ping {
   friend bool operator==(const ping&, const ping&) = default;
 };
 
-/// Ask the target in my place (SWIM 3.1).
+/// Asks a helper for an indirect probe: the ping-req of SWIM 3.1.
 struct ping_request {
   std::uint64_t sequence = 0;
   std::string target;
@@ -57,14 +58,14 @@ struct ping_request {
   friend bool operator==(const ping_request&, const ping_request&) = default;
 };
 
-/// I am here, or (relayed) the target is. `sequence` is that of the ping or ping_request.
+/// The answer of the target, direct or relayed. `sequence` is that of the ping or ping_request.
 struct ack {
   std::uint64_t sequence = 0;
-  bool not_a_member = false;  ///< The asker is none to the sender.
+  bool not_a_member = false;  ///< The sender does not count the receiver as a present member.
   friend bool operator==(const ack&, const ack&) = default;
 };
 
-/// The target didn't answer me yet, but I do (Lifeguard, section IV-A).
+/// A helper's report that the target has not answered it (Lifeguard, section IV-A).
 struct nack {
   std::uint64_t sequence = 0;
   friend bool operator==(const nack&, const nack&) = default;
@@ -72,7 +73,7 @@ struct nack {
 
 /// Opens a stream to join or to compare views. Followed by `view_rows` packets of the sender.
 struct sync_request {
-  bool join = false;   ///< The sender wants in.
+  bool join = false;   ///< The sender wants to join.
   bool fresh = false;  ///< The sender's epoch is provisional: no cluster has confirmed it yet.
   friend bool operator==(const sync_request&, const sync_request&) = default;
 };
@@ -82,8 +83,8 @@ struct view_row {
   record_ptr subject;             ///< Present members and tombstones alike.
   std::uint64_t incarnation = 0;  ///< As recorded; may be above the record's own.
   member_state state = member_state::alive;
-  std::uint32_t failures = 0;     ///< How often this life was declared failed lately.
-  std::uint32_t age_seconds = 0;  ///< Of a tombstone, so that it ends everywhere at about one time.
+  std::uint32_t failures = 0;     ///< How often this instance was declared failed lately.
+  std::uint32_t age_seconds = 0;  ///< Of a tombstone, so that it expires everywhere together.
 
   bool present() const noexcept {
     return state == member_state::alive || state == member_state::suspect;
@@ -104,7 +105,7 @@ struct view_rows {
 
 /// Answers a sync_request; followed by `view_rows` packets of the sender.
 struct sync_reply {
-  /// The greatest epoch remembered for the asker's name, 0 if none: a fresh life starts above it.
+  /// The greatest epoch remembered for the asker's name, 0 if none: a new instance exceeds it.
   std::uint64_t remembered_epoch = 0;
   /// The asker's address as the seed saw it, for members behind an address translation.
   endpoint seen_address;
@@ -145,13 +146,14 @@ enum class refusal_reason : std::uint8_t {
   wrong_placement,
   name_in_use,
   too_many_members,
-  invalid_member,  ///< The asker can't be a member: nobody reaches it where it says that it is.
+  invalid_member,  ///< The asker cannot be reached at its advertised address.
   busy,
-  ourselves,      ///< The asker has called itself, at an address that it took for another's.
+  ourselves,      ///< The asker has connected to itself.
   not_listening,  ///< The application takes no messages.
 };
 
-/// Why the sender won't go on with this stream, or (as a datagram) with this member.
+/// Why the sender ends this stream or, in a datagram, does not admit the receiver. Beside
+/// `name_in_use` an alive update carries the record of the member that holds the name.
 struct refusal {
   refusal_reason reason{};
   std::string detail;  ///< For people; at most name_max bytes.
@@ -160,12 +162,12 @@ struct refusal {
 
 /// Bytes of the application. On a datagram best-effort, on a stream reliable.
 struct user_message {
-  std::uint64_t sequence = 0;  ///< hash_bytes() of whom it is for; a stream's ack repeats it.
+  std::uint64_t sequence = 0;  ///< hash_bytes() of the receiver's name; a stream's ack repeats it.
   std::string payload;
   friend bool operator==(const user_message&, const user_message&) = default;
 };
 
-/// On a stream: your copy of a member's large metadata, please.
+/// Requests a member's large metadata, on a stream.
 struct metadata_pull {
   std::string name;
   std::uint64_t epoch = 0;
@@ -180,8 +182,7 @@ struct metadata_push {
   friend bool operator==(const metadata_push&, const metadata_push&) = default;
 };
 
-/// Broadcasts of one life after a number, please: some were missed. Answered by a packet that
-/// carries them.
+/// Requests the missed broadcasts of one instance, those with a sequence number above `after`.
 struct broadcast_pull {
   std::string origin;
   std::uint64_t epoch = 0;
@@ -197,30 +198,31 @@ using body = std::variant<std::monostate, ping, ping_request, ack, nack, sync_re
 
 enum class update_kind : std::uint8_t { alive, suspect, failed, left };
 
-/// One claim about one member.
+/// A statement about one member: alive, suspect, failed or left.
 struct update {
   update_kind kind = update_kind::alive;
 
-  /// alive: the whole record. Otherwise empty on receipt (the three fields below tell who is
-  /// meant); a sender may leave its own record here and the codec takes name and epoch from it.
+  /// alive: the whole record. Otherwise empty on receipt (the three fields below identify the
+  /// member); a sender may leave its own record here and the codec takes name and epoch from it.
   record_ptr subject;
 
-  std::string name;               ///< Who is meant, for all kinds but alive.
+  std::string name;               ///< The member's name, for all kinds but alive.
   std::uint64_t epoch = 0;        ///< Likewise.
-  std::uint64_t incarnation = 0;  ///< The claim's incarnation, for all kinds.
+  std::uint64_t incarnation = 0;  ///< For all kinds.
 
   std::string accuser;  ///< suspect, failed: the member that raised it.
   std::uint64_t accuser_epoch = 0;
 
-  /// suspect: the accuser's host said that nobody listens there (evidence of a dead process).
-  /// failed: ignored.
+  /// suspect: the suspect's host reported its port closed, which is evidence of a dead process.
   bool refused = false;
+  /// suspect: the suspect's host did not even accept a connection, as that of a slow process does.
+  bool unreachable = false;
 
-  /// failed: independent accusers behind the verdict.
+  /// failed: the number of independent accusers.
   std::uint32_t witnesses = 0;
 
-  /// failed: how often this life was declared failed lately, this time included. 0 when this one
-  /// doesn't count (hold_down.hpp).
+  /// failed: how often this instance was declared failed lately, this time included. 0 when this
+  /// one doesn't count (hold_down.hpp).
   std::uint32_t failures = 0;
 
   std::string_view subject_name() const noexcept {
@@ -234,7 +236,7 @@ struct update {
     return a.kind == b.kind && same_record && a.name == b.name && a.epoch == b.epoch &&
            a.incarnation == b.incarnation && a.accuser == b.accuser &&
            a.accuser_epoch == b.accuser_epoch && a.refused == b.refused &&
-           a.witnesses == b.witnesses && a.failures == b.failures;
+           a.unreachable == b.unreachable && a.witnesses == b.witnesses && a.failures == b.failures;
   }
 };
 
@@ -253,19 +255,18 @@ struct packet {
   swim::body body;
   std::vector<update> updates;
   std::vector<broadcast> broadcasts;
-  std::string spare;  ///< Storage of a name, between two pings.
+  std::string spare;  ///< Keeps the storage of a ping's target name for the next ping.
 
-  /// Updates, and broadcasts, whose storage is kept: what a datagram has room for. Frames have
-  /// more.
+  /// clear() keeps storage for this many updates and broadcasts, which is enough for a datagram.
   static constexpr std::size_t updates_kept = 64;
 
-  /// Back to an empty packet; keeps the storage, but not that of a view or of much news.
+  /// Empties the packet and keeps the storage that a steady state needs.
   void clear();
 
   // Make the body a ping or a ping request, without taking anything from the heap once the packet
   // has had one.
-  void ask(std::uint64_t sequence, std::string_view target, std::uint64_t epoch);
-  void ask_helper(std::uint64_t sequence, const record& target, std::uint32_t timeout_ms);
+  void set_ping(std::uint64_t sequence, std::string_view target, std::uint64_t epoch);
+  void set_ping_request(std::uint64_t sequence, const record& target, std::uint32_t timeout_ms);
 
   friend bool operator==(const packet& a, const packet& b) {
     return a.from == b.from && a.body == b.body && a.updates == b.updates &&

@@ -11,47 +11,47 @@ void metadata_puller::on_record(row_id id) {
   const record& subject = *shared_.table.at(id).subject;
   if (!subject.lacks_metadata()) return;
   const auto known = std::find_if(wanted_.begin(), wanted_.end(),
-                                  [id](const want& each) { return each.id == id; });
+                                  [id](const request& each) { return each.id == id; });
   if (known != wanted_.end() && known->epoch == subject.epoch &&
       known->hash == subject.metadata_hash) {
     return;
   }
-  want& what = known != wanted_.end() ? *known : wanted_.emplace_back();
-  under_way_ -= what.under_way;  // they will bring what nobody wants any more
-  // All learn of a change at about one time. Spread out, the later ones find others that have it.
-  const base::duration spread = 2 * base::duration(shared_.settings.timing.gossip_interval);
+  request& what = known != wanted_.end() ? *known : wanted_.emplace_back();
+  under_way_ -= what.under_way;  // These pulls bring outdated metadata.
+  // All members learn of a change together. Jitter lets the later ones pull from the earlier ones.
+  const base::duration spread = 2 * shared_.gossip_interval();
   what = {id, subject.epoch, subject.metadata_hash, shared_.now + shared_.jitter(spread), {}, 0, 0};
 }
 
-bool metadata_puller::still_wanted(const want& what) const noexcept {
-  const row& held = shared_.table.at(what.id);
-  return held.subject && held.present() && held.subject->epoch == what.epoch &&
-         held.subject->metadata_hash == what.hash && held.subject->lacks_metadata();
+bool metadata_puller::still_wanted(const request& what) const noexcept {
+  const row& stored = shared_.table.at(what.id);
+  return stored.present() && stored.subject->epoch == what.epoch &&
+         stored.subject->metadata_hash == what.hash && stored.subject->lacks_metadata();
 }
 
 void metadata_puller::advance() {
-  std::erase_if(wanted_, [this](const want& each) {
+  std::erase_if(wanted_, [this](const request& each) {
     if (still_wanted(each)) return false;
     under_way_ -= each.under_way;
     return true;
   });
-  for (want& each : wanted_)
+  for (request& each : wanted_)
     if (due(each) <= shared_.now) pull(each);
 }
 
-base::time_point metadata_puller::due(const want& what) const noexcept {
-  if (what.under_way == 0) return under_way_ < at_once ? what.next_try : base::never;
-  const bool more = what.under_way < for_one && under_way_ < at_once + spare;
+base::time_point metadata_puller::due(const request& what) const noexcept {
+  if (what.under_way == 0) return under_way_ < pulls_max ? what.next_try : base::never;
+  const bool more =
+      what.under_way < pulls_per_record_max && under_way_ < pulls_max + spare_pulls_max;
   return more ? what.next_spare : base::never;
 }
 
-void metadata_puller::pull(want& what) {
-  // Its member first, which has it for certain; then anybody in turns with it, since that one may
-  // be overrun, or out of our reach.
+void metadata_puller::pull(request& what) {
+  // The subject and a random peer are asked in turns: the subject may be overloaded or unreachable.
   row_id from = what.id;
   if (what.tries % 2 == 1) {
     for (int draws = 0; draws < 4 && from == what.id; ++draws)
-      from = shared_.table.random_other(shared_.random);
+      from = shared_.random_peer();
   }
   ++what.tries;
   const base::duration pause = shared_.settings.timing.gossip_interval;
@@ -65,7 +65,7 @@ void metadata_puller::pull(want& what) {
     ended(id, hash);
   };
   const bool begun =
-      streams_.fetch(shared_.table.at(from).subject->address,
+      streams_.fetch(shared_.address_of(from),
                      metadata_pull{std::string(subject.name()), subject.epoch, hash}, done);
   if (!begun) return;
   ++what.under_way;
@@ -73,7 +73,7 @@ void metadata_puller::pull(want& what) {
 }
 
 void metadata_puller::ended(row_id id, std::uint64_t hash) {
-  for (want& each : wanted_) {
+  for (request& each : wanted_) {
     if (each.id != id || each.hash != hash || each.under_way == 0) continue;
     --each.under_way;
     --under_way_;
@@ -82,7 +82,7 @@ void metadata_puller::ended(row_id id, std::uint64_t hash) {
 
 base::time_point metadata_puller::next_deadline() const noexcept {
   base::time_point next = base::never;
-  for (const want& each : wanted_)
+  for (const request& each : wanted_)
     next = std::min(next, due(each));
   return next;
 }

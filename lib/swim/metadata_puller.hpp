@@ -1,19 +1,19 @@
-// Metadata that is too large to ride in gossip: a record then carries its hash, and whoever takes
-// the record in pulls the bytes by stream, from the member itself or from any other that has them.
+// Metadata that is too large to ride in gossip: a record then carries its hash, and each member
+// pulls the bytes by stream, from the record's subject or from any peer that has them.
 #pragma once
 
 #include <cstdint>
 #include <vector>
 
-#include "swim/core.hpp"
 #include "swim/membership.hpp"
-#include "swim/synchronizer.hpp"
+#include "swim/shared_state.hpp"
+#include "swim/stream_sessions.hpp"
 
 namespace lifering::swim {
 
 class metadata_puller {
  public:
-  metadata_puller(core& shared, membership& members, synchronizer& streams) noexcept
+  metadata_puller(shared_state& shared, membership& members, stream_sessions& streams) noexcept
       : shared_(shared), members_(members), streams_(streams) {}
 
   /// A record was accepted; pulls its metadata if that is lacking.
@@ -24,34 +24,34 @@ class metadata_puller {
   void stop() noexcept { wanted_.clear(); }
 
  private:
-  struct want {
+  struct request {
     row_id id = no_row;
     std::uint64_t epoch = 0;
     std::uint64_t hash = 0;
-    base::time_point next_try{};    ///< While none is under way.
-    base::time_point next_spare{};  ///< While one is.
+    base::time_point next_try{};    ///< Applies while no pull is under way.
+    base::time_point next_spare{};  ///< Applies while a pull is under way.
     unsigned tries = 0;
     unsigned under_way = 0;
   };
 
-  bool still_wanted(const want& what) const noexcept;
-  base::time_point due(const want& what) const noexcept;
-  void pull(want& what);
+  bool still_wanted(const request& what) const noexcept;
+  base::time_point due(const request& what) const noexcept;
+  void pull(request& what);
   void ended(row_id id, std::uint64_t hash);
 
-  core& shared_;
+  shared_state& shared_;
   membership& members_;
-  synchronizer& streams_;
-  std::vector<want> wanted_;  ///< One a row at most.
+  stream_sessions& streams_;
+  std::vector<request> wanted_;  ///< At most one per row.
   std::size_t under_way_ = 0;
 
-  /// A burst of changes must not take all streams.
-  static constexpr std::size_t at_once = 4;
+  /// Concurrent pulls: a burst of changes must not take all streams.
+  static constexpr std::size_t pulls_max = 4;
 
-  /// Streams for one piece of metadata, and spare ones beside those of all. Where packets get lost,
-  /// a stream waits longer from one loss to the next, so another soon overtakes it.
-  static constexpr unsigned for_one = 3;
-  static constexpr std::size_t spare = 4;
+  /// Under loss TCP backs off, so a second stream often overtakes the first. These are the limits
+  /// of streams per record, and of such spare_pulls_max streams in all.
+  static constexpr unsigned pulls_per_record_max = 3;
+  static constexpr std::size_t spare_pulls_max = 4;
 };
 
 }  // namespace lifering::swim

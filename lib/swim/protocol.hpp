@@ -2,19 +2,20 @@
 // answers with effects. It knows no socket, clock, thread or codec, and allocates nothing per
 // packet in a steady state.
 //
-// The host's duties:
-//   1. Call advance(now) when next_deadline() has come, and whenever else it likes.
-//   2. Hand in what the transport and the application say, one handle() at a time, with a `now`
-//      that never goes back.
+// The duties of the shell that drives it:
+//   1. Call advance(now) when next_deadline() has come; earlier calls do no harm.
+//   2. Pass in the inputs of the transport and the application, one handle() at a time.
 //   3. After each call carry out the effects in order, then clear them.
-//   4. Stop when a `superseded` event or the completion of a leave says so.
+//   4. Stop after a `superseded` event.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <span>
 #include <string_view>
+#include <vector>
 
 #include "base/rng.hpp"
 #include "base/time.hpp"
@@ -22,7 +23,6 @@
 #include "swim/effect.hpp"
 #include "swim/input.hpp"
 #include "swim/record.hpp"
-#include "swim/standing.hpp"
 #include "swim/stats.hpp"
 
 namespace lifering::swim {
@@ -32,8 +32,8 @@ class machine;
 /// Not thread-safe: one caller at a time. Movable, not copyable.
 class protocol {
  public:
-  /// `self` describes this member; its epoch is chosen here unless it is given (not 0), its
-  /// incarnation starts at 1. All randomness comes from `random`.
+  /// `self` describes this member. Its epoch is chosen here if it is 0, and its incarnation starts
+  /// at 1. All randomness comes from `random`.
   protocol(config settings, record_fields self, base::rng random, base::time_point now);
   ~protocol();
   protocol(protocol&&) noexcept;
@@ -42,86 +42,67 @@ class protocol {
   /// When advance() must be called at the latest. Changes with every call.
   base::time_point next_deadline() const;
 
-  /// Time has passed: does everything that is due.
+  /// Does everything that is due by `now`.
   void advance(base::time_point now, effects& out);
 
-  void handle(base::time_point now, const packet_received& input, effects& out);
-  void handle(base::time_point now, const stream_opened& input, effects& out);
-  void handle(base::time_point now, const stream_accepted& input, effects& out);
-  void handle(base::time_point now, const stream_received& input, effects& out);
-  void handle(base::time_point now, const stream_ended& input, effects& out);
-  void handle(base::time_point now, const peer_refused& input, effects& out);
-  void handle(base::time_point now, const send_failed& input, effects& out);
-  void handle(base::time_point now, const seed_resolved& input, effects& out);
+  /// Handles one input or command of input.hpp.
+  template <class Input>
+  void handle(base::time_point now, const Input& input, effects& out);
 
-  void handle(base::time_point now, const join_command& input, effects& out);
-  void handle(base::time_point now, const leave_command& input, effects& out);
-  void handle(base::time_point now, const cancel_command& input, effects& out);
-  void handle(base::time_point now, const update_command& input, effects& out);
-  void handle(base::time_point now, const forget_command& input, effects& out);
-  void handle(base::time_point now, const send_command& input, effects& out);
-
-  /// What decides ownership, for the sender part of packets: the facade sets it after each batch.
+  /// Sets the fingerprint of the ring that we have published; every packet carries it.
   void set_ring_fingerprint(std::uint64_t fingerprint) noexcept;
 
-  /// Starts with this full view instead of joining (simulated clusters that are `formed`).
+  /// Starts with this full view instead of joining, for simulated clusters.
   void adopt_view(base::time_point now, std::span<const record_ptr> members);
 
-  /// How long a payload may be that is sent to one member by datagram, and to all.
+  /// The longest payload of a datagram to one member, and of a broadcast.
   std::size_t direct_payload_max() const;
   std::size_t broadcast_payload_max() const;
 
-  /// A packet of ours with as much news as fits into `budget` bytes altogether, none if nothing
-  /// does. The news doesn't count as sent: anybody may ask for it, again and again.
+  /// A packet with as many queued updates as fit into `budget` bytes. They don't count as sent,
+  /// since the packet answers a request that can be replayed.
   packet updates_within(std::size_t budget) const;
 
   /// Our own record as it is gossiped now.
   const record_ptr& self() const noexcept;
 
-  /// Calls `visit(const record_ptr&, incarnation, member_state)` for every member known, ourselves
-  /// and tombstones included, in no particular order.
+  /// Calls `visit(record, incarnation, state)` for every known member, ourselves and tombstones
+  /// included, in no particular order.
   using visitor = std::function<void(const record_ptr&, std::uint64_t, member_state)>;
   void for_each_member(const visitor& visit) const;
 
-  /// The row of one name, if known.
+  /// Fills in the row of that name. False if the name is unknown.
   bool find_member(std::string_view name, view_row& row) const;
 
-  /// Present members, ourselves included (not after a leave).
+  /// Whether the member table has that name at that address.
+  bool is_member_at(std::string_view name, const endpoint& address) const noexcept;
+
+  /// Present members, ourselves included unless we have left, are held down or are refused.
   std::size_t present_members() const noexcept;
   std::size_t tombstones() const noexcept;
   std::size_t queued_updates() const noexcept;
-  std::size_t suspicions() const noexcept;
 
-  /// Order-independent digest over (name, epoch, incarnation) of present members.
+  /// Order-independent digest over (name, epoch, incarnation) of the present members.
   std::uint64_t view_digest() const noexcept;
 
-  /// The others declared us failed several times of late, and we stay away for a while; or we are
-  /// no member to them. Our own row says failed, and `failed` and `joined` events about ourselves
-  /// frame the time.
-  bool held_down() const noexcept;
+  /// Whether other members count us as one of them; see the effect standing_changed.
+  lifering::standing standing() const noexcept;
 
-  /// How we stand with the others. It may change with every call.
-  swim::standing standing() const noexcept;
+  /// Whether we are held down or refused. Our own row then says failed, and `failed` and `joined`
+  /// events about ourselves frame that time.
+  bool out_of_ring() const noexcept;
 
-  /// Members to whom one way is closed while the other is open, the latest at the end. Each is seen
-  /// again, with a new time, for as long as it lasts.
-  std::span<const closed_way> closed_ways() const noexcept;
+  /// The latest findings of a blocked protocol. Each is renewed whenever the path is tried again.
+  std::span<const blocked_path> blocked_paths() const noexcept;
 
-  /// Seeds that didn't let us in when they were last asked.
+  /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept;
+
+  /// The other present members, in no particular order. O(members).
+  std::vector<peer_status> peers() const;
 
   /// Lifeguard's score: 0 is healthy.
   unsigned local_health() const noexcept;
-
-  /// Peers heard from lately, and since our own ring changed, by whether their ring fingerprint
-  /// equals ours.
-  struct peer_agreement {
-    std::size_t agreeing = 0;
-    std::size_t differing = 0;
-    std::size_t unheard = 0;  ///< Other present members.
-    base::time_point since;   ///< Since when all of them have agreed; never if they don't.
-  };
-  peer_agreement agreement(base::time_point now) const;
 
   const swim::stats& stats() const noexcept;
   swim::gauges gauges() const noexcept;

@@ -9,7 +9,7 @@
 
 namespace lifering::swim {
 
-/// As it is counted.
+/// The unit of durations in counters and gauges.
 inline std::uint64_t to_microseconds(base::duration value) noexcept {
   return static_cast<std::uint64_t>(
       std::chrono::duration_cast<std::chrono::microseconds>(value).count());
@@ -31,8 +31,8 @@ class round_trip {
     smoothed_ += (measured - smoothed_) / 8;
   }
 
-  /// Smoothed + 4 deviations, at least a tenth of `limit` above the smoothed, so that round trips
-  /// that are all alike leave room; at most `limit`, which it is until something was measured.
+  /// The smoothed round trip plus 4 deviations, or plus a tenth of `limit` if that is more. At most
+  /// `limit`, which is also the timeout before the first sample.
   base::duration timeout(base::duration limit) const noexcept {
     if (!measured_) return limit;
     return std::min(smoothed_ + std::max(4 * deviation_, limit / 10), limit);

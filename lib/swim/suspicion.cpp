@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "base/check.hpp"
 #include "base/integer_log.hpp"
 
 namespace lifering::swim {
@@ -25,14 +24,14 @@ base::duration suspicion_minimum(unsigned multiplier, std::size_t members,
   return interval * multiplier * scale / 1000;
 }
 
-bool suspicion::add(std::string_view name, std::uint64_t epoch, bool refused) {
+bool suspicion::add(const accuser& by) {
   for (auto& known : accusers) {
-    if (known.name != name) continue;
-    if (refused) known.refused = true;
+    if (known.name != by.name) continue;
+    if (by.refused) known.refused = true;
     return false;
   }
   if (accusers.size() >= accusers_max) return false;
-  accusers.push_back({std::string(name), epoch, refused});
+  accusers.push_back(by);
   return true;
 }
 
@@ -46,49 +45,9 @@ bool suspicion::accused_by(std::string_view name) const noexcept {
                      [name](const auto& a) { return a.name == name; });
 }
 
-suspicion* suspicion_set::find(row_id subject) noexcept {
-  const auto found = std::find_if(running_.begin(), running_.end(),
-                                  [subject](const auto& s) { return s.subject == subject; });
-  return found == running_.end() ? nullptr : &*found;
-}
-
-suspicion& suspicion_set::start(row_id subject, base::time_point now) {
-  LIFERING_CHECK(find(subject) == nullptr);
-  suspicion& added = running_.emplace_back();
-  added.subject = subject;
-  added.started = now;
-  added.deadline = base::never;
-  return added;
-}
-
-void suspicion_set::stop(row_id subject) noexcept {
-  if (suspicion* found = find(subject)) {
-    if (found != &running_.back()) *found = std::move(running_.back());
-    running_.pop_back();
-  }
-}
-
-base::time_point suspicion_set::next_deadline() const noexcept {
-  base::time_point next = base::never;
-  for (const auto& s : running_)
-    next = std::min(next, s.deadline);
-  return next;
-}
-
-suspicion* suspicion_set::due(base::time_point now) noexcept {
-  suspicion* first = nullptr;
-  for (auto& s : running_) {
-    if (s.deadline <= now && (!first || s.deadline < first->deadline)) first = &s;
-  }
-  return first;
-}
-
-void suspicion_set::postpone(base::duration by, base::time_point now) noexcept {
-  for (auto& s : running_) {
-    // Not into the future, else what the suspect says until then wouldn't speak for it.
-    s.started = std::min(s.started + by, now);
-    s.deadline += by;
-  }
+bool suspicion::host_vanished() const noexcept {
+  return accusers.size() >= witnesses_max &&
+         std::all_of(accusers.begin(), accusers.end(), [](const auto& a) { return a.unreachable; });
 }
 
 }  // namespace lifering::swim

@@ -46,7 +46,7 @@ decode_error read_update(const pb::Update& from, swim::update& to) {
   if (is_alive) {
     to.accuser.clear();
     to.epoch = to.accuser_epoch = 0;
-    to.refused = false;
+    to.refused = to.unreachable = false;
     to.witnesses = to.failures = 0;
     const auto error = read_record(from.record(), to.subject);
     if (error == decode_error::none) to.incarnation = to.subject->incarnation;
@@ -58,6 +58,7 @@ decode_error read_update(const pb::Update& from, swim::update& to) {
   to.accuser = from.accuser();
   to.accuser_epoch = from.accuser_epoch();
   to.refused = from.refused();
+  to.unreachable = from.unreachable();
   to.witnesses = from.witnesses();
   to.failures = from.failures();
   return decode_error::none;

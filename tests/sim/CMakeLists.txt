@@ -19,9 +19,6 @@ add_library(lifering_sim OBJECT
   network.cpp
   node.cpp
   node_set.cpp
-  paper.cpp
-  paper_lifeguard.cpp
-  paper_swim.cpp
   profile.cpp
   quantity.cpp
   random_scenario.cpp
@@ -94,7 +91,6 @@ set(scenarios
   loss-20
   lossy-receiver
   lossy-senders
-  memberlist-crash
   metadata-lossy
   moved-twice
   no-datagrams
@@ -167,12 +163,7 @@ if(NOT LIFERING_SANITIZE)
       LABELS long)
   endforeach()
 
-  # The papers' tables, a sample of each.
-  foreach(table detection load false-detections lifeguard)
-    lifering_add_test(sim.paper.${table}
-      COMMAND lifering-sim paper ${table} --sample
-      LABELS long)
-  endforeach()
+  
 endif()
 
 # Random scenarios. Sanitizers make a step an order of magnitude slower, so fewer seeds have to do there.

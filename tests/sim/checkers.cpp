@@ -117,7 +117,7 @@ void checkers::check_row(node_id at, node_id subject) {
   }
   if (at == subject) {
     const bool away = cluster_.at(at).stopping();
-    const bool held = cluster_.at(at).machine().held_down();
+    const bool held = cluster_.at(at).machine().out_of_ring();
     if (const auto wrong = broken_self(now, away, held); !wrong.empty()) {
       cluster_.broken.add(at, std::string(wrong));
     }
@@ -142,7 +142,7 @@ void checkers::check_row(node_id at, node_id subject) {
 void checkers::check_sizes(node_id at) {
   const auto& machine = cluster_.at(at).machine();
   const table_sizes sizes{machine.present_members(), machine.tombstones(), machine.queued_updates(),
-                          machine.suspicions(), machine.local_health()};
+                          machine.gauges().suspicions, machine.local_health()};
   const auto wrong = broken_limit(sizes, machine.settings());
   if (!wrong.empty()) cluster_.broken.add(at, std::string(wrong));
 }

@@ -8,7 +8,6 @@
 #include <string_view>
 #include <vector>
 
-#include "sim/paper.hpp"
 #include "sim/random_scenario.hpp"
 #include "sim/report.hpp"
 #include "sim/simulation.hpp"
@@ -19,8 +18,7 @@ namespace {
 
 constexpr char usage[] =
     "lifering-sim run SCENARIO [--seed S] [--json] [--trace] [--mask FAULT]... [--print]\n"
-    "lifering-sim sweep SCENARIO --seeds A..B [--jobs J] [--mask FAULT]... [--verbose]\n"
-    "lifering-sim paper TABLE [--sample] [--seed S] [--jobs J]\n";
+    "lifering-sim sweep SCENARIO --seeds A..B [--jobs J] [--mask FAULT]... [--verbose]\n";
 
 /// A mistake in the command line.
 struct usage_error {
@@ -38,7 +36,6 @@ struct command_line {
   bool trace = false;
   bool print = false;
   bool verbose = false;
-  bool sample = false;
   std::vector<std::string> masked;
 };
 
@@ -82,8 +79,7 @@ command_line parse_command_line(int argc, char** argv) {
       result.print = true;
     } else if (words[i] == "--verbose") {
       result.verbose = true;
-    } else if (words[i] == "--sample") {
-      result.sample = true;
+
     } else {
       throw usage_error{"\"" + words[i] + "\" is no option"};
     }

@@ -42,7 +42,7 @@ void network::send(node_id from, const endpoint& to, std::span<const std::uint8_
     return;
   }
   const passage way = faults_.way(from, target, protocol::datagrams);
-  if (way == passage::dropped) {
+  if (way == passage::dropped || follows_stale_flow(from, target)) {
     ++counters_.cut;
     return;
   }
@@ -60,6 +60,19 @@ void network::send(node_id from, const endpoint& to, std::span<const std::uint8_
     ++counters_.duplicated;
     fly(from, to, datagram, line + second);
   }
+}
+
+void network::make_flows_stale(node_id to, node_id members) {
+  for (node_id from = 1; from <= members; ++from)
+    stale_flows_[{from, to}] = clock_.now();
+}
+
+bool network::follows_stale_flow(node_id from, node_id to) {
+  const auto flow = stale_flows_.find({from, to});
+  if (flow == stale_flows_.end() || clock_.now() - flow->second >= std::chrono::seconds(30))
+    return false;
+  flow->second = clock_.now();
+  return true;
 }
 
 bool network::lost(node_id from, node_id to) {

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <functional>
 #include <lifering/endpoint.hpp>
+#include <map>
 #include <span>
 #include <vector>
 
@@ -75,7 +76,13 @@ class network {
   const network_counters& counters() const noexcept { return counters_; }
   const network_options& options() const noexcept { return options_; }
 
+  /// The router in front of `to` keeps leading the other members' UDP flows to a container that is
+  /// gone. As conntrack does, it forgets a flow only after 30 s without a packet.
+  void make_flows_stale(node_id to, node_id members);
+
  private:
+  bool follows_stale_flow(node_id from, node_id to);
+
   struct flight {
     node_id from = 0;
     endpoint sender;
@@ -95,6 +102,7 @@ class network {
   hosts& hosts_;
   network_options options_;
   base::rng random_;
+  std::map<std::pair<node_id, node_id>, time_point> stale_flows_;  // Their last packets.
   receiver on_receive_;
   refusal on_refusal_;
   network_counters counters_;

@@ -24,6 +24,7 @@ profile wan() {
   timing.suspicion_multiplier = 3;
   timing.gossip_interval = 500ms;
   timing.gossip_peers = 4;
+  timing.tolerated_outage = 12s;
   timing.push_pull_interval = 60s;
   timing.stream_timeout = 30s;
   result.network.latency_min = 20ms;
@@ -38,6 +39,7 @@ profile local() {
   timing.probe_timeout = 80ms;
   timing.suspicion_multiplier = 5;
   timing.gossip_interval = 50ms;
+  timing.tolerated_outage = 1s;
   timing.push_pull_interval = 10s;
   timing.stream_timeout = 5s;
   result.network.latency_min = 20us;
@@ -133,17 +135,7 @@ std::optional<profile> find_profile(std::string_view name) {
   if (name == "lan") return lan();
   if (name == "wan") return wan();
   if (name == "local") return local();
-  if (name == "memberlist") return memberlist();
   return std::nullopt;
-}
-
-bool switch_off(swim::features& parts, std::string_view name) {
-  for (const auto& [known, which] : features) {
-    if (known != name) continue;
-    parts.*which = false;
-    return true;
-  }
-  return false;
 }
 
 bool set_parameter(swim::config& machine, std::string_view name, std::string_view value) {
@@ -163,10 +155,11 @@ bool set_parameter(swim::config& machine, std::string_view name, std::string_vie
   if (name == "push_pull_interval") return assign(timing.push_pull_interval, value);
   if (name == "stream_timeout") return assign(timing.stream_timeout, value, zero::refused);
   if (name == "tombstone_time") return assign(timing.tombstone_time, value, zero::refused);
+  if (name == "tolerated_outage") return assign(timing.tolerated_outage, value);
   if (name == "hold_down") return assign(timing.hold_down, value);
   if (name == "local_health_max") return assign(machine.local_health_max, value);
-  if (name == "suspicions_per_interval")
-    return assign(machine.suspicions_per_interval, value, zero::refused);
+  if (name == "suspicions_per_accuser")
+    return assign(machine.suspicions_per_accuser, value, zero::refused);
   if (name == "leave_acks") return assign(machine.leave_acks, value);
   if (name == "members") return assign(limits.members, value, zero::refused);
   if (name == "tombstones") return assign(limits.tombstones, value, zero::refused);

@@ -29,9 +29,10 @@ struct happening {
     jerk,  ///< Paused again and again: awake for `awake`, asleep for `asleep`.
     block,
     heal,
-    start,      ///< Of members that were absent.
-    restart,    ///< `flag`: at a new address.
-    readdress,  ///< While it runs; `flag`: without its knowing.
+    start,        ///< Of members that were absent.
+    restart,      ///< `flag`: at a new address.
+    readdress,    ///< While it runs; `flag`: without its knowing.
+    stale_flows,  ///< See network::make_flows_stale().
     leave,
     set_weight,
     metadata,
@@ -115,7 +116,7 @@ struct scenario {
   node_set seeds{1};
   std::string profile_name = "lan";
   sim::profile profile{};
-  std::vector<std::string> adjustments;  ///< The lines `set` and `without`, as written.
+  std::vector<std::string> adjustments;  ///< The `set` lines, as written.
   unsigned zones = 0;                    ///< Members are spread over this many.
   base::duration until{};
   std::optional<random_part> random;

@@ -101,6 +101,8 @@ happening read_happening(line_reader& line) {
   } else if (verb == "readdress") {
     simple(kind::readdress);
     result.flag = line.accept("unnoticed");
+  } else if (verb == "stale-flows") {
+    simple(kind::stale_flows);
   } else if (verb == "leave") {
     simple(kind::leave);
   } else if (verb == "weight") {
@@ -317,14 +319,7 @@ void read_setting(const std::string& word, line_reader& line, scenario& to) {
     to.profile.machine.limits.datagram = network.datagram;
   } else if (word == "zones") {
     to.zones = static_cast<unsigned>(line.take_number("number of zones", 1, 1000));
-  } else if (word == "without") {
-    do {
-      const std::string part = line.take_word("a part of the protocol");
-      if (!switch_off(to.profile.machine.parts, part)) {
-        line.fail("\"" + part + "\" is no part that can be switched off");
-      }
-      to.adjustments.push_back("without " + part);
-    } while (!line.empty());
+
   } else if (word == "set") {
     const std::string name = line.take_word("a parameter");
     const std::string value = line.take_word("a value");
@@ -351,7 +346,7 @@ void read_profiles(const std::vector<std::string_view>& lines, scenario& to) {
     to.profile_name = line.take_word("a profile");
     const auto found = find_profile(to.profile_name);
     if (!found) {
-      line.fail("\"" + to.profile_name + "\" is no profile; lan, wan, local and memberlist are");
+      line.fail("\"" + to.profile_name + "\" is no profile; lan, wan and local are");
     }
     to.profile = *found;
     line.finish();
@@ -365,7 +360,7 @@ struct lines_seen {
 
   /// Of two lines that say one thing, one is a mistake.
   void note(const std::string& word, const line_reader& line) {
-    if (word == "set" || word == "without") return;  // each sets another part
+    if (word == "set") return;  // each sets another part
     const auto [before, first] = settings.emplace(word, line.number());
     if (!first) {
       line.fail("\"" + word + "\" was said in line " + std::to_string(before->second) + " already");

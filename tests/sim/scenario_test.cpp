@@ -89,8 +89,7 @@ TEST_CASE("a wrong scenario gets one line with its line number", "[sim][scenario
       {"nodes 3\nuntil 9s\nat 1s broadcast 1 hello", "x:3: the message must be in double quotes"},
       {"nodes 3\nuntil 9s\nat 1s broadcast 1 \"hello", "x:3: a quoted text has no end"},
       {"nodes 3\nuntil 9s\nat 1s heal now", "x:3: \"now\" is one word too many"},
-      {"nodes 3\nuntil 9s\nprofile moon",
-       "x:3: \"moon\" is no profile; lan, wan, local and memberlist are"},
+      {"nodes 3\nuntil 9s\nprofile moon", "x:3: \"moon\" is no profile; lan, wan and local are"},
       {"nodes 3\nuntil 9s\nwithout luck", "x:3: \"luck\" is no part that can be switched off"},
       {"nodes 3\nuntil 9s\nset luck 3", "x:3: \"luck 3\" sets no parameter"},
       {"nodes 3\nuntil 9s\nexpect agree within 5s of 5s",
@@ -126,7 +125,7 @@ TEST_CASE("a parameter that would stop the machine or overflow it is refused", "
       as<std::string>{}, "probe_interval 0s", "probe_timeout 0s", "gossip_interval 0s",
       "stream_timeout 0s", "tombstone_time 0s", "suspicion_multiplier 0", "suspicion_stretch 0",
       "retransmit_multiplier 0", "members 0", "tombstones 0", "streams 0",
-      "suspicions_per_interval 0", "probe_interval 1000h", "suspicion_multiplier 1000001",
+      "suspicions_per_accuser 0", "probe_interval 1000h", "suspicion_multiplier 1000001",
       "members 18446744073709551616", "indirect_probes -1", "probe_interval 0.1ms");
   CHECK(fault_of("nodes 3\nuntil 9s\nset " + text) == "x:3: \"" + text + "\" sets no parameter");
   CHECK(fault_of("nodes 3\nuntil 9s\nset hold_down 0s\nset push_pull_interval 0s\n"

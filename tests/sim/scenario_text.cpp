@@ -94,6 +94,8 @@ std::string to_text(const happening& from) {
       return text.append("restart ").append(who).append(from.flag ? " moved" : "");
     case kind::readdress:
       return text.append("readdress ").append(who).append(from.flag ? " unnoticed" : "");
+    case kind::stale_flows:
+      return text.append("stale-flows ").append(who);
     case kind::leave:
       return text.append("leave ").append(who);
     case kind::set_weight:

@@ -149,6 +149,8 @@ void simulation::happen_to(const happening& what, node_id which) {
       return cluster_.start(which, what.flag);
     case kind::readdress:
       return cluster_.readdress(which, !what.flag);
+    case kind::stale_flows:
+      return cluster_.network.make_flows_stale(which, cluster_.size());
     case kind::leave:
       return cluster_.leave(which);
     case kind::set_weight:
@@ -267,9 +269,9 @@ result simulation::report() {
     observers.insert(item.observer);
   out.false_failures = chronicle_.false_failures().size();
   out.false_failure_observers = observers.size();
-  for (const auto one :
-       {event_kind::joined, event_kind::updated, event_kind::suspected, event_kind::recovered,
-        event_kind::failed, event_kind::left, event_kind::superseded, event_kind::isolated}) {
+  for (const auto one : {event_kind::joined, event_kind::updated, event_kind::suspected,
+                         event_kind::recovered, event_kind::failed, event_kind::left,
+                         event_kind::superseded, event_kind::isolated, event_kind::evicted}) {
     out.events[std::string(to_string(one))] = chronicle_.events(one);
   }
   out.fingerprints_max = chronicle_.distinct_rings_max();

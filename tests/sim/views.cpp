@@ -38,6 +38,7 @@ std::string_view misplaced_event(event_kind kind, std::optional<member_state> be
     case event_kind::superseded:
       return "stopped for a newer life of its name, and there is never one here";
     case event_kind::isolated:
+    case event_kind::evicted:
       return {};
   }
   return "an event of no known kind";
@@ -101,7 +102,7 @@ void views::on_stopped(node_id which) {
 }
 
 void views::on_event(node_id at, const swim::member_changed& what) {
-  if (what.kind == event_kind::isolated) return;
+  if (what.kind == event_kind::isolated || what.kind == event_kind::evicted) return;
   const pooled& known = cluster_.pool.intern(what.subject);
   if (known.node == 0 || known.node > cluster_.size()) {
     cluster_.broken.add(
@@ -151,7 +152,7 @@ void views::follow_self(node_id at) {
   // A member has no event of its own arrival or of its own new epoch.
   state& of_it = nodes_[at];
   const auto& record = cluster_.at(at).machine().self();
-  const bool held_down = cluster_.at(at).machine().held_down();
+  const bool held_down = cluster_.at(at).machine().out_of_ring();
   if (record.get() == of_it.self && held_down == of_it.held_down) return;
   of_it.self = record.get();
   of_it.held_down = held_down;

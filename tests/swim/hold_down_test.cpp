@@ -60,18 +60,18 @@ TEST_CASE("told of a first failure we contradict, told of a second we stay away 
   s.run_for(3s);
   s.hear(1, verdict(s, 1, 1));
   CHECK(s.machine.self()->incarnation == 2);
-  CHECK_FALSE(s.machine.held_down());
+  CHECK_FALSE(s.machine.out_of_ring());
   s.hear(1, verdict(s, 2, 2));
-  CHECK(s.machine.held_down());
+  CHECK(s.machine.out_of_ring());
   CHECK(s.machine.self()->incarnation == 2);
   CHECK(s.count(event_kind::failed, "m0") == 1);
   CHECK(s.state(0) == member_state::failed);
   const auto start = s.now();
   s.run_to(start + 60s - 1ms);
-  CHECK(s.machine.held_down());
+  CHECK(s.machine.out_of_ring());
   CHECK(s.count(event_kind::joined, "m0") == 0);
   s.run_to(start + 60s);
-  CHECK_FALSE(s.machine.held_down());
+  CHECK_FALSE(s.machine.out_of_ring());
   CHECK(s.count(event_kind::joined, "m0") == 1);
   CHECK(s.machine.self()->incarnation == 3);
   CHECK(s.state(0) == member_state::alive);
@@ -83,14 +83,14 @@ TEST_CASE("a verdict that was contradicted already holds nobody down", "[swim][h
   s.hear(1, verdict(s, 1, 1));
   REQUIRE(s.machine.self()->incarnation >= 2);
   s.hear(1, verdict(s, 5, 1));
-  CHECK_FALSE(s.machine.held_down());
+  CHECK_FALSE(s.machine.out_of_ring());
 }
 
 TEST_CASE("held down, we tell who still counts on us that we are away", "[swim][hold]") {
   stage s(5);
   s.run_for(3s);
   s.hear(1, verdict(s, 2, 1));
-  REQUIRE(s.machine.held_down());
+  REQUIRE(s.machine.out_of_ring());
   s.datagrams.clear();
   update doubt = s.suspect(0, 2);
   doubt.epoch = s.machine.self()->epoch;
@@ -110,7 +110,7 @@ TEST_CASE("a change of our own while held down is told at the end, not before", 
   change.metadata = "new";
   s.give(change);
   s.run_for(30s);
-  CHECK(s.machine.held_down());
+  CHECK(s.machine.out_of_ring());
   CHECK(s.mentions(0, update_kind::alive) == 0);
   s.run_for(31s);
   CHECK(s.machine.self()->metadata() == "new");
@@ -122,7 +122,7 @@ TEST_CASE("with hold_down 0 a verdict is contradicted however often it came", "[
   settings.timing.hold_down = 0s;
   stage s(5, settings);
   s.hear(1, verdict(s, 9, 1));
-  CHECK_FALSE(s.machine.held_down());
+  CHECK_FALSE(s.machine.out_of_ring());
   CHECK(s.machine.self()->incarnation == 2);
 }
 
@@ -145,14 +145,14 @@ TEST_CASE("a member that failed twice stays out of all views alike, then comes b
   REQUIRE(v.all_see(8));
   CHECK(v.machine(3).stats().hold_downs == 0);
   fail_once(v, 3);
-  CHECK(v.machine(3).held_down());
+  CHECK(v.machine(3).out_of_ring());
   for (std::size_t i = 0; i < 8; ++i) {
     CHECK(v.state(i, "m4") == member_state::failed);
     CHECK(v.machine(i).present_members() == 7);
     CHECK(v.machine(i).view_digest() == v.machine(0).view_digest());
   }
   v.run_for(40s);
-  CHECK(v.machine(3).held_down());
+  CHECK(v.machine(3).out_of_ring());
   REQUIRE(v.run_until([&] { return v.all_see(8) && v.same_view(); }, 25s));
   for (std::size_t i = 0; i < 8; ++i) {
     if (i == 3) continue;
@@ -166,11 +166,11 @@ TEST_CASE("a relapse while held down starts the time anew, and doubles it", "[sw
   v.form();
   fail_once(v, 3);
   fail_once(v, 3);
-  REQUIRE(v.machine(3).held_down());
+  REQUIRE(v.machine(3).out_of_ring());
   v.run_for(30s);
   fail_once(v, 3);  // nobody sees it fail, as it is away
   v.run_for(80s);
-  CHECK(v.machine(3).held_down());
+  CHECK(v.machine(3).out_of_ring());
   REQUIRE(v.run_until([&] { return v.all_see(8); }, 60s));
 }
 
@@ -183,7 +183,7 @@ TEST_CASE("restarts are no flapping: a life starts without a past", "[swim][hold
     v.restart(3);
     v.join(3, 0);
     REQUIRE(v.run_until([&] { return v.all_see(8) && v.same_view(); }, 3s));
-    CHECK_FALSE(v.machine(3).held_down());
+    CHECK_FALSE(v.machine(3).out_of_ring());
   }
 }
 
@@ -196,7 +196,7 @@ TEST_CASE("a process that is stopped again and again is held down as well", "[sw
     v.thaw(3);
     v.run_for(5s);
   }
-  CHECK(v.machine(3).held_down());
+  CHECK(v.machine(3).out_of_ring());
   for (std::size_t i = 0; i < 8; ++i)
     CHECK(v.state(i, "m4") == member_state::failed);
   REQUIRE(v.run_until([&] { return v.all_see(8) && v.same_view(); }, 65s));

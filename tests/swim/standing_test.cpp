@@ -40,7 +40,7 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   REQUIRE(v.at(4).done.size() == 1);
   CHECK(v.at(4).done.front().error == errc::invalid_address);
   CHECK(v.machine(4).standing() == standing::out);
-  CHECK(v.machine(4).held_down());
+  CHECK(v.machine(4).out_of_ring());
   const auto agrees = [&] { return v.machine(4).view_digest() == v.machine(0).view_digest(); };
   CHECK(agrees());
   CHECK(v.machine(0).present_members() == 4);

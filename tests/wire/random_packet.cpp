@@ -211,6 +211,7 @@ class maker {
     made.accuser = text(swim::name_max);
     made.accuser_epoch = number();
     made.refused = random_.chance(1, 2);
+    made.unreachable = random_.chance(1, 2);
     made.witnesses = number32();
     if (random_.chance(1, 2)) made.failures = number32();
     return made;

@@ -1,32 +1,32 @@
-// Leaving: a goodbye that peers have acknowledged, not one that was merely sent.
+// Leaving: our `left` update rides on pings until enough peers have acknowledged it.
 #pragma once
 
 #include <cstdint>
 #include <system_error>
 #include <vector>
 
-#include "swim/core.hpp"
-#include "swim/membership.hpp"
+#include "swim/local_member.hpp"
+#include "swim/shared_state.hpp"
+#include "swim/stream_sessions.hpp"
 
 namespace lifering::swim {
 
-class farewell {
+class leaver {
  public:
-  farewell(core& shared, membership& members) : shared_(shared), members_(members) {}
+  leaver(shared_state& shared, local_member& local, stream_sessions& streams)
+      : shared_(shared), local_(local), streams_(streams) {}
 
   void leave(const leave_command& asked);
   void cancel(command_id target);
 
-  /// A peer acknowledged a ping of ours; true if it was one that carried the goodbye.
+  /// True if the ack answers a ping that carried our leave.
   bool on_ack(std::uint64_t sequence);
 
-  /// The host of a peer says that nobody listens there: that one won't acknowledge.
-  void on_refused(const endpoint& address);
+  /// The port at this address is closed, so that peer will not acknowledge.
+  void on_port_closed(const endpoint& address);
 
   void advance();
   base::time_point next_deadline() const noexcept;
-
-  bool pending() const noexcept { return pending_; }
 
  private:
   struct notice {
@@ -36,18 +36,20 @@ class farewell {
     bool refused = false;
   };
 
-  std::uint32_t reachable(bool also_in_doubt) const;
-  void tell_some();
+  std::uint32_t reachable(bool with_suspects) const;
+  void notify_peers();
   void finish(std::error_code error);
 
-  core& shared_;
-  membership& members_;
+  shared_state& shared_;
+  local_member& local_;
+  stream_sessions& streams_;
   std::vector<notice> notices_;
   command_id id_{};
   base::time_point deadline_{};
   base::time_point next_try_{};
   std::uint32_t acknowledged_ = 0;
   std::uint32_t wanted_ = 0;
+  unsigned rounds_ = 0;
   bool pending_ = false;
 };
 

@@ -1,56 +1,56 @@
-#include "swim/farewell.hpp"
+#include "swim/leaver.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>
 
 namespace lifering::swim {
 
-void farewell::leave(const leave_command& asked) {
-  if (pending_ || shared_.phase != life_phase::running) {
+void leaver::leave(const leave_command& asked) {
+  if (pending_ || !shared_.running()) {
     shared_.out->push(completed{asked.id, pending_ ? errc::busy : errc::stopped, 0,
                                 pending_ ? "another leave is under way" : "this member has left"});
     return;
   }
-  members_.say_goodbye();
+  local_.announce_leave();
   pending_ = true;
   id_ = asked.id;
   deadline_ = shared_.now + asked.deadline;
-  acknowledged_ = 0;
+  acknowledged_ = rounds_ = 0;
   notices_.clear();
   wanted_ = std::min<std::uint32_t>(shared_.settings.leave_acks, reachable(false));
   if (wanted_ == 0) return finish({});
-  tell_some();
+  notify_peers();
 }
 
-std::uint32_t farewell::reachable(bool also_in_doubt) const {
-  // Who is gone, as its host says, never answers; who is in doubt perhaps.
+std::uint32_t leaver::reachable(bool with_suspects) const {
+  // A peer whose port is closed never answers; a suspect may.
   std::uint32_t count = 0;
   for (const row_id id : shared_.table.others()) {
     const bool refused = std::any_of(notices_.begin(), notices_.end(), [id](const notice& n) {
       return n.to == id && n.refused && !n.acknowledged;
     });
-    const bool well = shared_.table.at(id).state == member_state::alive;
-    if (!refused && (well || also_in_doubt)) ++count;
+    const bool alive = shared_.table.at(id).state == member_state::alive;
+    if (!refused && (alive || with_suspects)) ++count;
   }
   return count;
 }
 
-void farewell::on_refused(const endpoint& address) {
+void leaver::on_port_closed(const endpoint& address) {
   if (!pending_) return;
   for (notice& each : notices_) {
-    if (shared_.table.at(each.to).subject->address == address) each.refused = true;
+    const record_ptr& peer = shared_.table.at(each.to).subject;
+    if (peer && peer->address == address) each.refused = true;
   }
   wanted_ = std::min(wanted_, reachable(false));
   if (acknowledged_ >= wanted_) finish({});
 }
 
-void farewell::tell_some() {
-  // Each time to twice as many as are still missing: those who answered, never again; a dead one
-  // must not hold us up.
+void leaver::notify_peers() {
+  // Twice as many peers as acks are missing, so that a dead peer does not delay the leave.
   const std::size_t fanout = 2 * std::size_t{wanted_ - acknowledged_};
   std::vector<row_id> chosen;
   for (std::size_t draws = 0; chosen.size() < fanout && draws < 8 * fanout; ++draws) {
-    const row_id drawn = shared_.table.random_other(shared_.random);
+    const row_id drawn = shared_.random_peer();
     if (drawn == no_row) break;
     const bool done = std::any_of(notices_.begin(), notices_.end(), [drawn](const notice& n) {
       return n.to == drawn && (n.acknowledged || n.refused);
@@ -58,18 +58,22 @@ void farewell::tell_some() {
     if (done || std::find(chosen.begin(), chosen.end(), drawn) != chosen.end()) continue;
     chosen.push_back(drawn);
   }
+  // UDP may be blocked, so the third round goes over TCP as well.
+  const bool tries_tcp = ++rounds_ == 3;
   for (const row_id to : chosen) {
     const record& peer = *shared_.table.at(to).subject;
     const std::uint64_t sequence = shared_.next_sequence();
-    packet& sent = shared_.datagram(peer.address);
-    sent.ask(sequence, peer.name(), peer.epoch);
-    sent.updates.push_back(shared_.update_of(shared_.self_row));
+    shared_.send_ping(peer, sequence).updates.push_back(shared_.update_of(shared_.self_row));
     notices_.push_back({to, sequence});
+    if (!tries_tcp) continue;
+    streams_.probe(peer, sequence, [this, sequence](const stream_outcome& how) {
+      if (!how.error) on_ack(sequence);
+    });
   }
   next_try_ = shared_.now + shared_.ping_timeout();
 }
 
-bool farewell::on_ack(std::uint64_t sequence) {
+bool leaver::on_ack(std::uint64_t sequence) {
   const auto found = std::find_if(notices_.begin(), notices_.end(),
                                   [sequence](const notice& n) { return n.sequence == sequence; });
   if (found == notices_.end()) return false;
@@ -81,27 +85,27 @@ bool farewell::on_ack(std::uint64_t sequence) {
   return true;
 }
 
-void farewell::cancel(command_id target) {
+void leaver::cancel(command_id target) {
   if (pending_ && id_ == target) finish(errc::canceled);
 }
 
-void farewell::advance() {
+void leaver::advance() {
   if (!pending_) return;
   if (deadline_ <= shared_.now) return finish(errc::timed_out);
   if (next_try_ > shared_.now) return;
-  // Who has left or failed meanwhile won't answer. Who is in doubt may.
+  // Peers that have left or failed meanwhile will not answer.
   wanted_ = std::min(wanted_, reachable(true));
   if (acknowledged_ >= wanted_) return finish({});
-  tell_some();
+  notify_peers();
 }
 
-void farewell::finish(std::error_code error) {
+void leaver::finish(std::error_code error) {
   pending_ = false;
-  shared_.phase = life_phase::gone;
+  shared_.state = run_state::left;
   shared_.out->push(completed{id_, error, acknowledged_, ""});
 }
 
-base::time_point farewell::next_deadline() const noexcept {
+base::time_point leaver::next_deadline() const noexcept {
   return pending_ ? std::min(deadline_, next_try_) : base::never;
 }
 

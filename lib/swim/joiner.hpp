@@ -1,0 +1,100 @@
+// Joining through seeds, and reconnecting to seeds and failed members for ever at a bounded rate,
+// so that a member that starts before its seeds, or is partitioned from its peers, finds them.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <system_error>
+#include <vector>
+
+#include "swim/anti_entropy.hpp"
+#include "swim/shared_state.hpp"
+#include "swim/stream_sessions.hpp"
+
+namespace lifering::swim {
+
+/// A join under way.
+struct join_attempt {
+  command_id id{};
+  base::time_point deadline{};
+  std::vector<endpoint> untried;
+  std::vector<endpoint> busy;             ///< Were busy or slow; tried again at `retry_at`.
+  std::vector<endpoint> refused_streams;  ///< One entry per refused connection.
+  base::time_point retry_at{};
+  unsigned retries = 0;
+  std::size_t resolving = 0;
+  std::vector<endpoint> trying;
+  base::time_point introduce_at{};
+  bool introduced = false;
+  std::error_code refused;
+  std::string lookups;  ///< Sentences on why seeds have no addresses.
+  std::string answers;  ///< Sentences on why addresses did not admit us.
+};
+
+class joiner {
+ public:
+  joiner(shared_state& shared, local_member& local, stream_sessions& streams, anti_entropy& views);
+
+  void join(const join_command& asked);
+  void cancel(command_id target);
+  void on_resolved(const seed_resolved& answer);
+
+  /// A member's view equals ours: a pending join is complete.
+  void on_agreement();
+
+  /// The seeds whose last attempt failed.
+  const std::vector<seed_report>& reports() const noexcept { return reports_; }
+
+  /// Whether the pending join has sent a view_compare to this address.
+  bool awaits_answer_from(const endpoint& address) const noexcept;
+
+  void advance();
+  base::time_point next_deadline() const noexcept;
+
+  /// Resets the backoff of reconnecting, after a member has failed or our address has changed.
+  void reconnect_soon() noexcept;
+
+  /// The UDP port at this address is closed.
+  void on_port_closed(const endpoint& address);
+
+  /// Completes a pending join with this error, and forgets the seeds.
+  void stop(std::error_code error, const std::string& detail = {});
+
+ private:
+  void try_more();
+  void advance_join();
+  base::time_point next_introduction() const noexcept;
+  void retry_later(const endpoint& address);
+  bool fall_back_to_datagrams(const endpoint& address);
+  void try_address(const endpoint& address);
+  void on_tried(const endpoint& address, const stream_outcome& how);
+  void introduce();
+  static void append(std::string& to, const std::string& what);
+  void report(const std::string& seed, const std::string& why);
+  void report(const endpoint& address, const stream_outcome& how);
+  void reconnect_to(const endpoint& address, bool join);
+  void finish(std::error_code error, std::uint32_t contacted);
+  void reconnect();
+  base::duration pause();
+
+  shared_state& shared_;
+  local_member& local_;
+  stream_sessions& streams_;
+  anti_entropy& anti_entropy_;
+  std::vector<std::string> seeds_;
+  std::optional<join_attempt> joining_;
+  std::size_t next_seed_ = 0;
+  unsigned backoff_ = 0;  ///< How often the pause between reconnects has doubled.
+  bool missing_ = false;  ///< At the last reconnect a member was failed, or we were alone.
+  base::time_point next_reconnect_;
+  std::vector<seed_report> reports_;
+  std::size_t lookups_pending_ = 0;  ///< Seeds that reconnect() is having resolved.
+
+  /// Many, so that dead addresses in a seed list do not delay a join.
+  static constexpr std::size_t parallel_tries = 32;
+  static constexpr std::size_t seeds_per_reconnect_max = 8;
+  static constexpr std::size_t reports_max = 16;
+};
+
+}  // namespace lifering::swim
