@@ -20,6 +20,12 @@ option(LIFERING_INSTALL "Generate the install rules" ${PROJECT_IS_TOP_LEVEL})
 option(LIFERING_WERROR "Turn warnings into errors; for lifering's own developers" OFF)
 set(LIFERING_SANITIZE "" CACHE STRING "Sanitizers for all of lifering, as -fsanitize takes them")
 
+# The files of a target are compiled as one, which takes a quarter of the time. A parent project's targets aren't affected.
+if(NOT DEFINED CMAKE_UNITY_BUILD)
+  set(CMAKE_UNITY_BUILD ON)
+endif()
+set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
+
 # A parent project's find modules must not replace ours.
 set(CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
 include(GNUInstallDirs)

@@ -32,9 +32,7 @@ configure() {
   cmake -G Ninja -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 "-D CMAKE_PREFIX_PATH=$work/prefix;$env" "$@"
 }
 
-# The quickest build: unoptimized, and each floor as one file.
-configure -S "$here/../.." -B library -D CMAKE_UNITY_BUILD=ON -D CMAKE_UNITY_BUILD_BATCH_SIZE=0 \
-  -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_TESTS=ON -D LIFERING_TESTS=wire
+configure -S "$here/../.." -B library -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_TESTS=ON -D LIFERING_TESTS=wire
 cmake --build library --target lifering lifering-compat wire_allocation_test
 library/tests/wire/wire_allocation_test
 cmake --install library --prefix "$work/prefix" >/dev/null

@@ -8,3 +8,6 @@ foreach(package Asio sodium xxhash Protobuf spdlog)
 endforeach()
 add_library(Asio::asio INTERFACE IMPORTED GLOBAL)
 target_compile_definitions(Asio::asio INTERFACE ASIO_STANDALONE ASIO_NO_DEPRECATED ASIO_NO_EXCEPTIONS)
+
+# -ffast-math changes results only in optimized code. The rest of the library stays quick to build.
+cmake_language(DEFER CALL target_compile_options lifering_compat PRIVATE -O1)
