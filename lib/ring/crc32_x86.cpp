@@ -20,8 +20,14 @@
 #include "ring/crc32_table.hpp"
 
 #define LIFERING_TARGET_FOLD __attribute__((target("pclmul,ssse3,sse4.1")))
+// Clang 18 to 21 count 512-bit registers as a feature of their own, which a build may switch off.
+#if defined(__clang__) && __clang_major__ >= 18 && __clang_major__ <= 21
+#define LIFERING_TARGET_WIDE \
+  __attribute__((target("pclmul,ssse3,sse4.1,avx512f,avx512vl,evex512,vpclmulqdq")))
+#else
 #define LIFERING_TARGET_WIDE \
   __attribute__((target("pclmul,ssse3,sse4.1,avx512f,avx512vl,vpclmulqdq")))
+#endif
 #define LIFERING_INLINE __attribute__((always_inline)) inline
 
 namespace lifering::ring_detail {
