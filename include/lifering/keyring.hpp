@@ -28,11 +28,11 @@ namespace wire {
 class keyring;
 }
 
-/// What is sent and what is taken. A running cluster goes from one to the next node by node, in
-/// this order or back, once all nodes have the key; neighbours understand each other.
+/// Whether packets are sealed, and whether plain ones are accepted. Adjacent modes understand each
+/// other, so a running cluster can move through them member by member once all have the key.
 enum class seal_mode : std::uint8_t {
   off,      ///< Sends plain; takes plain, and sealed if a key opens it.
-  accept,   ///< Sends sealed; takes both. Protects nothing yet: a step on the way.
+  accept,   ///< Sends sealed; takes both. A step of a rollout, which protects nothing yet.
   require,  ///< Sends sealed; takes sealed only.
 };
 
@@ -64,11 +64,11 @@ class LIFERING_API keyring {
   keyring(const keyring&) = delete;
   keyring& operator=(const keyring&) = delete;
 
-  // Each of these says in one sentence why nothing changed, or nothing. throw_if() makes an
-  // exception of it.
+  // Each function below returns nothing on success; otherwise nothing has changed, and the problem
+  // says why in one sentence. throw_if() turns it into an exception.
 
-  /// One more key, as 64 hexadecimal digits or 44 characters of base64. It opens; it seals only if
-  /// it is the first. The sentence doesn't repeat the text.
+  /// Adds a key, given as 64 hexadecimal digits or 44 characters of base64. Every key opens
+  /// packets; only the first seals them. A problem never repeats the text.
   [[nodiscard]] std::optional<problem> add(std::string_view key);
 
   /// The keys of a file that aren't held yet, all or none: one a line, in hexadecimal or base64;
@@ -82,7 +82,7 @@ class LIFERING_API keyring {
   /// Forgets a key that doesn't seal, or the last one in mode `off`.
   [[nodiscard]] std::optional<problem> remove(std::string_view id);
 
-  /// Needs a key, but for `off`.
+  /// Changes the mode. `accept` and `require` need at least one key.
   [[nodiscard]] std::optional<problem> set_mode(seal_mode mode);
 
   seal_mode mode() const;
@@ -102,7 +102,7 @@ inline constexpr std::size_t key_text_size = 44;
 /// stored.
 LIFERING_API void generate_key(std::span<char, key_text_size> text);
 
-/// Overwrites a secret, which the compiler doesn't leave out.
+/// Overwrites a secret with zeros; the compiler can't optimise that away.
 LIFERING_API void wipe(std::span<char> secret) noexcept;
 
 }  // namespace lifering

@@ -38,9 +38,8 @@ namespace lifering {
 
 /// One connection: bytes both ways, reliably and in order. Over sockets this is TCP.
 ///
-/// Held by shared_ptr, and let go of after close(). There is at most one read and one write under
-/// way. The library has a deadline for the whole life of each stream and closes it then; a
-/// transport needs no timers.
+/// The library releases its pointer after close(). At most one read and one write are pending. The
+/// library closes each stream at a deadline of its own, so a transport needs no timers.
 class LIFERING_API transport_stream {
  public:
   /// The end of a read or write: what went wrong, and how many bytes went. To be called once; later
@@ -55,8 +54,8 @@ class LIFERING_API transport_stream {
   /// meanwhile.
   virtual void async_read_some(std::span<std::uint8_t> into, completion done) = 0;
 
-  /// Writes all of it. To complete late is how a transport slows the library down. `bytes` stays
-  /// valid as long as `into`.
+  /// Writes all the bytes; completing late applies backpressure. `bytes` stays valid until the
+  /// completion was called or destroyed.
   virtual void async_write(std::span<const std::uint8_t> bytes, completion done) = 0;
 
   /// Nothing more will be written: the peer reads an orderly end after the bytes that were.
@@ -66,21 +65,20 @@ class LIFERING_API transport_stream {
   virtual void close() = 0;
 };
 
-/// What a member's packets travel over. One object serves one cluster object.
+/// Carries a member's datagrams and streams. One transport serves one cluster object.
 class LIFERING_API transport {
  public:
-  /// What a transport tells the library. Calls after close() do nothing.
+  /// The callbacks by which a transport reports to the library. Calls after close() do nothing.
   class LIFERING_API listener {
    public:
     virtual ~listener() = default;
 
-    /// A datagram from the member at `from`, which is what it calls its own address and where a
-    /// reply goes. What comes faster than it is read is dropped beyond 4 MiB, and counted.
+    /// A datagram has arrived; replies go to `from`. Beyond a backlog of 4 MiB datagrams are
+    /// dropped and counted.
     virtual void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) = 0;
 
-    /// Certain knowledge that no process serves `peer` any more, as ICMP's "port unreachable" gives
-    /// it: a reason to look sooner, not a verdict. A transport without such knowledge never calls
-    /// this, and silence will do.
+    /// No process listens at `peer`, as ICMP's "port unreachable" reports. It speeds up failure
+    /// detection; a transport that can't know this never calls it.
     virtual void peer_refused(const endpoint& peer) = 0;
 
     /// A peer has opened a stream. `from` is counted against `limits.streams_per_source`; its port
@@ -107,11 +105,11 @@ class LIFERING_API transport {
   /// evidence that we, not the peer, are unwell; every error is counted.
   virtual std::error_code send(const endpoint& to, std::span<const std::uint8_t> bytes) = 0;
 
-  /// Called after the last send() of each turn, for transports that gather.
+  /// Called after the last send() of a batch, for transports that buffer.
   virtual void flush() {}
 
-  /// Opens a stream to the member at `to`. connection_refused, host_unreachable and the like become
-  /// errc::unreachable above. One that takes longer than its deadline is given up without a word.
+  /// Opens a stream to the member at `to`. connection_refused, host_unreachable and the like are
+  /// reported as errc::unreachable. The transport isn't told when the library stops waiting.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
   /// The member stops: the last call. Called once for each open() without a problem, after every

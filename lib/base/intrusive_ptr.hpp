@@ -1,4 +1,4 @@
-// Shared ownership of things that count their owners themselves.
+// A smart pointer to objects that hold their own reference count.
 #pragma once
 
 #include <atomic>
@@ -8,9 +8,8 @@
 
 namespace lifering::base {
 
-/// As std::shared_ptr, and half as large: the count is in the object, so there is none beside it.
-/// `add_owner(const T*)` and `remove_owner(const T*)`, found by argument, count; the latter
-/// destroys the object with its last owner. As safe to use from several threads as these are.
+/// As boost::intrusive_ptr. It calls `add_owner(const T*)` and `remove_owner(const T*)`, found by
+/// argument-dependent lookup; the latter destroys the object with its last owner.
 template <class T>
 class intrusive_ptr {
  public:
@@ -42,11 +41,11 @@ class intrusive_ptr {
   T* object_ = nullptr;
 };
 
-/// How many own the object that this is in, from any thread.
+/// An atomic reference count.
 class owner_count {
  public:
   void add() noexcept { owners_.fetch_add(1, std::memory_order_relaxed); }
-  /// Whether that was the last.
+  /// Returns whether the last owner has gone.
   bool remove() noexcept { return owners_.fetch_sub(1, std::memory_order_acq_rel) == 1; }
   std::uint32_t value() const noexcept { return owners_.load(std::memory_order_relaxed); }
 

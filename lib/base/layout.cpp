@@ -1,4 +1,4 @@
-// What a program refers to that sees the standard library's types as this library does.
+// A symbol whose name encodes the standard library's layout, so that a mismatch fails to link.
 #include <lifering/config.hpp>
 
 const char lifering::needs_a_lifering::LIFERING_LAYOUT = 0;

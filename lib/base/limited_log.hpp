@@ -1,4 +1,4 @@
-// A logger for what strangers can cause: each kind of line comes a bounded number of times.
+// A rate-limited logger, for lines that anybody on the network can provoke.
 #pragma once
 
 #include <array>
@@ -13,9 +13,8 @@
 
 namespace lifering::base {
 
-/// `Kind` is an enumeration that ends with `count_`. Of each kind the first line is written, and
-/// after it one in every pause, which says how many were left out. A copy of what it is given; not
-/// thread-safe.
+/// Writes at most one line of each `Kind` in each `pause`, and says how many were suppressed.
+/// `Kind` is an enumeration that ends with `count_`. Not thread-safe.
 template <class Kind>
 class limited_log {
  public:

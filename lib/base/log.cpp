@@ -30,7 +30,7 @@ spdlog::level::level_enum to_spdlog(log_level level) noexcept {
 }  // namespace
 
 log_sink stderr_sink(const std::string& name) {
-  struct lazy {  // Most members have little to say.
+  struct lazy {  // The logger is made with the first line; many members never write one.
     explicit lazy(std::string as) : name(std::move(as)) {}
     std::string name;
     std::once_flag once;

@@ -1,5 +1,4 @@
-// Logging of the shell: a sink with a level, handed down explicitly. The pure floors don't log;
-// they count and report effects.
+// A logger that is passed down explicitly. swim, wire and ring don't log.
 #pragma once
 
 #include <lifering/options.hpp>
@@ -15,8 +14,8 @@ namespace lifering::base {
 /// its own; nothing is registered globally.
 log_sink stderr_sink(const std::string& name);
 
-/// A sink and a threshold. Each call makes one line, whatever bytes a stranger has put into it.
-/// Copies share the sink. Calls on one sink must not overlap: the shell logs from its strand only.
+/// A sink and a threshold. Control bytes are escaped, so each call makes exactly one line. Copies
+/// share the sink, and calls on one sink must not overlap.
 class logger {
  public:
   logger() = default;
@@ -28,7 +27,7 @@ class logger {
     if (!enabled(level)) return;
     try {
       sink_(level, in_one_line(line));
-    } catch (...) {  // The line is lost. Where could it be said?
+    } catch (...) {  // The sink has failed, and there is nowhere else to report that.
     }
   }
 

@@ -1,7 +1,8 @@
-// Things to work with for a moment, which all who need one take in turns.
+// Temporary buffers, borrowed from a pool that the whole process shares.
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <memory>
 #include <mutex>
 #include <utility>
@@ -9,11 +10,10 @@
 
 namespace lifering::base {
 
-/// A T for as long as this lives: one that lies idle, as its last user left it but cleared if it
-/// can be, or else a new one. Buffers that are warm once serve all members of a process, so there
-/// are as many as are in use at one moment and not as there are members.
+/// Borrows a T from the pool, or makes one; the destructor calls its clear(), if it has one, and
+/// returns it. So a process with many members needs only as many buffers as are in use at once.
 ///
-/// Any thread may take one and any other give it back; what is in between belongs to one alone.
+/// The pool is thread-safe; a borrowed object is not.
 template <class T>
 class scratch {
  public:
@@ -26,23 +26,23 @@ class scratch {
   T* operator->() const noexcept { return object_.get(); }
 
  private:
-  /// More than that are rarely in use at once, and are made anew.
+  /// The pool keeps this many objects; further ones are destroyed.
   static constexpr std::size_t idle_max = 16;
 
-  struct shelf {
-    shelf() { idle.reserve(idle_max); }
+  struct pool {
+    pool() { idle.reserve(idle_max); }
     std::mutex mutex;
     std::vector<std::unique_ptr<T>> idle;
   };
 
-  /// Never destroyed: what is static in an application may still work after it would have been.
-  static shelf& the_shelf() {
-    static auto* const one = new shelf;
+  /// Never destroyed, because a static cluster object of the application may outlive other statics.
+  static pool& shared_pool() {
+    static auto* const one = new pool;
     return *one;
   }
 
   static std::unique_ptr<T> take() {
-    auto& from = the_shelf();
+    auto& from = shared_pool();
     {
       const std::lock_guard lock(from.mutex);
       if (!from.idle.empty()) {
@@ -56,12 +56,24 @@ class scratch {
 
   void give_back() noexcept {
     if constexpr (requires(T & object) { object.clear(); }) object_->clear();
-    auto& to = the_shelf();
+    auto& to = shared_pool();
     const std::lock_guard lock(to.mutex);
     if (to.idle.size() < idle_max) to.idle.push_back(std::move(object_));
   }
 
   std::unique_ptr<T> object_;
+};
+
+/// Bytes for use as `scratch<byte_buffer>`.
+struct byte_buffer {
+  std::vector<std::uint8_t> bytes;
+
+  /// Keeps the storage, unless it has grown beyond the largest datagram.
+  void clear() {
+    constexpr std::size_t kept_max = std::size_t{64} << 10;
+    if (bytes.capacity() > kept_max) bytes = std::vector<std::uint8_t>();
+    bytes.clear();
+  }
 };
 
 }  // namespace lifering::base

@@ -86,7 +86,7 @@ std::optional<problem> read_secret_file(const std::string& path, std::size_t siz
   struct stat about = {};
   if (source.descriptor() < 0 || ::fstat(source.descriptor(), &about) != 0) return unreadable(path);
   if (auto found = check_access(path, about)) return found;
-  secret_text text(size_max + 1);  // One more, to see that there is more.
+  secret_text text(size_max + 1);  // One byte more reveals a file that is too long.
   std::size_t size = 0;
   while (size <= size_max) {
     const auto got = ::read(source.descriptor(), text.data() + size, size_max + 1 - size);

@@ -31,10 +31,9 @@ class secret_text {
   std::size_t size_ = 0;
 };
 
-/// Reads a regular file of at most `size_max` bytes into `out`. Refused is a file that anybody but
-/// its owner may read or write, and one that belongs neither to us nor to root. What is checked is
-/// the open file, so that it can't be exchanged in between. The problem names the path, never what
-/// is in the file.
+/// Reads a regular file of at most `size_max` bytes. It must belong to us or to root and be closed
+/// to group and others; this is checked after opening, so the file can't be swapped in between. A
+/// problem names the path, never the content.
 std::optional<problem> read_secret_file(const std::string& path, std::size_t size_max,
                                         secret_text& out);
 

@@ -1,4 +1,4 @@
-// An index by hash of things that stand in numbered slots.
+// A hash index over the elements of an array that the caller owns. A slot is an array position.
 #pragma once
 
 #include <cstddef>
@@ -10,86 +10,85 @@
 
 namespace lifering::base {
 
-/// Finds the numbers of slots by a 64-bit hash of what stands in them: open addressing, linear, at
-/// most seven eighths full. It keeps the numbers with 8 bits of the hash each, 5 to 9 bytes a slot,
-/// so it asks back for what is in a slot: `is(slot)` whether it is the one that is looked for,
-/// `hash_of(slot)` for its hash. Of others that it passes, `is` is asked about one in 256.
+/// Open addressing with linear probing, at most seven eighths full. A bucket holds a slot and 8
+/// bits of its hash: 5 to 9 bytes an element, where std::unordered_map takes 40. The caller
+/// supplies `is(slot)`, whether that element is the one sought, and `hash_of(slot)`.
 ///
 /// Not thread-safe.
 class slot_index {
  public:
   static constexpr std::uint32_t none = ~std::uint32_t{0};
 
-  /// Slots have lower numbers.
+  /// All slots are below this.
   static constexpr std::uint32_t slots_max = (std::uint32_t{1} << 24) - 1;
 
   /// The slot, or `none`. O(1).
   template <class Is>
   std::uint32_t find(std::uint64_t hash, Is is) const {
-    if (places_.empty()) return none;
+    if (buckets_.empty()) return none;
     const std::uint32_t tag = tag_of(hash);
-    for (std::size_t at = home(hash); places_[at] != none; at = next(at)) {
-      const std::uint32_t slot = places_[at] & slot_mask;
-      if ((places_[at] & ~slot_mask) == tag && is(slot)) return slot;
+    for (std::size_t at = home(hash); buckets_[at] != none; at = next(at)) {
+      const std::uint32_t slot = buckets_[at] & slot_mask;
+      if ((buckets_[at] & ~slot_mask) == tag && is(slot)) return slot;
     }
     return none;
   }
 
-  /// Adds a slot whose content stands there already and isn't in the index.
+  /// Adds a slot that isn't indexed yet. Its element must be in the array already.
   template <class HashOf>
   void insert(std::uint32_t slot, HashOf hash_of) {
     LIFERING_CHECK(slot < slots_max);
     ++size_;
-    if (size_ * 8 > places_.size() * 7) grow(hash_of);
+    if (size_ * 8 > buckets_.size() * 7) grow(hash_of);
     link(hash_of(slot), slot);
   }
 
-  /// Takes a slot out, whose content stands there still. Without tombstones (Knuth, volume 3,
-  /// algorithm 6.4R): the gap is closed with the next entry of the run that may stand there.
+  /// Removes a slot whose element is still in the array. Later entries are shifted back into the
+  /// gap (Knuth, volume 3, algorithm 6.4R).
   template <class HashOf>
   void erase(std::uint32_t slot, HashOf hash_of) {
     std::size_t gap = home(hash_of(slot));
-    while ((places_[gap] & slot_mask) != slot)
+    while ((buckets_[gap] & slot_mask) != slot)
       gap = next(gap);
-    const std::size_t mask = places_.size() - 1;
-    for (std::size_t at = next(gap); places_[at] != none; at = next(at)) {
-      const std::size_t wanted = home(hash_of(places_[at] & slot_mask));
+    const std::size_t mask = buckets_.size() - 1;
+    for (std::size_t at = next(gap); buckets_[at] != none; at = next(at)) {
+      const std::size_t wanted = home(hash_of(buckets_[at] & slot_mask));
       if (((at - wanted) & mask) < ((at - gap) & mask)) continue;
-      places_[gap] = places_[at];
+      buckets_[gap] = buckets_[at];
       gap = at;
     }
-    places_[gap] = none;
+    buckets_[gap] = none;
     --size_;
   }
 
  private:
   static constexpr std::uint32_t slot_mask = slots_max;
 
-  std::size_t home(std::uint64_t hash) const noexcept { return hash & (places_.size() - 1); }
-  std::size_t next(std::size_t at) const noexcept { return (at + 1) & (places_.size() - 1); }
+  std::size_t home(std::uint64_t hash) const noexcept { return hash & (buckets_.size() - 1); }
+  std::size_t next(std::size_t at) const noexcept { return (at + 1) & (buckets_.size() - 1); }
 
-  /// The high bits, which say nothing about its home.
+  /// The hash's top 8 bits, which are independent of the home bucket.
   static std::uint32_t tag_of(std::uint64_t hash) noexcept {
     return static_cast<std::uint32_t>(hash >> 32U) & ~slot_mask;
   }
 
   void link(std::uint64_t hash, std::uint32_t slot) {
     std::size_t at = home(hash);
-    while (places_[at] != none)
+    while (buckets_[at] != none)
       at = next(at);
-    places_[at] = tag_of(hash) | slot;
+    buckets_[at] = tag_of(hash) | slot;
   }
 
   template <class HashOf>
   void grow(HashOf hash_of) {
-    const std::vector<std::uint32_t> before = std::move(places_);
-    places_ = std::vector<std::uint32_t>(before.empty() ? 16 : before.size() * 2, none);
-    for (const std::uint32_t place : before) {
-      if (place != none) link(hash_of(place & slot_mask), place & slot_mask);
+    const std::vector<std::uint32_t> before = std::move(buckets_);
+    buckets_ = std::vector<std::uint32_t>(before.empty() ? 16 : before.size() * 2, none);
+    for (const std::uint32_t bucket : before) {
+      if (bucket != none) link(hash_of(bucket & slot_mask), bucket & slot_mask);
     }
   }
 
-  std::vector<std::uint32_t> places_;  // A power of two of them: a slot's number below its tag.
+  std::vector<std::uint32_t> buckets_;  // A power of two of them, each `tag | slot`.
   std::size_t size_ = 0;
 };
 

@@ -1,11 +1,11 @@
-// A list through things that stand in numbered slots.
+// An intrusive doubly linked list over array elements, linked by position (slot), not by pointer.
 #pragma once
 
 #include <limits>
 
 namespace lifering::base {
 
-/// A slot's neighbours, kept by what stands in it.
+/// The links that each element holds.
 template <class Slot>
 struct slot_links {
   static constexpr Slot none = std::numeric_limits<Slot>::max();
@@ -14,8 +14,7 @@ struct slot_links {
   Slot after = none;
 };
 
-/// Keeps its two ends alone, so it asks back for the rest: `links_of(slot)` is a reference to the
-/// slot's links. All is O(1).
+/// Holds only the two ends; `links_of(slot)` must return a reference to that element's links. O(1).
 ///
 /// Not thread-safe.
 template <class Slot>
@@ -23,7 +22,6 @@ class slot_list {
  public:
   static constexpr Slot none = slot_links<Slot>::none;
 
-  Slot front() const noexcept { return front_; }
   Slot back() const noexcept { return back_; }
 
   template <class LinksOf>
@@ -31,13 +29,6 @@ class slot_list {
     links_of(slot) = {none, front_};
     (front_ == none ? back_ : links_of(front_).before) = slot;
     front_ = slot;
-  }
-
-  template <class LinksOf>
-  void push_back(Slot slot, LinksOf links_of) noexcept {
-    links_of(slot) = {back_, none};
-    (back_ == none ? front_ : links_of(back_).after) = slot;
-    back_ = slot;
   }
 
   template <class LinksOf>

@@ -1,4 +1,4 @@
-// Text for people: values that no bytes in them can disguise.
+// Escaping of untrusted bytes for error messages and logs.
 #pragma once
 
 #include <string>
@@ -10,10 +10,10 @@ namespace lifering::base {
 /// and after 64 bytes only how many there are. For sentences and logs, not for machines.
 std::string quoted(std::string_view text);
 
-/// The same without a word on how many bytes there are, for sentences that say so themselves.
+/// As quoted(), without the length of a text that was cut.
 std::string quoted_start(std::string_view text);
 
-/// The text in one line: control bytes as \xHH, whatever else there is as it is.
+/// The text with control bytes written as \xHH.
 std::string in_one_line(std::string_view text);
 
 }  // namespace lifering::base

@@ -1,5 +1,4 @@
-// The time types of the pure floors. There is no now(): time is an argument, so that a simulator
-// can be the clock.
+// Time types without a now(): time is always an argument, so that a simulator can be the clock.
 #pragma once
 
 #include <chrono>
@@ -9,7 +8,7 @@ namespace lifering::base {
 
 using duration = std::chrono::nanoseconds;
 
-/// A monotonic clock that only a caller can read. Its epoch means nothing.
+/// The clock type of time_point. Its epoch means nothing.
 struct monotonic_clock {
   using duration = base::duration;
   using rep = duration::rep;

@@ -34,30 +34,4 @@ constexpr wide multiply(std::uint64_t a, std::uint64_t b, std::uint64_t plus = 0
 #endif
 }
 
-/// over / under, rounded down, digit by digit. The quotient must fit.
-constexpr std::uint64_t divide_digits(const wide& over, std::uint64_t under) noexcept {
-  std::uint64_t quotient = 0;
-  std::uint64_t rest = over.high;  // Less than `under`, as the quotient fits.
-  for (unsigned digit = 64; digit-- > 0;) {
-    const bool carry = rest >> 63 != 0;
-    rest = (rest << 1) | ((over.low >> digit) & 1);
-    quotient <<= 1;
-    if (carry || rest >= under) {
-      rest -= under;
-      quotient |= 1;
-    }
-  }
-  return quotient;
-}
-
-/// over / under, rounded down. The quotient must fit.
-constexpr std::uint64_t divide(const wide& over, std::uint64_t under) noexcept {
-#if defined(__SIZEOF_INT128__)
-  __extension__ using number = unsigned __int128;
-  return static_cast<std::uint64_t>(((number{over.high} << 64) | over.low) / under);
-#else
-  return divide_digits(over, under);
-#endif
-}
-
 }  // namespace lifering::base

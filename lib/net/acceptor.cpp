@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "net/address.hpp"
-#include "net/close_on_exec.hpp"
 #include "net/tcp_connection.hpp"
 
 namespace lifering::net {
@@ -50,9 +49,9 @@ std::error_code acceptor::accept_one() {
   io::tcp_socket socket = listening_.accept(error);
   if (error == asio::error::connection_aborted) return {};
   if (error) return error;
-  close_on_exec(socket);
+  io::close_on_exec(socket);
   const auto from = socket.remote_endpoint(error);
-  if (error) return {};  // Gone already.
+  if (error) return {};  // The peer has closed already.
   accepted_(std::make_unique<tcp_connection>(std::move(socket), pending_), from_asio(from));
   return listening_.is_open() ? std::error_code() : asio::error::operation_aborted;
 }
@@ -62,7 +61,7 @@ void acceptor::pause(std::error_code why) {
   failed_(why);
   // The connection still waits in the kernel's queue, so trying at once would spin.
   pause_.expires_after(std::chrono::milliseconds(100));
-  pause_.async_wait([this, token = pending_.begin()](std::error_code) {
+  pending_.wait(pause_, [this] {
     if (listening_.is_open()) accept_next();
   });
 }

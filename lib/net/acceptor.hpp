@@ -1,5 +1,4 @@
-// Takes the connections that peers make. Running out of descriptors or memory makes it pause, never
-// end.
+// Accepts TCP connections. Running out of descriptors or memory makes it pause, never stop.
 #pragma once
 
 #include <functional>
@@ -18,8 +17,7 @@ class acceptor {
  public:
   using handler = std::function<void(std::unique_ptr<connection>, const endpoint& from)>;
 
-  /// Of the connections that wait, so many are taken in one turn: where a loop has much to do, a
-  /// crowd would wait for as many turns.
+  /// Connections accepted in one turn of the event loop; one a turn is too slow on a busy loop.
   static constexpr int per_turn = 16;
 
   /// Takes a socket that listens. `accepted` and `failed` are called on its executor.

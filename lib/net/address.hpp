@@ -1,5 +1,5 @@
-// Endpoints to Asio's and back. Everything above the sockets sees the canonical form alone: an IPv4
-// address that came in through a dual-stack socket is the IPv4 address.
+// Conversion between our endpoints and Asio's. An IPv4 peer of a dual-stack socket gets its plain
+// IPv4 address.
 #pragma once
 
 #include <algorithm>
@@ -10,14 +10,21 @@
 
 namespace lifering::net {
 
-/// 255.255.255.255, which all hosts of a network hear and none has.
+/// Whether this is 255.255.255.255.
 inline bool is_broadcast(const endpoint& address) {
   return address.is_v4() && std::all_of(address.bytes.begin() + 12, address.bytes.end(),
                                         [](std::uint8_t byte) { return byte == 0xff; });
 }
 
-/// The address as a socket of that family takes it. A dual-stack socket is an IPv6 one, for which
-/// IPv4 is written v4-mapped.
+/// The unit of per-source limits: an IPv4 address, or an IPv6 /64 network, within which one host
+/// may choose any address (RFC 4291). The port is 0.
+inline endpoint source_of(endpoint address) {
+  address.port = 0;
+  if (!address.is_v4()) std::fill(address.bytes.begin() + 8, address.bytes.end(), std::uint8_t{0});
+  return address;
+}
+
+/// For an IPv6 socket, an IPv4 address is written v4-mapped.
 inline asio::ip::address to_asio_address(const endpoint& from, bool v6_socket) {
   if (from.is_v4() && !v6_socket) {
     asio::ip::address_v4::bytes_type bytes{};
@@ -42,7 +49,7 @@ endpoint from_asio(const asio::ip::basic_endpoint<Protocol>& from) {
   const auto bytes = address.to_v6().to_bytes();
   std::copy(bytes.begin(), bytes.end(), result.bytes.begin());
   result.port = from.port();
-  // Only there does a scope tell two addresses apart.
+  // Only link-local addresses differ by their scope.
   if (address.to_v6().is_link_local()) {
     result.scope = static_cast<std::uint32_t>(address.to_v6().scope_id());
   }

@@ -1,4 +1,4 @@
-// The address or name that a user has told a member to be reached at.
+// Parsing, lookup and validation of the `advertise` option.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@
 
 namespace lifering::net {
 
-/// What a person may write: an address or a host name, with a port or without, which is 0 then.
+/// The parsed option: an address or a host name. The port is 0 if none was written.
 struct advertise_text {
   std::optional<endpoint> address;
   std::string host;  ///< Empty when `address` is set.
@@ -22,16 +22,15 @@ struct advertise_text {
   static std::optional<advertise_text> parse(std::string_view text);
 };
 
-/// Finds the address to advertise, waiting for the name service if it is a host's: the best one of
-/// the family that a socket bound to `bind` speaks.
+/// Resolves the option to the best address of a family that `bind` serves. Blocks for a host name.
 std::optional<problem> find_advertised(const advertise_text& given, const endpoint& bind,
                                        const name_service& names, endpoint& out);
 
-/// Of a host's addresses the first that others can use. Loopback comes last: Debian has a host's
-/// own name lead to 127.0.1.1. Null if there is none.
+/// The first valid address, or null. Loopback comes last, because Debian resolves a host's own name
+/// to 127.0.1.1.
 const endpoint* best_advertised(std::span<const endpoint> of);
 
-/// What makes `address` impossible to reach a member at, if anything does.
+/// Refuses unspecified, multicast and broadcast addresses.
 std::optional<problem> check_advertised(const endpoint& address);
 
 }  // namespace lifering::net

@@ -8,7 +8,7 @@
 namespace lifering::net {
 namespace {
 
-constexpr unsigned mapped_bits = 96;  // What stands before an IPv4 address in its IPv6 form.
+constexpr unsigned mapped_bits = 96;  // The length of the ::ffff: prefix of v4-mapped addresses.
 
 /// An address without port, brackets or scope.
 std::optional<endpoint> parse_address(std::string_view text) {
@@ -50,7 +50,7 @@ std::optional<network> network::parse(std::string_view text) {
 }
 
 bool network::contains(const endpoint& address) const noexcept {
-  // All of IPv6 is not all of IPv4, though the one's addresses hold the other's.
+  // An IPv6 network such as ::/0 doesn't include the v4-mapped addresses.
   if (prefix < mapped_bits && address.is_v4()) return false;
   const unsigned whole = prefix / 8;
   if (!std::equal(bytes.begin(), bytes.begin() + whole, address.bytes.begin())) return false;

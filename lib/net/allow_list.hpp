@@ -1,4 +1,4 @@
-// The networks that a member hears and speaks to.
+// The networks with which a member exchanges packets (`options::allow`).
 #pragma once
 
 #include <array>
@@ -16,25 +16,21 @@ namespace lifering::net {
 /// address and a v4-mapped one can't slip past.
 struct network {
   std::array<std::uint8_t, 16> bytes{};
-  unsigned prefix = 0;  ///< Bits that count, of all 128.
+  unsigned prefix = 0;  ///< The prefix length, out of 128 bits.
 
-  /// `10.0.0.0/8`, `2001:db8::/32`, or an address alone. Bits beyond the prefix must be 0, since
-  /// whoever sets them means another network than they write.
+  /// Parses `10.0.0.0/8`, `2001:db8::/32` or a single address. Bits beyond the prefix must be 0.
   static std::optional<network> parse(std::string_view text);
 
   bool contains(const endpoint& address) const noexcept;
 };
 
-/// Empty: all networks.
+/// An empty list allows every address.
 class allow_list {
  public:
-  allow_list() = default;
-
-  /// What is wrong with one of the texts, in one sentence, or nothing.
+  /// Parses the networks into `out`, or says which text is wrong.
   static std::optional<problem> read(const std::vector<std::string>& texts, allow_list& out);
 
   bool allows(const endpoint& address) const noexcept;
-  bool allows_all() const noexcept { return networks_.empty(); }
 
  private:
   std::vector<network> networks_;

@@ -15,8 +15,8 @@ namespace asio::detail {
 
 using thread_stack = call_stack<thread_context, thread_info_base>;
 
-// As Asio's own, but that they ask the program when they find nothing. Without that a socket of
-// ours on the program's io_context crashes in scheduler::compensating_work_started().
+// As Asio's own functions, but they fall back to the program's copy of Asio. Without that a socket
+// of ours on the program's io_context crashes in scheduler::compensating_work_started().
 
 template <>
 thread_info_base* thread_stack::contains(thread_context* key) {
@@ -41,7 +41,7 @@ thread_info_base* thread_stack::top() {
 namespace lifering::net {
 
 void ask_program_threads(const program_threads& program) {
-  // Where the linker has made one copy of the two, there is nobody else to ask.
+  // If the linker has merged the two copies, falling back would recurse.
   if (program.contains == &asio::detail::thread_stack::contains) return;
   program_contains = program.contains;
   program_top = program.top;

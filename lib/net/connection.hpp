@@ -1,4 +1,4 @@
-// What carries a stream's bytes: a TCP connection, or one of the application's transport.
+// A byte stream to a peer: a TCP connection, or a stream of the application's transport.
 #pragma once
 
 #include <cstddef>
@@ -10,7 +10,7 @@
 
 namespace lifering::net {
 
-/// Told by a connection of the ends of its operations, on the strand.
+/// The completion callbacks of a connection, called on the strand.
 class connection_user {
  public:
   virtual void connected(std::error_code error) = 0;
@@ -23,21 +23,21 @@ class connection_user {
   ~connection_user() = default;
 };
 
-/// Belongs to its user. One read and one write at a time. Of what is under way when it closes, the
-/// user may or may not be told.
+/// Owned by its connection_user. One read and one write may be pending; after close() they may or
+/// may not complete.
 class connection {
  public:
   virtual ~connection() = default;
 
-  /// For connections that were made to be opened.
+  /// Only for connections that a connector has made.
   virtual void connect(std::shared_ptr<connection_user> user) = 0;
 
-  /// Whatever the span points into belongs to the user.
+  /// The user owns the memory of the span.
   virtual void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) = 0;
   virtual void write(std::span<const std::uint8_t> bytes,
                      std::shared_ptr<connection_user> user) = 0;
 
-  /// The peer shall read an end of stream after what was written.
+  /// Half-closes: the peer reads an end of stream after the bytes written so far.
   virtual void end_sending() = 0;
 
   virtual void close() = 0;
@@ -46,7 +46,7 @@ class connection {
 /// Makes the connections that a member opens.
 class connector {
  public:
-  /// A connection that can be told to connect, or an error.
+  /// Returns a connection that is not connected yet, or null and an error.
   virtual std::unique_ptr<connection> make_connection(const endpoint& to,
                                                       std::error_code& error) = 0;
 

@@ -1,4 +1,4 @@
-// Reads what a name server answered. Anybody who can forge a datagram can have written it.
+// Parses a DNS response. The bytes are untrusted: anybody can forge a datagram.
 #pragma once
 
 #include <arpa/nameser.h>
@@ -13,7 +13,7 @@
 
 namespace lifering::net {
 
-/// One answer of a name server: its bytes, and a place in them that only moves forward.
+/// A forward-only cursor over the answer records.
 class dns_answer {
  public:
   explicit dns_answer(std::span<const std::uint8_t> bytes) : bytes_(bytes), at_(header_size) {
@@ -24,8 +24,7 @@ class dns_answer {
     records_ = is_over() ? 0 : number(6);
   }
 
-  /// Calls `take(type, data)` for each record of the answer; the data's place is kept in step, so
-  /// that names in it can be expanded.
+  /// Calls `take(type, data)` for each record. `data` points into the response, as name_at() needs.
   template <class Take>
   void for_each(Take take) {
     for (; records_ > 0 && skip_name() && at_ + 10 <= bytes_.size(); --records_) {
@@ -38,7 +37,7 @@ class dns_answer {
     }
   }
 
-  /// The name that begins at that byte of the answer, which is within it.
+  /// Expands the compressed name at `where`, which points into the response; empty if malformed.
   std::string name_at(const std::uint8_t* where) const {
     std::array<char, NS_MAXDNAME> text{};
     const int size = ::dn_expand(bytes_.data(), bytes_.data() + bytes_.size(), where, text.data(),

@@ -1,132 +1,178 @@
-// The shell around the protocol machine: sockets, one timer and the codec. It carries effects out
-// and decides nothing.
+// The shell around the protocol machine: sockets, the codec and one timer. It turns what arrives
+// into the machine's inputs and carries out its effects. Senders are judged by wire/handshake and
+// swim/admission, never here.
 #pragma once
 
 #include <asio/any_io_executor.hpp>
-#include <chrono>
 #include <cstdint>
 #include <functional>
 #include <lifering/endpoint.hpp>
 #include <lifering/error.hpp>
-#include <lifering/options.hpp>
 #include <lifering/transport.hpp>
 #include <memory>
 #include <optional>
+#include <set>
 #include <span>
 #include <string>
+#include <variant>
 #include <vector>
 
-#include "base/log.hpp"
+#include "base/limited_log.hpp"
+#include "base/scratch.hpp"
 #include "net/allow_list.hpp"
-#include "net/counters.hpp"
-#include "net/io.hpp"
-#include "swim/config.hpp"
-#include "swim/effect.hpp"
-#include "swim/input.hpp"
+#include "net/carrier.hpp"
+#include "net/own_address.hpp"
+#include "net/resolver.hpp"
+#include "net/stream_set.hpp"
 #include "swim/protocol.hpp"
-#include "swim/record.hpp"
-#include "wire/keyring.hpp"
+#include "wire/codec.hpp"
+#include "wire/handshake.hpp"
 
 namespace lifering::net {
 
 struct driver_options {
   std::string cluster;
+  endpoint bind;                          ///< For UDP and TCP alike. Port 0: the system chooses.
+  std::shared_ptr<transport> carried_by;  ///< If set, it is used instead of sockets.
+  std::optional<endpoint> name_server;    ///< If set, it is asked instead of the system's; IPv4.
 
-  /// Where to listen, UDP and TCP on one port. Port 0: the system chooses.
-  endpoint bind;
+  std::optional<endpoint> advertise;  ///< If not set, own_address chooses. Port 0: the bound port.
+  bool advertise_is_named = false;    ///< `advertise` was looked up from a host name.
 
-  /// What carries the packets instead of sockets of our own, if it is set.
-  std::shared_ptr<transport> carried_by;
-
-  /// The name server to ask instead of the system's; IPv4.
-  std::optional<endpoint> name_server;
-
-  /// What others reach us at. Port 0: the bound port. Nothing: see own_address.
-  std::optional<endpoint> advertise;
-  std::uint16_t advertise_port = 0;  ///< Without `advertise`; 0: the bound port.
-
-  /// The host that `advertise` was found by, if it was one. It is looked up again every
-  /// `advertise_refresh`, and when it has moved, so have we.
-  std::string advertise_host;
-  base::duration advertise_refresh = std::chrono::seconds(30);
-
-  /// The text of the first seed, if it is known before the start: for the first choice of our own
-  /// address alone, and only when it is one: nothing waits for a name server here.
+  /// The first seed, if it is known at the start. If it is an address, it guides own_address.
   std::string seed_hint;
 
-  /// Where peers were at the last run: one more seed of each join.
+  /// Addresses of peers from the last run; every join contacts them beside its seeds.
   std::vector<endpoint> peers;
 
-  /// Its `datagram_budget` is overwritten with the datagram limit less the codec's overhead
-  /// and, where packets may be sealed, the room of a proof; and its `vouching_room`.
+  /// The driver fills in `datagram_budget`, `vouching_room` and `allows`.
   swim::config protocol;
 
-  /// Null: nothing is sealed or opened. May change at any time, from any thread.
-  std::shared_ptr<const wire::keyring> keys;
-
-  /// Whose packets and connections are heard, and whom we speak to.
-  allow_list allow;
-
-  swim::record_fields self;  ///< Without its address, which the driver fills in when bound.
-  std::uint64_t seed = 0;    ///< Of the machine's randomness.
+  std::shared_ptr<const wire::keyring> keys;  ///< Null: nothing is sealed or opened.
+  allow_list allow;                           ///< Traffic from and to other networks is dropped.
+  swim::record_fields self;                   ///< The driver fills in the address.
+  std::uint64_t seed = 0;                     ///< For the machine's random generator.
   base::logger log;
 };
 
-/// One member on real sockets.
+/// The inputs that may arise while the machine's effects are being carried out.
+using deferrable_input = std::variant<swim::join_command, swim::leave_command, swim::cancel_command,
+                                      swim::update_command, swim::forget_command,
+                                      swim::agree_command, swim::probe_command, swim::send_command,
+                                      swim::peer_refused, swim::send_failed, swim::stream_ended>;
+
+/// One member on a real network.
 ///
-/// Held by shared_ptr: what is under way keeps the driver alive, so stop() must be called to let it
-/// go. All functions but the constructor must be called on the strand, or before the executor runs
-/// anything of it. Nothing of the caller is called from within open(), start(), command() or
-/// stop(), but for log lines.
-class driver : public std::enable_shared_from_this<driver> {
+/// Held by shared_ptr. Pending operations keep the driver alive, so stop() must be called to end
+/// it. All functions but the constructor must be called on the strand, or before anything runs
+/// there.
+class driver final : public std::enable_shared_from_this<driver>, datagram_handler, stream_handler {
  public:
   using strand = io::executor;
 
-  /// Called on the strand after every handled input that had effects for the application
-  /// (member_changed, member_renewed, completed, user_received), which it picks from the list. What
-  /// it asks to be sent was handed to the sockets before. It may call every function of the driver.
+  /// Gets all effects of one input if any of them is for the application, after the packets among
+  /// them were sent. Called on the strand; it may call every function of the driver.
   using batch_handler = std::function<void(std::span<const swim::effect>)>;
 
   driver(asio::any_io_executor executor, driver_options options, batch_handler on_batch);
   ~driver();
 
-  const strand& get_strand() const noexcept;
+  const strand& get_strand() const noexcept { return strand_; }
 
-  /// Opens UDP and TCP on one port, or the transport. On an error nothing stays open, and the
-  /// sentence names the value that was wrong. May be tried again.
+  /// Opens the sockets or the transport. After a problem nothing is open, and it may be tried
+  /// again.
   std::optional<problem> open();
 
   /// Begins to receive, probe and gossip. After open().
   void start();
 
-  /// Hands a command to the machine. From within the batch handler it waits for its turn. Commands
-  /// after stop() are dropped, and those that stop() finds pending are never completed: whoever
-  /// gave them knows both.
-  void command(const swim::join_command& value);
-  void command(const swim::leave_command& value);
-  void command(const swim::cancel_command& value);
-  void command(const swim::update_command& value);
-  void command(const swim::forget_command& value);
-  void command(const swim::send_command& value);
+  /// Hands a command to the machine; from within the batch handler, once that has returned.
+  /// Commands that are pending at stop(), or given after it, are never completed.
+  void command(deferrable_input input);
 
-  /// Closes sockets, streams, timer and resolver, in whatever state; no batch is handed out any
-  /// more. Calls `done` on the strand, from a later turn, when nothing is pending. Idempotent:
-  /// every call's `done` is called once.
+  /// Closes everything, in whatever state; no batch follows. Posts `done` to the strand when no
+  /// operation is pending any more. May be called again.
   void stop(std::function<void()> done);
 
-  /// The bound address and the advertised one. After open().
-  endpoint local_address() const;
-  endpoint advertised_address() const;
+  // These two are valid after open(), and stay so after stop().
+  endpoint local_address() const { return carrier_->local(); }
+  swim::protocol& protocol() { return machine_.value(); }
 
-  /// The machine. After open(); stays readable after stop().
-  swim::protocol& protocol() noexcept;
-
-  const counters& count() const noexcept;
+  const counters& count() const noexcept { return count_; }
   net::gauges gauges() const;
 
  private:
-  class impl;
-  std::unique_ptr<impl> impl_;
+  enum class state : std::uint8_t { closed, open, running, stopped };
+
+  /// The kinds of log lines that are rate-limited, each by itself.
+  enum class topic { not_allowed, cluster, version, not_sealed, key, send, accept, moved, count_ };
+
+  /// Hands one input to the machine and carries out its effects. Never reentered.
+  template <class Input>
+  void apply(const Input& input) {
+    if (!begin_input()) return;
+    machine_->handle(now(), input, **effects_);
+    carry_out_effects();
+  }
+
+  // driver.cpp: the loop around the machine.
+  static base::time_point now();
+  bool begin_input();
+  void carry_out_effects();
+  void batch_ended() override;
+  void arm_timer();
+  void timer_expired();
+  void refresh_address();
+  void carry_out(const swim::resolve_seed& effect);
+  void seed_resolved(const std::string& seed, std::vector<endpoint> found, std::error_code error);
+  bool check_allowed(const endpoint& peer);
+  std::error_code report_dropped(wire::decode_error error, wire::bytes_view bytes,
+                                 const endpoint& from);
+
+  // driver_datagrams.cpp
+  void datagram_received(const endpoint& from, wire::bytes_view bytes) override;
+  void datagram_refused(const endpoint& peer) override;
+  void datagram_failed(const endpoint& to, std::error_code error) override;
+  void carry_out(const swim::send_datagram& effect);
+  void send_reply(const endpoint& to, const swim::packet& reply);
+  bool has_room_for_stranger(const endpoint& to);
+
+  // driver_streams.cpp
+  void stream_opened(swim::stream_id id) override;
+  void stream_accepted(swim::stream_id id, const endpoint& from) override;
+  void frame_received(stream& on, wire::bytes_view frame) override;
+  void frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) override;
+  void stream_ended(swim::stream_id id, std::error_code error) override;
+  bool has_member_at(const endpoint& source) override;
+  void carry_out(const swim::open_stream& effect);
+  void carry_out(const swim::send_frame& effect);
+  void carry_out(const swim::close_stream& effect);
+  void send_frame(stream& on, const swim::packet& frame, const wire::handshake_numbers& with);
+
+  strand strand_;
+  operations pending_;
+  driver_options options_;
+  batch_handler on_batch_;
+  base::limited_log<topic> limited_log_;
+  counters count_;
+  state state_ = state::closed;
+
+  wire::codec codec_;
+  wire::datagram_handshake handshake_;
+  std::size_t reply_budget_ = 0;  // Bytes that replies to the current datagram may still take.
+
+  std::optional<swim::protocol> machine_;
+  std::optional<base::scratch<swim::effects>> effects_;  // Set while an input is being handled.
+  std::vector<deferrable_input> deferred_;
+
+  io::timer timer_;
+  base::time_point armed_for_ = base::never;
+
+  std::unique_ptr<carrier> carrier_;
+  std::optional<stream_set> streams_;
+  std::optional<resolver> resolver_;
+  std::optional<own_address> own_address_;
+  std::set<std::string> unresolved_;  // Seeds whose failed lookup is in the log already.
 };
 
 }  // namespace lifering::net

@@ -8,13 +8,11 @@
 #include <utility>
 
 #include "net/address.hpp"
-#include "net/close_on_exec.hpp"
-#include "net/system_error.hpp"
 
 namespace lifering::net {
 namespace {
 
-/// Ports that the system chose for UDP and that TCP may find taken before we give up.
+/// With port 0, the port chosen for UDP may be taken for TCP; so many ports are tried.
 constexpr int ports_tried_max = 32;
 
 constexpr int backlog = 128;
@@ -24,7 +22,7 @@ void open_bound(Socket& socket, const asio::ip::basic_endpoint<Protocol>& at,
                 std::error_code& error) {
   socket.open(at.protocol(), error);
   if (error) return;
-  close_on_exec(socket);
+  io::close_on_exec(socket);
   if (at.address().is_v6()) {
     socket.set_option(asio::ip::v6_only(!at.address().is_unspecified()), error);
     if (error) return;
@@ -43,7 +41,7 @@ bool is_link_local(const endpoint& at) {
 }
 
 problem explain(const endpoint& at, std::string_view protocol, const std::error_code& why) {
-  const auto error = to_standard(why);
+  const auto error = io::to_standard(why);
   const auto address = at.to_string();
   if (error == std::errc::address_in_use) {
     return {errc::address_in_use, "the " + std::string(protocol) + " port of " + address +

@@ -1,5 +1,4 @@
-// The system's getaddrinfo() knows hosts and nothing of services, and can't be told which server to
-// ask; for those the stub resolver of the C library is used (resolver(3)).
+// getaddrinfo() can neither look up SRV records nor use a given server; resolver(3) does both.
 #include "net/name_service.hpp"
 
 #include <arpa/nameser.h>
@@ -72,7 +71,7 @@ std::error_code translate_answer(int code) {
 
 #if defined(__linux__) && !defined(__GLIBC__)
 
-/// The resolver of musl (Alpine), which keeps no settings: nobody can tell it whom to ask.
+/// The resolver of musl (Alpine), which can't be given a name server.
 class stub_resolver {
  public:
   explicit stub_resolver(const std::optional<endpoint>& server)
@@ -108,7 +107,7 @@ class stub_resolver {
     state_.nsaddr_list[0] = address;
     state_.retrans = 1;  // Seconds before it asks again.
     state_.retry = 3;
-    // Names are whole: the system's search list is not for a server of its own.
+    // The system's search domains don't apply to a given server.
     state_.options &= ~static_cast<unsigned long>(RES_DNSRCH | RES_DEFNAMES);
   }
   ~stub_resolver() {
@@ -187,10 +186,10 @@ std::error_code name_service::look_up_service(const std::string& name,
     };
     service_record record{number(0), number(2), static_cast<std::uint16_t>(number(4)),
                           answer.name_at(data.data() + 6)};
-    // A root name says that the service is not to be had (RFC 2782).
+    // The target "." means that the service is not available (RFC 2782).
     if (record.port != 0 && !record.host.empty()) found.push_back(std::move(record));
   });
-  // Seeds are all asked, so the weights, which share out load, decide no more than the order.
+  // All seeds are contacted anyway, so SRV weights only decide the order.
   std::stable_sort(
       found.begin(), found.end(), [](const service_record& a, const service_record& b) {
         return a.priority != b.priority ? a.priority < b.priority : a.weight > b.weight;

@@ -1,4 +1,4 @@
-// Asks for the addresses behind names: the system, or one name server.
+// Blocking DNS lookups, through the system's resolver or one given name server.
 #pragma once
 
 #include <cstdint>
@@ -10,17 +10,17 @@
 
 namespace lifering::net {
 
-/// Where a service is to be had (RFC 2782).
+/// The target of an SRV record (RFC 2782).
 struct service_host {
   std::string host;
   std::uint16_t port = 0;
   friend bool operator==(const service_host&, const service_host&) = default;
 };
 
-/// Waits for the answer. Safe from any thread.
+/// Every lookup blocks until it is answered. Safe from any thread.
 class name_service {
  public:
-  /// Records taken of a service, the preferred ones first.
+  /// The most SRV records used of one name.
   static constexpr std::size_t services_max = 32;
 
   /// Without a server, the system's configuration. A server has an IPv4 address.
@@ -29,8 +29,7 @@ class name_service {
   /// Appends the addresses of a host name, with port 0.
   std::error_code look_up(const std::string& host, std::vector<endpoint>& out) const;
 
-  /// Appends the hosts that offer a service, the preferred first. Their addresses are looked up
-  /// apart, so that none of them waits for another's.
+  /// Appends the targets of a name's SRV records, by priority. Their addresses aren't looked up.
   std::error_code look_up_service(const std::string& name, std::vector<service_host>& out) const;
 
  private:

@@ -1,8 +1,6 @@
-// Keeps count of asynchronous operations, so that stopping knows when nothing is under way any
-// more, and keeps their owner alive meanwhile.
+// Counts pending asynchronous operations and keeps their owner alive until the last has ended.
 #pragma once
 
-#include <asio/post.hpp>
 #include <cstddef>
 #include <functional>
 #include <memory>
@@ -14,58 +12,39 @@
 
 namespace lifering::net {
 
-/// A member of the object whose operations it counts. One caller at a time: the owner's strand.
+/// A data member of the object whose operations it counts. To be used on that object's strand.
 class operations {
- public:
-  /// One operation under way. Lives in the operation's handler and ends with it, whether the
-  /// handler runs or is destroyed with its executor.
-  class token {
-   public:
-    token(token&& other) noexcept : owner_(std::exchange(other.owner_, nullptr)) {}
-    token& operator=(token&&) = delete;
-    ~token() {
-      if (owner_ != nullptr) owner_->end();
-    }
-
-   private:
-    friend class operations;
-    explicit token(operations* owner) noexcept : owner_(owner) {}
-    operations* owner_;
+  struct ender {
+    void operator()(operations* of) const { of->end(); }
   };
+
+ public:
+  /// Stands for one pending operation. It is captured by the operation's handler and ends with it,
+  /// whether the handler runs or is destroyed with its executor.
+  using token = std::unique_ptr<operations, ender>;
 
   explicit operations(io::executor executor) : executor_(std::move(executor)) {}
   operations(const operations&) = delete;
   operations& operator=(const operations&) = delete;
   ~operations() { LIFERING_CHECK(count_ == 0); }
 
-  /// The object to keep alive while anything is under way; without it the caller sees to that.
+  /// Names the object to keep alive while anything is pending.
   void keep(std::weak_ptr<void> owner) { owner_ = std::move(owner); }
 
-  token begin() {
-    if (count_++ == 0) kept_ = owner_.lock();
-    return token(this);
-  }
-
+  token begin();
   std::size_t count() const noexcept { return count_; }
 
-  /// Posts `done` to the executor as soon as nothing is under way.
-  void when_none(std::function<void()> done) {
-    waiting_.push_back(std::move(done));
-    if (count_ == 0) release();
-  }
+  /// Runs `work` on the strand, as a counted operation.
+  void post(std::function<void()> work);
+
+  /// Runs `work` when the timer expires, and not if it is canceled, as a counted operation.
+  void wait(io::timer& timer, std::function<void()> work);
+
+  /// Posts `done` to the strand as soon as nothing is pending.
+  void when_none(std::function<void()> done);
 
  private:
-  void end() {
-    if (--count_ == 0) release();
-  }
-
-  void release() {
-    // The owner, and this object with it, may go when the function returns.
-    const auto kept = std::move(kept_);
-    for (auto& done : std::exchange(waiting_, {})) {
-      if (done) asio::post(executor_, std::move(done));
-    }
-  }
+  void end();
 
   io::executor executor_;
   std::weak_ptr<void> owner_;

@@ -1,80 +1,56 @@
-// Where others reach this member: one address, which its record tells everybody.
+// The address that this member advertises.
 //
-//   it is given                 the address
-//   `advertise`                 that one; where it is a host's name, what that leads to, looked up
-//                               again and again
-//   a bind to one address       that one
-//   a bind to all of them       the local end of the way to a seed, chosen anew while we are alone.
-//                               In a cluster it stays for as long as this host has it; then it is
-//                               the local end of the way to the members
-//     and nobody elsewhere      that of the default route, the first interface's, or loopback: a
-//     is known yet              guess, which the first seed or member puts right
+// An address given by `advertise` or `bind` is kept for ever. Bound to all addresses, we take the
+// source address of the route to a present member, else to a seed, else to a failed member; without
+// any such route we guess. The choice stays while we are joined and the host has that address.
 #pragma once
 
-#include <chrono>
-#include <cstdint>
 #include <lifering/endpoint.hpp>
 #include <optional>
 #include <span>
-#include <string>
 #include <string_view>
-#include <vector>
 
 #include "base/time.hpp"
-#include "net/io.hpp"
-#include "net/name_service.hpp"
-#include "net/operations.hpp"
-#include "net/resolver.hpp"
 #include "swim/protocol.hpp"
 
 namespace lifering::net {
 
-/// Lives on the driver's strand, and has no timer: it is looked at when that one's has expired.
+/// Asks the routing table and sends nothing. Not thread-safe.
 class own_address {
  public:
-  struct settings {
-    endpoint bound;
-    /// What the user asked for, in the terms of check_advertised(). Port 0 means the bound one.
-    std::optional<endpoint> given;
-    std::string host;          ///< The name that `given` was found by, if it was one.
-    base::duration refresh{};  ///< How often that is looked up again.
-    address_families families = address_families::both;
-    name_service names{};
-  };
-
-  own_address(io::executor executor, operations& pending, settings with);
+  /// `given`: the `advertise` option; port 0 means the bound port. `is_named`: it was looked up
+  /// from a host name, so if it is an address of this host, it holds only until the host loses it.
+  own_address(const endpoint& bound, const std::optional<endpoint>& given, bool is_named);
 
   const endpoint& get() const noexcept { return address_; }
-  std::string_view how() const noexcept { return how_; }  ///< For the log: where it comes from.
 
-  /// The addresses of a seed are known, and nobody has been called there yet. Seeds on this host
-  /// say nothing about us. Whether our address is another one now.
-  bool turn_to_seed(std::span<const endpoint> seed, bool are_alone, base::time_point now);
+  /// Where the address comes from, for the log.
+  std::string_view origin() const noexcept { return origin_; }
 
-  /// Whether our address is another one now. Costs some microseconds a second.
-  bool look(const swim::protocol& members, base::time_point now);
+  /// Notes the addresses of a seed that is about to be contacted; the next refresh() considers
+  /// them. Of the seeds that come within a second, the first with a route counts.
+  void note_seed(std::span<const endpoint> addresses, base::time_point now);
 
-  void close();
+  /// Reconsiders the address, once a second or after a new seed, and returns whether it has
+  /// changed. `machine` is null before the start.
+  bool refresh(const swim::protocol* machine, base::time_point now);
 
  private:
-  void look_up_name(base::time_point now);
-  void name_found(const std::vector<endpoint>& found);
-  std::optional<endpoint> own_end_towards(const endpoint& target) const;
-  bool is_here() const;
-  bool turn_to(std::span<const endpoint> others, std::string_view how);
+  enum class basis { fixed, host_name, route, guess };
+
+  std::optional<endpoint> source_towards(const endpoint& target) const;
+  bool is_on_this_host() const { return source_towards(address_) == address_; }
+  bool take(const std::optional<endpoint>& found, basis by, std::string_view origin);
+  bool follow_members(const swim::protocol& machine, member_state in_state);
   void guess();
 
-  io::executor executor_;
-  const settings settings_;
-  const bool chooses_;  // Nobody has told us.
+  const bool is_v4_only_;
   endpoint address_;
-  std::string_view how_;
-  bool is_guess_ = false;
-  base::time_point next_look_{};
-  base::time_point settled_until_{};
-  std::optional<resolver> names_;
-  std::optional<endpoint> named_;  // What our name leads to by now, until the next look.
-  base::time_point next_lookup_ = base::never;
+  basis basis_ = basis::fixed;
+  std::string_view origin_;
+  std::optional<endpoint> seed_;
+  base::time_point next_seed_{};
+  base::time_point next_refresh_{};
 };
 
 }  // namespace lifering::net

@@ -5,7 +5,6 @@
 
 #include <algorithm>
 #include <asio/error.hpp>
-#include <asio/post.hpp>
 #include <lifering/error.hpp>
 #include <list>
 #include <mutex>
@@ -17,8 +16,8 @@
 
 namespace lifering::net {
 
-/// What a thread is to look up: a service, or the host that is a part of a seed.
-struct resolver::question {
+/// One lookup for a thread: a seed's SRV records, or the addresses of one of its hosts.
+struct resolver::lookup_job {
   std::uint64_t id = 0;
   std::string name;
   bool is_service = false;
@@ -26,33 +25,33 @@ struct resolver::question {
 };
 
 struct resolver::request {
-  /// A host and its port, with what was found of it.
+  /// One host of the seed: its port, and the addresses found.
   struct part {
     std::uint16_t port = 0;
     std::vector<endpoint> found;
   };
   std::string seed_text;
   io::timer deadline;
-  std::vector<part> parts{};  ///< One of a host, many of a service: the preferred first.
-  std::size_t waiting = 0;    ///< Of them, those that are still looked up.
+  std::vector<part> parts{};  ///< One for a host name, or one for each SRV target.
+  std::size_t waiting = 0;    ///< Parts that are still being looked up.
   bool has_some = false;
   std::error_code error{};
 };
 
-/// What the threads see. Everything but `look_up` is guarded by the mutex; `owner` and `executor`
-/// are set while the resolver is open, and nothing is posted after that.
+/// Shared with the lookup threads. The mutex guards everything but `look_up`. `owner` and
+/// `executor` are cleared by close(), after which nothing is posted.
 struct resolver::shared_state {
   std::mutex mutex;
   resolver* owner = nullptr;
   std::optional<io::executor> executor;
-  std::list<question> waiting;
+  std::list<lookup_job> waiting;
   std::size_t threads = 0;
   lookups look_up;
 };
 
 namespace {
 
-/// The application's signals are for its own threads.
+/// Blocks all signals in its scope, so that a thread started there never handles the application's.
 class signals_blocked {
  public:
   signals_blocked() {
@@ -101,8 +100,6 @@ resolver::~resolver() {
 }
 
 void resolver::close() {
-  for (auto& [id, each] : requests_)
-    each.deadline.cancel();
   requests_.clear();
   const std::lock_guard lock(shared_->mutex);
   shared_->owner = nullptr;
@@ -120,9 +117,7 @@ void resolver::resolve(const std::string& seed_text, base::duration deadline) {
   const auto id = ++next_id_;
   const auto [added, is_new] =
       requests_.emplace(id, request{seed_text, io::timer(executor_, deadline)});
-  added->second.deadline.async_wait([this, id, token = pending_.begin()](std::error_code error) {
-    if (!error) timed_out(id);
-  });
+  pending_.wait(added->second.deadline, [this, id] { timed_out(id); });
   if (!parsed->is_service) {
     added->second.parts.push_back({parsed->port, {}});
     added->second.waiting = 1;
@@ -132,14 +127,13 @@ void resolver::resolve(const std::string& seed_text, base::duration deadline) {
 
 void resolver::answer_later(const std::string& seed_text, std::vector<endpoint> addresses,
                             std::error_code error) {
-  asio::post(executor_, [this, seed_text, addresses = std::move(addresses), error,
-                         token = pending_.begin()]() mutable {
+  pending_.post([this, seed_text, addresses = std::move(addresses), error]() mutable {
     const bool is_open = shared_->owner != nullptr;  // Changes on this executor alone.
     if (is_open) resolved_(seed_text, std::move(addresses), error);
   });
 }
 
-void resolver::ask_thread(question asked) {
+void resolver::ask_thread(lookup_job asked) {
   std::unique_lock lock(shared_->mutex);
   shared_->waiting.push_back(std::move(asked));
   if (shared_->threads == threads_max) return;
@@ -149,7 +143,7 @@ void resolver::ask_thread(question asked) {
     const signals_blocked blocked;
     std::thread([shared = shared_] { work(shared); }).detach();
   } catch (const std::system_error&) {
-    // No thread to be had. Those that run take the name; without any its deadline answers.
+    // No thread could be started. A running one takes the job, or else the seed times out.
     lock.lock();
     --shared_->threads;
   }
@@ -158,7 +152,7 @@ void resolver::ask_thread(question asked) {
 void resolver::work(const std::shared_ptr<shared_state>& shared) {
   std::unique_lock lock(shared->mutex);
   while (!shared->waiting.empty()) {
-    const question asked = std::move(shared->waiting.front());
+    const lookup_job asked = std::move(shared->waiting.front());
     shared->waiting.pop_front();
     lock.unlock();
     std::vector<endpoint> found;
@@ -167,16 +161,16 @@ void resolver::work(const std::shared_ptr<shared_state>& shared) {
                                         : shared->look_up.host(asked.name, found);
     lock.lock();
     if (shared->owner == nullptr) continue;
-    asio::post(*shared->executor, [shared, asked, found = std::move(found),
-                                   hosts = std::move(hosts), error]() mutable {
-      // On the owner's executor, where it closes too: it is there, or it is gone for good.
-      if (shared->owner == nullptr) return;
-      if (asked.is_service) {
-        shared->owner->found_service(asked.id, hosts, error);
-      } else {
-        shared->owner->found_host(asked.id, asked.part, std::move(found), error);
-      }
-    });
+    io::post(*shared->executor,
+             [shared, asked, found = std::move(found), hosts = std::move(hosts), error]() mutable {
+               // close() runs on this executor too, so `owner` can't change meanwhile.
+               if (shared->owner == nullptr) return;
+               if (asked.is_service) {
+                 shared->owner->found_service(asked.id, hosts, error);
+               } else {
+                 shared->owner->found_host(asked.id, asked.part, std::move(found), error);
+               }
+             });
   }
   --shared->threads;
 }
@@ -205,21 +199,17 @@ void resolver::found_host(std::uint64_t id, std::size_t part, std::vector<endpoi
   asked.parts[part].found = std::move(found);
   if (--asked.waiting == 0) return answer(id, asked.error);
   if (has_some || !asked.has_some) return;
-  // One silent name server must not cost the seed its deadline. Whom it knows is found another
-  // time.
+  // Don't let one slow lookup delay the addresses that we have; the next join tries it again.
   const auto soon = std::chrono::steady_clock::now() + patience_for_more;
   if (asked.deadline.expiry() <= soon) return;
   asked.deadline.expires_at(soon);
-  asked.deadline.async_wait([this, id, token = pending_.begin()](std::error_code failed) {
-    if (!failed) timed_out(id);
-  });
+  pending_.wait(asked.deadline, [this, id] { timed_out(id); });
 }
 
 void resolver::answer(std::uint64_t id, std::error_code error) {
   auto node = requests_.extract(id);
   if (node.empty()) return;
   request& asked = node.mapped();
-  asked.deadline.cancel();
   std::vector<endpoint> addresses;
   for (const auto& part : asked.parts) {
     for (endpoint each : part.found) {

@@ -1,10 +1,8 @@
 // Finds the addresses of seeds.
 //
-// Names are looked up on threads of our own, one for each name up to a bound, since the system's
-// lookup can neither be interrupted nor waits for several names at once. Asio's resolver would ask
-// for one name after the other, and destroying its io_context would wait for the slowest; here a
-// thread that still waits for a name server when the resolver closes is left alone, and what it
-// finds is dropped.
+// getaddrinfo() blocks and can't be canceled. Asio's resolver would look names up one after the
+// other, and destroying its io_context would wait for the slowest. So each lookup gets a detached
+// thread, up to a limit, and results that come after close() are dropped.
 #pragma once
 
 #include <chrono>
@@ -31,8 +29,7 @@ enum class address_families : std::uint8_t { v4, v6, both };
 
 class resolver {
  public:
-  /// Addresses taken of one seed. A name may stand for many members (a Kubernetes headless
-  /// service).
+  /// The most addresses used of one seed, which may be a Kubernetes headless service.
   static constexpr std::size_t addresses_max = 32;
 
   /// Threads at once; further names wait for one of them.
@@ -41,11 +38,10 @@ class resolver {
   using handler = std::function<void(const std::string& seed, std::vector<endpoint> addresses,
                                      std::error_code error)>;
 
-  /// How long a seed waits for more addresses when some are there: those of a service's hosts whose
-  /// name servers are slow or silent.
+  /// Once one SRV target has resolved, how much longer the others are waited for.
   static constexpr std::chrono::milliseconds patience_for_more{300};
 
-  /// As name_service has them. Called on several threads, and maybe after the resolver is gone.
+  /// The blocking lookups. They are called on several threads, possibly after the resolver is gone.
   struct lookups {
     std::function<std::error_code(const std::string& host, std::vector<endpoint>& out)> host;
     std::function<std::error_code(const std::string& name, std::vector<service_host>& out)> service;
@@ -59,23 +55,23 @@ class resolver {
   resolver& operator=(const resolver&) = delete;
   ~resolver();
 
-  /// Answered once, from a later turn: addresses, or why there are none.
+  /// Calls the handler once, never from within this call, with addresses or an error.
   void resolve(const std::string& seed_text, base::duration deadline);
 
-  /// Nothing is answered any more.
+  /// The handler isn't called any more.
   void close();
 
-  /// Names that are being looked up.
+  /// The number of seeds being looked up.
   std::size_t waiting() const noexcept { return requests_.size(); }
 
  private:
-  struct question;
+  struct lookup_job;
   struct request;
   struct shared_state;
 
   void answer_later(const std::string& seed_text, std::vector<endpoint> addresses,
                     std::error_code error);
-  void ask_thread(question asked);
+  void ask_thread(lookup_job asked);
   void found_service(std::uint64_t id, const std::vector<service_host>& hosts,
                      std::error_code error);
   void found_host(std::uint64_t id, std::size_t part, std::vector<endpoint> found,

@@ -14,7 +14,7 @@ namespace lifering::net {
 /// The port of a seed that names none.
 inline constexpr std::uint16_t default_port = 7946;
 
-/// What a seed's text begins with when it is a service, whatever it looks like.
+/// Marks a seed as the name of SRV records.
 inline constexpr std::string_view service_prefix = "srv:";
 
 struct seed {

@@ -1,4 +1,4 @@
-// The carrier that most members have: one UDP socket, and TCP on the same port.
+// The default carrier: one UDP socket, and TCP on the same port.
 #include <utility>
 
 #include "net/acceptor.hpp"
@@ -12,7 +12,7 @@ namespace {
 
 class socket_carrier final : public carrier {
  public:
-  socket_carrier(listening_sockets sockets, surroundings with)
+  socket_carrier(listening_sockets sockets, settings with)
       : local_(sockets.local),
         udp_(std::move(sockets.udp), with.datagram_max, with.pending, with.datagrams, with.count),
         acceptor_(std::move(sockets.tcp), with.pending, with.count, std::move(with.accepted),
@@ -50,7 +50,7 @@ class socket_carrier final : public carrier {
 
 }  // namespace
 
-std::optional<problem> open_sockets(const endpoint& bind, carrier::surroundings with,
+std::optional<problem> open_sockets(const endpoint& bind, carrier::settings with,
                                     std::unique_ptr<carrier>& out) {
   std::optional<listening_sockets> sockets;
   if (auto found = open_listening(with.executor, bind, sockets)) return found;

@@ -5,6 +5,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <lifering/endpoint.hpp>
 #include <memory>
 #include <span>
@@ -16,47 +17,51 @@
 #include "net/io.hpp"
 #include "swim/input.hpp"
 #include "wire/frame_reader.hpp"
+#include "wire/handshake.hpp"
 
 namespace lifering::net {
 
 class stream_set;
 
-/// Lives in its set until it is over, and in the handlers of its operations until they have ended.
-/// One caller at a time: the set's executor.
+/// Shared by its stream_set, until it ends, and by its pending handlers. Used on the set's strand.
 class stream final : public connection_user, public std::enable_shared_from_this<stream> {
  public:
   stream(stream_set& owner, swim::stream_id id, std::unique_ptr<connection> by,
          const endpoint& peer);
 
+  swim::stream_id id() const noexcept { return id_; }
   const endpoint& peer() const noexcept { return peer_; }
 
-  /// The whole life of the stream must be over by then.
+  /// The stream fails with errc::timed_out unless it has ended by then.
   void set_deadline(base::duration from_now);
 
-  /// Has the connection made.
+  /// Connects an outgoing stream, then starts it.
   void connect();
 
-  /// Goes on with a connection that stands.
+  /// Begins to read and write on an established connection.
   void start();
 
-  /// Reports an end from a later turn: for what goes wrong before anything is under way.
+  /// Fails the stream from a posted handler, so that the caller isn't reentered.
   void fail_later(std::error_code error);
 
-  /// Adds a frame to what send_queued() sends.
-  void queue(std::span<const std::uint8_t> frame) {
-    queued_.insert(queued_.end(), frame.begin(), frame.end());
-  }
-  void send_queued();
+  /// Queues a frame. The stream fails if all streams together have too much queued.
+  void send(std::span<const std::uint8_t> frame);
 
-  /// Ends at once and says so.
-  void fail(std::error_code error);
+  wire::stream_handshake& handshake() noexcept { return handshake_; }
 
-  /// Says nothing from now on, and ends when what is queued was sent and the peer has seen it.
-  void release();
+  /// Keeps a packet that can't be encoded before the handshake is done. It counts as queued.
+  void hold(const swim::packet& packet);
 
-  bool is_released() const noexcept { return released_; }
+  /// Passes the held packets to `encode_and_send`, in order.
+  void send_held(const std::function<void(const swim::packet&)>& encode_and_send);
 
-  /// Says nothing from now on, and ends at once.
+  /// Ends gracefully once all queued and held frames are sent; the handler isn't told.
+  void close();
+
+  /// Ends at once, unless close() is already at work; the handler isn't told.
+  void drop();
+
+  /// Ends at once in any case; the handler isn't told.
   void abort();
 
  private:
@@ -65,26 +70,33 @@ class stream final : public connection_user, public std::enable_shared_from_this
   void connected(std::error_code error) override;
   void read_some();
   void arrived(std::error_code error, std::size_t size) override;
-  void hand_out(std::size_t size);
+  void deliver_frames(std::size_t size);
   void written(std::error_code error, std::size_t size) override;
+  bool reserve(std::size_t bytes);
+  void send_queued();
   void finish_sending();
+  void fail(std::error_code error);
   void end();
 
   stream_set& owner_;
   const swim::stream_id id_;
   const endpoint peer_;
-  const std::unique_ptr<connection> connection_;  // None where it could not be made.
+  const std::unique_ptr<connection> connection_;  // Null if no socket could be opened.
   io::timer deadline_;
   phase phase_ = phase::connecting;
-  bool released_ = false;   // Nobody listens any more.
-  bool finished_ = false;   // Our end of stream was sent.
-  bool peer_done_ = false;  // The peer's end of stream arrived.
-  bool writing_ = false;
-  bool is_answered_ = false;  // The peer has sent anything.
+  bool released_ = false;     // Closed or aborted: the handler isn't called any more.
+  bool finished_ = false;     // Our end of stream was sent.
+  bool peer_done_ = false;    // The peer's end of stream arrived.
+  bool overflowed_ = false;   // A frame found no room, so no later one may be sent.
+  bool is_answered_ = false;  // The peer has sent at least one byte.
   std::vector<std::uint8_t> queued_;
   std::vector<std::uint8_t> in_flight_;
   std::array<std::uint8_t, 2048> chunk_{};
   wire::frame_reader reader_;
+  wire::stream_handshake handshake_{!swim::is_accepted(id_)};
+  std::vector<swim::packet> held_;
+  std::size_t held_bytes_ = 0;
+  bool closes_after_held_ = false;
 };
 
 }  // namespace lifering::net

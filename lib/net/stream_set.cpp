@@ -2,9 +2,10 @@
 
 #include <asio/error.hpp>
 #include <lifering/error.hpp>
+#include <utility>
 
 #include "base/check.hpp"
-#include "net/source.hpp"
+#include "net/address.hpp"
 
 namespace lifering::net {
 
@@ -17,7 +18,7 @@ stream_set::stream_set(io::executor executor, settings with, connector& connecti
       handler_(handler),
       count_(count) {}
 
-void stream_set::open(swim::stream_id id, const endpoint& to, base::duration deadline) {
+stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration deadline) {
   LIFERING_CHECK(!swim::is_accepted(id) && !streams_.contains(id));
   std::unique_ptr<connection> made;
   std::error_code error = asio::error::no_descriptors;
@@ -28,15 +29,19 @@ void stream_set::open(swim::stream_id id, const endpoint& to, base::duration dea
   }
   const auto added = std::make_shared<stream>(*this, id, std::move(made), to);
   streams_.emplace(id, added);
-  if (error) return added->fail_later(error);
-  added->set_deadline(deadline);
-  added->connect();
+  if (error) {
+    added->fail_later(error);
+  } else {
+    added->set_deadline(deadline);
+    added->connect();
+  }
+  return *added;
 }
 
 void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) {
   const auto source = source_of(from);
   const bool is_full = accepted_ >= accepted_max() || streams_.size() >= settings_.streams_max;
-  if (is_full || (accepted_ >= strangers_max() && !handler_.is_members_source(source))) {
+  if (is_full || (accepted_ >= strangers_max() && !handler_.has_member_at(source))) {
     ++count_.streams_refused_limit;
     return;
   }
@@ -57,10 +62,9 @@ void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) 
   added->start();
 }
 
-endpoint stream_set::peer_of(swim::stream_id id) const {
+std::shared_ptr<stream> stream_set::find(swim::stream_id id) const {
   const auto found = streams_.find(id);
-  LIFERING_CHECK(found != streams_.end());
-  return found->second->peer();
+  return found == streams_.end() ? nullptr : found->second;
 }
 
 void stream_set::accepted_ended(const endpoint& from) {
@@ -68,25 +72,6 @@ void stream_set::accepted_ended(const endpoint& from) {
   const auto known = accepted_from_.find(source_of(from));
   LIFERING_CHECK(known != accepted_from_.end());
   if (--known->second == 0) accepted_from_.erase(known);
-}
-
-void stream_set::sent_to(const std::shared_ptr<stream>& to) {
-  if (queued_ > queued_max) return to->fail_later(asio::error::no_buffer_space);
-  to->send_queued();
-}
-
-void stream_set::close(swim::stream_id id) {
-  const auto found = streams_.find(id);
-  if (found == streams_.end()) return;
-  const auto closing = found->second;
-  closing->release();
-}
-
-void stream_set::drop(swim::stream_id id) {
-  const auto found = streams_.find(id);
-  if (found == streams_.end()) return;
-  const auto ending = found->second;
-  if (!ending->is_released()) ending->abort();
 }
 
 void stream_set::stop() {

@@ -1,5 +1,8 @@
 #include "net/tcp_connection.hpp"
 
+#include <netinet/in.h>
+#include <sys/socket.h>
+
 #include <array>
 #include <asio/buffer.hpp>
 #include <asio/error.hpp>
@@ -8,17 +11,11 @@
 #include <utility>
 
 #include "net/address.hpp"
-#include "net/close_on_exec.hpp"
-
-#ifdef __linux__
-#include <netinet/in.h>
-#include <sys/socket.h>
-#endif
 
 namespace lifering::net {
 namespace {
 
-/// Frames are few and awaited; gathering small ones would only delay them.
+/// Turns Nagle's algorithm off: frames are few, and the peer waits for each.
 void send_without_delay(io::tcp_socket& socket) {
   std::error_code ignored;
   socket.set_option(asio::ip::tcp::no_delay(true), ignored);
@@ -26,7 +23,7 @@ void send_without_delay(io::tcp_socket& socket) {
 
 }  // namespace
 
-/// Of the attempts to connect to one address.
+/// The parallel attempts to connect to one address.
 struct tcp_connection::race {
   race(const asio::ip::tcp::endpoint& target, const tcp_connector& made_by, io::timer timer)
       : to(target), maker(made_by), next(std::move(timer)) {}
@@ -35,7 +32,7 @@ struct tcp_connection::race {
   const tcp_connector& maker;
   io::timer next;
   std::array<std::optional<io::tcp_socket>, attempts_max - 1> further;
-  std::size_t begun = 0;  ///< Of the further ones.
+  std::size_t begun = 0;  ///< Entries of `further` that were tried.
 };
 
 tcp_connection::tcp_connection(io::tcp_socket socket, operations& pending)
@@ -58,14 +55,14 @@ void tcp_connection::connect(std::shared_ptr<connection_user> user) {
 
 void tcp_connection::attempt(io::tcp_socket& by, const std::shared_ptr<connection_user>& user) {
   by.async_connect(race_->to, [this, &by, user, token = pending_.begin()](std::error_code error) {
-    // While the user lives, so does its connection.
+    // `user` owns this connection, so `this` is valid.
     if (race_) attempted(by, error, *user);
   });
 }
 
 void tcp_connection::attempted(io::tcp_socket& by, std::error_code error, connection_user& user) {
   const bool is_first = &by == &socket_;
-  // That this host has no port or memory left for one more attempt doesn't end the others.
+  // A further attempt that fails locally (no port, no memory) leaves the others running.
   if (error && !is_first && error != asio::error::connection_refused) return;
   if (!is_first) socket_ = std::move(by);
   race_.reset();  // Closes all others.
@@ -74,16 +71,16 @@ void tcp_connection::attempted(io::tcp_socket& by, std::error_code error, connec
 
 void tcp_connection::attempt_later(const std::shared_ptr<connection_user>& user) {
   race_->next.expires_after(attempt_delay);
-  race_->next.async_wait([this, user, token = pending_.begin()](std::error_code error) {
-    if (error || !race_) return;
-    // Where we run late, the answer may well be here and wait for us.
+  pending_.wait(race_->next, [this, user] {
+    if (!race_) return;
+    // If the thread was held up, an attempt may have succeeded and its handler be queued.
     const bool is_late = io::timer::clock_type::now() - race_->next.expiry() > attempt_delay / 5;
     if (is_late) return attempt_later(user);
     std::error_code failed;
     io::tcp_socket socket(socket_.get_executor());
     race_->maker.prepare(socket, race_->to, failed);
-    auto& place = race_->further[race_->begun++];
-    if (!failed) attempt(place.emplace(std::move(socket)), user);
+    auto& slot = race_->further[race_->begun++];
+    if (!failed) attempt(slot.emplace(std::move(socket)), user);
     if (race_->begun < race_->further.size()) attempt_later(user);
   });
 }
@@ -142,13 +139,11 @@ void tcp_connector::prepare(io::tcp_socket& socket, const asio::ip::tcp::endpoin
                             std::error_code& error) const {
   socket.open(to.protocol(), error);
   if (error) return;
-  close_on_exec(socket);
+  io::close_on_exec(socket);
   if (local_.is_unspecified()) return;
-#ifdef IP_BIND_ADDRESS_NO_PORT
   // Leaves the choice of a port to connect(), which needs one that is free for that peer only.
   const int on = 1;
   ::setsockopt(socket.native_handle(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
-#endif
   // Peers and firewalls should see the address that the member goes by.
   endpoint from = local_;
   from.port = 0;

@@ -15,15 +15,14 @@ class tcp_connector;
 
 class tcp_connection final : public connection {
  public:
-  /// A lost SYN is sent again by the system after a second, then after three, seven and so on,
-  /// which costs a join on a lossy network most of its time. So while nothing is heard, further
-  /// sockets try as well, with the delay that RFC 8305, section 5 recommends between attempts. The
-  /// first that is connected is the connection.
+  /// The system repeats a lost SYN only after 1, 3, 7... seconds, which would dominate a join on a
+  /// lossy network. So further sockets try in parallel, at the interval of RFC 8305, section 5, and
+  /// the first to connect wins.
   static constexpr std::chrono::milliseconds attempt_delay{250};
   static constexpr std::size_t attempts_max = 4;
 
-  /// Takes a socket that is connected; or one that is open, to be connected to `to`, with further
-  /// ones of the kind that `maker` makes.
+  /// The first takes an accepted socket. The second takes an open one that connect() will connect
+  /// to `to`; `maker` prepares the sockets of further attempts.
   tcp_connection(io::tcp_socket socket, operations& pending);
   tcp_connection(io::tcp_socket socket, const asio::ip::tcp::endpoint& to,
                  const tcp_connector& maker, operations& pending);
@@ -45,18 +44,18 @@ class tcp_connection final : public connection {
   std::error_code finish_connecting();
 
   io::tcp_socket socket_;
-  std::unique_ptr<race> race_;  // Until it is decided.
+  std::unique_ptr<race> race_;  // Set while connecting.
   operations& pending_;
 };
 
 class tcp_connector final : public connector {
  public:
-  /// `local`: where the connections come from; a wildcard leaves it open.
+  /// `local`: the source address of connections; with a wildcard the system chooses.
   tcp_connector(io::executor executor, const endpoint& local, operations& pending);
 
   std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override;
 
-  /// Opens a socket, and binds it to where connections come from.
+  /// Opens a socket and binds it to the source address.
   void prepare(io::tcp_socket& socket, const asio::ip::tcp::endpoint& to,
                std::error_code& error) const;
 

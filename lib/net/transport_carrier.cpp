@@ -1,292 +1,294 @@
-// The carrier over a transport of the application.
+// The carrier over a transport of the application, which may call back from any thread, at any
+// time, and even after close().
 #include <algorithm>
 #include <asio/error.hpp>
 #include <atomic>
+#include <deque>
+#include <mutex>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "base/check.hpp"
 #include "net/advertise.hpp"
 #include "net/carrier.hpp"
-#include "net/transport_link.hpp"
 
 namespace lifering::net {
 namespace {
 
-/// Taken in one turn, so that a flood of datagrams can't keep timers and streams waiting.
-constexpr std::size_t datagrams_per_turn = 64;
+constexpr std::size_t arrivals_per_turn = 64;  // So that a flood can't starve timers and streams.
+constexpr std::size_t inbox_bytes_max = std::size_t{4} << 20;
+constexpr std::size_t inbox_streams_max = 128;  // As the backlog of a listening socket.
 
-/// What a transport reads into or writes from. It belongs to the completion, so that no transport,
-/// however late, touches memory that is gone.
-struct operation_buffer {
-  explicit operation_buffer(std::size_t size) : bytes(size) {}
+/// One report of the transport: an accepted stream, a refusal, or else a datagram.
+struct arrival {
+  endpoint peer;
+  std::vector<std::uint8_t> bytes{};
+  std::shared_ptr<transport_stream> stream{};
+  bool is_refusal = false;
+};
+
+/// A bounded, thread-safe queue from the transport's threads to the strand.
+class transport_inbox final : public transport::listener,
+                              public std::enable_shared_from_this<transport_inbox> {
+ public:
+  /// `drain` is called on the strand after wake(), and when take() has something again.
+  transport_inbox(io::executor executor, std::function<void()> drain)
+      : drain_(std::move(drain)), executor_(std::move(executor)) {}
+
+  void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) override {
+    put({.peer = from, .bytes = {bytes.begin(), bytes.end()}});
+  }
+  void peer_refused(const endpoint& peer) override { put({.peer = peer, .is_refusal = true}); }
+  void stream_accepted(const endpoint& from, std::shared_ptr<transport_stream> made) override {
+    if (made) put({.peer = from, .stream = std::move(made)});
+  }
+
+  /// Runs `work` on the strand, unless the inbox is closed by then.
+  void post(std::function<void()> work) {
+    const std::lock_guard lock(mutex_);
+    if (!executor_) return;
+    io::post(*executor_, [self = shared_from_this(), work = std::move(work)] {
+      if (self->executor_) work();  // Only the strand changes executor_.
+    });
+  }
+
+  void wake() { post(drain_); }
+
+  std::optional<arrival> take(counters& count) {
+    const std::lock_guard lock(mutex_);
+    count.dropped_no_room += std::exchange(overflow_, 0);
+    needs_wake_ = waiting_.empty();
+    if (needs_wake_) return std::nullopt;
+    arrival first = std::move(waiting_.front());
+    waiting_.pop_front();
+    usage_of(first) -= cost_of(first);
+    return first;
+  }
+
+  /// Ignores all later calls, and returns what was still waiting.
+  std::deque<arrival> close() {
+    const std::lock_guard lock(mutex_);
+    executor_.reset();
+    return std::exchange(waiting_, {});
+  }
+
+ private:
+  std::size_t& usage_of(const arrival& item) { return item.stream ? streams_ : bytes_; }
+  static std::size_t cost_of(const arrival& item) {
+    return item.stream ? 1 : sizeof item + item.bytes.size();
+  }
+
+  void put(arrival item) {
+    std::unique_lock lock(mutex_);
+    if (!executor_) return;
+    if (usage_of(item) + cost_of(item) > (item.stream ? inbox_streams_max : inbox_bytes_max)) {
+      ++overflow_;
+      return;
+    }
+    usage_of(item) += cost_of(item);
+    waiting_.push_back(std::move(item));
+    if (!std::exchange(needs_wake_, false)) return;
+    lock.unlock();
+    wake();
+  }
+
+  const std::function<void()> drain_;
+  std::mutex mutex_;
+  std::optional<io::executor> executor_;  // Empty once closed.
+  std::deque<arrival> waiting_;
+  std::size_t bytes_ = 0;
+  std::size_t streams_ = 0;
+  std::size_t overflow_ = 0;
+  bool needs_wake_ = false;
+};
+
+/// The buffer of one read or write. The completion owns it, so a late transport touches no freed
+/// memory.
+struct transfer {
   std::vector<std::uint8_t> bytes;
   std::atomic<bool> is_done = false;
 };
 
-/// Whether an Asio socket of the application says so. Its categories are another copy than ours,
-/// and equal none of them.
-bool is_end_in_their_asio(const std::error_code& error) {
+/// Recognises eof of the application's copy of Asio, whose error categories don't equal ours.
+bool is_asio_eof(const std::error_code& error) {
   const std::error_code end = asio::error::eof;
   return error.value() == end.value() &&
          std::string_view(error.category().name()) == end.category().name();
 }
 
-/// One of the transport's streams. Between its user and the transport's threads stands the link.
 class transport_connection final : public connection {
  public:
-  transport_connection(std::shared_ptr<transport_link> link, std::shared_ptr<transport> given,
-                       const endpoint& to)
-      : link_(std::move(link)), transport_(std::move(given)), to_(to) {}
-  transport_connection(std::shared_ptr<transport_link> link, std::shared_ptr<transport_stream> made)
-      : link_(std::move(link)), stream_(std::move(made)) {}
+  transport_connection(std::shared_ptr<transport_inbox> inbox, std::shared_ptr<transport> given,
+                       const endpoint& peer, std::shared_ptr<transport_stream> accepted = nullptr)
+      : inbox_(std::move(inbox)),
+        transport_(std::move(given)),
+        peer_(peer),
+        stream_(std::move(accepted)) {}
   ~transport_connection() override { close(); }
 
-  void connect(std::shared_ptr<connection_user> user) override;
-  void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) override;
-  void write(std::span<const std::uint8_t> bytes, std::shared_ptr<connection_user> user) override;
+  void connect(std::shared_ptr<connection_user> user) override {
+    auto done = [this, inbox = inbox_, weak = std::weak_ptr(user),
+                 is_done = std::make_shared<std::atomic<bool>>()](
+                    std::error_code error, std::shared_ptr<transport_stream> made) {
+      if (is_done->exchange(true)) return;
+      if (!error && !made) error = asio::error::connection_refused;
+      inbox->post([this, weak, error, made = std::move(made)] {
+        const auto held = weak.lock();  // The user owns this connection.
+        if (held && !is_closed_) {
+          stream_ = made;
+          held->connected(error);
+        } else if (made) {
+          made->close();
+        }
+      });
+    };
+    transport_->async_connect(peer_, std::move(done));
+  }
+
+  void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) override {
+    const auto buffer = std::make_shared<transfer>();
+    buffer->bytes.resize(into.size());
+    auto done = [weak = std::weak_ptr(user), buffer, into](std::error_code error,
+                                                           std::size_t size) {
+      const auto held = weak.lock();
+      if (!held) return;
+      LIFERING_CHECK(size <= into.size());
+      std::copy_n(buffer->bytes.begin(), size, into.begin());
+      const bool is_end = (!error && size == 0) || is_asio_eof(error);
+      held->arrived(is_end ? asio::error::eof : error, size);
+    };
+    stream_->async_read_some(buffer->bytes, once_on_strand(buffer, std::move(done)));
+  }
+
+  void write(std::span<const std::uint8_t> bytes, std::shared_ptr<connection_user> user) override {
+    const auto buffer = std::make_shared<transfer>();
+    buffer->bytes.assign(bytes.begin(), bytes.end());
+    auto done = [weak = std::weak_ptr(user)](std::error_code error, std::size_t size) {
+      if (const auto held = weak.lock()) held->written(error, size);
+    };
+    stream_->async_write(buffer->bytes, once_on_strand(buffer, std::move(done)));
+  }
+
   void end_sending() override { stream_->shutdown_send(); }
 
   void close() override {
     is_closed_ = true;
-    if (stream_) stream_->close();
-    stream_.reset();
+    if (stream_) std::exchange(stream_, nullptr)->close();
   }
 
  private:
-  void connected(std::error_code error, std::shared_ptr<transport_stream> made,
-                 connection_user& user);
+  using completion = transport_stream::completion;
 
-  const std::shared_ptr<transport_link> link_;
+  completion once_on_strand(const std::shared_ptr<transfer>& buffer, completion done) const {
+    return
+        [inbox = inbox_, buffer, done = std::move(done)](std::error_code error, std::size_t size) {
+          if (!buffer->is_done.exchange(true))
+            inbox->post([done, error, size] { done(error, size); });
+        };
+  }
+
+  const std::shared_ptr<transport_inbox> inbox_;
   const std::shared_ptr<transport> transport_;
-  const endpoint to_;
+  const endpoint peer_;
   std::shared_ptr<transport_stream> stream_;
   bool is_closed_ = false;
 };
 
-void transport_connection::connect(std::shared_ptr<connection_user> user) {
-  const auto is_done = std::make_shared<std::atomic<bool>>(false);
-  transport_->async_connect(to_,
-                            [this, link = link_, weak = std::weak_ptr(user), is_done](
-                                std::error_code error, std::shared_ptr<transport_stream> made) {
-                              if (is_done->exchange(true)) return;
-                              link->post([this, link, weak, error, made = std::move(made)] {
-                                // While the user lives, so does its connection.
-                                if (const auto held = weak.lock()) {
-                                  connected(error, made, *held);
-                                } else if (made && link->is_open()) {
-                                  made->close();
-                                }
-                              });
-                            });
-}
-
-void transport_connection::connected(std::error_code error, std::shared_ptr<transport_stream> made,
-                                     connection_user& user) {
-  if (is_closed_) {
-    if (made) made->close();
-    return;
-  }
-  if (!error && !made) error = asio::error::connection_refused;
-  if (!error) stream_ = std::move(made);
-  user.connected(error);
-}
-
-void transport_connection::read_some(std::span<std::uint8_t> into,
-                                     std::shared_ptr<connection_user> user) {
-  const auto buffer = std::make_shared<operation_buffer>(into.size());
-  stream_->async_read_some(buffer->bytes, [link = link_, weak = std::weak_ptr(user), buffer, into](
-                                              std::error_code error, std::size_t size) {
-    if (buffer->is_done.exchange(true)) return;
-    LIFERING_CHECK(size <= buffer->bytes.size());
-    link->post([weak, buffer, into, error, size] {
-      const auto held = weak.lock();
-      if (!held) return;
-      std::copy_n(buffer->bytes.begin(), size, into.begin());
-      const bool is_end = (!error && size == 0) || is_end_in_their_asio(error);
-      held->arrived(is_end ? asio::error::eof : error, size);
-    });
-  });
-}
-
-void transport_connection::write(std::span<const std::uint8_t> bytes,
-                                 std::shared_ptr<connection_user> user) {
-  const auto buffer = std::make_shared<operation_buffer>(bytes.size());
-  std::copy(bytes.begin(), bytes.end(), buffer->bytes.begin());
-  stream_->async_write(buffer->bytes, [link = link_, weak = std::weak_ptr(user), buffer](
-                                          std::error_code error, std::size_t size) {
-    if (buffer->is_done.exchange(true)) return;
-    link->post([weak, error, size] {
-      if (const auto held = weak.lock()) held->written(error, size);
-    });
-  });
-}
-
-class transport_carrier final : public carrier,
-                                private datagram_port,
-                                private transport_link::owner {
+class transport_carrier final : public carrier, private datagram_port {
  public:
-  transport_carrier(std::shared_ptr<transport> given, surroundings with)
+  transport_carrier(std::shared_ptr<transport> given, settings with)
       : transport_(std::move(given)),
         with_(std::move(with)),
-        link_(std::make_shared<transport_link>(with_.executor,
-                                               static_cast<transport_link::owner&>(*this))) {}
-  ~transport_carrier() override { end(); }
+        inbox_(std::make_shared<transport_inbox>(with_.executor, [this] {
+          receive_pending();
+          with_.datagrams.batch_ended();
+        })) {}
+  ~transport_carrier() override { close(); }
 
-  std::optional<problem> open(const endpoint& bind);
-
-  endpoint local() const override { return local_; }
-  datagram_port& datagrams() noexcept override { return *this; }
-  std::string describe() const override { return "a transport of the application"; }
-  void close() override { end(); }
-
-  std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override {
-    error.clear();
-    return std::make_unique<transport_connection>(link_, transport_, to);
-  }
-
-  /// What came before was kept.
-  void start() override {
-    is_started_ = true;
-    link_->post([this, link = link_] {
-      if (link->is_open()) hear_early();
-    });
-  }
-
- private:
-  // As datagram_port.
-  void added(const endpoint&) override {}
-  void flush() override;
-  void receive_pending() override;
-
-  // As the link's owner.
-  void inbox_filled() override;
-  void accepted(std::shared_ptr<transport_stream> made, const endpoint& from) override;
-
-  void hear_early();
-  bool has_more();
-  void hand_out(const transport_inbox::item& item);
-  void end();
-
-  const std::shared_ptr<transport> transport_;
-  surroundings with_;
-  const std::shared_ptr<transport_link> link_;
-  endpoint local_;
-  bool is_open_ = false;
-  bool is_started_ = false;
-  transport_inbox taken_;
-  std::size_t next_ = 0;        // Of taken_, the first item that wasn't handed out.
-  std::size_t bytes_read_ = 0;  // And where its bytes begin.
-  std::vector<std::pair<std::shared_ptr<transport_stream>, endpoint>> early_;
-};
-
-std::optional<problem> transport_carrier::open(const endpoint& bind) {
-  if (auto found = transport_->open(bind, link_, local_)) return found;
-  is_open_ = true;
-  if (local_.port == 0 || check_advertised(local_)) {
+  std::optional<problem> open(const endpoint& bind) {
+    if (auto found = transport_->open(bind, inbox_, local_)) return found;
+    is_open_ = true;
+    if (local_.port != 0 && !check_advertised(local_)) return std::nullopt;
     return problem{errc::invalid_address,
                    "The transport says that its address is " + local_.to_string() +
                        ", at which no peer could reach it; it must have one, with a port."};
   }
-  return std::nullopt;
-}
 
-void transport_carrier::end() {
-  if (!std::exchange(is_open_, false)) return link_->close();
-  link_->close();
-  drop_waiting();
-  for (auto& [made, from] : std::exchange(early_, {}))
-    made->close();
-  transport_->close();
-}
+  endpoint local() const override { return local_; }
+  datagram_port& datagrams() noexcept override { return *this; }
+  std::string describe() const override { return "a transport of the application"; }
+  void start() override { inbox_->wake(); }
 
-void transport_carrier::flush() {
-  const outbox* const batch = waiting();
-  if (batch == nullptr) return;
-  // A failure may have more sent, which waits for the next turn of this loop.
-  for (std::size_t i = 0; is_open_ && i < batch->list.size(); ++i) {
-    const auto each = batch->list[i];
-    const auto error = transport_->send(each.to, batch->bytes_of(each));
-    if (!error) {
-      ++with_.count.datagrams_sent;
-      with_.count.bytes_sent += each.size;
-      continue;
+  void close() override {
+    for (const arrival& each : inbox_->close()) {
+      if (each.stream) each.stream->close();
     }
-    ++with_.count.send_errors;
-    if (is_about_us(error)) with_.datagrams.datagram_failed(each.to, error);
+    if (std::exchange(is_open_, false)) transport_->close();
   }
-  drop_waiting();
-  if (is_open_) transport_->flush();
-}
 
-void transport_carrier::hear_early() {
-  inbox_filled();
-  auto waiting = std::exchange(early_, {});
-  for (auto& [made, from] : waiting) {
-    if (is_open_) {
-      accepted(std::move(made), from);
+  std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override {
+    error.clear();
+    return std::make_unique<transport_connection>(inbox_, transport_, to);
+  }
+
+ private:
+  void send(const endpoint& to, std::span<const std::uint8_t> bytes) override {
+    if (!is_open_) return;
+    needs_flush_ = true;
+    if (const auto error = transport_->send(to, bytes)) {
+      ++with_.count.send_errors;
+      if (is_local_fault(error)) with_.datagrams.datagram_failed(to, error);
     } else {
-      made->close();
+      ++with_.count.datagrams_sent;
+      with_.count.bytes_sent += bytes.size();
     }
   }
-}
 
-void transport_carrier::inbox_filled() {
-  if (!is_started_) return;
-  receive_pending();
-  if (!is_open_) return;
-  with_.datagrams.batch_ended();
-  if (!is_open_) return;
-  if (!has_more()) return;
-  link_->post([link = link_, this] {
-    if (link->is_open()) inbox_filled();
-  });
-}
-
-/// False: the next arrival will say so.
-bool transport_carrier::has_more() {
-  if (next_ < taken_.items.size()) return true;
-  next_ = 0;
-  bytes_read_ = 0;
-  return link_->take(taken_);
-}
-
-void transport_carrier::receive_pending() {
-  with_.count.dropped_no_room += link_->take_overflow();
-  for (std::size_t i = 0; i < datagrams_per_turn && is_open_; ++i) {
-    if (!has_more()) return;
-    hand_out(taken_.items[next_++]);
+  void flush() override {
+    if (is_open_ && std::exchange(needs_flush_, false)) transport_->flush();
   }
-}
 
-void transport_carrier::hand_out(const transport_inbox::item& item) {
-  const std::span bytes(taken_.bytes.data() + bytes_read_, item.size);
-  bytes_read_ += item.size;
-  if (item.is_refusal) {
-    ++with_.count.refused;
-    return with_.datagrams.datagram_refused(item.peer);
+  void receive_pending() override {
+    for (std::size_t i = 0; i < arrivals_per_turn; ++i) {
+      const auto next = inbox_->take(with_.count);
+      if (!next) return;
+      deliver(*next);
+    }
+    inbox_->wake();
   }
-  ++with_.count.datagrams_received;
-  with_.count.bytes_received += item.size;
-  if (item.size > with_.datagram_max) {
-    ++with_.count.dropped_too_large;
-  } else {
-    with_.datagrams.datagram_received(item.peer, bytes);
-  }
-}
 
-void transport_carrier::accepted(std::shared_ptr<transport_stream> made, const endpoint& from) {
-  if (!is_started_) {
-    early_.emplace_back(std::move(made), from);
-    return;
+  void deliver(const arrival& item) {
+    if (item.stream) {
+      auto made =
+          std::make_unique<transport_connection>(inbox_, transport_, item.peer, item.stream);
+      return with_.accepted(std::move(made), item.peer);
+    }
+    if (item.is_refusal) {
+      ++with_.count.refused;
+      return with_.datagrams.datagram_refused(item.peer);
+    }
+    ++with_.count.datagrams_received;
+    with_.count.bytes_received += item.bytes.size();
+    if (item.bytes.size() > with_.datagram_max) {
+      ++with_.count.dropped_too_large;
+    } else {
+      with_.datagrams.datagram_received(item.peer, item.bytes);
+    }
   }
-  with_.accepted(std::make_unique<transport_connection>(link_, std::move(made)), from);
-}
+
+  const std::shared_ptr<transport> transport_;
+  settings with_;
+  const std::shared_ptr<transport_inbox> inbox_;
+  endpoint local_;
+  bool is_open_ = false;
+  bool needs_flush_ = false;
+};
 
 }  // namespace
 
 std::optional<problem> open_transport(std::shared_ptr<transport> given, const endpoint& bind,
-                                      carrier::surroundings with, std::unique_ptr<carrier>& out) {
+                                      carrier::settings with, std::unique_ptr<carrier>& out) {
   auto made = std::make_unique<transport_carrier>(std::move(given), std::move(with));
   if (auto found = made->open(bind)) return found;
   out = std::move(made);

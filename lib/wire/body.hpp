@@ -1,4 +1,4 @@
-// Packets to Protobuf messages and back. The one place that knows both.
+// Conversion between swim's packets and Protobuf messages.
 #pragma once
 
 #include "swim/message.hpp"
@@ -7,7 +7,7 @@
 
 namespace lifering::wire {
 
-/// Fills a cleared message. What breaks a limit of swim/message.hpp is a mistake of the program.
+/// Fills a cleared message. A packet beyond the limits of swim/message.hpp fails an assertion.
 void write_body(const swim::packet& from, pb::Packet& to);
 
 /// Reads a message and enforces every limit. Overwrites `to`, keeping its storage. On an error `to`

@@ -36,7 +36,7 @@ std::uint64_t challenger::number_for(std::string_view name, std::uint64_t epoch,
   append_number(state, epoch);
   append_number(state, at.port | std::uint64_t{at.scope} << 16);
   crypto_generichash_update(&state, at.bytes.data(), at.bytes.size());
-  // Last, since it alone has a length of its own.
+  // The name comes last, because it is the only part of variable length.
   crypto_generichash_update(&state, reinterpret_cast<const std::uint8_t*>(name.data()),
                             name.size());
   crypto_generichash_final(&state, hash.data(), hash.size());

@@ -1,6 +1,5 @@
-// Numbers that a life must echo to prove that it lives now. Those of streams are odd, those of
-// datagrams even, so that neither can be said again as the other: a receiver counts what it took of
-// each by itself.
+// The challenges of the handshake. Those for streams are odd and those for datagrams even, so that
+// a frame can't be replayed as a datagram, nor a datagram as a frame.
 #pragma once
 
 #include <array>
@@ -11,9 +10,8 @@
 
 namespace lifering::wire {
 
-/// What a life at an address is asked to echo in a period of time. A function of these under a
-/// secret that was drawn when this object was made, so that nothing is kept for strangers, and
-/// nobody can know a number before it was sent. Not thread-safe.
+/// Computes the challenge for an instance at an address as a keyed hash, like a SYN cookie: it
+/// can't be guessed, and nothing is stored for unverified peers. Not thread-safe.
 class challenger {
  public:
   challenger();
@@ -21,18 +19,17 @@ class challenger {
   challenger(const challenger&) = delete;
   challenger& operator=(const challenger&) = delete;
 
-  /// Even, and never 0, which is no challenge.
+  /// The challenge for a datagram in that period of time: even, and never 0.
   std::uint64_t number_for(std::string_view name, std::uint64_t epoch, const endpoint& at,
                            std::uint64_t period) const;
 
-  /// Whether this is the number of the period or of the one before it.
+  /// Whether `echo` is the challenge of this period or of the one before.
   bool is_echo(std::uint64_t echo, std::string_view name, std::uint64_t epoch, const endpoint& at,
                std::uint64_t period) const;
 
-  /// For a stream, whose two ends draw a number each: at random, odd.
+  /// A random, odd challenge for a stream.
   static std::uint64_t draw();
 
-  /// Whether a number, if it is one, was drawn for a stream.
   static bool is_for_stream(std::uint64_t number) noexcept { return number % 2 == 1; }
 
  private:

@@ -1,14 +1,11 @@
-// Packets to bytes and back.
-//
-// Every datagram and every stream frame is an envelope around one Protobuf body; lib/wire/README.md
-// has the picture. The envelope gives the body's length, so that trailing bytes are refused outside
-// Protobuf, and carries the cluster id, so that foreign packets are told apart before anything is
-// parsed.
+// Packets to bytes and back. Every datagram and every stream frame is an envelope around one
+// Protobuf body, which may be sealed; README.md has the picture.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -18,98 +15,96 @@
 #include "wire/envelope.hpp"
 #include "wire/keyring.hpp"
 #include "wire/limits.hpp"
+#include "wire/replay_guard.hpp"
 
 namespace lifering::wire {
 
-/// How two lives prove to each other that they live now: each draws a number for the other, which
-/// echoes it. 0 is none.
-struct proof {
-  std::uint64_t challenge = 0;
-  std::uint64_t echo = 0;
+/// The fields of a packet that belong to the handshake (handshake.hpp). 0 means absent.
+struct handshake_numbers {
+  std::uint64_t challenge = 0;  ///< An unguessable number that the receiver is to echo.
+  std::uint64_t echo = 0;       ///< The receiver's earlier challenge, sent back.
+
+  bool empty() const noexcept { return challenge == 0 && echo == 0; }
 };
 
-/// What a proof adds to a packet at most.
-inline constexpr std::size_t proof_size_max = 18;
+/// Bytes that both handshake numbers add to a packet.
+inline constexpr std::size_t handshake_size_max = 18;
 
-/// What is known of a packet beside its content, for who must decide what it may change.
-///
-/// A sealed packet comes from a holder of a key, once. What the seal can't tell is when: whoever
-/// records packets can bring them to a node that wasn't there or has forgotten. So a life must have
-/// echoed a number that the receiver has drawn before its packets change anything. The codec
-/// remembers who did; whom to ask, and what counts as an echo, is for its user, who knows addresses
-/// and the time. Where nothing is sealed there is nothing to prove by.
+/// What decoding has found out about a packet, apart from its content.
 struct receipt {
   bool sealed = false;
-  bool first_of_life = false;  ///< Sealed, and no earlier packet of this life is remembered.
-  bool proven = false;         ///< Sealed, and this life has proved that it lives.
-  std::uint64_t number = 0;    ///< Sealed: which packet of its life it is.
-  wire::proof proof;
+  bool verified = false;     ///< Sealed, by an instance that passed a handshake or was vouched for.
+  std::uint64_t number = 0;  ///< The sender's sequence number of a sealed packet.
+  handshake_numbers handshake;
 };
 
-/// Encodes and decodes for one cluster and one life of one member: packets are numbered here, so a
-/// new life has a new codec, and all its packets go through the same one. Not
-/// thread-safe, except that the keyring may change from any thread at any time.
+/// Encodes and decodes for one member of one cluster. Sealed packets are numbered here, so all
+/// packets of an instance must go through one codec. Not thread-safe, except that the keyring may
+/// change from any thread at any time.
 class codec {
  public:
-  /// `cluster_id`: 1 to `swim::cluster_id_max` bytes. Without a keyring nothing is sealed or
-  /// opened.
+  /// `cluster_id`: 1 to `swim::cluster_id_max` bytes. Without keys nothing is sealed or opened.
   explicit codec(std::string cluster_id, std::shared_ptr<const keyring> keys = nullptr);
-  ~codec();
-  codec(codec&&) noexcept;
-  codec& operator=(codec&&) noexcept;
 
-  /// Bytes that the envelope adds to a packet's size bound, and with a keyring the seal and what
-  /// vouches for others, in every mode: a datagram that was filled in one mode may be sent in
-  /// another. A frame may have more that vouches.
+  /// Bytes that a datagram may have beyond its packet's size bound and handshake numbers. With a
+  /// keyring that includes seal and vouchers in every mode, since the mode may change at any time.
   std::size_t overhead() const;
 
   /// Whether packets are sealed at this moment.
-  bool seals() const;
+  bool seals() const { return keys_ && keys_->snapshot()->seals(); }
 
-  /// Appends the encoded packet to `out`. The packet keeps the limits of swim/message.hpp and of
-  /// limits.hpp. A proof takes up to proof_size_max bytes that overhead() doesn't count; packets
-  /// that fill a datagram have none.
-  void encode(const swim::packet& from, std::vector<std::uint8_t>& out, const proof& with = {});
+  /// Appends a datagram to `out`. The packet keeps the limits of swim/message.hpp and limits.hpp.
+  void encode(const swim::packet& from, std::vector<std::uint8_t>& out,
+              const handshake_numbers& with = {});
 
-  /// The same for a frame of a stream, which has room to vouch for a whole view.
+  /// Appends a stream frame, which has room for the vouchers of a whole member list.
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
-                    const proof& with = {});
+                    const handshake_numbers& with = {});
 
-  /// `encode()` if the whole takes at most `size` bytes, filled up to about that; else false, and
-  /// nothing is appended.
-  bool encode_within(const swim::packet& from, const proof& with, std::size_t size,
+  /// Appends a datagram padded to at most `size` and at least `size - padding_slack` bytes (padding
+  /// ends at 16 KiB). If the packet needs more than `size`, appends nothing and returns false.
+  bool encode_within(const swim::packet& from, const handshake_numbers& with, std::size_t size,
                      std::vector<std::uint8_t>& out);
+  static constexpr std::size_t padding_slack = 5;  // The padding's own tag and length.
 
-  /// Reads exactly one packet into `to`, whose storage is reused. On an error `to` is unspecified.
-  ///
-  /// Whether an address or a name is one that a member may have is for the protocol to judge, since
-  /// it can answer with a reason; here only what can't be held at all is refused.
+  /// Reads one datagram into `to`, whose storage is reused. On an error `to` is unspecified. Only
+  /// limits are enforced here; the protocol judges names and addresses, since it can give a reason.
   decode_error decode(bytes_view from, swim::packet& to);
 
-  /// The same for a frame of a stream, but for repeats, which the stream tells by its own numbers.
+  /// Reads one stream frame. Replayed frames are found by the stream's handshake, not here.
   decode_error decode_frame(bytes_view from, swim::packet& to);
 
-  /// About the packet that was accepted last.
-  const receipt& last_receipt() const noexcept;
+  /// Describes the packet that was decoded last.
+  const receipt& last_receipt() const noexcept { return last_; }
 
-  /// The life of the packet that was accepted last has proved with it that it lives: `of` is its
-  /// sender. What it sent before counts no more.
-  void mark_proven(const swim::sender& of);
+  /// Marks the sender of the packet decoded last as verified; its earlier packets are now replays.
+  void mark_verified(const swim::sender& of);
 
-  /// The packet that was accepted last comes from a life that has proved itself: so have those that
-  /// it vouches for. `to` is what was decoded, unchanged.
-  void believe_vouchers(const swim::packet& to);
+  /// Marks as verified the instances that the packet decoded last vouches for. Its sender must be.
+  void accept_vouchers(const swim::packet& decoded);
 
-  /// Whether that life has proved it, or was vouched for, and is remembered since.
-  bool is_proven(std::string_view name, std::uint64_t epoch) const;
+  bool is_verified(std::string_view name, std::uint64_t epoch) const {
+    return guard_.is_verified(name, epoch);
+  }
+
+  /// If `error` means that the sender of `bytes` is configured differently, a clause that names the
+  /// difference with both sides' values; otherwise nothing.
+  std::string explain(decode_error error, bytes_view bytes) const;
+
+  /// A clause with our seal mode and key ids. A peer's ids can't be known without a common key.
+  std::string describe_keys() const;
 
  private:
-  struct state;
-  std::unique_ptr<state> state_;
-};
+  bool write(const swim::packet& from, const handshake_numbers& with, std::size_t vouchers_max,
+             std::optional<std::size_t> padded_size, std::vector<std::uint8_t>& out);
+  decode_error read(bytes_view from, swim::packet& to);
 
-/// The cluster id of a packet that is otherwise unread, to say whose packets arrive here by
-/// mistake; empty if it is no lifering packet. Untrusted bytes: escape them before printing.
-std::string_view peek_cluster_id(bytes_view packet) noexcept;
+  std::string cluster_id_;
+  std::shared_ptr<const keyring> keys_;
+  replay_guard guard_{instances_max};
+  std::uint64_t packets_sealed_ = 0;
+  receipt last_;
+  std::vector<std::uint64_t> last_vouchers_;
+};
 
 }  // namespace lifering::wire

@@ -61,6 +61,14 @@ decode_error read_envelope(bytes_view bytes, envelope& out) noexcept {
   return decode_error::none;
 }
 
+std::string describe_versions(bytes_view bytes) {
+  LIFERING_CHECK(bytes.size() >= envelope_prefix_size);
+  return "it speaks protocol version " + std::to_string(bytes[version_at]) +
+         " (readable from version " + std::to_string(bytes[oldest_reader_at]) +
+         " on); we speak version " + std::to_string(protocol_version) + " and read none before " +
+         std::to_string(oldest_version);
+}
+
 void append_header(std::string_view cluster_id, bool sealed, std::size_t payload_size,
                    std::vector<std::uint8_t>& out) {
   LIFERING_CHECK(!cluster_id.empty() && cluster_id.size() <= swim::cluster_id_max);

@@ -1,4 +1,4 @@
-// The envelope: what stands before every Protobuf body, read without parsing any of it.
+// The envelope: the fixed header before every Protobuf body.
 //
 //   offset  bytes
 //        0      2  "lr"
@@ -16,6 +16,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <span>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -37,7 +38,7 @@ using bytes_view = std::span<const std::uint8_t>;
 struct envelope {
   bool sealed = false;
   std::string_view cluster_id;
-  bytes_view header;  ///< All before the payload; what a seal authenticates beside it.
+  bytes_view header;  ///< All bytes before the payload; the seal authenticates them too.
   bytes_view payload;
 };
 
@@ -47,6 +48,9 @@ decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept;
 
 /// Takes exactly one packet apart.
 decode_error read_envelope(bytes_view bytes, envelope& out) noexcept;
+
+/// For bytes that were refused as `wrong_version`: a clause with the sender's versions and ours.
+std::string describe_versions(bytes_view bytes);
 
 /// Appends the header of a payload of that size.
 void append_header(std::string_view cluster_id, bool sealed, std::size_t payload_size,

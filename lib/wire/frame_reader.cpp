@@ -1,5 +1,7 @@
 #include "wire/frame_reader.hpp"
 
+#include <algorithm>
+
 #include "base/check.hpp"
 
 namespace lifering::wire {
@@ -10,7 +12,7 @@ frame_reader::frame_reader(std::size_t frame_max) : frame_max_(frame_max) {
 
 void frame_reader::feed(bytes_view arrived) {
   if (error_ != decode_error::none) return;
-  // Moving the rest to the front is cheap: what is whole was handed out before.
+  // Moving the rest to the front is cheap, since all whole frames have been handed out.
   buffer_.erase(buffer_.begin(), buffer_.begin() + static_cast<std::ptrdiff_t>(begin_));
   begin_ = 0;
   buffer_.insert(buffer_.end(), arrived.begin(), arrived.end());
@@ -24,6 +26,7 @@ bytes_view frame_reader::next() {
   if (error == decode_error::truncated) return {};
   if (error != decode_error::none || size > frame_max_) {
     error_ = error != decode_error::none ? error : decode_error::over_limit;
+    std::copy_n(rest.begin(), std::min(rest.size(), refused_.size()), refused_.begin());
     buffer_.clear();
     begin_ = 0;
     return {};

@@ -17,13 +17,12 @@ inline constexpr std::size_t keys_max = 8;
 
 inline constexpr std::size_t key_file_max = 4096;
 
-/// Reads keys out of a file's text: one key a line in base64 or hexadecimal, with blanks around it
-/// as may be; empty lines and lines that begin with `#` don't count. The problem names `path` and
-/// the line, never what is in it.
+/// Parses a key file: one key a line, in base64 or hexadecimal. Blanks, empty lines and lines that
+/// begin with `#` are ignored. A problem names `path` and the line number, never the content.
 std::optional<problem> parse_keys(const std::string& path, std::string_view text,
                                   std::vector<key_ptr>& out);
 
-/// The same out of a file that only its owner may read. On a problem `out` is unchanged.
+/// Reads and parses a key file that only its owner may read. On a problem `out` is unchanged.
 std::optional<problem> load_keys(const std::string& path, std::vector<key_ptr>& out);
 
 }  // namespace lifering::wire

@@ -35,7 +35,7 @@ found_problem unknown(std::string_view id) {
 
 }  // namespace
 
-keyring::keyring(seal_mode mode, std::vector<key_ptr> keys) : state_(sealing{}) {
+keyring::keyring(seal_mode mode, std::vector<key_ptr> keys) {
   for (auto& key : keys)
     LIFERING_CHECK(!add(std::move(key)));
   LIFERING_CHECK(!set_mode(mode));
@@ -43,17 +43,16 @@ keyring::keyring(seal_mode mode, std::vector<key_ptr> keys) : state_(sealing{}) 
 
 template <class Change>
 std::optional<problem> keyring::change(Change change) {
-  found_problem found;
-  state_.update([&](sealing& next) {
-    found = change(next);
-    return !found;
-  });
+  const std::lock_guard lock(mutex_);
+  auto next = std::make_shared<key_set>(*current_);
+  found_problem found = change(*next);
+  if (!found) current_ = std::move(next);
   return found;
 }
 
 std::optional<problem> keyring::add(key_ptr key) {
   LIFERING_CHECK(key);
-  return change([&](sealing& next) -> found_problem {
+  return change([&](key_set& next) -> found_problem {
     if (find(next.keys, key->id()) != next.keys.end()) {
       return wrong("the key " + key->id() + " is held already");
     }
@@ -62,7 +61,7 @@ std::optional<problem> keyring::add(key_ptr key) {
 }
 
 std::optional<problem> keyring::add_missing(std::vector<key_ptr> keys) {
-  return change([&](sealing& next) -> found_problem {
+  return change([&](key_set& next) -> found_problem {
     for (auto& key : keys) {
       LIFERING_CHECK(key);
       if (find(next.keys, key->id()) != next.keys.end()) continue;
@@ -73,7 +72,7 @@ std::optional<problem> keyring::add_missing(std::vector<key_ptr> keys) {
 }
 
 std::optional<problem> keyring::use(std::string_view id) {
-  return change([&](sealing& next) -> found_problem {
+  return change([&](key_set& next) -> found_problem {
     const auto key = find(next.keys, id);
     if (key == next.keys.end()) return unknown(id);
     std::rotate(next.keys.begin(), key, key + 1);
@@ -82,7 +81,7 @@ std::optional<problem> keyring::use(std::string_view id) {
 }
 
 std::optional<problem> keyring::remove(std::string_view id) {
-  return change([&](sealing& next) -> found_problem {
+  return change([&](key_set& next) -> found_problem {
     const auto key = find(next.keys, id);
     if (key == next.keys.end()) return unknown(id);
     if (next.seals() && key == next.keys.begin()) {
@@ -94,7 +93,7 @@ std::optional<problem> keyring::remove(std::string_view id) {
 }
 
 std::optional<problem> keyring::set_mode(seal_mode mode) {
-  return change([&](sealing& next) -> found_problem {
+  return change([&](key_set& next) -> found_problem {
     if (mode != seal_mode::off && next.keys.empty()) {
       return wrong("sealing needs a key, and none is held");
     }

@@ -5,11 +5,11 @@
 #include <lifering/error.hpp>
 #include <lifering/keyring.hpp>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string_view>
 #include <vector>
 
-#include "base/published.hpp"
 #include "wire/key_file.hpp"
 #include "wire/secret_key.hpp"
 
@@ -18,27 +18,24 @@ namespace lifering::wire {
 using lifering::seal_mode;
 
 /// One state of a keyring: never changed, only replaced.
-struct sealing {
+struct key_set {
   seal_mode mode = seal_mode::off;
   std::vector<key_ptr> keys;  ///< The first seals, every one opens.
 
   bool seals() const noexcept { return mode != seal_mode::off; }
 };
 
-/// Changed by one thread and read by others without seeing half of a change. Safe from any thread.
-///
-/// To rotate a key: add() the new one on every node, then use() it on every node, then remove() the
-/// old one on every node.
+/// The implementation of lifering::keyring. Safe from any thread; readers see whole changes only.
 class keyring {
  public:
   /// Without keys the mode must be `off`; at most `keys_max` keys, all different.
   explicit keyring(seal_mode mode = seal_mode::off, std::vector<key_ptr> keys = {});
 
-  // Changes. On a problem, which speaks of keys by their ids, nothing changed.
+  // A change that returns a problem has changed nothing.
 
   /// Opens with this key too; it seals only if it is the first.
   std::optional<problem> add(key_ptr key);
-  /// The same for those of several keys that aren't held: all or none.
+  /// Adds those of the keys that aren't held yet: all of them or none.
   std::optional<problem> add_missing(std::vector<key_ptr> keys);
   /// Seals with this key from now on.
   std::optional<problem> use(std::string_view id);
@@ -46,13 +43,17 @@ class keyring {
   std::optional<problem> remove(std::string_view id);
   std::optional<problem> set_mode(seal_mode mode);
 
-  std::shared_ptr<const sealing> snapshot() const { return state_.load(); }
+  std::shared_ptr<const key_set> snapshot() const {
+    const std::lock_guard lock(mutex_);
+    return current_;
+  }
 
  private:
   template <class Change>
   std::optional<problem> change(Change change);
 
-  base::published<sealing> state_;
+  mutable std::mutex mutex_;
+  std::shared_ptr<const key_set> current_ = std::make_shared<key_set>();
 };
 
 }  // namespace lifering::wire

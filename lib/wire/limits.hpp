@@ -11,12 +11,10 @@ namespace lifering::wire {
 /// and more, so a frame within swim's default budget holds less than a tenth of them.
 inline constexpr std::size_t items_max = 8192;
 
-/// The largest packet with its envelope: a user message of the greatest size, and room for the
-/// sender, the envelope and what rides along.
+/// The largest packet: a user message of the greatest size, plus envelope, sender and updates.
 inline constexpr std::size_t packet_max = swim::user_payload_max + std::size_t{64} * 1024;
 
-/// Lives whose sealed packets a codec tells apart: twice the members that a cluster may have by
-/// default. Those heard longest ago are forgotten first.
-inline constexpr std::size_t lives_max = 32768;
+/// Instances that the replay guard tracks: twice the default limit of members.
+inline constexpr std::size_t instances_max = 32768;
 
 }  // namespace lifering::wire

@@ -1,4 +1,4 @@
-// <lifering/keyring.hpp>: the users' face of wire's keyring.
+// <lifering/keyring.hpp>, implemented by wire::keyring.
 #include "wire/public_keyring.hpp"
 
 #include <sodium.h>
@@ -68,7 +68,8 @@ seal_mode keyring::mode() const {
 
 std::vector<std::string> keyring::ids() const {
   std::vector<std::string> result;
-  for (const auto& key : inside_->snapshot()->keys)
+  const auto held = inside_->snapshot();  // Must outlive the loop, whatever other threads change.
+  for (const auto& key : held->keys)
     result.push_back(key->id());
   return result;
 }

@@ -1,4 +1,4 @@
-// From the keyring that users hold to the one that packets are sealed with.
+// Gives the library access to the wire::keyring inside the public keyring.
 #pragma once
 
 #include <lifering/keyring.hpp>

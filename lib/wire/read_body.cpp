@@ -1,5 +1,4 @@
-// Protobuf messages to packets. Whatever a stranger may have written into a well-formed message is
-// checked here.
+// Protobuf messages to packets. The input is untrusted: every limit and value is checked here.
 #include <algorithm>
 #include <bit>
 #include <utility>
@@ -10,7 +9,7 @@
 namespace lifering::wire {
 namespace {
 
-/// The body as a T, keeping what it has if it is one already.
+/// Makes the body a T, keeping its storage if it is one already.
 template <class T>
 T& hold(swim::body& body) {
   if (auto* held = std::get_if<T>(&body)) return *held;
@@ -30,7 +29,7 @@ decode_error read_sender(const pb::Sender& from, swim::sender& to) {
   return decode_error::none;
 }
 
-/// A claim is about somebody: an alive one holds its record, the others a name.
+/// An alive update must have a record and no name; all other kinds a name and no record.
 decode_error read_update(const pb::Update& from, swim::update& to) {
   if (!pb::State_IsValid(from.kind())) return decode_error::bad_field;
   to.kind = static_cast<swim::update_kind>(from.kind());
@@ -41,7 +40,7 @@ decode_error read_update(const pb::Update& from, swim::update& to) {
   if (from.name().size() > swim::name_max || from.accuser().size() > swim::name_max) {
     return decode_error::over_limit;
   }
-  // What an alive claim says beside its record is nothing; what is left of the last update goes.
+  // `to` is reused, so the fields that an alive update doesn't have must be reset.
   to.name = from.name();
   if (is_alive) {
     to.accuser.clear();
@@ -85,8 +84,8 @@ decode_error read_row(const pb::ViewRow& from, swim::view_row& to) {
   return read_record(from.subject(), to.subject);
 }
 
-/// Reads a list into another one, reusing its elements. Grows with what was found to be good, since
-/// an empty message takes two bytes here and a hundred there.
+/// Reads a list, reusing the elements of `to`. It grows one valid element at a time, since an empty
+/// element takes two bytes on the wire and a hundred in memory.
 template <class From, class To, class ReadOne>
 decode_error read_list(const From& from, To& to, ReadOne read_one) {
   const auto size = static_cast<std::size_t>(from.size());
@@ -200,7 +199,7 @@ decode_error read_user_message(const pb::UserMessage& from, swim::user_message& 
   return decode_error::none;
 }
 
-/// What pings and requests for pings have in common.
+/// Reads the fields that ping and ping_request share.
 template <class From, class To>
 decode_error read_ping(const From& from, std::string& target, To& to) {
   if (from.target().size() > swim::name_max) return decode_error::over_limit;
@@ -211,7 +210,7 @@ decode_error read_ping(const From& from, std::string& target, To& to) {
   return decode_error::none;
 }
 
-/// `spare` has the storage for a target's name, unless the last body has it.
+/// Reads the body. `spare` keeps the storage of a ping's target name between packets.
 decode_error read_one_of(const pb::Packet& from, std::string& spare, swim::body& to) {
   if (auto* ping = std::get_if<swim::ping>(&to)) spare = std::move(ping->target);
   if (auto* request = std::get_if<swim::ping_request>(&to)) spare = std::move(request->target);

@@ -10,7 +10,7 @@ namespace lifering::wire {
 static_assert(replay_window::width <= UINT16_MAX, "the low bits of a kept number tell which it is");
 static_assert(replay_window::kept_max <= UINT8_MAX);
 
-/// Kept numbers lie within the width below the highest.
+/// Restores a number from its low bits; kept numbers lie within `width` of the highest.
 std::uint64_t replay_window::full(std::uint16_t low) const noexcept {
   return highest_ - static_cast<std::uint16_t>(highest_ - low);
 }
@@ -54,83 +54,81 @@ void replay_window::begin_after(std::uint64_t number) noexcept {
   count_ = 0;
 }
 
-replay_guard::replay_guard(std::size_t max) : lives_max_(max) {
+replay_guard::replay_guard(std::size_t max) : instances_max_(max) {
   LIFERING_CHECK(max > 0 && max < none);
 }
 
 replay_guard::slot replay_guard::find(std::uint64_t id) const {
-  return static_cast<slot>(index_.find(id, [&](std::uint32_t i) { return lives_[i].id == id; }));
+  return static_cast<slot>(
+      index_.find(id, [&](std::uint32_t i) { return instances_[i].id == id; }));
 }
 
-replay_guard::verdict replay_guard::accept(std::string_view name, std::uint64_t epoch,
-                                           std::uint64_t number) {
+bool replay_guard::accept(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
   const auto id = swim::instance_id(name, epoch);
   if (const slot known = find(id); known != none) {
-    leave(known);
-    enter(known);
-    return lives_[known].window.accept(number) ? verdict::fresh : verdict::repeated;
+    unlink(known);
+    link(known);
+    return instances_[known].window.accept(number);
   }
-  if (number == 0) return verdict::repeated;
-  LIFERING_CHECK(lives_[add(id)].window.accept(number));
-  return verdict::first;
+  return number != 0 && instances_[add(id)].window.accept(number);
 }
 
 replay_guard::slot replay_guard::add(std::uint64_t id) {
-  const auto id_in = [this](std::uint32_t which) { return lives_[which].id; };
-  slot place;
-  if (lives_.size() < lives_max_) {
-    place = static_cast<slot>(lives_.size());
-    lives_.emplace_back();
+  const auto id_in = [this](std::uint32_t which) { return instances_[which].id; };
+  slot added;
+  if (instances_.size() < instances_max_) {
+    added = static_cast<slot>(instances_.size());
+    instances_.emplace_back();
   } else {
-    place = (unproven_.back() != none ? unproven_ : proven_).back();
-    leave(place);
-    index_.erase(place, id_in);
+    added = (unverified_.back() != none ? unverified_ : verified_).back();
+    unlink(added);
+    index_.erase(added, id_in);
   }
-  lives_[place] = life();
-  lives_[place].id = id;
-  index_.insert(place, id_in);
-  enter(place);
-  return place;
+  instances_[added] = instance();
+  instances_[added].id = id;
+  index_.insert(added, id_in);
+  link(added);
+  return added;
 }
 
-void replay_guard::enter(slot which) {
-  list_of(lives_[which]).push_front(which, links_by_slot());
+void replay_guard::link(slot which) {
+  list_of(instances_[which]).push_front(which, links_by_slot());
 }
 
-void replay_guard::leave(slot which) {
-  list_of(lives_[which]).erase(which, links_by_slot());
+void replay_guard::unlink(slot which) {
+  list_of(instances_[which]).erase(which, links_by_slot());
 }
 
-void replay_guard::prove(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
+void replay_guard::mark_verified(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
   const auto id = swim::instance_id(name, epoch);
   const slot known = find(id);
-  prove(known != none ? known : add(id), number);
+  mark_verified(known != none ? known : add(id), number);
 }
 
 void replay_guard::vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
   const auto id = swim::instance_id(name, epoch);
   const slot known = find(id);
-  if (known == none && lives_.size() == lives_max_ && unproven_.back() == none) return;
-  prove(known != none ? known : add(id), number);
+  if (known == none && instances_.size() == instances_max_ && unverified_.back() == none) return;
+  mark_verified(known != none ? known : add(id), number);
 }
 
-void replay_guard::prove(slot which, std::uint64_t number) {
-  life& subject = lives_[which];
-  if (subject.proven) return;
+void replay_guard::mark_verified(slot which, std::uint64_t number) {
+  instance& subject = instances_[which];
+  if (subject.verified) return;
   subject.window.begin_after(number);
-  leave(which);
-  subject.proven = true;
-  enter(which);
+  unlink(which);
+  subject.verified = true;
+  link(which);
 }
 
-bool replay_guard::is_proven(std::string_view name, std::uint64_t epoch) const {
+bool replay_guard::is_verified(std::string_view name, std::uint64_t epoch) const {
   const slot known = find(swim::instance_id(name, epoch));
-  return known != none && lives_[known].proven;
+  return known != none && instances_[known].verified;
 }
 
-std::uint64_t replay_guard::last_proven(std::string_view name, std::uint64_t epoch) const {
+std::uint64_t replay_guard::last_verified(std::string_view name, std::uint64_t epoch) const {
   const slot known = find(swim::instance_id(name, epoch));
-  return known != none && lives_[known].proven ? lives_[known].window.highest() : 0;
+  return known != none && instances_[known].verified ? instances_[known].window.highest() : 0;
 }
 
 }  // namespace lifering::wire

@@ -1,4 +1,4 @@
-// Tells repeated packets from new ones by their numbers.
+// Detects replayed packets by their sequence numbers.
 #pragma once
 
 #include <array>
@@ -12,19 +12,18 @@
 
 namespace lifering::wire {
 
-/// The numbers that one life used, as far as they matter: those of its packets that came last, and
-/// one below which all count as seen (as the anti-replay window of RFC 4303, section 3.4.3, but
-/// sparse: a life numbers all that it sends, and most of it goes to others).
+/// One sender's anti-replay window (RFC 4303, section 3.4.3): its latest numbers, and a floor up to
+/// which all count as seen. Not a bitmap, since most of a sender's numbers go to other members.
 class replay_window {
  public:
   /// How many later packets may overtake one, and by how much their numbers may be higher.
   static constexpr std::size_t kept_max = 16;
   static constexpr std::size_t width = 4096;
 
-  /// Takes a number: false if it came before or is older than the window.
+  /// Records a number; false if it was seen before or is older than the window.
   bool accept(std::uint64_t number) noexcept;
 
-  /// Takes all numbers up to this one for seen.
+  /// Marks all numbers up to this one as seen.
   void begin_after(std::uint64_t number) noexcept;
 
   std::uint64_t highest() const noexcept { return highest_; }
@@ -36,80 +35,70 @@ class replay_window {
   void forget_smallest() noexcept;
 
   std::uint64_t highest_ = 0;
-  std::array<std::uint16_t, kept_max> kept_{};  // Above the floor; the low bits of each.
-  std::uint16_t span_ = 0;                      // From the floor, which counts as seen, to it.
-  std::uint8_t count_ = 0;                      // Of kept_, how many.
+  std::array<std::uint16_t, kept_max> kept_{};  // The low bits of numbers seen above the floor.
+  std::uint16_t span_ = 0;                      // highest_ minus the floor.
+  std::uint8_t count_ = 0;                      // The entries of kept_ in use.
 };
 
-/// The windows of the lives that sealed packets come from. It remembers the `max` that were
-/// heard last, before all those that are proven: whoever plays packets of many lives that have
-/// ended can't have those forgotten that are here. A life that was forgotten is heard as if for the
-/// first time, and so is its repeated packet. That is one reason why a first packet alone proves
-/// nothing: see `receipt`.
+/// The replay windows of up to `max` instances, and which of them are verified. When it is full,
+/// the least recently heard is evicted, unverified ones first, so that replaying packets of many
+/// dead instances can't evict live ones. An evicted instance must repeat the handshake.
 ///
-/// A life is known by 64 bits of a hash. Two that share them by chance would share their numbers
-/// too; whoever wants that has a key, and could as well take the other's name.
+/// Instances are keyed by a 64-bit hash; only a key holder could provoke a collision.
 ///
-/// Not thread-safe. Memory: about 65 bytes for each life.
+/// Not thread-safe. About 65 bytes an instance, half of what standard containers would take.
 class replay_guard {
  public:
   explicit replay_guard(std::size_t max);
 
-  enum class verdict : std::uint8_t {
-    fresh,
-    first,     ///< Fresh as far as can be known: the first of its life.
-    repeated,  ///< Came before, or is too old to say.
-  };
+  /// Records the number of an opened packet; false for a replay. Numbers begin at 1.
+  bool accept(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// Takes packet `number` of a life. Only for packets that a key has opened. Numbers begin at 1; 0
-  /// is never fresh.
-  verdict accept(std::string_view name, std::uint64_t epoch, std::uint64_t number);
+  /// The instance has echoed our challenge in packet `number`; earlier packets are now replays.
+  void mark_verified(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// A life has proved with packet `number` that it lives now: what it sent before counts no more.
-  void prove(std::string_view name, std::uint64_t epoch, std::uint64_t number);
-
-  /// One who is believed knows that a life was here with its packet `number`: as if it had proved
-  /// it with that. Has no effect on a life that is proven, and makes no other such one forgotten.
+  /// As mark_verified(), on a verified peer's voucher. Never evicts another verified instance.
   void vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// Whether this life has proved it, and is remembered since.
-  bool is_proven(std::string_view name, std::uint64_t epoch) const;
+  bool is_verified(std::string_view name, std::uint64_t epoch) const;
 
-  /// The highest number of such a life that is known of; of others 0.
-  std::uint64_t last_proven(std::string_view name, std::uint64_t epoch) const;
+  /// The highest packet number known of a verified instance; 0 for any other.
+  std::uint64_t last_verified(std::string_view name, std::uint64_t epoch) const;
 
-  std::size_t lives() const noexcept { return lives_.size(); }
+  std::size_t size() const noexcept { return instances_.size(); }
 
  private:
   using slot = std::uint16_t;
-  using list = base::slot_list<slot>;  ///< The life that was heard last comes first.
+  using list = base::slot_list<slot>;  ///< The most recently heard instance comes first.
   static constexpr slot none = list::none;
 
-  struct life {
+  struct instance {
     std::uint64_t id = 0;
-    [[no_unique_address]] replay_window window;  // What follows fits behind its end.
-    bool proven = false;
+    [[no_unique_address]] replay_window window;  // The next fields fit into its padding.
+    bool verified = false;
     base::slot_links<slot> links;
   };
-  static_assert(sizeof(life) <= 56, "one a member, in each member");
+  static_assert(sizeof(instance) <= 56, "every member holds one for every other");
 
   slot find(std::uint64_t id) const;
   slot add(std::uint64_t id);
-  void prove(slot which, std::uint64_t number);
-  list& list_of(const life& subject) noexcept { return subject.proven ? proven_ : unproven_; }
+  void mark_verified(slot which, std::uint64_t number);
+  list& list_of(const instance& subject) noexcept {
+    return subject.verified ? verified_ : unverified_;
+  }
   auto links_by_slot() noexcept {
     return [this](slot which) -> auto& {
-      return lives_[which].links;
+      return instances_[which].links;
     };
   }
-  void enter(slot which);
-  void leave(slot which);
+  void link(slot which);
+  void unlink(slot which);
 
-  std::size_t lives_max_;
-  std::deque<life> lives_;  // In blocks, since a table that doubles is a quarter empty.
+  std::size_t instances_max_;
+  std::deque<instance> instances_;  // A vector would be a quarter empty on average.
   base::slot_index index_;
-  list proven_;
-  list unproven_;
+  list verified_;
+  list unverified_;
 };
 
 }  // namespace lifering::wire

@@ -22,13 +22,13 @@ void seal_payload(const secret_key& key, const seal_nonce& nonce, bytes_view hea
   LIFERING_CHECK(payload.size() >= seal_size);
   std::copy(nonce.begin(), nonce.end(), payload.begin());
   const auto body = payload.subspan(nonce_size, payload.size() - seal_size);
-  // Encrypting onto itself is what the stream cipher beneath allows.
+  // The underlying stream cipher allows encrypting in place.
   crypto_aead_xchacha20poly1305_ietf_encrypt_detached(
       body.data(), body.data() + body.size(), nullptr, body.data(), body.size(), header.data(),
       header.size(), nullptr, nonce.data(), key.data());
 }
 
-bool open_payload(const sealing& with, bytes_view header, bytes_view payload,
+bool open_payload(const key_set& with, bytes_view header, bytes_view payload,
                   std::vector<std::uint8_t>& body) {
   if (payload.size() < seal_size) return false;
   const auto nonce = payload.first(nonce_size);

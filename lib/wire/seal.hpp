@@ -21,8 +21,7 @@ inline constexpr std::size_t nonce_size = 24;
 inline constexpr std::size_t tag_size = 16;
 inline constexpr std::size_t seal_size = nonce_size + tag_size;
 
-/// What sealing adds to a packet: the seal, and the packet's number in its sender, which is a tag
-/// and eight bytes.
+/// Bytes that sealing adds to a packet: nonce, tag and the field of the sequence number.
 inline constexpr std::size_t seal_overhead = seal_size + 9;
 
 using seal_nonce = std::array<std::uint8_t, nonce_size>;
@@ -37,7 +36,7 @@ void seal_payload(const secret_key& key, const seal_nonce& nonce, bytes_view hea
 
 /// Opens with whichever key fits and overwrites `body`; false if none does, which is all that can
 /// be known: a wrong key, a changed bit and a forgery look alike.
-bool open_payload(const sealing& with, bytes_view header, bytes_view payload,
+bool open_payload(const key_set& with, bytes_view header, bytes_view payload,
                   std::vector<std::uint8_t>& body);
 
 }  // namespace lifering::wire

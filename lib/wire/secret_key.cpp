@@ -30,7 +30,7 @@ secret_key::secret_key() {
   if (!bytes_) throw std::bad_alloc();
 }
 
-void secret_key::name() {
+void secret_key::finish() {
   std::array<std::uint8_t, crypto_generichash_BYTES_MIN> hash{};
   constexpr std::string_view purpose = "lifering key id";
   // The purpose is the key of the hash, so that this hash serves nowhere else.
@@ -45,14 +45,14 @@ void secret_key::name() {
 key_ptr secret_key::generate() {
   std::shared_ptr<secret_key> made(new secret_key);
   randombytes_buf(made->bytes_.get(), size);
-  made->name();
+  made->finish();
   return made;
 }
 
 key_ptr secret_key::from_bytes(std::span<const std::uint8_t, size> bytes) {
   std::shared_ptr<secret_key> made(new secret_key);
   std::copy(bytes.begin(), bytes.end(), made->bytes_.get());
-  made->name();
+  made->finish();
   return made;
 }
 
@@ -68,7 +68,7 @@ key_ptr secret_key::from_text(std::string_view text) {
                                nullptr, base64_variant);
   }
   if (failed != 0 || read != size) return nullptr;
-  made->name();
+  made->finish();
   return made;
 }
 

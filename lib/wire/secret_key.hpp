@@ -1,4 +1,4 @@
-// One secret of a cluster.
+// One symmetric key of a cluster.
 #pragma once
 
 #include <cstddef>
@@ -22,7 +22,7 @@ class secret_key {
  public:
   static constexpr std::size_t size = 32;
 
-  /// From the system's generator of random numbers.
+  /// A new key from the system's random generator.
   static key_ptr generate();
 
   /// From 64 hexadecimal digits or 44 characters of base64; null for any other text.
@@ -36,10 +36,10 @@ class secret_key {
   /// 16 hexadecimal digits that tell keys apart and tell nothing of the key: a hash.
   const std::string& id() const noexcept { return id_; }
 
-  /// In base64, as a key file has it. For making such a file, and for nothing else.
+  /// The key in base64, for writing a key file.
   base::secret_text to_text() const;
 
-  /// For the cipher.
+  /// The raw key, for the cipher.
   const std::uint8_t* data() const noexcept { return bytes_.get(); }
 
  private:
@@ -48,7 +48,7 @@ class secret_key {
   };
 
   secret_key();
-  void name();
+  void finish();  ///< Computes the id and makes the key read-only.
 
   std::unique_ptr<std::uint8_t[], wipe> bytes_;
   std::string id_;

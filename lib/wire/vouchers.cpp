@@ -16,7 +16,7 @@ const std::vector<swim::view_row>* rows_of(const swim::body& body) {
   return nullptr;
 }
 
-/// Each record of the packet, in the order of its voucher, and whether the life is said to be here.
+/// Calls `visit(record, is_present)` for each record of the packet, in the order of the vouchers.
 template <class Visit>
 void for_each_record(const swim::packet& in, Visit visit) {
   for (const auto& each : in.updates) {
@@ -35,9 +35,9 @@ constexpr std::size_t head_size = 2 + 3;  // The field's tag, and a length.
 void write_vouchers(const swim::packet& from, const replay_guard& ours, std::size_t size_max,
                     pb::Packet& to) {
   std::size_t size = head_size;
-  int zeros = 0;  // Before the next number; those at the end aren't written.
-  for_each_record(from, [&](const swim::record& subject, bool is_here) {
-    const auto number = is_here ? ours.last_proven(subject.name(), subject.epoch) : 0;
+  int zeros = 0;  // Placeholders owed before the next voucher; trailing ones aren't written.
+  for_each_record(from, [&](const swim::record& subject, bool is_present) {
+    const auto number = is_present ? ours.last_verified(subject.name(), subject.epoch) : 0;
     ++zeros;
     if (number == 0) return;
     const std::size_t more = static_cast<std::size_t>(zeros - 1) +
@@ -50,14 +50,14 @@ void write_vouchers(const swim::packet& from, const replay_guard& ours, std::siz
   });
 }
 
-void believe_vouchers(const swim::packet& from, std::span<const std::uint64_t> numbers,
-                      replay_guard& ours) {
+void accept_vouchers(const swim::packet& from, std::span<const std::uint64_t> numbers,
+                     replay_guard& ours) {
   if (numbers.empty()) return;
   std::size_t next = 0;
-  for_each_record(from, [&](const swim::record& subject, bool is_here) {
+  for_each_record(from, [&](const swim::record& subject, bool is_present) {
     const auto number = next < numbers.size() ? numbers[next] : 0;
     ++next;
-    if (is_here && number != 0) ours.vouch(subject.name(), subject.epoch, number);
+    if (is_present && number != 0) ours.vouch(subject.name(), subject.epoch, number);
   });
 }
 

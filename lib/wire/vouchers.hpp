@@ -1,5 +1,5 @@
-// Vouchers: who tells that a life is here tells too which of its packets was the last that it
-// heard, so that whoever trusts the teller needs no proof of that life's own (README.md).
+// Vouchers spare most pairs of members a handshake. A member that gossips about an instance it has
+// verified adds that instance's latest packet number; the receiver accepts later packets at once.
 #pragma once
 
 #include <cstddef>
@@ -15,17 +15,16 @@ namespace pb {
 class Packet;
 }
 
-/// What vouchers add to a datagram at most: enough for a storm's news in a young cluster, and for a
-/// third of it in one that is years old. Who is told of without one proves itself.
+/// Bytes of a datagram for vouchers: enough for all its updates while packet numbers are small, and
+/// for a third of them after years. An instance without a voucher goes through the handshake.
 inline constexpr std::size_t vouchers_size_max = 64;
 
-/// Vouches for the lives that the packet tells of, as far as they are proven to us and it takes no
-/// more than `size_max` bytes.
+/// Adds up to `size_max` bytes of vouchers for the verified instances among the packet's records.
 void write_vouchers(const swim::packet& from, const replay_guard& ours, std::size_t size_max,
                     pb::Packet& to);
 
-/// Takes the lives for proven that such a packet vouched for: `numbers` came with it.
-void believe_vouchers(const swim::packet& from, std::span<const std::uint64_t> numbers,
-                      replay_guard& ours);
+/// Marks as verified the instances that a packet vouches for; `numbers` are its vouchers.
+void accept_vouchers(const swim::packet& from, std::span<const std::uint64_t> numbers,
+                     replay_guard& ours);
 
 }  // namespace lifering::wire

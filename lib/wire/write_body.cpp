@@ -8,14 +8,13 @@
 namespace lifering::wire {
 namespace {
 
-/// A text on its way out. Over its limit it would be dropped by every receiver, so the program that
-/// made it is wrong.
+/// Asserts that an outgoing text keeps its limit; every receiver would drop the packet otherwise.
 const std::string& checked(const std::string& value, std::size_t limit) {
   LIFERING_CHECK(value.size() <= limit);
   return value;
 }
 
-// One enumeration on the wire serves for the state of a row and for the kind of a claim.
+// One enumeration on the wire serves for the state of a row and the kind of an update.
 static_assert(static_cast<int>(member_state::alive) == pb::STATE_ALIVE);
 static_assert(static_cast<int>(member_state::suspect) == pb::STATE_SUSPECT);
 static_assert(static_cast<int>(member_state::failed) == pb::STATE_FAILED);

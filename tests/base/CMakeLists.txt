@@ -7,7 +7,6 @@ lifering_test(base
     integer_log_test.cpp
     intrusive_ptr_test.cpp
     limited_log_test.cpp
-    paged_slots_test.cpp
     rng_test.cpp
     scratch_test.cpp
     slot_index_test.cpp

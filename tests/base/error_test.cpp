@@ -51,7 +51,7 @@ TEST_CASE("errors are of our category and convert to std::error_code by themselv
   CHECK(code != std::error_code(static_cast<int>(errc::name_in_use), std::generic_category()));
 }
 
-TEST_CASE("the throwing twin throws the code and the sentence, and nothing for no problem",
+TEST_CASE("the throwing overload throws the code and the sentence, and nothing for no problem",
           "[base]") {
   CHECK_NOTHROW(throw_if(std::nullopt));
   try {

@@ -42,7 +42,7 @@ TEST_CASE("Each pointer is one owner for as long as it points", "[base]") {
   CHECK(other.owners.value() == 1);
 }
 
-TEST_CASE("Who removes the last owner is told so", "[base]") {
+TEST_CASE("Removing the last owner is reported", "[base]") {
   lifering::base::owner_count owners;
   owners.add();
   owners.add();

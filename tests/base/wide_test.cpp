@@ -19,7 +19,7 @@ TEST_CASE("The greatest product and sum fit in 128 bits", "[base]") {
   CHECK((wide{1, 0} > wide{0, all_ones}));
 }
 
-TEST_CASE("Products of halves and quotients by digits are the machine's own", "[base]") {
+TEST_CASE("Products of halves are the machine's own", "[base]") {
   rng random(1);
   for (int i = 0; i < 100'000; ++i) {
     const auto any = [&] { return random.next() >> random.below(64); };
@@ -28,7 +28,5 @@ TEST_CASE("Products of halves and quotients by digits are the machine's own", "[
     const std::uint64_t plus = any();
     const wide product = multiply(a, b, plus);
     if (product != multiply_halves(a, b, plus)) FAIL(a << " * " << b << " + " << plus);
-    const std::uint64_t under = product.high + 1 + random.below(all_ones - product.high);
-    if (divide(product, under) != divide_digits(product, under)) FAIL("by " << under);
   }
 }

@@ -6,8 +6,12 @@ namespace lifering::fuzz {
 void run(bytes_view input) {
   static wire::codec with("golden");
   static swim::packet packet;
-  if (with.decode(input, packet) == wire::decode_error::none) {
-    LIFERING_CHECK(wire::peek_cluster_id(input) == "golden");
+  const auto error = with.decode(input, packet);
+  with.explain(error, input);  // Reads the same untrusted bytes.
+  if (error == wire::decode_error::none) {
+    wire::envelope parts;
+    wire::read_envelope(input, parts);
+    LIFERING_CHECK(parts.cluster_id == "golden");
     check_accepted(with, packet);
   }
 }

@@ -6,7 +6,7 @@ if(NOT TARGET lifering-agent OR NOT CMAKE_SYSTEM_NAME STREQUAL Linux)
 endif()
 
 lifering_test_program(hosts_test
-  SOURCES address_test.cpp cut_test.cpp loss_test.cpp network.cpp nowhere_test.cpp own_address_test.cpp
+  SOURCES address_test.cpp admission_test.cpp cut_test.cpp firewall_test.cpp loss_test.cpp network.cpp nowhere_test.cpp own_address_test.cpp
   LINKS lifering_stories)
 
 # The cases wait nearly all of their time, so they run side by side as one test. Together they need the whole machine.

@@ -76,7 +76,7 @@ TEST_CASE("a host that changes its address is failed there and found where its a
   for (const auto& each : all) {
     if (each->name() != "n3") each->wait_for_event("failed", "n3");
   }
-  // It is restarted, as whoever gives a host another address does with what is bound to the old.
+  // The agent is bound to the old address, so it has to be restarted.
   all[3]->kill();
   const auto begin = process::clock::now();
   all[3] = std::make_unique<agent>("n3", words{net.address(0)},
@@ -86,7 +86,7 @@ TEST_CASE("a host that changes its address is failed there and found where its a
   CHECK(process::clock::now() - begin < seconds(5));
   check_agreement_within(all, 5, heal_bound);
   CHECK(all[0]->fingerprint() == whole);
-  let_pass(seconds(6));  // What its old life and address still cause would show by now.
+  let_pass(seconds(6));  // What its old instance and address still cause would show by now.
   for (const auto& each : all)
     CHECK(address_of(*each, "n3") == "10.77.0.44:7946");
   check_stories(all, "n3", {"joined", "failed", "joined"});
@@ -136,7 +136,7 @@ TEST_CASE("members behind a router that translates ports are members like all", 
   all.erase(all.begin() + 3);
   dead->kill();
   await_changes(all, "n4", 2);
-  let_pass(seconds(6));  // What its end does to who shares its router's address would show by now.
+  let_pass(seconds(6));  // Any harm to the other member behind that router would show by now.
   check_agreement_within(all, 4, heal_bound);
   check_stories(all, "n4", {"joined", "failed"});
   check_stories(all, "n5", {"joined", "updated", "updated"});
@@ -223,9 +223,9 @@ TEST_CASE("a path that is narrower than its ends see carries all data", "[hosts]
       std::make_unique<agent>("n4", words{net.address(0)}, more, "0.0.0.0:7946", net.at(beyond)));
   check_agreement_within(all, 4, heal_bound);
   const auto text = long_text(16384, 9);
-  for (const std::size_t who : {std::size_t{1}, std::size_t{3}}) {
-    CHECK(all[who]->ask("set-meta " + text).has("ok"));
-    await_metadata(all, all[who]->name(), text);
+  for (const std::size_t index : {std::size_t{1}, std::size_t{3}}) {
+    CHECK(all[index]->ask("set-meta " + text).has("ok"));
+    await_metadata(all, all[index]->name(), text);
   }
   let_pass(seconds(8));
   check_updates_alone(all);

@@ -51,7 +51,7 @@ TEST_CASE("two halves that are cut apart each go on without the other, and come 
     all.push_back(std::move(each));
   check_agreement_within(all, 8, heal_bound);
   CHECK(all[0]->fingerprint() == whole);
-  let_pass(seconds(8));  // What of the old quarrel is still on its way arrives by now.
+  let_pass(seconds(8));  // Stale updates from the partition have arrived by now.
   await_agreement(all, 8);
   for (std::size_t i = 0; i < all.size(); ++i) {
     for (std::size_t j = 0; j < all.size(); ++j) {
@@ -65,7 +65,7 @@ TEST_CASE("two halves that are cut apart each go on without the other, and come 
   check_selves(all);
 }
 
-TEST_CASE("one path that is cut in one direction costs nobody its place", "[hosts][one-way]") {
+TEST_CASE("one path that is cut in one direction makes no member fail", "[hosts][one-way]") {
   if (!can_make_hosts()) return;
   network net(6);
   const auto all = populate(net);

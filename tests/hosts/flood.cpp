@@ -55,7 +55,7 @@ packet_maker::packet_maker(std::string cluster, const lifering::endpoint& addres
 
 void packet_maker::append(std::size_t invented, std::vector<std::uint8_t>& packet) {
   packet_.from.name = pretended_.empty() ? "ghost-" + std::to_string(invented_) : pretended_;
-  packet_.ask(invented_ + 1, "n0", 1);
+  packet_.set_ping(invented_ + 1, "n0", 1);
   packet_.updates.resize(invented);
   for (auto& update : packet_.updates) {
     lifering::swim::record_fields made;

@@ -74,7 +74,7 @@ class flood {
   /// Whether it still does.
   bool is_on() { return !flooder_.wait(std::chrono::milliseconds(0)); }
 
-  /// Ends it. Whoever was asked answered, and what it opened is closed.
+  /// Ends the flood, and checks that the agents answered and closed its connections.
   void end() {
     finish();
     CHECK(probes_ > 0);
@@ -206,7 +206,7 @@ TEST_CASE("a sealed cluster drops members that somebody invents", "[flood][inven
   CHECK(stand("invented", with_profile(keys.required()), "dropped_not_sealed") < 8);
 }
 
-TEST_CASE("nobody who isn't a member himself can invent some", "[flood][invented]") {
+TEST_CASE("a non-member can't invent members", "[flood][invented]") {
   CHECK(stand("invented", with_profile(), "dropped_bad_sender") < 8);
 }
 
@@ -214,7 +214,7 @@ TEST_CASE("a cluster that isn't sealed keeps its members among those invented in
           "[flood][invented]") {
   auto all = form_cluster(4, with_profile());
   const auto epoch = all[0]->ask("members")["members"][0]["epoch"].number();
-  // Who isn't sealed believes whoever speaks as a member. What bounds the harm is the limit of
+  // Without a seal any sender can pose as a member. What bounds the harm is the limit of
   // members, 16384: a row, its record and its node of the ring take less than 4 KiB of memory.
   flood under_way(all, "invented-by:n0:" + std::to_string(static_cast<std::uint64_t>(epoch)));
   under_way.go_on();
@@ -226,11 +226,11 @@ TEST_CASE("a cluster that isn't sealed keeps its members among those invented in
     check_stories(all, each->name(), {"joined"});
 }
 
-TEST_CASE("connections on which nothing is said take no place from members", "[flood][silent]") {
+TEST_CASE("connections on which nothing is said don't crowd members out", "[flood][silent]") {
   CHECK(stand("silent", with_profile(), "streams_refused") < 32);
 }
 
-TEST_CASE("streams that are never finished take no place from members", "[flood][unfinished]") {
+TEST_CASE("streams that are never finished don't crowd members out", "[flood][unfinished]") {
   CHECK(stand("unfinished", with_profile(), "streams_refused") < 32);
 }
 
@@ -251,7 +251,7 @@ TEST_CASE("a sealed cluster drops what was recorded from it", "[flood][raw][repl
   CHECK(stand("replay", with_profile(keys.required()), "dropped_repeated") < 8);
 }
 
-TEST_CASE("connections that are never made take no place from members", "[flood][raw][half-open]") {
+TEST_CASE("connections that are never made don't crowd members out", "[flood][raw][half-open]") {
   if (!can_have_a_network()) return;
   // A host that gets an answer which it never asked for refuses it; where these seem to come from
   // there is none.

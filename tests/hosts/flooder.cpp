@@ -74,7 +74,7 @@ sockaddr_in own_address(int socket) {
   return at;
 }
 
-/// Whom the sender pretends to be.
+/// The member that the sender pretends to be.
 struct pretence {
   std::string name;
   std::uint64_t epoch = 0;
@@ -140,7 +140,7 @@ void flood_replays(const flood_plan& plan, std::optional<pace>& begun) {
   auto& pace = begun.emplace(plan);
   send_at(socket, pace, [&](std::size_t number, std::vector<std::uint8_t>& packet) {
     packet = recorded[random.below(recorded.size())];
-    // Every other one goes to somebody whom it was not meant for.
+    // Every other packet goes to a member that it was not meant for.
     if (number % 2 == 1) redirect(packet, ports[random.below(ports.size())]);
     sockaddr_in to{};
     to.sin_family = AF_INET;

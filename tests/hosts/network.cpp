@@ -288,6 +288,41 @@ agents populate(const network& net, const agent::words& more) {
   return all;
 }
 
+agents populate_unbound(const network& net, const agent::words& more) {
+  agents all;
+  for (std::size_t host = 0; host < net.size(); ++host) {
+    const auto seeds = host == 0 ? agent::words{} : agent::words{net.address(0)};
+    all.push_back(start_unbound(net, host, 'n' + std::to_string(host), seeds, more));
+  }
+  await_agreement(all, all.size());
+  return all;
+}
+
+void await_probes(const agents& all, unsigned count) {
+  std::vector<double> goals;
+  for (const auto& each : all)
+    goals.push_back(each->stat("probes") + count);
+  for (std::size_t i = 0; i < all.size(); ++i) {
+    REQUIRE(eventually([&] {
+      let_pass(std::chrono::milliseconds(100));  // Asking more often would keep a core busy.
+      return all[i]->stat("probes") >= goals[i];
+    }));
+  }
+}
+
+void check_logged(agent& by, const agent::words& parts) {
+  const bool is_logged = eventually([&] {
+    std::istringstream log(by.own().errors());
+    for (std::string line; std::getline(log, line);) {
+      const auto is_in_line = [&](const auto& part) { return line.find(part) != line.npos; };
+      if (std::all_of(parts.begin(), parts.end(), is_in_line)) return true;
+    }
+    return false;
+  });
+  CAPTURE(by.name(), parts, by.own().errors());
+  CHECK(is_logged);
+}
+
 void check_agreement_within(const agents& all, std::size_t count, std::chrono::milliseconds bound) {
   const auto begin = process::clock::now();
   await_agreement(all, count);

@@ -37,7 +37,7 @@ class network {
   std::size_t add_host(unsigned mtu = 1500);
 
   /// A host behind that one, which routes for it, on a cable of its own. The inner host has the
-  /// address 10.78.I.2, where I is its index; nobody but the router knows a way there.
+  /// address 10.78.I.2, where I is its index; nobody but the router knows a route there.
   std::size_t add_host_behind(std::size_t router, unsigned mtu = 1500);
 
   std::string ip(std::size_t host) const;
@@ -101,6 +101,15 @@ void await_address(const agents& all, const std::string& name, const std::string
 
 /// One agent on each host, named n0, n1, ..., that have joined through the first, all seeing all.
 agents populate(const network& net, const agent::words& more = {});
+
+/// As populate(), with every agent bound to 0.0.0.0.
+agents populate_unbound(const network& net, const agent::words& more = {});
+
+/// Waits until each agent has made so many more probes.
+void await_probes(const agents& all, unsigned count);
+
+/// Waits for a line in the agent's log that contains all these texts.
+void check_logged(agent& by, const agent::words& parts);
 
 /// Within this after a fault has ended all must agree. Memberlist gives up on its dead after half a
 /// minute, and parts that were cut for longer never come together again.

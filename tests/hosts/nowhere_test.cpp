@@ -9,8 +9,7 @@ using namespace lifering_test;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-TEST_CASE("strangers who say that they are where no host is keep no member waiting",
-          "[hosts][nowhere]") {
+TEST_CASE("join requests for addresses without a host delay no member", "[hosts][nowhere]") {
   if (!can_make_hosts()) return;
   network net(4);
   auto all = populate(net);

@@ -13,17 +13,7 @@ namespace {
 
 using words = agent::words;
 
-agents populate_unbound(const network& net, const words& more = {}) {
-  agents all;
-  for (std::size_t host = 0; host < net.size(); ++host) {
-    const auto seeds = host == 0 ? words{} : words{net.address(0)};
-    all.push_back(start_unbound(net, host, 'n' + std::to_string(host), seeds, more));
-  }
-  await_agreement(all, all.size());
-  return all;
-}
-
-/// Where a host is from now on, which was at the address that `net` knows.
+/// Gives a host a new address, and returns it.
 std::string move_host(const network& net, std::size_t host) {
   const auto next = "10.77.0." + std::to_string(101 + host);
   net.set(host, "addr del " + net.ip(host) + "/24 dev eth0\naddr add " + next + "/24 dev eth0\n");
@@ -53,7 +43,7 @@ void add_public_network(const network& net) {
 
 }  // namespace
 
-TEST_CASE("who is bound to all addresses is followed when its host gets another one",
+TEST_CASE("a member that is bound to all addresses is followed when its host gets another one",
           "[hosts][moved]") {
   if (!can_make_hosts()) return;
   const std::size_t count =
@@ -97,7 +87,7 @@ TEST_CASE("where all hosts get other addresses at once, members find each other 
   CHECK(process::clock::now() - begin < seconds(30));
 }
 
-TEST_CASE("who has been in a cluster finds it without its seeds", "[hosts][no-seeds]") {
+TEST_CASE("a member that has been in a cluster finds it without its seeds", "[hosts][no-seeds]") {
   if (!can_make_hosts()) return;
   network net(5);
   const words seeds{net.address(0), net.address(1)};
@@ -118,7 +108,8 @@ TEST_CASE("who has been in a cluster finds it without its seeds", "[hosts][no-se
   check_agreement_within(all, 3, seconds(10));
 }
 
-TEST_CASE("who starts before its host has a network joins when there is one", "[hosts][early]") {
+TEST_CASE("a member that starts before its host has a network joins when there is one",
+          "[hosts][early]") {
   if (!can_make_hosts()) return;
   network net(3);
   const auto take_address = [&](std::size_t host) {
@@ -143,7 +134,7 @@ TEST_CASE("who starts before its host has a network joins when there is one", "[
     await_address(all, all[host]->name(), net.address(host));
 }
 
-TEST_CASE("of two networks that one is told of by which the seeds are reached",
+TEST_CASE("of two networks that one is advertised by which the seeds are reached",
           "[hosts][two-networks]") {
   if (!can_make_hosts()) return;
   network net(3);
@@ -162,7 +153,7 @@ TEST_CASE("of two networks that one is told of by which the seeds are reached",
   check_updates_alone(all);  // Where they are themselves they learned with the first seed.
 }
 
-TEST_CASE("who joins through loopback is told of where other hosts reach it",
+TEST_CASE("a member that joins through loopback advertises an address that other hosts reach",
           "[hosts][loopback-seed]") {
   if (!can_make_hosts()) return;
   network net(3);
@@ -173,6 +164,31 @@ TEST_CASE("who joins through loopback is told of where other hosts reach it",
   check_agreement_within(all, 4, heal_bound);
   await_address(all, "second", network::with_port(net.ip(0), 7947));
   CHECK(all[2]->ask("send-reliably second hello").has("ok"));
-  let_pass(seconds(6));  // Who can't be reached has failed by now.
+  let_pass(seconds(6));  // An unreachable member would have failed by now.
   check_nothing_else(all);
+}
+
+TEST_CASE("a member advertised by its host name is followed to the host's new address",
+          "[hosts][moved-name]") {
+  if (!can_make_hosts()) return;
+  network net(2);
+  auto all = populate_unbound(net);
+  const auto host = net.add_host();
+  net.name_hosts(net.ip(host) + " mover.test\n");
+  all.push_back(start_unbound(net, host, "mover", {net.address(0)}, {"--advertise", "mover.test"}));
+  await_agreement(all, 3);
+  await_address(all, "mover", network::with_port(move_host(net, host)));
+}
+
+TEST_CASE("a member that fell back to its other network returns when the first one does",
+          "[hosts][fallback]") {
+  if (!can_make_hosts()) return;
+  network net(3);
+  add_public_network(net);
+  const auto all = populate_unbound(net);
+  net.set(2, "addr del " + net.ip(2) + "/24 dev eth0\n");
+  REQUIRE(eventually([&] { return address_of(*all[2], "n2") == "192.0.2.3:7946"; }));
+  net.set(2, "addr add " + net.ip(2) + "/24 dev eth0\n");
+  await_address(all, "n2", net.address(2));
+  check_agreement_within(all, 3, heal_bound);
 }

@@ -36,7 +36,7 @@ class pace {
   /// Prints what was sent so far, in what time, as one JSON object.
   void report() const;
 
-  /// Packets that were tried cost their place, so that a full buffer slows nothing down later.
+  /// Failed sends use up the allowance too, so that a full buffer causes no later burst.
   void spend(std::size_t tried, std::size_t sent) {
     spent_ += tried;
     sent_ += sent;

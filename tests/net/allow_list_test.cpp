@@ -42,7 +42,6 @@ TEST_CASE("All of one family is nothing of the other", "[allow]") {
 
 TEST_CASE("Without a list all are allowed, with one those of any of its networks", "[allow]") {
   CHECK(allows({}, "203.0.113.9"));
-  CHECK(allow_list().allows_all());
   CHECK(allows({"10.0.0.0/8", "203.0.113.0/24"}, "203.0.113.9"));
   CHECK_FALSE(allows({"10.0.0.0/8", "203.0.113.0/24"}, "203.0.114.9"));
 }

@@ -20,7 +20,7 @@ TEST_CASE("The start is logged with addresses, the choice of them, and the buffe
   peer logged(context, std::move(options));
   REQUIRE_FALSE(logged.driver().open());
   REQUIRE(log.lines().size() == 1);
-  const auto told = logged.driver().advertised_address().to_string();
+  const auto told = logged.driver().protocol().self()->address.to_string();
   CHECK_THAT(log.lines()[0],
              Catch::Matchers::ContainsSubstring(logged.address()) &&
                  Catch::Matchers::ContainsSubstring("advertised as " + told + " (") &&

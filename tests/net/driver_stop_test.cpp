@@ -117,15 +117,16 @@ TEST_CASE("The batch handler may give commands, whose turn comes later, and may 
   CHECK(one->protocol().self()->metadata() == "from inside");
 }
 
-TEST_CASE("A newer life of a name stops the older one") {
+TEST_CASE("A second instance of a name in use stops and frees its port") {
   asio::io_context context;
   peer seed(context, "seed");
-  auto old_life = std::make_unique<peer>(context, "one");
-  REQUIRE(old_life->completion(old_life->join({seed.address()})));
-  peer new_life(context, "one");
-  REQUIRE(new_life.completion(new_life.join({seed.address()})));
-  CHECK(old_life->hears(event_kind::superseded, "one"));
-  const auto address = old_life->driver().local_address();
+  auto older = std::make_unique<peer>(context, "one");
+  REQUIRE(older->completion(older->join({seed.address()})));
+  peer newer(context, "one");
+  REQUIRE(newer.completion(newer.join({seed.address()})));
+  CHECK(newer.hears(event_kind::superseded, "one"));
+  CHECK_FALSE(older->heard(event_kind::superseded, "one"));
+  const auto address = newer.driver().local_address();
   // Stopped by itself: its port is free.
   peer next(context, "next", address.to_string());
   CHECK_FALSE(next.opened);

@@ -123,14 +123,14 @@ TEST_CASE("IPv4, IPv6 and dual-stack members that can reach each other make one 
     peer both(all.context, std::move(options));
     REQUIRE_FALSE(both.driver().open());
     both.driver().start();
-    CHECK(both.driver().advertised_address().is_v4());
+    CHECK(both.driver().protocol().self()->address.is_v4());
     both.join({"localhost:" + std::to_string(all[0].driver().local_address().port)});
     CHECK(all.all_see(3));
     CHECK(both.present() == 3);
   }
 }
 
-TEST_CASE("A member that closes without a word is failed by the others") {
+TEST_CASE("A member that closes without leaving is failed by the others") {
   group all(3);
   all[2].kill();
   all.members.pop_back();
@@ -203,7 +203,7 @@ TEST_CASE("What is no seed fails the join by its text") {
   CHECK_THAT(done->lookups, Catch::Matchers::ContainsSubstring("no seed:7946"));
 }
 
-TEST_CASE("A seed of another cluster refuses, and the reason reaches who asked") {
+TEST_CASE("A seed of another cluster refuses, and the reason reaches the joiner") {
   asio::io_context context;
   peer ours(context, "ours");
   auto options = quick_options("theirs", "127.0.0.1:0");
@@ -265,7 +265,7 @@ TEST_CASE("An advertised address is what the member is known by, and a bad one o
   options.advertise = endpoint::parse("198.51.100.7:4000");
   peer natted(context, options);
   REQUIRE_FALSE(natted.driver().open());
-  CHECK(natted.driver().advertised_address().to_string() == "198.51.100.7:4000");
+  CHECK(natted.driver().protocol().self()->address.to_string() == "198.51.100.7:4000");
   CHECK(natted.driver().protocol().self()->address.to_string() == "198.51.100.7:4000");
 
   options.self.name = "bad";
@@ -290,17 +290,17 @@ TEST_CASE("A family without a route doesn't wear a member down that is heard ove
 
   // A member is told of where no route leads; documentation addresses are nobody's.
   wire::codec friendly("test");
-  swim::packet news;
-  news.from.name = "four";
-  news.from.epoch = four.driver().protocol().self()->epoch;
+  swim::packet gossip;
+  gossip.from.name = "four";
+  gossip.from.epoch = four.driver().protocol().self()->epoch;
   swim::record_fields far;
   far.name = "far";
   far.epoch = 1;
   far.incarnation = 1;
   far.address = *endpoint::parse("[2001:db8::9]:7946");
-  news.updates.emplace_back().subject = swim::make_record(far);
+  gossip.updates.emplace_back().subject = swim::make_record(far);
   std::vector<std::uint8_t> bytes;
-  friendly.encode(news, bytes);
+  friendly.encode(gossip, bytes);
   asio::ip::udp::socket socket(context, asio::ip::udp::v4());
   const endpoint to = endpoint::v4({127, 0, 0, 1}, both.driver().local_address().port);
   socket.send_to(asio::buffer(bytes), to_asio<asio::ip::udp>(to, false));
@@ -318,18 +318,18 @@ TEST_CASE("A family without a route doesn't wear a member down that is heard ove
   CHECK(both.present() == 2);
 }
 
-/// One who is no member asks from an address of his own, as if it were a victim's.
+/// A non-member that sends requests from its own socket, which stands for a victim's address.
 class stranger {
  public:
   explicit stranger(asio::io_context& context)
       : socket_(context, asio::ip::udp::endpoint(asio::ip::address_v4::loopback(), 0)) {
     socket_.non_blocking(true);
   }
-  std::size_t ask(peer& whom, const swim::packet& packet) {
+  std::size_t ask(peer& subject, const swim::packet& packet) {
     std::vector<std::uint8_t> bytes;
     codec_.encode(packet, bytes);
     socket_.send_to(asio::buffer(bytes),
-                    to_asio<asio::ip::udp>(whom.driver().local_address(), false));
+                    to_asio<asio::ip::udp>(subject.driver().local_address(), false));
     return bytes.size();
   }
   /// Bytes that have come since the last call.
@@ -358,9 +358,9 @@ swim::update_command metadata_command(std::uint64_t id, std::string metadata) {
   return made;
 }
 
-TEST_CASE("Who isn't known to be where he asks from gets no more bytes than he sent") {
+TEST_CASE("An unverified address gets no more bytes than came from it") {
   group all(3);
-  // News that would ride along.
+  // Updates that would be piggybacked.
   all[0].driver().command(metadata_command(900, std::string(400, 'm')));
   all[1].driver().command(metadata_command(900, std::string(400, 'm')));
   const auto digest = [&](std::size_t i) { return all[i].driver().protocol().view_digest(); };
@@ -378,7 +378,7 @@ TEST_CASE("Who isn't known to be where he asks from gets no more bytes than he s
   SECTION("a ping") {
     question.body = swim::ping{1, std::string(self->name()), self->epoch};
   }
-  SECTION("a ping for an older life, whose answer is the whole record of the new one") {
+  SECTION("a ping for an older instance, whose answer is the whole record of the new one") {
     withheld = 1;
     question.body = swim::ping{1, std::string(self->name()), self->epoch - 1};
   }
@@ -387,7 +387,7 @@ TEST_CASE("Who isn't known to be where he asks from gets no more bytes than he s
     question.from.epoch = all[1].driver().protocol().self()->epoch;
     question.body = swim::view_compare{{1}};
   }
-  SECTION("a knock: a record with the victim's address, and a comparison of views") {
+  SECTION("a join request: a record with the victim's address, and a comparison of views") {
     swim::record_fields record;
     record.name = "s";
     record.epoch = 77;
@@ -396,7 +396,7 @@ TEST_CASE("Who isn't known to be where he asks from gets no more bytes than he s
     question.updates.emplace_back().subject = swim::make_record(record);
     question.body = swim::view_compare{{1}};
   }
-  SECTION("an older life of a member, which is told of the newer") {
+  SECTION("an older instance of a member, which is told of the newer") {
     withheld = 1;
     self = all[1].driver().protocol().self();
     question.from.name = "member-1";
@@ -405,14 +405,14 @@ TEST_CASE("Who isn't known to be where he asks from gets no more bytes than he s
   }
   const auto& count = all[0].driver().count();
   const auto before = count.datagrams_received;
-  // What a stranger can have in answer is looked at before anything else is sent to where he is.
+  // Only direct replies count, so they are read before anything else is sent to that address.
   std::size_t answered = 0;
   const auto asked = victim.ask(all[0], question);
   REQUIRE(run_until(all.context, [&] {
     answered += victim.received();
     return count.datagrams_received > before + 3;
   }));
-  // One who knocks has made himself a member by his own word, and is probed from then on.
+  // A sender that asks for admission is pinged afterwards, which is no reply.
   if (question.updates.empty()) CHECK(answered <= asked);
   CHECK(count.replies_withheld >= withheld);
 }

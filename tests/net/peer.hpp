@@ -18,12 +18,12 @@ namespace lifering::net::test {
 
 /// Quick enough for a test, slow enough for a sanitizer.
 inline driver_options quick_options(const std::string& name, const std::string& bind) {
-  static std::uint64_t lives = 0;  // Two lives of one name must differ in their randomness.
+  static std::uint64_t instances = 0;  // Two instances of one name must differ in their randomness.
   driver_options result;
   result.cluster = "test";
   result.bind = *endpoint::parse(bind);
   result.self.name = name;
-  result.seed = ++lives;
+  result.seed = ++instances;
   auto& timing = result.protocol.timing;
   timing.probe_interval = std::chrono::milliseconds(100);
   timing.probe_timeout = std::chrono::milliseconds(40);
@@ -54,7 +54,7 @@ class peer {
   peer& operator=(const peer&) = delete;
   ~peer() { kill(); }
 
-  /// Stops without a word to the others.
+  /// Stops without leaving, like a crash.
   void kill() {
     if (!driver_) return;
     bool is_done = false;

@@ -98,28 +98,28 @@ class forger {
   }
 
   std::vector<std::uint8_t> ping_of(const std::string& name, std::uint64_t epoch, peer& target,
-                                    const wire::proof& with = {},
-                                    const endpoint& news_at = *endpoint::parse("127.0.0.1:9"),
-                                    const std::string& news_of = "invented") {
+                                    const wire::handshake_numbers& with = {},
+                                    const endpoint& invented_at = *endpoint::parse("127.0.0.1:9"),
+                                    const std::string& invented_name = "invented") {
     swim::packet packet;
     packet.from.name = name;
     packet.from.epoch = epoch;
     packet.from.view_digest = 77;
     packet.from.ring_fingerprint = 78;
     packet.body = swim::ping{1, target.name(), target.driver().protocol().self()->epoch};
-    // News that can be seen to have been taken, and probed.
+    // An update whose effect can be observed: the member appears and is probed.
     swim::record_fields invented;
-    invented.name = news_of;
+    invented.name = invented_name;
     invented.epoch = 7;
     invented.incarnation = 1;
-    invented.address = news_at;
-    swim::update news;
-    news.kind = swim::update_kind::alive;
-    news.name = invented.name;
-    news.epoch = invented.epoch;
-    news.incarnation = invented.incarnation;
-    news.subject = swim::make_record(invented);
-    packet.updates.push_back(std::move(news));
+    invented.address = invented_at;
+    swim::update gossip;
+    gossip.kind = swim::update_kind::alive;
+    gossip.name = invented.name;
+    gossip.epoch = invented.epoch;
+    gossip.incarnation = invented.incarnation;
+    gossip.subject = swim::make_record(invented);
+    packet.updates.push_back(std::move(gossip));
     std::vector<std::uint8_t> bytes;
     codec_.encode(packet, bytes, with);
     return bytes;
@@ -127,11 +127,11 @@ class forger {
 
   std::vector<std::uint8_t> echo_of(const std::string& name, std::uint64_t epoch,
                                     std::uint64_t echo) {
-    return proof_of(name, epoch, {0, echo});
+    return handshake_of(name, epoch, {0, echo});
   }
 
-  std::vector<std::uint8_t> proof_of(const std::string& name, std::uint64_t epoch,
-                                     const wire::proof& with) {
+  std::vector<std::uint8_t> handshake_of(const std::string& name, std::uint64_t epoch,
+                                         const wire::handshake_numbers& with) {
     return encode(name, epoch, {}, with);
   }
 
@@ -150,11 +150,11 @@ class forger {
     return bytes;
   }
 
-  /// Takes the sender of such a packet for proven, so as to vouch for it.
+  /// Takes the sender of such a packet for verified, so as to vouch for it.
   void trust(const std::vector<std::uint8_t>& datagram) {
     swim::packet packet;
     REQUIRE(codec_.decode(datagram, packet) == wire::decode_error::none);
-    codec_.mark_proven(packet.from);
+    codec_.mark_verified(packet.from);
   }
 
   void send(peer& to, const std::vector<std::uint8_t>& bytes) {
@@ -198,7 +198,7 @@ class forger {
   }
 
   std::vector<std::uint8_t> encode(const std::string& name, std::uint64_t epoch,
-                                   const swim::body& content, const wire::proof& with) {
+                                   const swim::body& content, const wire::handshake_numbers& with) {
     swim::packet packet;
     packet.from.name = name;
     packet.from.epoch = epoch;

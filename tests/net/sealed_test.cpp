@@ -1,4 +1,4 @@
-// Members that seal: who is heard, and what is not forgotten while keys and modes change.
+// Sealed clusters: which peers are accepted, and that none is lost while keys and modes change.
 #include <lifering/error.hpp>
 
 #include "net/sealed_group.hpp"
@@ -12,7 +12,7 @@ using test::peer;
 using test::sealed_group;
 
 TEST_CASE(
-    "Members that require the seal come to see each other, prove themselves, and see who dies",
+    "Members that require the seal come to see each other, verify each other, and detect a crash",
     "[seal]") {
   sealed_group all;
   for (int i = 0; i < 4; ++i)
@@ -61,7 +61,7 @@ TEST_CASE("From off through accept to require and back, member by member, nobody
   }
   CHECK(all.count_events(event_kind::failed) == 0);
   CHECK(all.count_events(event_kind::suspected) == 0);
-  // What proves a life says nothing of a placement, and is no packet of another one.
+  // Handshake packets carry no placement, and must not be counted as having a wrong one.
   for (const auto& each : all.members)
     CHECK(each->driver().protocol().stats().dropped_wrong_placement == 0);
 }
@@ -90,8 +90,7 @@ TEST_CASE("A member with another key is refused and counted, and told why", "[se
   const auto* done = wrong.completion(wrong.join({seed.address()}));
   REQUIRE(done);
   CHECK(done->error == errc::wrong_key);
-  CHECK_THAT(done->detail,
-             Catch::Matchers::ContainsSubstring(std::error_code(errc::wrong_key).message()));
+  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("our key ids: " + key_of(2)->id()));
   CHECK(seed.driver().count().dropped_cannot_open > 0);
   CHECK(seed.present() == 1);
   CHECK(wrong.present() == 1);
@@ -105,8 +104,7 @@ TEST_CASE("A member without any key is refused where the seal is required, and t
   const auto* done = plain.completion(plain.join({seed.address()}));
   REQUIRE(done);
   CHECK(done->error == errc::wrong_key);
-  CHECK_THAT(done->detail,
-             Catch::Matchers::ContainsSubstring(std::error_code(errc::wrong_key).message()));
+  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("we have no key"));
   CHECK(seed.driver().count().dropped_not_sealed > 0);
   CHECK(seed.present() == 1);
 }
@@ -144,8 +142,8 @@ TEST_CASE("A join between modes that don't meet fails for its true reason", "[se
   const auto id = joiner.join({seed.address()});
   const auto* done = joiner.completion(id);
   REQUIRE(done != nullptr);
-  CHECK_THAT(done->detail,
-             Catch::Matchers::ContainsSubstring(std::error_code(errc::wrong_key).message()));
+  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("our seal mode is " +
+                                                              std::string(to_string(theirs))));
 }
 
 TEST_CASE("A member whose packets can't be opened any more stays for a while", "[seal]") {
@@ -163,7 +161,7 @@ TEST_CASE("A member whose packets can't be opened any more stays for a while", "
   }
   REQUIRE(all.live_for(20));
   CHECK(a.driver().count().dropped_cannot_open > 0);
-  CHECK(a.driver().count().presumed_acks > 0);
+  CHECK(a.driver().protocol().stats().presumed_acks > 0);
   CHECK_FALSE(a.heard(event_kind::failed, "member-1"));
   CHECK_FALSE(b.heard(event_kind::failed, "member-0"));
   // Mended in time: nothing has happened.
@@ -182,7 +180,7 @@ TEST_CASE("A message to a member may fill its datagram, since it vouches for nob
   REQUIRE(all.all_see(2));
   const auto& settings = from.driver().protocol().settings();
   const std::size_t largest = from.driver().protocol().direct_payload_max();
-  // Less would be left, beside the sender and the message's number, in the room for news.
+  // Less would be left, beside the sender and the message's number, in the room for updates.
   CHECK(largest + wire::vouchers_size_max > settings.datagram_budget);
   const auto* refused =
       from.completion(from.send("member-1", std::string(largest + 1, 'x'), false));
@@ -200,8 +198,8 @@ TEST_CASE("Datagrams keep their limit in every mode", "[seal]") {
   for (const auto& each : all.members) {
     const auto& settings = each->driver().protocol().settings();
     CHECK(settings.vouching_room == wire::vouchers_size_max);
-    CHECK(settings.datagram_budget + 10 + std::string("test").size() + 49 + wire::proof_size_max +
-              wire::vouchers_size_max ==
+    CHECK(settings.datagram_budget + 10 + std::string("test").size() + 49 +
+              wire::handshake_size_max + wire::vouchers_size_max ==
           settings.limits.datagram);
   }
 }

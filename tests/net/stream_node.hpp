@@ -65,10 +65,7 @@ class stream_node final : public stream_handler {
   }
 
   void send(swim::stream_id id, std::string_view text) {
-    const auto bytes = frame_of(text);
-    streams->send(id, [&](std::vector<std::uint8_t>& out) {
-      out.insert(out.end(), bytes.begin(), bytes.end());
-    });
+    if (const auto on = streams->find(id)) on->send(frame_of(text));
   }
 
   void stream_opened(swim::stream_id id) override { opened.push_back(id); }
@@ -76,20 +73,20 @@ class stream_node final : public stream_handler {
     accepted.push_back(id);
     callers.push_back(from);
   }
-  void frame_received(swim::stream_id, std::span<const std::uint8_t> frame) override {
+  void frame_received(stream&, std::span<const std::uint8_t> frame) override {
     wire::envelope content;
     REQUIRE(wire::read_envelope(frame, content) == wire::decode_error::none);
     frames.emplace_back(content.payload.begin(), content.payload.end());
     if (on_frame) on_frame();
   }
-  void frame_refused(swim::stream_id id, wire::decode_error error) override {
+  void frame_refused(stream& on, wire::decode_error error, wire::bytes_view) override {
     junk.push_back(error);
-    streams->drop(id);
+    on.drop();
   }
   void stream_ended(swim::stream_id id, std::error_code error) override {
     ended.emplace_back(id, error);
   }
-  bool is_members_source(const endpoint&) override { return callers_are_members; }
+  bool has_member_at(const endpoint&) override { return callers_are_members; }
   void batch_ended() override {}
 
   counters count;

@@ -56,7 +56,7 @@ TEST_CASE("Closing sends what is queued first, and the peer hears a clean end") 
   client.streams->open(first, server.address, 20s);
   client.send(first, large);
   client.send(first, "last");
-  client.streams->close(first);
+  client.streams->find(first)->close();
   REQUIRE(run_until(context, [&] { return server.ended.size() == 1; }));
   CHECK(server.frames == std::vector<std::string>{large, "last"});
   CHECK_FALSE(server.ended[0].second);
@@ -73,7 +73,7 @@ TEST_CASE("What a closed stream still receives is read into nothing") {
   client.streams->open(first, server.address, 20s);
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 1; }));
   client.send(first, "bye");
-  client.streams->close(first);
+  client.streams->find(first)->close();
   // On the way when the other side closed: had the socket been closed over it, the connection would
   // have been reset, and "bye" with it.
   server.send(server.accepted[0], std::string(1'000'000, 'y'));
@@ -91,10 +91,10 @@ TEST_CASE("A handler may close or drop the stream whose frame it is given") {
   client.send(first, "one");
   client.send(first, "two");
   SECTION("close") {
-    server.on_frame = [&] { server.streams->close(server.accepted[0]); };
+    server.on_frame = [&] { server.streams->find(server.accepted[0])->close(); };
   }
   SECTION("drop") {
-    server.on_frame = [&] { server.streams->drop(server.accepted[0]); };
+    server.on_frame = [&] { server.streams->find(server.accepted[0])->drop(); };
   }
   SECTION("stop") {
     server.on_frame = [&] { server.stop(); };
@@ -157,7 +157,7 @@ TEST_CASE("An address of the other family is unreachable, told from a later turn
   CHECK(client.ended[0].second == errc::unreachable);
 }
 
-TEST_CASE("An address that loopback has no way to is unreachable, not an invalid argument") {
+TEST_CASE("An address that loopback has no route to is unreachable, not an invalid argument") {
   asio::io_context context;
   node client(context);
   client.streams->open(first, *endpoint::parse("203.0.113.1:7946"), 20s);
@@ -174,7 +174,7 @@ TEST_CASE("A peer that doesn't answer loses its stream at the deadline") {
   CHECK(client.ended[0] == std::pair{first, std::error_code(errc::timed_out)});
 }
 
-TEST_CASE("A peer that sends a byte now and then loses its place at the same deadline") {
+TEST_CASE("A peer that sends a byte now and then loses its stream at the same deadline") {
   asio::io_context context;
   node server(context, 16, 300ms);
   asio::ip::tcp::socket slow(context);
@@ -198,7 +198,7 @@ TEST_CASE("A peer that sends a byte now and then loses its place at the same dea
   CHECK(server.streams->size() == 0);
 }
 
-TEST_CASE("A peer that never reads loses its place too, and its queue is forgotten") {
+TEST_CASE("A peer that never reads loses its stream too, and its queue is forgotten") {
   asio::io_context context;
   node server(context, 16, 300ms);
   asio::ip::tcp::socket deaf(context);
@@ -207,7 +207,7 @@ TEST_CASE("A peer that never reads loses its place too, and its queue is forgott
   // Ten times what stays in the sockets' buffers.
   for (int i = 0; i < 40; ++i)
     server.send(server.accepted[0], std::string(1'000'000, 'x'));
-  server.streams->close(server.accepted[0]);
+  server.streams->find(server.accepted[0])->close();
   REQUIRE(run_until(context, [&] { return server.streams->size() == 0; }));
   CHECK(server.ended.empty());
 }

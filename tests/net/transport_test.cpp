@@ -149,7 +149,7 @@ TEST_CASE("A transport that can't send counts against ourselves") {
   const auto transport = subject.transport;
   transport->send_error = std::make_error_code(std::errc::network_down);
   const auto& count = subject.one->driver().count();
-  // Whoever speaks to us is answered, or would be.
+  // A ping makes the member try to send an ack.
   peer other(context, "other");
   swim::packet packet;
   const auto& speaker = *other.driver().protocol().self();

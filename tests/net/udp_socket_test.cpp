@@ -38,9 +38,7 @@ class listener final : public datagram_handler {
   }
 
   void send(const endpoint& to, std::string_view text) {
-    socket->queue(to, [text](std::vector<std::uint8_t>& out) {
-      out.insert(out.end(), text.begin(), text.end());
-    });
+    socket->send(to, std::vector<std::uint8_t>(text.begin(), text.end()));
   }
 
   bool has_heard(std::size_t arrived) {
@@ -125,7 +123,6 @@ TEST_CASE("Datagrams of all sizes arrive whole, many at once") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
   listener other(context, "127.0.0.1:0", 30'000);
-  // What is beyond a usual path's limit is received in two pieces.
   constexpr std::array<std::size_t, 8> sizes{1, 1400, 1535, 1536, 1537, 9000, 1600, 20'000};
   const auto text = [](std::size_t size) {
     std::string made(size, ' ');
@@ -168,7 +165,7 @@ TEST_CASE("What can't be sent is counted, told if our host is to blame, and stop
   listener other(context, "127.0.0.1:0");
   const auto forbidden = *endpoint::parse("255.255.255.255:9");
   one.send(other.address, "first");
-  one.send(*endpoint::parse("[::1]:9"), "an IPv4 socket has no way there");
+  one.send(*endpoint::parse("[::1]:9"), "an IPv4 socket has no route there");
   one.send(forbidden, "needs SO_BROADCAST");
   one.send(other.address, std::string(65508, 'x'));  // One more than IPv4 can carry.
   one.send(other.address, "last");
@@ -199,8 +196,6 @@ TEST_CASE("The buffers that the system granted are known") {
   CHECK(one.socket->receive_buffer() > 0);
   CHECK(one.socket->send_buffer() > 0);
 }
-
-#ifdef LIFERING_TEST_REPORTS
 
 /// An address where nobody listens, for as long as nobody else takes the port.
 endpoint closed_port(asio::io_context& context, const std::string& host) {
@@ -272,8 +267,6 @@ TEST_CASE("Datagrams that the system can't take yet follow when it can, up to a 
   for (const auto& [to, error] : one.failed)
     CHECK(error == std::errc::no_buffer_space);
 }
-
-#endif
 
 }  // namespace
 }  // namespace lifering::net

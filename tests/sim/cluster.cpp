@@ -279,7 +279,7 @@ void cluster::resolve(node_id from, const std::string& seed) {
 bool cluster::decode(node_id at, std::span<const std::uint8_t> bytes, swim::packet& into) {
   const auto error = codec_.decode(bytes, into);
   if (error == wire::decode_error::none) return true;
-  broken.add(at, "a packet can't be read back: " + std::string(wire::to_string(error)));
+  broken.add(at, "a packet can't be read back: decode_error " + std::to_string(int(error)));
   return false;
 }
 

@@ -2,7 +2,7 @@
 
 lifering_test(wire
   SOURCES
-    challenger_test.cpp codec_test.cpp frame_reader_test.cpp golden_test.cpp keyring_test.cpp limits_test.cpp public_keyring_test.cpp
+    challenger_test.cpp codec_test.cpp frame_reader_test.cpp golden_test.cpp handshake_test.cpp keyring_test.cpp limits_test.cpp public_keyring_test.cpp
     random_packet.cpp replay_guard_test.cpp seal_test.cpp vouchers_test.cpp
   FLOORS base swim wire)
 # These give names of their own to what the others name too, and are compiled apart.

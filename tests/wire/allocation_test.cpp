@@ -43,11 +43,11 @@ swim::update failure(const std::string& name) {
 
 TEST_CASE("A steady packet costs no heap allocation, however long its names are", "[wire]") {
   const auto name = std::string(GENERATE(5U, 15U, 16U, 60U, 255U), 'n');
-  const bool with_news = GENERATE(false, true);
-  if (with_news && name.size() > 60) return;  // No datagram of usual size any more.
+  const bool with_updates = GENERATE(false, true);
+  if (with_updates && name.size() > 60) return;  // No datagram of usual size any more.
   auto packets = quiet_day(name);
   for (auto& packet : packets) {
-    if (with_news) packet.updates.assign(3, failure(name));
+    if (with_updates) packet.updates.assign(3, failure(name));
   }
   codec with("cluster");
   std::vector<std::uint8_t> out;
@@ -68,7 +68,7 @@ TEST_CASE("A steady packet costs no heap allocation, however long its names are"
   CHECK(counted == 0);
 }
 
-TEST_CASE("Nor does a datagram that is full of the shortest news", "[wire]") {
+TEST_CASE("Nor does a datagram that is full of the shortest updates", "[wire]") {
   auto packet = quiet_day("cache-1").front();
   while (swim::size_bound(packet) + swim::size_bound(failure("cache-12")) <= 1'350)
     packet.updates.push_back(failure("cache-12"));

@@ -1,4 +1,4 @@
-// The numbers that prove a life: nobody can know them, and they hold for a while only.
+// Challenges can't be guessed, and expire.
 #include "wire/challenger.hpp"
 
 #include <algorithm>
@@ -24,7 +24,7 @@ TEST_CASE("A challenge is answered by its echo in its period and the next", "[wi
   CHECK_FALSE(by.is_echo(number, "a", 1, here, 9));
 }
 
-TEST_CASE("A challenge is one life's at one address, and of one who asks", "[wire][seal]") {
+TEST_CASE("A challenge is bound to the instance, its address and the challenger", "[wire][seal]") {
   const challenger by;
   const auto number = by.number_for("a", 1, here, 10);
   CHECK_FALSE(by.is_echo(number, "b", 1, here, 10));

@@ -127,13 +127,17 @@ TEST_CASE("Bytes that aren't ours are told from foreign clusters and versions", 
   auto bytes = encoded(ours, ping_from("a"));
 
   CHECK(theirs.decode(bytes, received) == decode_error::wrong_cluster);
-  CHECK(wire::peek_cluster_id(bytes) == "cluster");
+  CHECK(theirs.explain(decode_error::wrong_cluster, bytes) ==
+        R"(it belongs to another cluster, "cluster"; ours is "clusteR")");
   bytes[3] = wire::protocol_version + 1;  // Needs a newer reader.
   bytes[2] = wire::protocol_version + 1;
   CHECK(ours.decode(bytes, received) == decode_error::wrong_version);
+  CHECK(ours.explain(decode_error::wrong_version, bytes) ==
+        "it speaks protocol version 2 (readable from version 2 on); we speak version 1 and read "
+        "none before 1");
   bytes[0] = 'x';
   CHECK(ours.decode(bytes, received) == decode_error::not_ours);
-  CHECK(wire::peek_cluster_id(bytes).empty());
+  CHECK(ours.explain(decode_error::not_ours, bytes).empty());
   CHECK(ours.decode({}, received) == decode_error::truncated);
 }
 

@@ -99,7 +99,7 @@ swim::packet with_body(swim::body body) {
   return made;
 }
 
-swim::update claim(swim::update_kind kind) {
+swim::update update_of(swim::update_kind kind) {
   swim::update made;
   made.kind = kind;
   made.name = "b";
@@ -108,19 +108,19 @@ swim::update claim(swim::update_kind kind) {
   return made;
 }
 
-swim::packet news() {
+swim::packet all_updates() {
   auto made = with_body(swim::ack{1});
   swim::update alive;
   alive.subject = record_b();
   alive.incarnation = alive.subject->incarnation;
-  auto suspect = claim(swim::update_kind::suspect);
+  auto suspect = update_of(swim::update_kind::suspect);
   suspect.accuser = "c";
   suspect.accuser_epoch = 5;
   suspect.refused = true;
-  auto failed = claim(swim::update_kind::failed);
+  auto failed = update_of(swim::update_kind::failed);
   failed.accuser = "c";
   failed.witnesses = 3;
-  made.updates = {alive, suspect, failed, claim(swim::update_kind::left)};
+  made.updates = {alive, suspect, failed, update_of(swim::update_kind::left)};
   made.broadcasts = {{"b", 0x2'0001, 9, "to all"}};
   return made;
 }
@@ -142,7 +142,7 @@ swim::packet flapping() {
   swim::update alive;
   alive.subject = record_d();
   alive.incarnation = alive.subject->incarnation;
-  auto failed = claim(swim::update_kind::failed);
+  auto failed = update_of(swim::update_kind::failed);
   failed.accuser = "c";
   failed.witnesses = 3;
   failed.failures = 2;
@@ -174,7 +174,7 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
       {"v1-view-delta",
        with_body(swim::view_delta{{{record_c(), 9, member_state::failed}}, {0x1234, 0}})},
       {"v1-broadcast-pull", with_body(swim::broadcast_pull{"b", 0x2'0001, 300})},
-      {"v1-news", news()},
+      {"v1-news", all_updates()},
       {"v1-flapping", flapping()},
       {"v1-old-tombstone",
        with_body(swim::view_delta{{{record_d(), 9, member_state::failed, 2, 3600}}, {}})},
@@ -296,7 +296,7 @@ TEST_CASE("A recorded sealed stream is read frame by frame", "[wire][golden][sea
     INFO(name);
     REQUIRE(with.decode_frame(frames.next(), received) == decode_error::none);
     CHECK((received == packet));
-    CHECK(with.last_receipt().proof.echo == 0x2223);
+    CHECK(with.last_receipt().handshake.echo == 0x2223);
   }
   CHECK(frames.buffered() == 0);
 }
@@ -308,8 +308,8 @@ TEST_CASE("A recorded challenge is understood, and encodes to the same bytes", "
   swim::packet received;
   REQUIRE(with.decode(recorded, received) == decode_error::none);
   CHECK((received == from_b_alone()));
-  CHECK(with.last_receipt().proof.challenge == 0x0102'0304'0506'0708);
-  CHECK(with.last_receipt().proof.echo == 0xfffe'fdfc'fbfa'f9f8);
+  CHECK(with.last_receipt().handshake.challenge == 0x0102'0304'0506'0708);
+  CHECK(with.last_receipt().handshake.echo == 0xfffe'fdfc'fbfa'f9f8);
 }
 
 TEST_CASE("A newer node is understood, and a relay passes on what it doesn't know", "[wire]") {

@@ -182,7 +182,7 @@ TEST_CASE("A v4-mapped address arrives as the IPv4 address that it is", "[wire]"
         lifering::endpoint::v4({10, 1, 2, 3}, 0));
 }
 
-TEST_CASE("A claim is about somebody", "[wire]") {
+TEST_CASE("An update names its member", "[wire]") {
   const auto outcome_of_update = [](const std::string& content) {
     return outcome_beside_sender(updates_field, content);
   };

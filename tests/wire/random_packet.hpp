@@ -15,8 +15,8 @@ enum class extent : std::uint8_t {
 
 swim::packet random_packet(base::rng& random, extent size);
 
-/// What decoding makes of an encoded packet: claims other than alive name their subject, and do not
-/// carry its record.
+/// What decoding makes of an encoded packet: updates other than alive name their subject, and do
+/// not carry its record.
 swim::packet as_received(swim::packet sent);
 
 }  // namespace lifering::wire::testing

@@ -1,4 +1,4 @@
-// Numbers of packets, against a dumb twin.
+// The replay window, compared with a simple reference model.
 #include "wire/replay_guard.hpp"
 
 #include <algorithm>
@@ -12,7 +12,6 @@
 using lifering::base::rng;
 using lifering::wire::replay_guard;
 using lifering::wire::replay_window;
-using verdict = replay_guard::verdict;
 
 namespace {
 
@@ -44,7 +43,7 @@ TEST_CASE("The window says what one says that keeps whole numbers", "[wire][seal
   for (std::uint64_t seed = 0; seed < 20; ++seed) {
     rng random(seed);
     replay_window window;
-    plain_window twin;
+    plain_window model;
     std::uint64_t around = 1;
     for (int i = 0; i < 20'000; ++i) {
       // Mostly forwards, now and then far, and back over the whole window and beyond it.
@@ -53,7 +52,7 @@ TEST_CASE("The window says what one says that keeps whole numbers", "[wire][seal
       const std::uint64_t back = random.below(random.chance(1, 10) ? 6'000 : 70);
       const std::uint64_t number = around > back ? around - back : 0;
       INFO("seed " << seed << ", number " << number);
-      REQUIRE(window.accept(number) == twin.accept(number));
+      REQUIRE(window.accept(number) == model.accept(number));
     }
   }
 }
@@ -81,81 +80,81 @@ TEST_CASE("The last number there is can be used, once", "[wire][seal]") {
   CHECK_FALSE(window.accept(UINT64_MAX - replay_window::width));
 }
 
-TEST_CASE("Lives don't share their numbers, whether of one name or of two", "[wire][seal]") {
+TEST_CASE("Instances don't share their numbers, whether of one name or of two", "[wire][seal]") {
   replay_guard guard(10);
-  CHECK(guard.accept("a", 1, 5) == verdict::first);
-  CHECK(guard.accept("a", 2, 5) == verdict::first);
-  CHECK(guard.accept("b", 1, 5) == verdict::first);
-  CHECK(guard.accept("a", 1, 5) == verdict::repeated);
-  CHECK(guard.accept("a", 1, 6) == verdict::fresh);
-  CHECK(guard.accept("c", 1, 0) == verdict::repeated);
-  CHECK(guard.lives() == 3);
+  CHECK(guard.accept("a", 1, 5));
+  CHECK(guard.accept("a", 2, 5));
+  CHECK(guard.accept("b", 1, 5));
+  CHECK_FALSE(guard.accept("a", 1, 5));
+  CHECK(guard.accept("a", 1, 6));
+  CHECK_FALSE(guard.accept("c", 1, 0));
+  CHECK(guard.size() == 3);
 }
 
-TEST_CASE("The life that was heard longest ago is forgotten first", "[wire][seal]") {
+TEST_CASE("The instance that was heard longest ago is forgotten first", "[wire][seal]") {
   replay_guard guard(3);
   guard.accept("a", 1, 1);
   guard.accept("b", 1, 1);
   guard.accept("c", 1, 1);
-  CHECK(guard.accept("a", 1, 1) == verdict::repeated);  // Heard, though to no avail.
-  CHECK(guard.accept("d", 1, 1) == verdict::first);     // In the place of b.
-  CHECK(guard.lives() == 3);
-  CHECK(guard.accept("a", 1, 1) == verdict::repeated);
-  CHECK(guard.accept("c", 1, 1) == verdict::repeated);
-  CHECK(guard.accept("b", 1, 1) == verdict::first);
+  CHECK_FALSE(guard.accept("a", 1, 1));  // Heard, though to no avail.
+  CHECK(guard.accept("d", 1, 1));        // Evicts b.
+  CHECK(guard.size() == 3);
+  CHECK_FALSE(guard.accept("a", 1, 1));
+  CHECK_FALSE(guard.accept("c", 1, 1));
+  CHECK(guard.accept("b", 1, 1));
 }
 
-TEST_CASE("Lives that prove nothing make no proven one forgotten", "[wire][seal]") {
+TEST_CASE("Unverified instances evict no verified one", "[wire][seal]") {
   replay_guard guard(3);
-  guard.prove("a", 1, 10);
-  guard.prove("b", 1, 10);
+  guard.mark_verified("a", 1, 10);
+  guard.mark_verified("b", 1, 10);
   for (std::uint64_t i = 1; i < 100; ++i) {
     guard.accept("ended", i, 1);
-    REQUIRE(guard.lives() == 3);
+    REQUIRE(guard.size() == 3);
   }
-  CHECK(guard.is_proven("a", 1));
-  CHECK(guard.is_proven("b", 1));
-  CHECK(guard.accept("a", 1, 10) == verdict::repeated);
-  // One of them that does takes the last place, and then that of who was heard longest ago.
-  guard.prove("ended", 99, 2);
-  guard.prove("c", 1, 1);
-  CHECK(guard.lives() == 3);
-  CHECK(guard.is_proven("a", 1));
-  CHECK_FALSE(guard.is_proven("b", 1));
-  CHECK(guard.is_proven("ended", 99));
-  CHECK(guard.is_proven("c", 1));
+  CHECK(guard.is_verified("a", 1));
+  CHECK(guard.is_verified("b", 1));
+  CHECK_FALSE(guard.accept("a", 1, 10));
+  // A newly verified instance evicts an unverified one first, then the least recently heard.
+  guard.mark_verified("ended", 99, 2);
+  guard.mark_verified("c", 1, 1);
+  CHECK(guard.size() == 3);
+  CHECK(guard.is_verified("a", 1));
+  CHECK_FALSE(guard.is_verified("b", 1));
+  CHECK(guard.is_verified("ended", 99));
+  CHECK(guard.is_verified("c", 1));
 }
 
-TEST_CASE("A voucher proves a life from its number on, and makes no proven one forgotten",
+TEST_CASE("A voucher verifies an instance from its number on, and makes no verified one forgotten",
           "[wire][seal]") {
   replay_guard guard(3);
-  CHECK(guard.last_proven("a", 1) == 0);
+  CHECK(guard.last_verified("a", 1) == 0);
   guard.accept("a", 1, 20);
-  CHECK(guard.last_proven("a", 1) == 0);
+  CHECK(guard.last_verified("a", 1) == 0);
   guard.vouch("a", 1, 10);
-  CHECK(guard.is_proven("a", 1));
-  CHECK(guard.last_proven("a", 1) == 20);
-  CHECK(guard.accept("a", 1, 15) == verdict::repeated);
-  guard.vouch("a", 1, 1000);  // It is proven by now, and its next packet must be heard.
-  CHECK(guard.accept("a", 1, 21) == verdict::fresh);
+  CHECK(guard.is_verified("a", 1));
+  CHECK(guard.last_verified("a", 1) == 20);
+  CHECK_FALSE(guard.accept("a", 1, 15));
+  guard.vouch("a", 1, 1000);  // It is verified by now, and its next packet must be heard.
+  CHECK(guard.accept("a", 1, 21));
 
   guard.vouch("b", 1, 5);
-  CHECK(guard.accept("b", 1, 5) == verdict::repeated);
-  CHECK(guard.accept("b", 1, 6) == verdict::fresh);
+  CHECK_FALSE(guard.accept("b", 1, 5));
+  CHECK(guard.accept("b", 1, 6));
   guard.accept("c", 1, 1);
-  guard.vouch("d", 1, 7);  // In the place of c, which has proved nothing.
-  CHECK(guard.lives() == 3);
+  guard.vouch("d", 1, 7);  // Evicts c, which is unverified.
+  CHECK(guard.size() == 3);
   guard.vouch("e", 1, 7);
   for (const auto* name : {"a", "b", "d"})
-    CHECK(guard.is_proven(name, 1));
-  CHECK_FALSE(guard.is_proven("e", 1));
+    CHECK(guard.is_verified(name, 1));
+  CHECK_FALSE(guard.is_verified("e", 1));
 }
 
-TEST_CASE("A flood of lives takes no more room than its limit", "[wire][seal]") {
+TEST_CASE("A flood of instances takes no more room than its limit", "[wire][seal]") {
   replay_guard guard(100);
   for (std::uint64_t i = 0; i < 10'000; ++i) {
-    REQUIRE(guard.accept("life " + std::to_string(i), i, 1) == verdict::first);
-    REQUIRE(guard.lives() <= 100);
+    REQUIRE(guard.accept("instance " + std::to_string(i), i, 1));
+    REQUIRE(guard.size() <= 100);
   }
 }
 

@@ -86,7 +86,7 @@ TEST_CASE("A sealed packet is what it was, hides its content and keeps its bound
     const auto out = encoded(sender.with, sent);
     REQUIRE(out.size() <= sender.with.overhead() + swim::size_bound(sent));
     REQUIRE_FALSE(contains(out, sent.from.name));
-    sent.from.epoch = static_cast<std::uint64_t>(i);  // Each from a life of its own.
+    sent.from.epoch = static_cast<std::uint64_t>(i);  // Each from an instance of its own.
     REQUIRE(receiver.with.decode(encoded(sender.with, sent), received) == decode_error::none);
     REQUIRE((received == as_received(sent)));
     REQUIRE(receiver.with.last_receipt().sealed);
@@ -189,10 +189,8 @@ TEST_CASE("A repeated packet is dropped, a late one within the window isn't", "[
     sent.push_back(encoded(sender.with, ping_from("a")));
 
   CHECK(receiver.with.decode(sent[1], received) == decode_error::none);
-  CHECK(receiver.with.last_receipt().first_of_life);
   CHECK(receiver.with.decode(sent[1], received) == decode_error::repeated);
   CHECK(receiver.with.decode(sent[0], received) == decode_error::none);
-  CHECK_FALSE(receiver.with.last_receipt().first_of_life);
   CHECK(receiver.with.decode(sent[0], received) == decode_error::repeated);
   CHECK(receiver.with.decode(sent[4'999], received) == decode_error::none);
   CHECK(receiver.with.decode(sent[4'999 - 4'095], received) == decode_error::none);
@@ -203,10 +201,9 @@ TEST_CASE("A restart under the same name begins its numbers anew", "[wire][seal]
   node receiver(seal_mode::require, {1});
   swim::packet received;
   for (std::uint64_t epoch = 1; epoch <= 3; ++epoch) {
-    node life(seal_mode::require, {1});
-    const auto out = encoded(life.with, ping_from("a", epoch));
+    node instance(seal_mode::require, {1});
+    const auto out = encoded(instance.with, ping_from("a", epoch));
     CHECK(receiver.with.decode(out, received) == decode_error::none);
-    CHECK(receiver.with.last_receipt().first_of_life);
     CHECK(receiver.with.decode(out, received) == decode_error::repeated);
   }
 }
@@ -221,8 +218,9 @@ TEST_CASE("A packet that no key opens uses up no number", "[wire][seal]") {
   CHECK(receiver.with.decode(out, received) == decode_error::none);
 }
 
-TEST_CASE("A life is proven by the packet that says so, and what it sent before counts no more",
-          "[wire][seal]") {
+TEST_CASE(
+    "An instance is verified by the packet that says so, and what it sent before counts no more",
+    "[wire][seal]") {
   node sender(seal_mode::require, {1});
   node receiver(seal_mode::require, {1});
   swim::packet received;
@@ -230,10 +228,10 @@ TEST_CASE("A life is proven by the packet that says so, and what it sent before 
   for (int i = 0; i < 200; ++i)
     sent.push_back(encoded(sender.with, ping_from("a")));
   REQUIRE(receiver.with.decode(sent[3], received) == decode_error::none);
-  CHECK_FALSE(receiver.with.last_receipt().proven);
+  CHECK_FALSE(receiver.with.last_receipt().verified);
   REQUIRE(receiver.with.decode(sent[100], received) == decode_error::none);
-  receiver.with.mark_proven(received.from);
-  CHECK(receiver.with.last_receipt().proven);
+  receiver.with.mark_verified(received.from);
+  CHECK(receiver.with.last_receipt().verified);
   for (const auto old : {0, 4, 63, 64, 99, 100}) {
     CHECK(receiver.with.decode(sent[static_cast<std::size_t>(old)], received) ==
           decode_error::repeated);
@@ -241,12 +239,12 @@ TEST_CASE("A life is proven by the packet that says so, and what it sent before 
   for (const auto later : {101, 127, 128, 199}) {
     REQUIRE(receiver.with.decode(sent[static_cast<std::size_t>(later)], received) ==
             decode_error::none);
-    CHECK(receiver.with.last_receipt().proven);
+    CHECK(receiver.with.last_receipt().verified);
   }
-  // Another life of the name has its own to prove.
+  // Another instance of that name needs its own handshake.
   REQUIRE(receiver.with.decode(encoded(sender.with, ping_from("a", 2)), received) ==
           decode_error::none);
-  CHECK_FALSE(receiver.with.last_receipt().proven);
+  CHECK_FALSE(receiver.with.last_receipt().verified);
 }
 
 TEST_CASE("A challenge and its echo travel under the seal, with the number of their packet",
@@ -257,22 +255,23 @@ TEST_CASE("A challenge and its echo travel under the seal, with the number of th
   bytes out;
   sender.with.encode(ping_from("a"), out, {0x1234'5678'9abc'def1, 77});
   REQUIRE(receiver.with.decode_frame(out, received) == decode_error::none);
-  CHECK(receiver.with.last_receipt().proof.challenge == 0x1234'5678'9abc'def1);
-  CHECK(receiver.with.last_receipt().proof.echo == 77);
+  CHECK(receiver.with.last_receipt().handshake.challenge == 0x1234'5678'9abc'def1);
+  CHECK(receiver.with.last_receipt().handshake.echo == 77);
   CHECK(receiver.with.last_receipt().number == 1);
   // Frames are told apart by their stream.
   CHECK(receiver.with.decode_frame(out, received) == decode_error::none);
   REQUIRE(receiver.with.decode(encoded(sender.with, ping_from("a")), received) ==
           decode_error::none);
-  CHECK(receiver.with.last_receipt().proof.challenge == 0);
-  CHECK(receiver.with.last_receipt().proof.echo == 0);
+  CHECK(receiver.with.last_receipt().handshake.challenge == 0);
+  CHECK(receiver.with.last_receipt().handshake.echo == 0);
 }
 
 TEST_CASE("What was sealed for a stream is no datagram, nor the other way round", "[wire][seal]") {
   node sender(seal_mode::require, {1});
   node receiver(seal_mode::require, {1});
   swim::packet received;
-  const auto both = [&](const wire::proof& with, decode_error as_frame, decode_error as_datagram) {
+  const auto both = [&](const wire::handshake_numbers& with, decode_error as_frame,
+                        decode_error as_datagram) {
     CAPTURE(with.challenge, with.echo);
     bytes out;
     sender.with.encode(ping_from("a"), out, with);

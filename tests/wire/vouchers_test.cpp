@@ -1,4 +1,4 @@
-// Lives that are proven because one who is believed has heard them.
+// Instances that count as verified because a verified peer vouches for them.
 #include "wire/vouchers.hpp"
 
 #include <cstdint>
@@ -42,7 +42,7 @@ swim::update alive(const std::string& name) {
   return made;
 }
 
-/// One life of a member, with the key that all have.
+/// One instance of a member, with the key that all have.
 struct node {
   std::string name;
   codec with;
@@ -72,7 +72,7 @@ struct node {
     return with.decode(datagram, received);
   }
 
-  /// The sender has proved itself, and what it says is taken.
+  /// Decodes a packet, marks its sender as verified and accepts its vouchers.
   void believes(const bytes& datagram) {
     swim::packet received;
     REQUIRE(with.decode(datagram, received) == decode_error::none);
@@ -85,119 +85,124 @@ struct node {
     believes(received);
   }
 
-  bool has_proof_of(const std::string& whom) const { return with.is_proven(whom, 1); }
+  bool has_verified(const std::string& subject) const { return with.is_verified(subject, 1); }
 
  private:
   void believes(const swim::packet& received) {
-    with.mark_proven(received.from);
-    with.believe_vouchers(received);
+    with.mark_verified(received.from);
+    with.accept_vouchers(received);
   }
 };
 
-/// Who is told of, who tells and who hears it.
+/// The instance that is vouched for, the member that vouches, and the receiver.
 struct scene {
-  node life{"life"};
+  node instance{"instance"};
   node teller{"teller"};
   node listener{"listener"};
 };
 
-/// What tells of a life, each kind of packet that can.
-std::vector<swim::packet> tales_of(const std::string& whom, const node& teller,
-                                   member_state state) {
-  const swim::view_row row{record_of(whom), 1, state};
-  swim::packet news = teller.says(swim::ping{1, "listener", 1});
-  news.updates.push_back(alive(whom));
-  return {news, teller.says(swim::view_rows{{row}, true}),
+/// One packet of each kind that can carry a member's record.
+std::vector<swim::packet> packets_about(const std::string& subject, const node& teller,
+                                        member_state state) {
+  const swim::view_row row{record_of(subject), 1, state};
+  swim::packet gossip = teller.says(swim::ping{1, "listener", 1});
+  gossip.updates.push_back(alive(subject));
+  return {gossip, teller.says(swim::view_rows{{row}, true}),
           teller.says(swim::view_delta{{row}, {}})};
 }
 
 }  // namespace
 
-TEST_CASE("Who tells of a life vouches for it, up to the last packet that it knows of",
-          "[wire][seal]") {
+TEST_CASE(
+    "A member that gossips about an instance vouches for it, up to the last packet that it knows "
+    "of",
+    "[wire][seal]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
     scene all;
-    auto& [life, teller, listener] = all;
+    auto& [instance, teller, listener] = all;
     std::vector<bytes> sent;
     for (int i = 0; i < 10; ++i)
-      sent.push_back(life.speaks());
+      sent.push_back(instance.speaks());
     teller.believes(sent[4]);
-    const auto tale = tales_of("life", teller, member_state::suspect)[kind];
-    listener.believes(teller.sends(tale));
-    CHECK(listener.has_proof_of("life"));
+    const auto gossip = packets_about("instance", teller, member_state::suspect)[kind];
+    listener.believes(teller.sends(gossip));
+    CHECK(listener.has_verified("instance"));
     for (const std::size_t old : {0U, 3U, 4U})
       CHECK(listener.takes(sent[old]) == decode_error::repeated);
     for (const std::size_t later : {5U, 9U, 8U}) {
       CHECK(listener.takes(sent[later]) == decode_error::none);
-      CHECK(listener.with.last_receipt().proven);
+      CHECK(listener.with.last_receipt().verified);
     }
 
-    // Who believes it passes it on, with what it has heard since.
+    // The receiver vouches in turn, with the latest number that it has seen.
     node further("further");
-    further.believes(listener.sends(tales_of("life", listener, member_state::alive)[kind]));
-    CHECK(further.has_proof_of("life"));
+    further.believes(
+        listener.sends(packets_about("instance", listener, member_state::alive)[kind]));
+    CHECK(further.has_verified("instance"));
     CHECK(further.takes(sent[9]) == decode_error::repeated);
-    CHECK(further.takes(life.speaks()) == decode_error::none);
+    CHECK(further.takes(instance.speaks()) == decode_error::none);
   }
 }
 
-TEST_CASE("Nobody vouches for a life that isn't proven to it, nor for one that is gone",
+TEST_CASE("Nobody vouches for an instance that isn't verified to it, nor for one that is gone",
           "[wire][seal]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
     scene all;
-    auto& [life, teller, listener] = all;
-    REQUIRE(teller.takes(life.speaks()) == decode_error::none);  // Heard, and no more.
-    listener.believes(teller.sends(tales_of("life", teller, member_state::alive)[kind]));
-    CHECK_FALSE(listener.has_proof_of("life"));
-    // Nor is a voucher of an earlier packet taken for one of this life.
+    auto& [instance, teller, listener] = all;
+    REQUIRE(teller.takes(instance.speaks()) == decode_error::none);  // Heard, and no more.
+    listener.believes(teller.sends(packets_about("instance", teller, member_state::alive)[kind]));
+    CHECK_FALSE(listener.has_verified("instance"));
+    // Nor is a voucher of an earlier packet taken for one of this instance.
     node other("other");
     teller.believes(other.speaks());
-    listener.believes(teller.sends(tales_of("other", teller, member_state::alive)[kind]));
-    REQUIRE(listener.has_proof_of("other"));
-    listener.believes(teller.sends(tales_of("life", teller, member_state::alive)[kind]));
-    CHECK_FALSE(listener.has_proof_of("life"));
-    teller.believes(life.speaks());
-    if (kind == 0) continue;  // News of an end has no record.
+    listener.believes(teller.sends(packets_about("other", teller, member_state::alive)[kind]));
+    REQUIRE(listener.has_verified("other"));
+    listener.believes(teller.sends(packets_about("instance", teller, member_state::alive)[kind]));
+    CHECK_FALSE(listener.has_verified("instance"));
+    teller.believes(instance.speaks());
+    if (kind == 0) continue;  // Failed and left updates have no record.
     node ignorant("teller");
     for (const auto state : {member_state::failed, member_state::left}) {
-      const auto tale = tales_of("life", teller, state)[kind];
-      CHECK(teller.sends(tale).size() == ignorant.sends(tale).size());
+      const auto gossip = packets_about("instance", teller, state)[kind];
+      CHECK(teller.sends(gossip).size() == ignorant.sends(gossip).size());
       wire::replay_guard guard(1);  // Nor would it be believed.
-      wire::believe_vouchers(tale, std::vector<std::uint64_t>{1}, guard);
-      CHECK_FALSE(guard.is_proven("life", 1));
+      wire::accept_vouchers(gossip, std::vector<std::uint64_t>{1}, guard);
+      CHECK_FALSE(guard.is_verified("instance", 1));
     }
   }
 }
 
 TEST_CASE("What vouches in vain: a teller that isn't believed, and plain packets", "[wire][seal]") {
   scene all;
-  auto& [life, teller, listener] = all;
-  teller.believes(life.speaks());
-  const auto tale = tales_of("life", teller, member_state::alive).front();
-  REQUIRE(listener.takes(teller.sends(tale)) == decode_error::none);
-  CHECK_FALSE(listener.has_proof_of("life"));
+  auto& [instance, teller, listener] = all;
+  teller.believes(instance.speaks());
+  const auto gossip = packets_about("instance", teller, member_state::alive).front();
+  REQUIRE(listener.takes(teller.sends(gossip)) == decode_error::none);
+  CHECK_FALSE(listener.has_verified("instance"));
 
   node plain("plain", seal_mode::off);
-  plain.believes(life.speaks());
-  const auto in_clear = plain.sends(tales_of("life", plain, member_state::alive).front());
+  plain.believes(instance.speaks());
+  const auto in_clear = plain.sends(packets_about("instance", plain, member_state::alive).front());
   node open("open", seal_mode::accept);
   CHECK(open.takes(in_clear) == decode_error::none);
   node ignorant("plain", seal_mode::off);
-  CHECK(in_clear == ignorant.sends(tales_of("life", ignorant, member_state::alive).front()));
-  CHECK_FALSE(open.has_proof_of("life"));
+  CHECK(in_clear ==
+        ignorant.sends(packets_about("instance", ignorant, member_state::alive).front()));
+  CHECK_FALSE(open.has_verified("instance"));
 }
 
-TEST_CASE("A voucher for another life of the name is worth nothing to this one", "[wire][seal]") {
+TEST_CASE("A voucher for another instance of the name is worth nothing to this one",
+          "[wire][seal]") {
   scene all;
-  auto& [life, teller, listener] = all;
-  teller.believes(life.speaks());
-  listener.believes(teller.sends(tales_of("life", teller, member_state::alive).front()));
-  swim::packet next = life.says(swim::ack{1});
+  auto& [instance, teller, listener] = all;
+  teller.believes(instance.speaks());
+  listener.believes(teller.sends(packets_about("instance", teller, member_state::alive).front()));
+  swim::packet next = instance.says(swim::ack{1});
   next.from.epoch = 2;
-  CHECK(listener.takes(life.sends(next)) == decode_error::none);
-  CHECK_FALSE(listener.with.last_receipt().proven);
+  CHECK(listener.takes(instance.sends(next)) == decode_error::none);
+  CHECK_FALSE(listener.with.last_receipt().verified);
 }
 
 TEST_CASE("A datagram vouches for as many as its room allows, a frame for all", "[wire][seal]") {
@@ -207,11 +212,11 @@ TEST_CASE("A datagram vouches for as many as its room allows, a frame for all", 
   swim::packet view = teller.says();
   swim::view_rows rows;
   for (std::size_t i = 0; i < count; ++i) {
-    const auto name = "life-" + std::to_string(i);
-    node life(name);
+    const auto name = "instance-" + std::to_string(i);
+    node instance(name);
     bytes last;
     for (std::size_t k = 0; k < spoken; ++k)
-      last = life.speaks();
+      last = instance.speaks();
     // Every tenth is unknown to the teller.
     if (i % 10 != 3) teller.believes(last);
     rows.rows.push_back({record_of(name), 1, member_state::alive});
@@ -230,16 +235,16 @@ TEST_CASE("A datagram vouches for as many as its room allows, a frame for all", 
   all.believes_frame(frame);
   std::size_t by_datagram = 0;
   for (std::size_t i = 0; i < count; ++i) {
-    const auto name = "life-" + std::to_string(i);
-    CHECK(all.has_proof_of(name) == (i % 10 != 3));
-    by_datagram += few.has_proof_of(name) ? 1U : 0U;
+    const auto name = "instance-" + std::to_string(i);
+    CHECK(all.has_verified(name) == (i % 10 != 3));
+    by_datagram += few.has_verified(name) ? 1U : 0U;
   }
   const std::size_t numbers = (wire::vouchers_size_max - 5) / (spoken == 1 ? 1 : 2);
   CHECK(by_datagram <= numbers);
   CHECK(by_datagram >= numbers * 8 / 10);
 }
 
-TEST_CASE("Numbers prove the lives of their records that are here, whatever else they may be",
+TEST_CASE("Vouchers verify the instances of present records, whatever else they may be",
           "[wire][seal]") {
   swim::update doubted = alive("doubted");
   doubted.kind = swim::update_kind::suspect;
@@ -252,12 +257,12 @@ TEST_CASE("Numbers prove the lives of their records that are here, whatever else
   const auto largest = ~std::uint64_t{0};
   const std::vector<std::uint64_t> numbers{5, 6, 0, largest, 7, largest};
   wire::replay_guard guard(8);
-  wire::believe_vouchers(told, numbers, guard);
-  CHECK(guard.lives() == 2);
-  CHECK(guard.last_proven("first", 1) == 5);
-  CHECK(guard.last_proven("last", 1) == largest);
-  CHECK(guard.accept("first", 1, 5) == wire::replay_guard::verdict::repeated);
-  CHECK(guard.accept("first", 1, 6) == wire::replay_guard::verdict::fresh);
-  CHECK(guard.accept("last", 1, 1) == wire::replay_guard::verdict::repeated);
-  CHECK(guard.accept("last", 1, largest) == wire::replay_guard::verdict::repeated);
+  wire::accept_vouchers(told, numbers, guard);
+  CHECK(guard.size() == 2);
+  CHECK(guard.last_verified("first", 1) == 5);
+  CHECK(guard.last_verified("last", 1) == largest);
+  CHECK_FALSE(guard.accept("first", 1, 5));
+  CHECK(guard.accept("first", 1, 6));
+  CHECK_FALSE(guard.accept("last", 1, 1));
+  CHECK_FALSE(guard.accept("last", 1, largest));
 }

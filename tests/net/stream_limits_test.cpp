@@ -1,4 +1,4 @@
-// Who has a place among the streams, and how waiting connections are taken.
+// The limits on open streams, and how waiting connections are accepted.
 #include <asio/read.hpp>
 #include <lifering/error.hpp>
 #include <vector>
@@ -36,14 +36,14 @@ TEST_CASE("One source has so many streams and no more, and another still has its
   auto other = call_from("127.0.0.2");
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 3; }));
   CHECK(server.count.streams_refused_source == 1);
-  // A place that is given back can be taken again.
+  // A stream that ends makes room for another.
   first_caller.close();
   REQUIRE(run_until(context, [&] { return server.ended.size() == 1; }));
   auto fourth_caller = call_from("127.0.0.1");
   CHECK(run_until(context, [&] { return server.accepted.size() == 4; }));
 }
 
-TEST_CASE("Of the places of those who call us strangers leave the last sixth to members") {
+TEST_CASE("The last sixth of incoming streams is reserved for members' hosts") {
   asio::io_context context;
   node server(context, 16);
   server.callers_are_members = false;
@@ -63,7 +63,7 @@ TEST_CASE("Of the places of those who call us strangers leave the last sixth to 
   CHECK(server.accepted.size() == 12);
 }
 
-TEST_CASE("Callers can't take the last quarter of the places, and never more than there are") {
+TEST_CASE("A quarter of the stream limit is reserved for outgoing streams, and the limit holds") {
   asio::io_context context;
   node server(context, 4);
   std::vector<asio::ip::tcp::socket> crowd;
@@ -88,7 +88,7 @@ TEST_CASE("Callers can't take the last quarter of the places, and never more tha
   CHECK(server.ended[0].first == stream_id{2});
   CHECK(server.ended[0].second == std::errc::too_many_files_open);
 
-  // A place that becomes free is given away again.
+  // A stream that ends makes room for another.
   crowd.front().close();
   REQUIRE(run_until(context, [&] { return server.ended.size() == 2; }));
   asio::ip::tcp::socket late(context);

@@ -1,0 +1,86 @@
+// Members that the cluster refuses or that can't reach it, and what they know and say about it.
+#include <memory>
+#include <string>
+
+#include "cluster/key_file.hpp"
+#include "hosts/network.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering_test;
+
+TEST_CASE("a member restarted with a wrong advertised port holds no ring of its own",
+          "[hosts][refused]") {
+  if (!can_make_hosts()) return;
+  network net(4);
+  auto all = populate_unbound(net);
+  all.pop_back();
+  await_agreement(all, 3);
+  const auto wrong = network::with_port(net.ip(3), 9999);
+  const auto odd = start_unbound(net, 3, "n3", {net.address(0)}, {"--advertise", wrong});
+  check_logged(*odd, {wrong});
+  await_probes(all, 10);
+  CHECK(eventually(
+      [&] { return odd->member_count() == 1 || odd->fingerprint() == all[0]->fingerprint(); }));
+  check_stories(all, "n3", {"joined", "failed"});
+}
+
+TEST_CASE("a member bound to loopback is not admitted to a cluster of several hosts",
+          "[hosts][loopback-bound]") {
+  if (!can_make_hosts()) return;
+  network net(3);
+  const auto all = populate_unbound(net);
+  agent local("local", {"127.0.0.1:7946"}, {"--profile", "lan"}, "127.0.0.1:7947", net.at(0));
+  check_logged(local, {"loopback"});
+  await_probes(all, 6);
+  check_updates_alone(all);
+}
+
+TEST_CASE("a name stays with the running member, and is free once that has gone",
+          "[hosts][copied]") {
+  if (!can_make_hosts()) return;
+  network net(3);
+  auto all = populate_unbound(net);
+  const auto host = net.add_host();
+  for (int restart = 0; restart < 3; ++restart)
+    check_logged(*start_unbound(net, host, "n2", {net.address(0)}), {"n2", net.address(2)});
+  await_probes(all, 4);
+  check_nothing_else(all);
+  all.pop_back();
+  all.push_back(start_unbound(net, host, "n2", {net.address(0)}));
+  await_address(all, "n2", net.address(host));
+}
+
+TEST_CASE("both sides log why a member of another cluster or key is refused", "[hosts][mismatch]") {
+  if (!can_make_hosts()) return;
+  network net(3);
+  const key_file ours;
+  const key_file theirs;
+  const auto seed = start_unbound(net, 0, "seed", {}, ours.required());
+  const auto foreign = start_unbound(net, 1, "foreign", {net.address(0)}, {"--cluster", "other"});
+  const auto rekeyed = start_unbound(net, 2, "rekeyed", {net.address(0)}, theirs.required());
+  check_logged(*seed, {net.ip(1), "\"other\"", "\"test\""});
+  check_logged(*foreign, {net.ip(0), "\"other\"", "\"test\""});
+  check_logged(*seed, {net.ip(2), "our key ids"});
+  check_logged(*rekeyed, {net.ip(0), "our key ids"});
+}
+
+TEST_CASE("a member whose seed is down knows that it is alone, and owns no keys if so configured",
+          "[hosts][alone]") {
+  if (!can_make_hosts()) return;
+  network net(3);
+  const auto standing_of = [](agent& of) { return of.ask("standing")["standing"].text(); };
+  const auto owns_key = [](agent& of) { return of.owner("key") == of.name(); };
+  agents all;
+  all.push_back(start_unbound(net, 1, "cache", {net.address(0)}));
+  all.push_back(start_unbound(net, 2, "tenants", {net.address(0)}, {"--no-serve-alone"}));
+  for (const auto& each : all) {
+    check_logged(*each, {net.address(0)});
+    CHECK(standing_of(*each) == "alone");
+  }
+  CHECK(owns_key(*all[0]));
+  CHECK_FALSE(owns_key(*all[1]));
+  all.push_back(start_unbound(net, 0, "seed", {}));
+  check_agreement_within(all, 3, heal_bound);
+  for (const auto& each : all)
+    CHECK(eventually([&] { return standing_of(*each) == "joined"; }));
+}

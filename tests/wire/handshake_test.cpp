@@ -1,0 +1,182 @@
+// The handshake by itself, in virtual time. tests/net has it between members on sockets.
+#include "wire/handshake.hpp"
+
+#include <chrono>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "support/catch.hpp"
+#include "wire/keys.hpp"
+
+namespace lifering::wire::handshake_test {
+namespace {
+
+using namespace std::chrono_literals;
+using step = stream_handshake::step;
+
+constexpr base::time_point start{1h};
+
+endpoint host(unsigned number) {
+  return endpoint::v4({10, 0, 0, static_cast<std::uint8_t>(number)}, 7946);
+}
+
+swim::body ping(std::uint64_t sequence) {
+  return swim::ping{sequence, "peer", 1};
+}
+
+/// A member that requires the seal.
+struct party {
+  explicit party(const std::string& name) : machine({}, fields(name), base::rng(1), start) {}
+
+  static swim::record_fields fields(const std::string& name) {
+    swim::record_fields made;
+    made.name = name;
+    made.epoch = 1;
+    made.address = host(100);
+    return made;
+  }
+
+  std::vector<std::uint8_t> encode(const swim::body& content, const handshake_numbers& numbers) {
+    auto packet = empty_packet(*machine.self());
+    packet.body = content;
+    std::vector<std::uint8_t> out;
+    with.encode(packet, out, numbers);
+    return out;
+  }
+
+  datagram_handshake::verdict receive(bytes_view datagram, const endpoint& from,
+                                      base::time_point now) {
+    REQUIRE(with.decode(datagram, last) == decode_error::none);
+    return datagrams.receive(last, from, now);
+  }
+
+  step receive(bytes_view frame, stream_handshake& on) {
+    REQUIRE(with.decode_frame(frame, last) == decode_error::none);
+    return on.receive(with, last);
+  }
+
+  /// The body that accompanies the echo of a challenge from that address.
+  swim::body answer_challenge(const endpoint& by, base::time_point now, std::uint64_t number = 2) {
+    std::vector<std::uint8_t> out;
+    REQUIRE(datagrams.encode_reply({0, number}, by, 500, machine, now, out));
+    REQUIRE(with.decode(out, last) == decode_error::none);
+    return last.body;
+  }
+
+  std::uint64_t echo_for(const endpoint& to, base::time_point now) {
+    return datagrams.numbers_for({}, to, now).echo;
+  }
+
+  swim::protocol machine;
+  codec with{"c", std::make_shared<keyring>(seal_mode::require, std::vector{testing::test_key(1)})};
+  datagram_handshake datagrams{with, 1400};
+  swim::packet last;
+};
+
+TEST_CASE("A first ping is delivered with the third packet, and both sides are verified",
+          "[wire][seal]") {
+  party us("us");
+  party peer("peer");
+  const auto first = us.encode(ping(7), us.datagrams.numbers_for(ping(7), host(2), start));
+  auto verdict = peer.receive(first, host(1), start);
+  CHECK_FALSE(verdict.deliver);
+  std::vector<std::uint8_t> second;
+  REQUIRE(peer.datagrams.encode_reply(verdict.reply, host(1), first.size(), peer.machine, start,
+                                      second));
+  CHECK(second.size() <= first.size());
+  verdict = us.receive(second, host(2), start);
+  CHECK(us.with.is_verified("peer", 1));
+  std::vector<std::uint8_t> third;
+  REQUIRE(
+      us.datagrams.encode_reply(verdict.reply, host(2), second.size(), us.machine, start, third));
+  verdict = peer.receive(third, host(1), start);
+  CHECK(verdict.deliver);
+  CHECK(verdict.reply.empty());
+  CHECK(peer.last.body == ping(7));
+}
+
+TEST_CASE("An echo counts from the challenged address only, and for ten seconds at most",
+          "[wire][seal]") {
+  party us("us");
+  party peer("peer");
+  const auto challenge = us.receive(peer.encode(ping(1), {}), host(2), start).reply.challenge;
+  const auto echo = [&] { return peer.encode(ping(1), {0, challenge}); };
+  CHECK_FALSE(us.receive(echo(), host(3), start).deliver);
+  const auto delay = GENERATE(9999ms, 10000ms);
+  CHECK(us.receive(echo(), host(2), start + delay).deliver == (delay < 10s));
+}
+
+TEST_CASE("Packets echo their peer's latest challenge for two seconds", "[wire][seal]") {
+  party us("us");
+  CHECK(us.echo_for(host(1), start) == 0);
+  us.answer_challenge(host(1), start, 12);
+  us.answer_challenge(host(2), start + 1s, 22);
+  us.answer_challenge(host(1), start + 1500ms, 32);
+  CHECK(us.echo_for(host(1), start + 1500ms) == 32);
+  CHECK(us.echo_for(host(3), start + 1500ms) == 0);
+  CHECK(us.echo_for(host(2), start + 3000ms) == 22);
+  CHECK(us.echo_for(host(2), start + 3001ms) == 0);
+  CHECK(us.echo_for(host(1), start + 3500ms) == 32);
+  CHECK(us.echo_for(host(1), start + 3501ms) == 0);
+}
+
+TEST_CASE("The 32 latest requests and challenges are kept", "[wire][seal]") {
+  party us("us");
+  for (unsigned i = 1; i <= 33; ++i)
+    us.datagrams.numbers_for(ping(i), host(i), start);
+  for (unsigned i = 1; i <= 33; ++i)
+    CHECK(us.answer_challenge(host(i), start, 2 * i) == (i == 1 ? swim::body{} : ping(i)));
+  for (unsigned i = 1; i <= 33; ++i)
+    CHECK(us.echo_for(host(i), start) == (i == 1 ? 0 : 2 * i));
+}
+
+TEST_CASE("Requests are sent again with an echo in their order, once each, within a second",
+          "[wire][seal]") {
+  party us("us");
+  const auto record = swim::make_record({});
+  us.datagrams.numbers_for(ping(1), host(1), start);
+  us.datagrams.numbers_for(swim::view_delta{{{record}}, {}}, host(2), start);
+  us.datagrams.numbers_for(ping(3), host(1), start);
+  CHECK(us.answer_challenge(host(1), start + 1s) == ping(1));
+  CHECK(us.answer_challenge(host(1), start + 1s) == ping(3));
+  CHECK(us.answer_challenge(host(1), start + 1s) == swim::body{});
+  CHECK(record->owners() == 2);
+  CHECK(us.answer_challenge(host(2), start + 1001ms) == swim::body{});
+  CHECK(record->owners() == 1);
+}
+
+TEST_CASE("Acks, nacks and user messages are never sent again", "[wire][seal]") {
+  party us("us");
+  us.datagrams.numbers_for(swim::ack{1}, host(1), start);
+  us.datagrams.numbers_for(swim::nack{1}, host(1), start);
+  us.datagrams.numbers_for(swim::user_message{1, "text"}, host(1), start);
+  CHECK(us.answer_challenge(host(1), start) == swim::body{});
+}
+
+TEST_CASE("A stream delivers a frame once, and a replay of the whole stream delivers nothing",
+          "[wire][seal]") {
+  party us("us");
+  party peer("peer");
+  stream_handshake opener(true);
+  stream_handshake acceptor(false);
+  const auto first = us.encode({}, opener.begin());
+  CHECK(opener.is_waiting());
+  REQUIRE(peer.receive(first, acceptor) == step::answer);
+  CHECK_FALSE(peer.with.is_verified("us", 1));
+  REQUIRE(us.receive(peer.encode({}, acceptor.challenge()), opener) == step::established);
+  CHECK_FALSE(opener.is_waiting());
+  const auto frame = us.encode(ping(1), opener.echo());
+  CHECK(peer.receive(frame, acceptor) == step::deliver);
+  CHECK(peer.with.is_verified("us", 1));
+  CHECK(peer.receive(frame, acceptor) == step::refuse);
+
+  party restarted("peer");
+  stream_handshake replayed(false);
+  REQUIRE(restarted.receive(first, replayed) == step::answer);
+  CHECK(restarted.receive(frame, replayed) == step::refuse);
+  CHECK_FALSE(restarted.with.is_verified("us", 1));
+}
+
+}  // namespace
+}  // namespace lifering::wire::handshake_test
