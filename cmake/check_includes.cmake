@@ -50,7 +50,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers config endpoint error event hash keyring member options placement ring transport weight)
+set(value_headers config endpoint error event hash keyring member metrics options placement ring transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

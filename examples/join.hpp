@@ -1,4 +1,4 @@
-// Joining as a service does that may be started before its seeds.
+// Joining, for a service that may start before its seeds.
 #pragma once
 
 #include <iostream>
@@ -7,12 +7,12 @@
 #include <system_error>
 #include <vector>
 
-/// Throws for a text that is no seed. Seeds that don't answer are said and looked for on, by the
-/// library, while the member serves alone.
+/// Throws if a seed is malformed. If no seed answers, that is printed, and the library keeps trying
+/// while the member serves alone.
 inline void join_or_try_on(lifering::cluster& cluster, const std::vector<std::string>& seeds) {
   for (const auto& seed : seeds)
     lifering::throw_if(lifering::validate_seed(seed));
   std::error_code error;
   cluster.join(seeds, error);
-  if (error) std::cerr << error.message() << "; trying on\n";
+  if (error) std::cerr << error.message() << "; retrying\n";
 }

@@ -26,7 +26,7 @@ inline asio::ip::tcp::endpoint to_tcp(const std::string& text) {
   return {asio::ip::make_address(host), parsed->port};
 }
 
-/// Listens there. Says in what it throws where that was.
+/// Opens a listening socket. The exception names the address.
 inline asio::ip::tcp::acceptor listen(asio::io_context& context, const std::string& at) try {
   return {context, to_tcp(at)};
 } catch (const std::system_error& error) {
@@ -72,7 +72,7 @@ class line_server {
   void begin(asio::ip::tcp::socket socket) {
     connections_.remove_if([](connection& each) {
       if (each.over) each.thread.join();
-      return each.over.load();
+      return !each.thread.joinable();
     });
     auto& made = connections_.emplace_back(std::move(socket));
     made.thread = std::thread([this, &made] {

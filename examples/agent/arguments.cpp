@@ -39,6 +39,8 @@ commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave
   --zone Z            failure domain
   --meta TEXT         metadata that others see
   --service ADDRESS   where the application's own traffic goes
+  --named-service NAME=ADDRESS
+                      a further service address; may be repeated
   --placement P       slots (default), mixed, classic, or another system's as lifering-ring takes
                       them: nginx, haproxy:key=addr-port, kafka:partitions=12, ...
   --vnodes N          classic, mixed: points of a node of weight 1 (default 150)
@@ -46,16 +48,21 @@ commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave
   --segments K        slots: 2^K segments (default 18)
   --log LEVEL         debug, info (default), warning, error or off
   --not-ready         own no keys until the command ready
+  --no-serve-alone    own no keys until another member is joined, unless we are the only seed
+  --tolerated-outage MS
+                      a host that is silent for this long isn't declared failed (default: by profile)
   --quit-on-eof       quit when stdin ends
   --help, --version
 
 Values follow as the next word or after a `=`. Exit code: 0 after leave, quit or a signal, 2 for
-wrong use, 1 when another process took our name.
+wrong use, 1 when another process has our name.
 
 Commands, of which each is answered by one line, in order:
-  members             who is here
+  members             the present members
   owner KEY           who owns the key, which is the rest of the line
   owners KEY N        the first N of the key's preference order
+  previous-owner KEY  its owner before a move in the last 10 s
+  standing            alone, joined, refused or isolated
   fingerprint         the ring's; equal on members that agree
   stats               every counter and gauge
   set-meta TEXT       publish other metadata
@@ -66,14 +73,16 @@ Commands, of which each is answered by one line, in order:
   send NAME TEXT, send-reliably NAME TEXT, broadcast TEXT
                       messages; they come as events: {"event":"message","from":..,"kind":..,"text":..}
                       a NAME with a space stands in quotes: send "node 1" hello
-  tombstones              failed and left members that are remembered
-  forget NAME         take a failed member for left everywhere
-  agreement           whether the peers hold the same ring, and for how long they have
+  tombstones          failed and left members that are remembered
+  forget NAME         mark a failed member as left everywhere
+  suspect NAME        probe a member now
+  agreement           which peers have our ring, when each was last heard, and its round trip
+  agreed MS           wait up to MS milliseconds until all members have our ring; names the others
   key add KEY|FILE    hold one more key, in hexadecimal or base64, or those of a file
   key use ID          seal with this key; key remove ID: hold it no longer
   keys                the ids of the keys, the one that seals first
   seal MODE           off, accept or require
-  leave               say goodbye, then exit
+  leave               drain, wait until all members have the new ring, leave, then exit
   quit                exit at once, without leaving
 A byte that is no UTF-8 comes out as \udc80 to \udcff, as Python's surrogateescape reads it.
 )";
@@ -167,42 +176,61 @@ problem_text read_seal_mode(std::string_view text, std::optional<lifering::seal_
   return "--seal takes off, accept or require, not " + in_quotes(text);
 }
 
+problem_text read_named_service(std::string_view text, arguments& to) {
+  const auto equals = text.find('=');
+  if (equals == text.npos) return "--named-service takes NAME=ADDRESS, not " + in_quotes(text);
+  to.options.services[std::string(text.substr(0, equals))] = text.substr(equals + 1);
+  return std::nullopt;
+}
+
+problem_text read_outage(std::string_view text, arguments& to) {
+  unsigned milliseconds = 0;
+  auto wrong = read_number("--tolerated-outage", text, milliseconds);
+  to.options.protocol.tolerated_outage = std::chrono::milliseconds(milliseconds);
+  return wrong;
+}
+
 struct flag {
   std::string_view name;
   problem_text (*apply)(std::string_view value, arguments& to);
 };
 
-problem_text keep(std::string& to, std::string_view value) {
+problem_text read_text(std::string& to, std::string_view value) {
   to = value;
   return std::nullopt;
 }
 
 constexpr flag flags[] = {
-    {"--name", [](std::string_view value, arguments& to) { return keep(to.options.name, value); }},
-    {"--bind", [](std::string_view value, arguments& to) { return keep(to.options.bind, value); }},
+    {"--name",
+     [](std::string_view value, arguments& to) { return read_text(to.options.name, value); }},
+    {"--bind",
+     [](std::string_view value, arguments& to) { return read_text(to.options.bind, value); }},
     {"--cluster",
-     [](std::string_view value, arguments& to) { return keep(to.options.cluster, value); }},
+     [](std::string_view value, arguments& to) { return read_text(to.options.cluster, value); }},
     {"--advertise",
-     [](std::string_view value, arguments& to) { return keep(to.options.advertise, value); }},
+     [](std::string_view value, arguments& to) { return read_text(to.options.advertise, value); }},
     {"--peers-file",
-     [](std::string_view value, arguments& to) { return keep(to.options.peers_file, value); }},
+     [](std::string_view value, arguments& to) { return read_text(to.options.peers_file, value); }},
     {"--allow",
      [](std::string_view value, arguments& to) -> problem_text {
        to.options.allow.emplace_back(value);
        return std::nullopt;
      }},
-    {"--name-server",
-     [](std::string_view value, arguments& to) { return keep(to.options.name_server, value); }},
+    {"--name-server", [](std::string_view value,
+                         arguments& to) { return read_text(to.options.name_server, value); }},
     {"--key-file",
      [](std::string_view value, arguments& to) { return read_key_file(value, *to.options.keys); }},
     {"--seal",
      [](std::string_view value, arguments& to) { return read_seal_mode(value, to.seal); }},
     {"--join", [](std::string_view value, arguments& to) { return read_seed(value, to.seeds); }},
-    {"--zone", [](std::string_view value, arguments& to) { return keep(to.options.zone, value); }},
+    {"--zone",
+     [](std::string_view value, arguments& to) { return read_text(to.options.zone, value); }},
     {"--meta",
-     [](std::string_view value, arguments& to) { return keep(to.options.metadata, value); }},
+     [](std::string_view value, arguments& to) { return read_text(to.options.metadata, value); }},
     {"--service",
-     [](std::string_view value, arguments& to) { return keep(to.options.service, value); }},
+     [](std::string_view value, arguments& to) { return read_text(to.options.service, value); }},
+    {"--named-service", read_named_service},
+    {"--tolerated-outage", read_outage},
     {"--weight",
      [](std::string_view value, arguments& to) { return read_weight(value, to.options.weight); }},
     {"--placement", [](std::string_view value,
@@ -211,8 +239,8 @@ constexpr flag flags[] = {
      [](std::string_view value, arguments& to) {
        return read_number("--vnodes", value, to.options.placement.vnodes);
      }},
-    {"--label",
-     [](std::string_view value, arguments& to) { return keep(to.options.placement.label, value); }},
+    {"--label", [](std::string_view value,
+                   arguments& to) { return read_text(to.options.placement.label, value); }},
     {"--segments",
      [](std::string_view value, arguments& to) {
        return read_number("--segments", value, to.options.placement.segments);
@@ -228,8 +256,8 @@ struct given_flag {
 };
 
 bool is_switch(std::string_view name) {
-  return name == "--quit-on-eof" || name == "--not-ready" || name == "--help" ||
-         name == "--version";
+  return name == "--quit-on-eof" || name == "--not-ready" || name == "--no-serve-alone" ||
+         name == "--help" || name == "--version";
 }
 
 bool takes_value(std::string_view name) {
@@ -259,7 +287,7 @@ problem_text pair_up(std::span<const char* const> words, std::vector<given_flag>
     } else if (name != word) {
       to.push_back({name, word.substr(name.size() + 1)});
     } else if (i + 1 < words.size() && takes_value(name) && is_option(words[i + 1])) {
-      // More likely a value that was left out than one that looks so.
+      // A missing value is more likely than a value that looks like an option.
       const std::string next = words[i + 1];
       return std::string(name) + " needs a value, and " + in_quotes(next) +
              " is an option; if it is meant, write " + std::string(name) + '=' + next;
@@ -283,6 +311,10 @@ problem_text apply(const given_flag& given, arguments& to) {
     to.options.phase = lifering::member_phase::joining;
     return std::nullopt;
   }
+  if (given.name == "--no-serve-alone") {
+    to.options.serve_alone = false;
+    return std::nullopt;
+  }
   for (const flag& known : flags) {
     if (known.name == given.name) return known.apply(given.value, to);
   }
@@ -301,15 +333,15 @@ problem_text check_required(const std::vector<given_flag>& all) {
 
 }  // namespace
 
-std::variant<arguments, answer, mistake> read_arguments(std::span<const char* const> words) {
+std::variant<arguments, help_text, usage_error> read_arguments(std::span<const char* const> words) {
   std::vector<given_flag> all;
   const auto unpaired = pair_up(words, all);
   for (const auto& given : all) {
-    if (given.name == "--help") return answer{std::string(usage)};
+    if (given.name == "--help") return help_text{std::string(usage)};
     if (given.name == "--version") {
-      return answer{"lifering-agent " + std::to_string(LIFERING_VERSION_MAJOR) + '.' +
-                    std::to_string(LIFERING_VERSION_MINOR) + '.' +
-                    std::to_string(LIFERING_VERSION_PATCH) + '\n'};
+      return help_text{"lifering-agent " + std::to_string(LIFERING_VERSION_MAJOR) + '.' +
+                       std::to_string(LIFERING_VERSION_MINOR) + '.' +
+                       std::to_string(LIFERING_VERSION_PATCH) + '\n'};
     }
   }
   arguments result;
@@ -331,6 +363,6 @@ std::variant<arguments, answer, mistake> read_arguments(std::span<const char* co
   if (!wrong) {
     if (const auto found = result.options.validate()) wrong = found->text;
   }
-  if (wrong) return mistake{*wrong};
+  if (wrong) return usage_error{*wrong};
   return result;
 }

@@ -14,18 +14,18 @@ struct arguments {
   lifering::options options;
   std::vector<std::string> seeds;
   bool quit_on_eof = false;
-  std::optional<lifering::seal_mode> seal;  ///< As asked for; the keyring has it by then.
+  std::optional<lifering::seal_mode> seal;  ///< The value of --seal, already set in the keyring.
 };
 
 /// Text to print instead of running.
-struct answer {
+struct help_text {
   std::string text;
 };
 
 /// Why nothing can be run, in one sentence.
-struct mistake {
+struct usage_error {
   std::string sentence;
 };
 
 /// Reads the words after the program's name, and checks all that can be checked before the start.
-std::variant<arguments, answer, mistake> read_arguments(std::span<const char* const> words);
+std::variant<arguments, help_text, usage_error> read_arguments(std::span<const char* const> words);

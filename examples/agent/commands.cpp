@@ -17,28 +17,57 @@ std::string error_line(std::string_view sentence) {
   return json_object().text("error", sentence).line();
 }
 
-/// What was given, for a sentence: a long text may be a key that was pasted in the wrong place.
+/// Quotes the input for an error message, unless it is so long that it might be a pasted key.
 std::string shown(std::string_view given) {
   constexpr std::size_t shown_max = 24;
   if (given.size() > shown_max) return "a text of " + std::to_string(given.size()) + " bytes";
   return '"' + std::string(given) + '"';
 }
 
-/// Commands that stand alone. Who writes "leave node-2" means something else than `leave`.
-bool stands_alone(std::string_view command) {
-  constexpr std::array<std::string_view, 10> all{"members",   "fingerprint", "stats", "tombstones",
-                                                 "agreement", "ready",       "drain", "keys",
-                                                 "leave",     "quit"};
+/// These refuse an argument: an operator who types "leave node-2" doesn't want this member to
+/// leave.
+bool takes_no_argument(std::string_view command) {
+  constexpr std::array<std::string_view, 11> all{"standing",   "members",   "fingerprint", "stats",
+                                                 "tombstones", "agreement", "ready",       "drain",
+                                                 "keys",       "leave",     "quit"};
   return std::find(all.begin(), all.end(), command) != all.end();
 }
 
 std::string list_line(std::string_view key, const auto& members) {
-  std::string list = "[";
-  for (const auto& member : members) {
-    if (list.size() > 1) list += ',';
-    list += to_json(member);
+  const auto format = [](const lifering::member& member) { return to_json(member); };
+  return json_object().raw(key, json_array(members, format)).line();
+}
+
+std::string count_or_null(const auto& duration) {
+  return duration ? std::to_string(duration->count()) : "null";
+}
+
+std::string peer_json(const lifering::peer_status& peer) {
+  json_object object;
+  object.text("name", peer.name).raw("heard_ms", count_or_null(peer.heard_ago));
+  object.raw("round_trip_us", count_or_null(peer.round_trip));
+  object.raw("fingerprint", peer.fingerprint ? json_string(hex(*peer.fingerprint)) : "null");
+  return object.raw("agrees", !peer.agrees ? "null" : *peer.agrees ? "true" : "false").str();
+}
+
+std::string agreed_line(lifering::cluster& cluster, std::string_view text) {
+  unsigned timeout = 0;
+  const auto [end, wrong] = std::from_chars(text.data(), text.data() + text.size(), timeout);
+  if (wrong != std::errc{} || end != text.data() + text.size()) {
+    return error_line("agreed takes a timeout in milliseconds, not " + shown(text));
   }
-  return json_object().raw(key, list + ']').line();
+  std::error_code error;
+  const auto lagging = cluster.agreed(std::chrono::milliseconds(timeout), error);
+  json_object answer;
+  answer.raw("agreed", error ? "false" : "true");
+  return answer.raw("lagging", json_array(lagging, json_string)).line();
+}
+
+std::string previous_owner_line(const lifering::cluster& cluster, std::string_view key) {
+  const auto owner = cluster.previous_owner(key);
+  json_object answer;
+  answer.text("key", key);
+  return answer.raw("previous_owner", owner ? json_string(owner->name) : "null").line();
 }
 
 std::string agreement_line(const lifering::cluster& cluster) {
@@ -46,8 +75,8 @@ std::string agreement_line(const lifering::cluster& cluster) {
   json_object answer;
   answer.text("fingerprint", hex(seen.fingerprint)).number("agreeing", seen.agreeing);
   answer.number("differing", seen.differing).number("unheard", seen.unheard);
-  const auto agreed = seen.agreed_for;
-  answer.raw("agreed_ms", agreed ? std::to_string(agreed->count()) : "null");
+  answer.raw("agreed_ms", count_or_null(seen.agreed_for));
+  answer.raw("peers", json_array(seen.peers, peer_json));
   return json_object().raw("agreement", answer.str()).line();
 }
 
@@ -70,12 +99,9 @@ std::string owners_line(const lifering::cluster& cluster, std::string_view rest)
   }
   const auto key = rest.substr(0, space);
   const auto ring = cluster.ring();
-  std::string list = "[";
-  for (const auto* owner : ring.owners(key, std::min(count, ring.size()))) {
-    if (list.size() > 1) list += ',';
-    list += json_string(owner->name);
-  }
-  return json_object().text("key", key).raw("owners", list + ']').line();
+  const auto list = json_array(ring.owners(key, std::min(count, ring.size())),
+                               [](const auto* owner) { return json_string(owner->name); });
+  return json_object().text("key", key).raw("owners", list).line();
 }
 
 std::string stats_line(const lifering::cluster& cluster) {
@@ -88,7 +114,7 @@ std::string stats_line(const lifering::cluster& cluster) {
   return json_object().raw("stats", all.str()).line();
 }
 
-/// Runs a change that says by throwing why it can't be.
+/// Runs a change, and answers with ok or with the error that it throws.
 template <class Change>
 std::string change_line(Change change) {
   try {
@@ -127,9 +153,9 @@ std::string send_line(lifering::cluster& cluster, std::string_view rest, bool re
   return change_line([&] { reliable ? cluster.send_reliably(to, text) : cluster.send(to, text); });
 }
 
-/// What changes something here or elsewhere.
-std::optional<std::string> carry_out(lifering::cluster& cluster, std::string_view command,
-                                     std::string_view rest) {
+/// The commands that have an effect; nothing for any other command.
+std::optional<std::string> run_change(lifering::cluster& cluster, std::string_view command,
+                                      std::string_view rest) {
   if (command == "set-meta") {
     return change_line([&] { cluster.set_metadata(std::string(rest)); });
   }
@@ -145,6 +171,7 @@ std::optional<std::string> carry_out(lifering::cluster& cluster, std::string_vie
   if (command == "broadcast") {
     return change_line([&] { cluster.broadcast(std::string(rest)); });
   }
+  if (command == "suspect") return change_line([&] { cluster.suspect(rest); });
   if (command == "forget") return change_line([&] { cluster.forget(rest); });
   return std::nullopt;
 }
@@ -154,26 +181,31 @@ std::optional<std::string> answer_to(lifering::cluster& cluster, std::string_vie
   if (command == "members") return list_line("members", cluster.members());
   if (command == "tombstones") return list_line("tombstones", cluster.tombstones());
   if (command == "agreement") return agreement_line(cluster);
+  if (command == "agreed") return agreed_line(cluster, rest);
+  if (command == "standing") {
+    return json_object().text("standing", to_string(cluster.standing())).line();
+  }
+  if (command == "previous-owner") return previous_owner_line(cluster, rest);
   if (command == "owner") return owner_line(cluster, rest);
   if (command == "owners") return owners_line(cluster, rest);
   if (command == "fingerprint") {
     return json_object().text("fingerprint", hex(cluster.ring().fingerprint())).line();
   }
   if (command == "stats") return stats_line(cluster);
-  return carry_out(cluster, command, rest);
+  return run_change(cluster, command, rest);
 }
 
 }  // namespace
 
-next_step obey(lifering::cluster& cluster, lifering::keyring& keys, std::string_view line,
-               std::string& answers) {
+next_step run_command(lifering::cluster& cluster, lifering::keyring& keys, std::string_view line,
+                      std::string& answers) {
   if (line.ends_with('\r')) line.remove_suffix(1);
   line.remove_prefix(std::min(line.find_first_not_of(' '), line.size()));
   const std::size_t space = line.find(' ');
   const auto command = line.substr(0, space);
   const auto rest = space == std::string_view::npos ? "" : line.substr(space + 1);
   const bool has_more = rest.find_first_not_of(' ') != std::string_view::npos;
-  if (stands_alone(command) && has_more) {
+  if (takes_no_argument(command) && has_more) {
     answers += error_line(std::string(command) + " takes nothing after it");
     return next_step::go_on;
   }

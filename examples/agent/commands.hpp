@@ -1,4 +1,4 @@
-// What the agent is told on stdin.
+// The commands that the agent reads on stdin.
 #pragma once
 
 #include <lifering/cluster.hpp>
@@ -11,5 +11,5 @@ enum class next_step { go_on, leave, quit };
 
 /// Answers one command with one line, which is appended to `answers`. `leave` and `quit` are left
 /// to the caller.
-next_step obey(lifering::cluster& cluster, lifering::keyring& keys, std::string_view line,
-               std::string& answers);
+next_step run_command(lifering::cluster& cluster, lifering::keyring& keys, std::string_view line,
+                      std::string& answers);

@@ -60,6 +60,7 @@ struct event_line {
     json_object line;
     line.text("event", to_string(event.kind)).raw("t", unix_seconds(event.time));
     line.raw("member", to_json(event.subject)).number("number", event.number);
+    if (event.restarted) line.raw("restarted", "true");
     if (event.merged > 0) line.number("merged", event.merged);
     return line.line();
   }
@@ -68,8 +69,14 @@ struct event_line {
     line.text("event", "ring").raw("t", unix_seconds(event.time));
     line.number("version", event.version).text("fingerprint", hex(event.fingerprint));
     line.number("members", event.members).raw("moved", json_fraction(event.moved));
-    line.number("number", event.number);
+    line.text("before", hex(event.before.fingerprint())).number("number", event.number);
+    if (event.merged > 0) line.number("merged", event.merged);
     return line.line();
+  }
+  std::string operator()(const lifering::standing_event& event) const {
+    json_object line;
+    line.text("event", "standing").raw("t", unix_seconds(event.time));
+    return line.text("standing", to_string(event.standing)).number("number", event.number).line();
   }
 };
 
@@ -126,6 +133,10 @@ std::string to_json(const lifering::member& member) {
   object.text("state", to_string(member.state)).raw("weight", to_string(member.weight));
   object.text("zone", member.zone).text("meta", member.metadata);
   object.text("service", member.service).text("phase", to_string(member.phase));
+  json_object services;
+  for (const auto& [name, address] : member.services)
+    services.text(name, address);
+  if (!member.services.empty()) object.raw("services", services.str());
   return object.str();
 }
 

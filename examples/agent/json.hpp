@@ -1,4 +1,4 @@
-// The JSON that the agent speaks.
+// Formatting of the agent's JSON output.
 #pragma once
 
 #include <cstdint>
@@ -26,6 +26,16 @@ class json_object {
 /// as in Python's surrogateescape, so that they can be told from characters and turned back.
 std::string json_string(std::string_view bytes);
 
+/// A JSON array of `format(item)` for each item.
+std::string json_array(const auto& items, auto format) {
+  std::string list = "[";
+  for (const auto& item : items) {
+    if (list.size() > 1) list += ',';
+    list += format(item);
+  }
+  return list + ']';
+}
+
 /// A value between 0 and 1.
 std::string json_fraction(double value);
 
@@ -34,6 +44,6 @@ std::string hex(std::uint64_t value);
 
 std::string to_json(const lifering::member& member);
 
-/// One line, with its end.
+/// One line, including the newline.
 std::string to_json(const lifering::event& event);
 std::string to_json(const lifering::message& message);

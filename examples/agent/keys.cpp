@@ -15,8 +15,8 @@ std::string outcome_line(const std::optional<lifering::problem>& found) {
   return found ? json_object().text("error", found->text).line() : "{\"ok\":true}\n";
 }
 
-/// What is added is a key or the path of a file of keys. A mistyped key looks like a path that
-/// leads nowhere, so of such a text nothing is repeated.
+/// The argument is a key or the path of a key file. A mistyped key looks like the path of a missing
+/// file, so errors never repeat the argument.
 std::string add_line(keyring& keys, std::string_view what) {
   if (what.empty()) {
     return json_object().text("error", "key add takes a key or the path of a key file").line();

@@ -25,17 +25,17 @@
 #include "json.hpp"
 #include "keys.hpp"
 #include "output.hpp"
-#include "traps.hpp"
+#include "placement_warnings.hpp"
 
 namespace {
 
-constexpr int exit_fine = 0;
-constexpr int exit_superseded = 1;
+constexpr int exit_ok = 0;
+constexpr int exit_name_taken = 1;
 constexpr int exit_failed = 1;
-constexpr int exit_mistaken = 2;
+constexpr int exit_usage = 2;
 
-/// Who ends processes grants them ten seconds as a rule, as container runtimes do.
-constexpr std::chrono::seconds leave_patience{5};
+/// Container runtimes usually wait ten seconds between SIGTERM and SIGKILL.
+constexpr std::chrono::seconds leave_timeout{5};
 
 /// Wakes the main loop from signal handlers and other threads: a pipe to itself.
 std::array<int, 2> wake_pipe{-1, -1};
@@ -46,7 +46,7 @@ void wake(char why) {
 }
 
 constexpr char wake_signal = 's';
-constexpr char wake_superseded = 'x';
+constexpr char wake_name_taken = 'x';
 
 extern "C" void on_signal(int signal) {
   std::signal(signal, SIG_DFL);  // A second one ends the process at once.
@@ -55,8 +55,8 @@ extern "C" void on_signal(int signal) {
 }
 
 bool prepare_process() {
-  // Where stdin, stdout or stderr is closed, the next descriptors must not take its place. What is
-  // written to a stdout that is none fails as it did.
+  // If stdin, stdout or stderr is closed, a socket must not get its descriptor. Writes to a closed
+  // stdout keep failing.
   for (const int standard : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
     const int mode = standard == STDERR_FILENO ? O_WRONLY : O_RDONLY;
     if (fcntl(standard, F_GETFD) < 0 && open("/dev/null", mode) < 0) return false;
@@ -68,8 +68,8 @@ bool prepare_process() {
   return true;
 }
 
-/// Says it in one line, whatever bytes were given.
-int complain(std::string_view sentence) {
+/// Prints one line on stderr, with control bytes escaped, and returns the exit code for wrong use.
+int print_error(std::string_view sentence) {
   std::string line;
   for (const char c : sentence) {
     std::array<char, 8> escape{};
@@ -78,22 +78,23 @@ int complain(std::string_view sentence) {
     line += byte < 0x20 || byte == 0x7f ? std::string(escape.data()) : std::string(1, c);
   }
   std::fprintf(stderr, "lifering-agent: %s\n", line.c_str());
-  return exit_mistaken;
+  return exit_usage;
 }
 
-/// The member and its conversation.
+/// One member, driven through stdin and stdout.
 class agent {
  public:
   explicit agent(const arguments& given)
       : seeds_(given.seeds),
-        joins_(!given.seeds.empty() || !given.options.peers_file.empty()),
+        joins_(!given.seeds.empty() || !given.options.peers_file.empty() ||
+               !given.options.serve_alone),
         quit_on_eof_(given.quit_on_eof),
         keys_(given.options.keys),
         warns_(given.options.level <= lifering::log_level::warning),
-        traps_(given.options.placement),
+        placement_warnings_(given.options.placement),
         cluster_(given.options) {
     if (warns_ && !given.seal && !keys_->ids().empty()) {
-      complain(
+      print_error(
           "warning: there is a key, and nothing is sealed with it; --seal accept does that, "
           "and --seal off says that it is meant so");
     }
@@ -104,13 +105,14 @@ class agent {
  private:
   void on_event(const lifering::event& event);
   void on_message(const lifering::message& message);
-  void warn_of_traps();
-  void say_ready();
+  void print_placement_warnings();
+  void print_ready();
   void join();
-  int converse();
-  /// Reads what there is and obeys whole lines; an exit code if that was the end.
+  int read_commands();
+  /// Reads the available input and runs its complete lines. Returns an exit code if it is time to
+  /// exit.
   std::optional<int> read_input();
-  std::optional<int> obey_lines();
+  std::optional<int> run_lines();
   std::optional<int> end_of_input();
   int leave();
 
@@ -119,7 +121,7 @@ class agent {
   const bool quit_on_eof_;
   const std::shared_ptr<lifering::keyring> keys_;
   const bool warns_;
-  traps traps_;  ///< Used by event handlers alone.
+  placement_warnings placement_warnings_;  ///< Used by event handlers alone.
   output out_;
   std::latch ready_{1};  ///< No event is printed before the line that says `ready`.
   std::string input_;
@@ -131,14 +133,18 @@ class agent {
 void agent::on_event(const lifering::event& event) {
   ready_.wait();
   out_.write(to_json(event));
-  if (warns_ && std::holds_alternative<lifering::ring_event>(event)) warn_of_traps();
+  if (warns_ && std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
   const auto* change = std::get_if<lifering::member_event>(&event);
-  if (change != nullptr && change->kind == lifering::event_kind::superseded) wake(wake_superseded);
+  if (change == nullptr || change->kind != lifering::event_kind::superseded) return;
+  print_error("the member at " + change->subject.address.to_string() + " already has the name " +
+              json_string(change->subject.name) +
+              "; stop that process first, or choose another --name");
+  wake(wake_name_taken);
 }
 
-void agent::warn_of_traps() {
-  for (const auto& sentence : traps_.look(cluster_.ring()))
-    complain("warning: " + sentence);
+void agent::print_placement_warnings() {
+  for (const auto& sentence : placement_warnings_.new_for(cluster_.ring()))
+    print_error("warning: " + sentence);
 }
 
 void agent::on_message(const lifering::message& message) {
@@ -146,7 +152,7 @@ void agent::on_message(const lifering::message& message) {
   out_.write(to_json(message));
 }
 
-void agent::say_ready() {
+void agent::print_ready() {
   const auto now = std::chrono::system_clock::now().time_since_epoch();
   const auto self = cluster_.self();
   json_object line;
@@ -161,7 +167,7 @@ void agent::say_ready() {
 
 void agent::join() {
   if (!joins_) return;
-  // Why it failed, and that it goes on, is in the log.
+  // The library logs why a join failed, and keeps trying.
   cluster_.async_join(seeds_, [](std::error_code, std::size_t) {});
 }
 
@@ -170,25 +176,25 @@ int agent::run() {
   cluster_.on_message([this](const lifering::message& message) { on_message(message); });
   if (const auto wrong = cluster_.try_start(seeds_.empty() ? "" : seeds_.front())) {
     ready_.count_down();
-    return complain(wrong->text);
+    return print_error(wrong->text);
   }
-  say_ready();
+  print_ready();
   join();
-  const int result = converse();
+  const int result = read_commands();
   cluster_.stop();
   return result;
 }
 
-int agent::converse() {
+int agent::read_commands() {
   for (;;) {
     std::array<pollfd, 2> waits{{{wake_pipe[0], POLLIN, 0}, {STDIN_FILENO, POLLIN, 0}}};
     if (poll(waits.data(), input_open_ ? 2 : 1, -1) < 0 && errno != EINTR) {
-      return complain("can't wait for input");
+      return print_error("can't wait for input");
     }
     if (waits[0].revents != 0) {
       char why = 0;
       if (::read(wake_pipe[0], &why, 1) == 1) {
-        return why == wake_signal ? leave() : exit_superseded;
+        return why == wake_signal ? leave() : exit_name_taken;
       }
     }
     if (waits[1].revents != 0) {
@@ -199,7 +205,7 @@ int agent::converse() {
 
 constexpr std::size_t line_max = std::size_t{1} << 20;
 
-/// Answers are written together up to so many bytes: a lookup each is small, a list is not.
+/// Answers are buffered up to this many bytes, to save system calls.
 constexpr std::size_t answers_max = std::size_t{1} << 16;
 
 std::optional<int> agent::read_input() {
@@ -211,17 +217,18 @@ std::optional<int> agent::read_input() {
   const auto arrived = std::span(buffer).first(static_cast<std::size_t>(length));
   input_.append(arrived.data(), arrived.size());
   lifering::wipe(arrived);  // There may be a key in it.
-  return obey_lines();
+  return run_lines();
 }
 
-std::optional<int> agent::obey_lines() {
+std::optional<int> agent::run_lines() {
   std::string answers;
   std::size_t begin = 0;
   auto step = next_step::go_on;
   for (auto end = input_.find('\n'); end != std::string::npos && step == next_step::go_on;
        end = input_.find('\n', begin)) {
     if (!std::exchange(skipping_, false)) {
-      step = obey(cluster_, *keys_, std::string_view(input_).substr(begin, end - begin), answers);
+      step = run_command(cluster_, *keys_, std::string_view(input_).substr(begin, end - begin),
+                         answers);
     }
     begin = end + 1;
     if (answers.size() > answers_max) {
@@ -241,7 +248,7 @@ std::optional<int> agent::obey_lines() {
   if (step == next_step::leave) return leave();
   if (step == next_step::quit) {
     out_.write("{\"quit\":true}\n");
-    return exit_fine;
+    return exit_ok;
   }
   return std::nullopt;
 }
@@ -250,43 +257,45 @@ std::optional<int> agent::end_of_input() {
   input_open_ = false;
   if (!input_.empty()) {  // A last line without an end.
     input_ += '\n';
-    if (const auto result = obey_lines()) return result;
+    if (const auto result = run_lines()) return result;
   }
-  return quit_on_eof_ ? std::optional(exit_fine) : std::nullopt;
+  return quit_on_eof_ ? std::optional(exit_ok) : std::nullopt;
 }
 
 int agent::leave() {
   std::error_code error;
-  const auto acknowledged = cluster_.leave(error, leave_patience);
+  lifering::cluster::member_names lagging;
+  const auto acknowledged = cluster_.leave(error, leave_timeout, lagging);
   json_object line;
   const bool left = !error || error == lifering::errc::timed_out;
   line.raw("left", left ? "true" : "false").number("acknowledged", acknowledged);
+  if (!lagging.empty()) line.raw("lagging", json_array(lagging, json_string));
   if (error) line.text("error", error.message());
   out_.write(line.line());
-  return exit_fine;
+  return exit_ok;
 }
 
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (!prepare_process()) return complain("can't make a pipe");
+  if (!prepare_process()) return print_error("can't make a pipe");
   const auto words = std::span<const char* const>(argv, static_cast<std::size_t>(argc));
   const bool is_keygen = words.size() > 1 && std::string_view(words[1]) == "keygen";
   if (is_keygen && words.size() == 2) {
     output out;
-    return generate_key_to(out) ? exit_fine : exit_failed;
+    return generate_key_to(out) ? exit_ok : exit_failed;
   }
   if (is_keygen && std::string_view(words[2]) != "--help")
-    return complain("keygen takes no option");
+    return print_error("keygen takes no option");
   const auto given = read_arguments(words.subspan(is_keygen ? 2 : words.empty() ? 0 : 1));
-  if (const auto* wrong = std::get_if<mistake>(&given)) return complain(wrong->sentence);
-  if (const auto* text = std::get_if<answer>(&given)) {
+  if (const auto* wrong = std::get_if<usage_error>(&given)) return print_error(wrong->sentence);
+  if (const auto* text = std::get_if<help_text>(&given)) {
     output().write(text->text);
-    return exit_fine;
+    return exit_ok;
   }
   try {
     return agent(std::get<arguments>(given)).run();
   } catch (const std::exception& error) {
-    return complain(error.what());
+    return print_error(error.what());
   }
 }

@@ -18,7 +18,7 @@ namespace {
 std::atomic<bool> abandoned = false;
 static_assert(std::atomic<bool>::is_always_lock_free, "a signal handler sets it");
 
-/// Waits until a write of up to PIPE_BUF bytes would not block; false once that is no use.
+/// Waits until a write of up to PIPE_BUF bytes would not block; false after abandon().
 bool await_room() {
   for (;;) {
     pollfd room{STDOUT_FILENO, POLLOUT, 0};

@@ -4,15 +4,15 @@
 #include <mutex>
 #include <string_view>
 
-/// A reader that stops reading holds up only who writes, and no longer than until the process is
-/// asked to end: after abandon(), what can't be written at once is dropped. Where nothing can be
-/// written, as on a full disk, stderr is told once, and lines are lost until it goes again.
+/// A reader that stops reading blocks the writing thread until abandon(); after that, lines that
+/// can't be written at once are dropped. If writes fail, as on a full disk, lines are lost and
+/// stderr gets one warning.
 class output {
  public:
   /// Writes whole lines; false if any of them was lost. Safe from any thread.
   bool write(std::string_view lines);
 
-  /// Safe from any thread and from a signal handler.
+  /// Makes write() stop blocking. Safe from any thread and from a signal handler.
   static void abandon() noexcept;
 
  private:

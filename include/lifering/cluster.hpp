@@ -3,29 +3,36 @@
 //     lifering::cluster cluster(options);
 //     cluster.on_event([](const lifering::event& event) { ... });
 //     cluster.start();
-//     std::error_code error;  // Whoever comes first finds nobody, and goes on: others find it.
+//     std::error_code error;  // The first member finds no seed and carries on; others find it.
 //     cluster.join({"10.0.0.1:7946", "10.0.0.2:7946"}, error);
 //     const auto owner = cluster.owner(key);  // An empty key has none.
 //     if (owner && owner->name != options.name) forward_to(owner->service);
 //
-// There are two ways to run it. By default the object has threads of its own, one for the protocol
-// and one for your callbacks, and you need not know Asio. Given an executor, such as that of your
-// own io_context, everything runs there, and no other thread is made but one for each context,
-// which builds rings when such a build might hold your loop up for a millisecond; with `slots`,
-// that is from the second member on.
+// Guarantees:
+//   - The ring is a function of the (name, weight, zone) of the serving members, so equal views
+//   give
+//     equal owners on every machine. It is replaced atomically, and readers never wait.
+//   - A member that comes or goes moves only the keys that it gains or had. A suspicion moves none,
+//     nor does a restart under the same name before the member has been declared failed.
+//   - A crash is reported as `failed`, leave() as `left`. A member comes back by itself after a
+//     pause, a partition, a start before its seeds, or at its host's new address.
+//   - Of two processes with one name, the first stays while it answers and the second is refused.
+//   If
+//     both were admitted, on two sides of a partition, one is `superseded` when the sides meet.
+//   - There is no consensus. Rings differ while an update travels, for tenths of a second, and each
+//     side of a partition has its own. A service must tolerate requests for keys that have moved.
 //
-// Waiting calls (join, leave, forget, send_reliably) have asynchronous twins (`async_join`, ...)
-// that take any completion token: a callback, asio::use_future, asio::use_awaitable.
+// Threads: by default "lifering" runs the protocol and "lifering-events" your listeners, and you
+// need not know Asio. Given an executor, both run there. Ring builds that might take a millisecond
+// run on "lifering-ring", a thread that all members on one execution context share.
+//
+// Errors: functions throw std::system_error, or set the std::error_code that you pass. The `async_`
+// functions take any completion token: a callback, asio::use_future, asio::use_awaitable.
 #pragma once
 
 #include <asio/any_io_executor.hpp>
-#include <asio/associated_allocator.hpp>
-#include <asio/associated_cancellation_slot.hpp>
-#include <asio/associated_executor.hpp>
 #include <asio/async_result.hpp>
-#include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
-#include <asio/post.hpp>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -35,15 +42,14 @@
 #include <lifering/error.hpp>
 #include <lifering/event.hpp>
 #include <lifering/member.hpp>
+#include <lifering/metrics.hpp>
 #include <lifering/options.hpp>
 #include <lifering/ring.hpp>
 #include <memory>
 #include <optional>
-#include <span>
 #include <string>
 #include <string_view>
 #include <system_error>
-#include <tuple>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -51,75 +57,37 @@
 namespace lifering {
 
 namespace cluster_detail {
-class core;
-class operation;
+class engine;
 }  // namespace cluster_detail
 
-/// What is wrong with the text of a seed, in one sentence, or nothing. join() checks its seeds so;
-/// for programs that want to know before they start. Looks nothing up.
+/// Checks the syntax of a seed as join() does, without resolving it.
 LIFERING_API std::optional<problem> validate_seed(std::string_view text);
 
-/// One number that the library keeps about itself.
-struct metric {
-  /// "datagrams_sent", "dropped"; static storage. Times end with "_microseconds".
-  std::string_view name;
-  /// Why, or what about, for names that several share ("wrong_cluster"), else empty.
-  std::string_view reason;
-  std::string_view help;  ///< One sentence.
-  bool counter = true;    ///< Only grows while the object lives; else a gauge.
-  std::uint64_t value = 0;
-};
-
-/// Metrics in Prometheus' text exposition format, version 0.0.4, each name with `lifering_` before
-/// it and times in seconds, as the format wants them. Needs no server: hand the text to the one
-/// that you have. `labels` go into every line, as `cluster="shop",zone="a"`, already escaped; may
-/// be empty.
-LIFERING_API std::string to_prometheus(std::span<const metric> metrics,
-                                       std::string_view labels = {});
-
-/// Whether the peers place keys as we do: every packet carries its sender's ring fingerprint.
-struct ring_agreement {
-  std::uint64_t fingerprint = 0;  ///< Ours, which the peers' were compared with.
-
-  /// Peers whose last packet had that fingerprint, or another one. Only packets count that came
-  /// within the last 20 probe intervals and after our own last change.
-  std::size_t agreeing = 0;
-  std::size_t differing = 0;
-  std::size_t unheard = 0;  ///< The other present members but ourselves.
-
-  /// For how long no packet has differed and our own ring has been the same; nothing while a peer
-  /// differs. The whole cluster agrees when `unheard` is 0 besides.
-  std::optional<std::chrono::milliseconds> agreed_for;
-};
+/// Identifies a listener of one cluster object, for remove_listener().
+enum class listener_id : std::uint64_t {};
 
 /// A member of a cluster.
 ///
-/// Thread safety: every function may be called from any thread, also from inside a handler, the
-/// health check or a completion, except for on_event() and on_message(), which come first, and the
-/// destructor. Waiting calls are refused with errc::would_deadlock on a thread that runs
-/// the executor given to the constructor, since they would wait for themselves. On the library's
-/// own threads they work.
+/// Thread safety: every function may be called from any thread, also from a listener, the health
+/// check or a completion handler. On a thread that runs the executor given to the constructor,
+/// calls that wait are refused with errc::would_deadlock. On the library's own threads they work.
 ///
-/// Handlers of events and messages and the health check are called one at a time, events in the
-/// order of lifering/event.hpp's promises, and never under a lock. With the library's own threads
-/// that is on the thread "lifering-events"; with your executor, on a strand of it. One that is slow
-/// holds up later calls, not the membership: when `limits.event_queue` are waiting, events of one
-/// member are merged, and `limits.message_queue` bounds messages. What they throw is caught, logged
-/// and counted.
+/// Listeners and the health check are called one at a time, never under a lock, and in the order
+/// that lifering/event.hpp describes; with your executor, on a strand of it. A slow listener delays
+/// later calls but not the protocol. Exceptions are caught, logged and counted.
 ///
-/// The library blocks no signal of yours and handles none: its threads run with all signals
-/// blocked.
+/// The library handles no signal, and its threads run with all signals blocked.
 ///
-/// A child made by fork() has a copy of the object, but not of its threads. There stop() and the
-/// destructor do nothing, so that exit() ends the child; ring() and owns() answer with what was
-/// known; and what reports errors fails, mostly with errc::stopped. Call nothing else: it might
-/// wait for ever. Nor may the child run the executor that the object was given. What it executes
-/// inherits no socket of ours that was made before.
+/// A child made by fork() has a copy of the object, but not its threads. There stop() and the
+/// destructor do nothing, ring() and owns() answer from the last ring, and functions that report
+/// errors fail, mostly with errc::stopped. The child must call nothing else, nor run the object's
+/// executor. Our sockets are closed on exec.
 class LIFERING_API cluster {
  public:
   using event_handler = std::function<void(const event&)>;
   using message_handler = std::function<void(const message&)>;
   using milliseconds = std::chrono::milliseconds;
+  using member_names = std::vector<std::string>;
 
   /// How long join() and leave() wait unless told otherwise.
   static constexpr milliseconds default_timeout{10000};
@@ -139,65 +107,64 @@ class LIFERING_API cluster {
       : cluster(context.get_executor(), std::move(options),
                 cluster_detail::asio_threads::yours<YourAsio>()) {}
 
-  /// Stops without leaving: to others this looks like a crash. When it returns, no handler runs or
-  /// will run. On the library's own threads that is stop(); on your executor it waits only for a
-  /// handler that is being called right now on another thread and for a long ring build of its own
-  /// that is under way, and what is still pending inside ends with the next turns of the executor,
-  /// or with its context.
+  /// Stops without leaving, which peers see as a crash. Afterwards no listener runs. On the
+  /// library's own threads this is stop(). On your executor it waits only for a running listener
+  /// and a running ring build; the remaining work ends when the executor next runs, or with its
+  /// context.
   ///
-  /// May happen inside a handler or completion of this very object.
+  /// May be called from a listener or completion handler of this object.
   ~cluster();
 
   cluster(const cluster&) = delete;
   cluster& operator=(const cluster&) = delete;
 
-  // Before the start.
+  // Listening and starting.
 
-  /// Who is told of events. Once, before start(); later calls are ignored.
-  void on_event(event_handler handler);
+  /// Adds a listener for events. Every listener gets every event, in the order in which listeners
+  /// were added; one that is added after start() misses earlier events. An empty one is ignored.
+  listener_id on_event(event_handler listener);
 
-  /// Who is given messages of other members. Once, before start(). Without one, messages are
-  /// dropped and reliable ones refused, with not_listening.
-  void on_message(message_handler handler);
+  /// Adds a listener for messages, likewise. While there is none, messages are dropped and reliable
+  /// ones are refused with not_listening.
+  listener_id on_message(message_handler listener);
 
-  /// Opens the port, UDP and TCP, and begins to answer: a cluster of one. Doesn't wait, but for
-  /// the system to look up a host name in `options::advertise`, which nothing bounds. For a bind
-  /// to 0.0.0.0 or [::], `towards` may name a seed by its address, so that the address which others
-  /// are told is known at once and not with the first join().
+  /// Removes a listener, and waits if another thread is calling it. An unknown id is ignored.
+  void remove_listener(listener_id id);
+
+  /// Opens the UDP and TCP port and starts a cluster of one. Waits only to resolve a host name in
+  /// `options::advertise`, without a time limit. For a bind to 0.0.0.0 or [::], `towards` may give
+  /// a seed's address, so that our advertised address is chosen now and not by the first join().
   ///
   /// Errors: address_in_use and invalid_address, after which nothing is open and it may be tried
   /// again; already_started; stopped.
   void start(std::string_view towards = {});
   void start(std::error_code& error, std::string_view towards = {});
 
-  /// The same; says what is wrong in one sentence that names the value, or nothing.
+  /// As start(), but returns the error with a sentence that names the wrong value.
   std::optional<problem> try_start(std::string_view towards = {});
 
   // Joining and leaving.
 
-  /// Contacts all seeds, up to 32 and half of `limits.streams` at once, and returns as soon as one
-  /// of them has exchanged its view with ours; then members() and ring() show it. A seed is
-  /// `HOST:PORT`, `HOST`, an address or
-  /// `[IPV6]:PORT`; the port defaults to 7946. `srv:NAME`, and a name such as
-  /// `_lifering._udp.example.com`, stands for the hosts and ports of its SRV records. Our own
-  /// address among them is ignored, so all members may be given the same list. Returns how many
-  /// seeds have answered.
+  /// Contacts the seeds, up to 32 at once, and returns as soon as one has exchanged its view with
+  /// ours; members() and ring() then show that view. A seed is `HOST:PORT`, `HOST`, an address or
+  /// `[IPV6]:PORT`; the port defaults to 7946. `srv:NAME`, or a name such as
+  /// `_lifering._udp.example.com`, stands for its SRV records. Our own address is ignored, so all
+  /// members may have the same list. Returns how many seeds answered.
   ///
-  /// Errors: invalid_seed, after which nothing was contacted; no_seed_answered, when all have
-  /// failed or time is up, after which the member serves alone and goes on trying by itself, for
-  /// ever; wrong_cluster, wrong_version, wrong_placement, wrong_key, name_in_use, too_many_members
-  /// and invalid_address (none of them reaches us where we say that we are) if the seeds refused,
-  /// after which it tries on likewise; canceled; not_started; stopped; would_deadlock.
+  /// Errors after which the member keeps trying in the background: no_seed_answered, and the
+  /// refusals wrong_cluster, wrong_version, wrong_placement, wrong_key, too_many_members and
+  /// invalid_address (no seed reaches our advertised address). With name_in_use, a running member
+  /// has our name: this object gets the event `superseded` and stops. Others: invalid_seed; busy,
+  /// during another join or a leave; canceled; not_started; stopped; would_deadlock.
   std::size_t join(std::vector<std::string> seeds, milliseconds timeout = default_timeout);
   std::size_t join(std::vector<std::string> seeds, std::error_code& error,
                    milliseconds timeout = default_timeout);
 
-  /// The same, asynchronously. Returns at once; the completion has the signature
-  /// `void(std::error_code, std::size_t seeds)` and is posted to its associated executor, or to
-  /// get_executor() if it has none, never called from within this function. Supports cancellation
-  /// through the handler's cancellation slot, of every type: it then completes with
-  /// errc::canceled. The object must live until the operation has begun, which for use_awaitable
-  /// is when it is awaited; destroyed later, it completes with errc::canceled.
+  /// Asynchronous join(), with the signature `void(std::error_code, std::size_t seeds)`. The
+  /// handler is posted to its associated executor, or to get_executor() if it has none.
+  /// Cancellation of any type through its slot completes it with errc::canceled, as does destroying
+  /// the object. The object must live until the operation has begun, which for use_awaitable is
+  /// when it is awaited.
   template <class CompletionToken>
   auto async_join(std::vector<std::string> seeds, milliseconds timeout, CompletionToken&& token) {
     return initiate<void(std::error_code, std::size_t), CompletionToken>(
@@ -211,17 +178,20 @@ class LIFERING_API cluster {
     return async_join(std::move(seeds), default_timeout, std::forward<CompletionToken>(token));
   }
 
-  /// Says goodbye and waits until enough peers have acknowledged it: they report us as left, not as
-  /// failed, and take over our keys. Returns how many acknowledged, 0 for a cluster of one. From
-  /// its beginning on we own nothing. Afterwards the port stays open, and members() and ring() show
-  /// the others as last known, no longer kept up; join() begins another life of the same name.
+  /// Leaves without losing a request: drains, waits until every member has the ring without us (for
+  /// at most three quarters of the timeout), then announces the leave and waits for
+  /// acknowledgements. Keep serving until it returns. Peers report `updated`, then `left`. Returns
+  /// how many peers acknowledged. Afterwards the port stays open, members() and ring() are no
+  /// longer updated, and join() starts a new instance of the same name.
   ///
-  /// Errors: timed_out, after which we have left, but not enough peers said that they know;
-  /// canceled; not_started; stopped; would_deadlock.
+  /// Errors: timed_out, if we have left but members lacked the ring (`lagging`, the exception and
+  /// the log name them) or too few acknowledged; canceled, which ends only the waiting; busy,
+  /// during another leave; not_started; stopped, also after a leave; would_deadlock.
   std::size_t leave(milliseconds timeout = default_timeout);
   std::size_t leave(std::error_code& error, milliseconds timeout = default_timeout);
+  std::size_t leave(std::error_code& error, milliseconds timeout, member_names& lagging);
 
-  /// The same, asynchronously; see async_join(). The number is that of peers.
+  /// Asynchronous leave(), with the signature `void(std::error_code, std::size_t peers)`.
   template <class CompletionToken>
   auto async_leave(milliseconds timeout, CompletionToken&& token) {
     return initiate<void(std::error_code, std::size_t), CompletionToken>(
@@ -235,31 +205,27 @@ class LIFERING_API cluster {
     return async_leave(default_timeout, std::forward<CompletionToken>(token));
   }
 
-  /// Ends everything without leaving: pending operations complete with errc::canceled, the port is
-  /// closed. Returns when all is done, however often it is called and from however many threads;
-  /// with the library's own threads the events and messages before it have then been delivered.
-  /// Inside a handler or completion it doesn't wait for that; on a thread that runs the given
-  /// executor it waits for nothing; elsewhere it waits for the executor to do the work, and gives
-  /// up when that has made no turn for two seconds: nobody runs it, and what is pending ends with
-  /// its next turns or with its context. A start() on another thread ends first. members() and
-  /// ring() keep answering with the last view.
+  /// Stops without leaving: closes the port and completes pending operations with errc::canceled.
+  /// Idempotent. Returns when that is done and, on the library's own threads, earlier events and
+  /// messages are delivered (unless a listener calls it). It doesn't wait on a thread that runs
+  /// your executor, and gives up when that executor has run nothing for two seconds. members() and
+  /// ring() keep the last view.
   void stop();
 
-  // What is known. These never wait for the network.
+  // Queries. None of them waits for the network, except wait_for().
 
-  /// The ring, pinned for the moment: the way to look up keys on the path of a request. Takes a few
-  /// nanoseconds, no lock, no allocation; see lifering/ring.hpp. Let go of it before the cluster
-  /// object is destroyed.
+  /// The current ring, for lookups on the request path: a few nanoseconds, no lock, no allocation.
+  /// See lifering/ring.hpp. Release the view before the cluster object is destroyed.
   ring_view ring() const noexcept;
 
-  /// Who is here: all present members, ourselves included. The first call after a change copies
-  /// them, 0.15 us each and their metadata; the next ones share that list. find() copies one alone.
+  /// All present members, ourselves included. The first call after a change copies them (0.15 us
+  /// each, plus metadata); later calls share that list.
   member_list members() const;
 
   /// The member of that name if it is present.
   std::optional<member> find(std::string_view name) const;
 
-  /// Ourselves, as others are told. Before start(), what the options say.
+  /// Our own member record. Before start(), it holds what the options say.
   member self() const;
 
   /// The owner of a key with its addresses, or nothing for an empty key or when nobody owns keys.
@@ -269,6 +235,19 @@ class LIFERING_API cluster {
   /// The first n members of the key's preference order; see ring_table::owners().
   std::vector<member> owners(std::string_view key, std::size_t n) const;
 
+  /// The member that owned the key before its latest move, if that was within
+  /// `options::previous_owner_time` and the last eight rings. If that member has gone since, the
+  /// result is its record from before the move; find() tells whether it is still present.
+  std::optional<member> previous_owner(std::string_view key) const;
+
+  /// Whether we are alone, have joined, are refused or are isolated. No lock.
+  lifering::standing standing() const noexcept;
+
+  /// How often we have learned that peers had declared us failed and taken over our keys. It rises
+  /// at that moment, even while a slow listener delays the `evicted` event, so the request path can
+  /// compare it before it serves stored data. No lock.
+  std::uint64_t evictions() const noexcept;
+
   /// Whether the key is ours. No lock, no allocation.
   bool owns(std::string_view key) const noexcept;
 
@@ -277,29 +256,21 @@ class LIFERING_API cluster {
   bool wait_for(std::size_t n, milliseconds timeout) const;
   bool wait_for(std::size_t n, milliseconds timeout, std::error_code& error) const;
 
-  /// The failed and left members that are remembered, sorted by name: those that
-  /// `limits.tombstones` and `protocol.tombstone_time` leave. Failed ones are still looked for,
-  /// unless they are forgotten. At most a second old.
+  /// Failed and left members, sorted by name, within `limits.tombstones` and
+  /// `protocol.tombstone_time`. At most a second old.
   std::vector<member> tombstones() const;
 
-  /// Whether peers place keys as we do; at most a second old.
+  /// Which peers have our current ring, with each one's round trip and when it was last heard.
+  /// Linear in the members. On your executor, the data about peers is up to a second old.
   ring_agreement agreement() const;
 
   /// Every counter and gauge; those of the protocol are at most a second old.
-  ///
-  /// Why input was dropped: of strangers `not_ours`, `wrong_cluster`, `not_allowed`; broken
-  /// `malformed`, `over_limit`, `too_large` (more than `limits.datagram`); of members that are set
-  /// up otherwise `wrong_version`, `wrong_placement`, `not_sealed`, `cannot_open`; said before or
-  /// too late `repeated`, `unknown_sequence`, `not_for_us` (an earlier life of ours); of lives that
-  /// have not shown that they live `unproven` (no echo yet, under the seal; a few at each start)
-  /// and `unanswered` (unknown ones that are silent when pinged); claims that no member makes
-  /// `from_self`, `bad_sender`, `bad_accuser`, `bad_record`, `beyond_window`; beyond a bound
-  /// `accuser_limit`, `member_limit`, `stream_limit`, `no_room`; on streams `unexpected_frame`.
   std::vector<metric> stats() const;
 
-  // What others are told of us. These return at once; an `updated` event says that it is so. Before
-  // start() they fail with not_started, after stop() with stopped. After a leave they are kept for
-  // the life that the next join begins.
+  // Changing our own record. On the library's own threads these functions return when self() and
+  // ring() show the change; on your executor they return at once, and an `updated` event follows.
+  // Peers learn of a new weight or phase only after our own ring has it. After a leave, changes are
+  // kept for the next join. Errors: not_started; stopped.
 
   /// Replaces our metadata. metadata_too_large over `limits.metadata`, or if our record would no
   /// longer fit into a datagram.
@@ -310,6 +281,11 @@ class LIFERING_API cluster {
   /// longer fit into a datagram.
   void set_service(std::string service);
   void set_service(std::string service, std::error_code& error);
+
+  /// Sets one entry of member::services, or removes it if `address` is empty. service_too_long if
+  /// the limits of service_map are broken, or if our record would no longer fit into a datagram.
+  void set_service(std::string name, std::string address);
+  void set_service(std::string name, std::string address, std::error_code& error);
 
   /// Changes our share of the ring; moves keys only to us or from us. 0 makes us an observer, which
   /// is a member like others and owns nothing.
@@ -324,41 +300,62 @@ class LIFERING_API cluster {
   void drain();
   void drain(std::error_code& error);
 
-  /// Whether the application can serve; see health_options, whose times decide when a bad word
-  /// takes our keys away and when a good one gives them back. May be called as often as you like;
-  /// the last word counts, whether said here or by the check. What ready() and drain() asked for
-  /// stays asked for.
+  /// Reports the application's health; health_options says when reports move keys. The latest
+  /// report counts, from here or from the check. Good health doesn't undo drain(). Never waits.
   void set_health(bool good);
   void set_health(bool good, std::error_code& error);
 
-  // Messages to the applications of other members. Up to a megabyte; for bulk use connections of
-  // your own. On every way the payload may be empty and holds any bytes.
+  // Waiting for agreement. These functions wait until every present member has confirmed that it
+  // has our current ring, which costs at least one ping to each. They return the members that
+  // hadn't at the deadline, so an empty list means success; alone, that is at once. At the deadline
+  // `error` is timed_out, but nothing is thrown. Errors: canceled; not_started; stopped;
+  // would_deadlock.
+
+  member_names agreed(milliseconds timeout);
+  member_names agreed(milliseconds timeout, std::error_code& error);
+
+  /// ready() or drain(), followed by agreed().
+  member_names ready(milliseconds timeout);
+  member_names ready(milliseconds timeout, std::error_code& error);
+  member_names drain(milliseconds timeout);
+  member_names drain(milliseconds timeout, std::error_code& error);
+
+  /// Asynchronous agreed(), with the signature `void(std::error_code, member_names lagging)`. The
+  /// ring that it waits for includes every earlier ready(), drain() and set_weight().
+  template <class CompletionToken>
+  auto async_agreed(milliseconds timeout, CompletionToken&& token) {
+    return initiate<void(std::error_code, member_names), CompletionToken>(
+        [timeout](cluster& self, operation_ptr done) {
+          self.start_agreed(timeout, std::move(done));
+        },
+        token);
+  }
+
+  // Messages to the applications of other members. A payload holds any bytes and may be empty.
   //
   // Errors: unknown_member, also for ourselves; message_too_large, whose sentence says how many
   // bytes would fit; not_started; stopped, also after a leave.
 
-  /// Best-effort to one member, in one datagram: about `limits.datagram` less 100 bytes and our
-  /// name, and 70 less with a keyring. It may be lost, or come twice. Returns at once.
+  /// Sends one datagram, which may be lost or duplicated. The payload limit is about
+  /// `limits.datagram` less 100 bytes and our name, and 70 lower with a keyring. Doesn't wait.
   void send(std::string_view to, std::string payload);
   void send(std::string_view to, std::string payload, std::error_code& error);
 
-  /// Best-effort to all other members: it rides on gossip, and who missed it asks for it. In a
-  /// cluster without partition each live member that was there is given it once, within a second or
-  /// so. About `limits.datagram` less 400 bytes and our name, and 130 less with a keyring. Gossip
-  /// is for little: some ten a second in the whole cluster; of a burst of more than 64 the first
-  /// may be lost. Returns at once.
+  /// Gossips a message to all other members; without a partition each gets it once, within about a
+  /// second. The payload limit is about `limits.datagram` less 400 bytes and our name, and 130
+  /// lower with a keyring. Meant for some ten messages a second in the whole cluster; of a burst of
+  /// more than 64, the first may be lost. Doesn't wait.
   void broadcast(std::string payload);
   void broadcast(std::string payload, std::error_code& error);
 
-  /// To one member over a stream, up to 1 MiB; waits until the member has it in the queue of its
-  /// application. On any error it may have come there all the same; it never comes twice. Further
-  /// errors: busy if too many streams are open here or its application is behind (try again later);
-  /// not_listening if that has no on_message(); unreachable; timed_out after
-  /// `protocol.stream_timeout`; canceled; would_deadlock.
+  /// Sends up to 1 MiB over a stream, and waits until the receiver has queued it for its
+  /// application. After an error the message may still have arrived, but never twice. Further
+  /// errors: busy, if too many streams are open or the receiver's queue is full; not_listening;
+  /// unreachable; timed_out after `protocol.stream_timeout`; canceled; would_deadlock.
   void send_reliably(std::string_view to, std::string payload);
   void send_reliably(std::string_view to, std::string payload, std::error_code& error);
 
-  /// The same, asynchronously, with the signature `void(std::error_code)`; see async_join().
+  /// Asynchronous send_reliably(), with the signature `void(std::error_code)`.
   template <class CompletionToken>
   auto async_send_reliably(std::string to, std::string payload, CompletionToken&& token) {
     return initiate<void(std::error_code), CompletionToken>(
@@ -369,13 +366,21 @@ class LIFERING_API cluster {
         token);
   }
 
-  /// Takes a failed member for left, here and everywhere: nobody looks for it any more. Waits until
-  /// our own view shows it. Errors: unknown_member, also for one that is present or has left;
-  /// would_deadlock; not_started; stopped.
+  // Failures.
+
+  /// Probes a member now instead of in its turn, for example after a connection to it broke. It is
+  /// only a hint: a member that answers isn't suspected. Doesn't wait. Errors: unknown_member, also
+  /// for ourselves; not_started; stopped.
+  void suspect(std::string_view name);
+  void suspect(std::string_view name, std::error_code& error);
+
+  /// Marks a failed member as left in the whole cluster, so that members stop trying to reconnect
+  /// to it (Serf's force-leave). Waits until tombstones() shows that. Errors: unknown_member, also
+  /// for a member that is present or has left; would_deadlock; not_started; stopped.
   void forget(std::string_view name);
   void forget(std::string_view name, std::error_code& error);
 
-  /// The same, asynchronously, with the signature `void(std::error_code)`; see async_join().
+  /// Asynchronous forget(), with the signature `void(std::error_code)`.
   template <class CompletionToken>
   auto async_forget(std::string name, CompletionToken&& token) {
     return initiate<void(std::error_code), CompletionToken>(
@@ -385,17 +390,15 @@ class LIFERING_API cluster {
         token);
   }
 
-  // The rest.
-
-  /// Where event handlers run, and completions by default. With the library's own threads not to be
-  /// used beyond the life of this object.
+  /// The executor of listeners, and by default of completion handlers. With the library's own
+  /// threads, don't use it after this object is destroyed.
   template <int YourAsio = ASIO_VERSION>
   asio::any_io_executor get_executor() const noexcept {
     cluster_detail::require_same_asio<YourAsio>();
     return executor();
   }
 
-  /// The address that the port is open at. After start().
+  /// The bound address, once start() has succeeded.
   endpoint local_address() const;
 
  private:
@@ -422,78 +425,12 @@ class LIFERING_API cluster {
 
   void start_join(std::vector<std::string> seeds, milliseconds timeout, operation_ptr done);
   void start_leave(milliseconds timeout, operation_ptr done);
+  void start_agreed(milliseconds timeout, operation_ptr done);
   void start_send(std::string to, std::string payload, operation_ptr done);
   void start_forget(std::string name, operation_ptr done);
 
-  std::shared_ptr<cluster_detail::core> core_;
+  std::shared_ptr<cluster_detail::engine> engine_;
 };
-
-// From here on: how a completion handler of any type is handed to the compiled part.
-
-namespace cluster_detail {
-
-/// A pending operation's end, whatever waits for it.
-class LIFERING_API operation {
- public:
-  virtual ~operation() = default;
-
-  /// Called once, from any thread; doesn't call the application from within. `why` is for people.
-  virtual void complete(std::error_code error, std::size_t count, const std::string& why) = 0;
-
-  /// Called once, when the operation begins: `cancel` may be called from any thread until the
-  /// completion, and later does nothing.
-  virtual void on_cancel(std::function<void()> cancel) = 0;
-};
-
-/// A completion handler on its way to its executor.
-template <class Handler, class... Results>
-struct posted_completion {
-  using allocator_type = asio::associated_allocator_t<Handler>;
-  allocator_type get_allocator() const noexcept { return asio::get_associated_allocator(handler); }
-
-  void operator()() {
-    asio::get_associated_cancellation_slot(handler).clear();
-    std::apply(std::move(handler), results);
-  }
-
-  Handler handler;
-  std::tuple<Results...> results;
-};
-
-template <class Signature, class Handler>
-class handler_operation final : public operation {
- public:
-  handler_operation(Handler handler, const asio::any_io_executor& fallback)
-      : handler_(std::move(handler)), work_(asio::make_work_guard(handler_, fallback)) {}
-
-  void complete(std::error_code error, std::size_t count, const std::string&) override {
-    if constexpr (std::is_same_v<Signature, void(std::error_code)>) {
-      post(error);
-    } else {
-      post(error, count);
-    }
-    work_.reset();
-  }
-
-  void on_cancel(std::function<void()> cancel) override {
-    auto slot = asio::get_associated_cancellation_slot(handler_);
-    if (slot.is_connected()) {
-      slot.assign([cancel = std::move(cancel)](asio::cancellation_type) { cancel(); });
-    }
-  }
-
- private:
-  template <class... Results>
-  void post(Results... results) {
-    asio::post(work_.get_executor(),
-               posted_completion<Handler, Results...>{std::move(handler_), {results...}});
-  }
-
-  Handler handler_;
-  asio::executor_work_guard<asio::associated_executor_t<Handler, asio::any_io_executor>> work_;
-};
-
-}  // namespace cluster_detail
 
 template <class Signature>
 template <class Handler, class Begin>

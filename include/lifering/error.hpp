@@ -1,7 +1,7 @@
 // What can go wrong, as std::error_code values of one category.
 //
 // Operating errors (a bad option, a seed that does not answer, a port in use) are reported as an
-// std::error_code, or thrown as std::system_error by the throwing twin of an operation. Mistakes in
+// std::error_code, or thrown as std::system_error by the throwing form of an operation. Mistakes in
 // the program itself (a broken precondition) are assertions and stop the process. Junk from the
 // network is neither: it is dropped and counted.
 //
@@ -25,11 +25,11 @@ enum class errc {
   zone_too_long,        ///< The zone has more than 64 bytes.
   service_too_long,     ///< The service address has more than 255 bytes.
   metadata_too_large,   ///< The metadata exceeds `limits.metadata`.
-  message_too_large,    ///< A user message exceeds what its way can carry.
+  message_too_large,    ///< A message is too large for the function that was to send it.
   invalid_address,      ///< Not an address that a member can have.
   invalid_seed,         ///< Not `HOST:PORT`, `HOST`, `[IPV6]:PORT`, `srv:SERVICE`.
   invalid_weight,       ///< Not 0 and not within 0.01 to 1000000.
-  invalid_option,       ///< An option out of its range or against its neighbours.
+  invalid_option,       ///< An option is out of range, or conflicts with another option.
   invalid_placement,    ///< An unknown placement, or one with impossible parameters.
   too_many_points,      ///< The ring would need more points than the limit.
   duplicate_node,       ///< The ring holds a node of that name already.
@@ -41,27 +41,27 @@ enum class errc {
   not_started,      ///< `start()` comes first.
   already_started,  ///< `start()` was called before.
   stopped,          ///< The object was stopped; this operation did nothing.
-  busy,             ///< No room for it at the moment; try again later.
+  busy,             ///< A queue or limit is full at the moment; try again later.
   would_deadlock,   ///< A waiting call on a thread whose work it would wait for.
 
   // The network.
   address_in_use,    ///< Another process holds the port. Nothing was opened.
-  no_seed_answered,  ///< No seed answered in time; the member serves alone and tries on.
+  no_seed_answered,  ///< No seed answered in time; the member keeps trying.
   timed_out,         ///< The deadline passed before the operation was complete.
   canceled,          ///< The caller or `stop()` ended the operation.
-  unreachable,       ///< The network said that nobody is there.
-  not_a_member,      ///< What answers there speaks another protocol.
+  unreachable,       ///< The connection was refused, or there is no route to the host.
+  not_a_member,      ///< The process at that address speaks another protocol.
 
-  // A seed refused the join. The member serves alone.
+  // A seed refused the join. The member stays alone and keeps trying.
   wrong_cluster,     ///< The seed belongs to a cluster with another id.
   wrong_version,     ///< The seed speaks no protocol version that we speak.
   wrong_placement,   ///< The seed places keys by another placement or parameters.
-  name_in_use,       ///< A newer life of this name is a live member.
+  name_in_use,       ///< A running member already has this name. This one stops instead.
   too_many_members,  ///< The cluster is at its limit of members.
   wrong_key,         ///< The seed holds no key of ours, or seals where we don't, or the reverse.
 
   // A member refused a message.
-  not_listening,  ///< Its application takes no messages.
+  not_listening,  ///< The receiving application has no message listener.
 };
 
 /// The category of errc; its name is "lifering". Safe from any thread.

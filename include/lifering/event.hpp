@@ -1,24 +1,27 @@
-// What changed: the events of a cluster, and the promises about their order. And what applications
-// say to each other through it: messages.
+// Events, which tell the application what changed in the cluster, and messages between members.
 //
-// Promises, for one cluster object:
-//   - Events are delivered one at a time, never concurrently, never under a lock, and numbered
-//     without a gap from 1 (`number`), unless `merged` says how many were folded into one because
-//     the application was slower than the cluster.
-//   - Events of one member alternate properly: `joined` comes first; `suspected` is followed by
-//     `recovered`, `failed`, `left` or an `updated` of a newer life; `failed` and `left` are
+// Guarantees, for one cluster object:
+//   - Events are delivered one at a time, never under a lock, and numbered from 1 without a gap.
+//   - The events of one member alternate properly: `joined` comes first; `suspected` is followed by
+//     `recovered`, `failed`, `left` or an `updated` of a newer instance; `failed` and `left` are
 //     followed by `joined`.
-//   - When an event of a member is delivered, the ring that includes its change is already
-//     published; the `ring` event of that batch follows the member events that caused it. Where
-//     `options::ring_gather` holds a ring back, it holds back the events too.
-//   - The member itself has no events of its own arrival; its own changes (metadata, weight) are
-//     reported as `updated` once they are in its view.
+//   - When a member event is delivered, the ring that includes its change is already published. The
+//     ring event follows the member events that caused it. While `options::ring_gather` delays a
+//     ring, it delays these events too.
+//   - Ring events form a chain: each one's `before` is the `after` of the one before it.
+//   - A listener that falls further behind than `limits.event_queue` or `limits.ring_queue` allow
+//     gets merged events, which say so in `merged`. The last state is always right.
+//   - `evicted` overtakes all waiting events and messages, since stored data may be stale.
+//   - start() causes a ring event, if we own keys, and then a standing event, but no `joined`. Our
+//     own changes (metadata, weight, phase) are reported as `updated`.
 #pragma once
 
 #include <chrono>
+#include <cstddef>
 #include <cstdint>
 #include <lifering/config.hpp>
 #include <lifering/member.hpp>
+#include <lifering/ring.hpp>
 #include <string>
 #include <string_view>
 #include <variant>
@@ -28,14 +31,14 @@ namespace lifering {
 /// What happened to a member.
 enum class event_kind : std::uint8_t {
   joined,      ///< Unknown, failed or left before; present now.
-  updated,     ///< Still present; a newer life, address, metadata, weight, zone or phase.
+  updated,     ///< Still present, with a new instance, address, metadata, weight or phase.
   suspected,   ///< Missed probes. No key moved.
-  recovered,   ///< Was suspected and spoke up.
+  recovered,   ///< Refuted a suspicion.
   failed,      ///< Declared dead; out of the ring.
-  left,        ///< Said goodbye; out of the ring.
-  superseded,  ///< About ourselves: a newer life of our name exists. This object has stopped.
-  isolated,    ///< About ourselves: nobody was heard for so long that we stopped judging others.
-  evicted,     ///< About ourselves: other members had declared us failed and taken over our keys.
+  left,        ///< Called leave(); out of the ring.
+  superseded,  ///< About us: another instance has our name. We own nothing, and have stopped.
+  isolated,    ///< About us: no peer answers, so we have stopped declaring peers failed.
+  evicted,     ///< About us: peers had declared us failed and taken over our keys.
 };
 
 LIFERING_API std::string_view to_string(event_kind kind) noexcept;
@@ -44,9 +47,13 @@ LIFERING_API std::string_view to_string(event_kind kind) noexcept;
 struct member_event {
   event_kind kind{};
   std::uint64_t number = 0;
-  std::chrono::system_clock::time_point time;  ///< When this process learned it; for people.
-  std::uint32_t merged = 0;                    ///< Earlier events of this member folded into it.
+  std::chrono::system_clock::time_point time;  ///< When this process learned of the change.
+  std::uint32_t merged = 0;                    ///< Earlier events of this member merged into it.
   member subject;
+
+  /// A new instance has replaced the one that the member's previous event showed as present. No key
+  /// moves, but whatever the old process held in memory is gone.
+  bool restarted = false;
 };
 
 /// A new ring was published.
@@ -57,11 +64,26 @@ struct ring_event {
   std::uint64_t fingerprint = 0;  ///< Equal on two peers exactly when they place all keys alike.
   std::size_t members = 0;        ///< Nodes in the ring.
   double moved = 0;               ///< Share of the key space that changed its owner, 0 to 1.
+
+  /// The previous ring and the new one; diff() lists what moved and which members restarted.
+  ring_snapshot before{};
+  ring_snapshot after{};
+
+  /// How many rings between the two were skipped because `limits.ring_queue` was full. Unless it is
+  /// 0, any key may have moved away and back, and `moved` is the sum of all steps, at most 1.
+  std::uint32_t merged = 0;
 };
 
-using event = std::variant<member_event, ring_event>;
+/// Our standing in the cluster has changed. The first one, at start(), says `alone`.
+struct standing_event {
+  std::uint64_t number = 0;
+  std::chrono::system_clock::time_point time;
+  lifering::standing standing{};
+};
 
-/// The way that a message took.
+using event = std::variant<member_event, ring_event, standing_event>;
+
+/// How a message was sent.
 enum class message_kind : std::uint8_t {
   direct,     ///< send(): one datagram to one member. May be lost, or come twice.
   reliable,   ///< send_reliably(): its sender is told whether it arrived.
@@ -72,14 +94,14 @@ LIFERING_API std::string_view to_string(message_kind kind) noexcept;
 
 /// Bytes that the application of another member sent.
 ///
-/// Messages are handed over in the order in which they arrived, one at a time and never at the same
-/// time as an event. Against events they are in no order: one may come just before the `joined` of
-/// its sender. Different ways overtake each other.
+/// Messages are delivered in the order of their arrival, one at a time and never at the same time
+/// as an event. They aren't ordered with events: one may come just before the `joined` of its
+/// sender. Messages of different kinds may overtake each other.
 struct message {
   std::string from;  ///< The sender's name.
   message_kind kind{};
   std::string payload;
-  std::chrono::system_clock::time_point time;  ///< When it arrived here; for people.
+  std::chrono::system_clock::time_point time;  ///< When the message arrived.
 };
 
 }  // namespace lifering

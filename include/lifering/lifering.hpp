@@ -10,6 +10,7 @@
 #include <lifering/hash.hpp>
 #include <lifering/keyring.hpp>
 #include <lifering/member.hpp>
+#include <lifering/metrics.hpp>
 #include <lifering/options.hpp>
 #include <lifering/placement.hpp>
 #include <lifering/ring.hpp>

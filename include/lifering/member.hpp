@@ -1,4 +1,4 @@
-// A member: one life of one named instance, as the cluster knows it; and lists of members.
+// Members of a cluster as plain values, and immutable lists of them.
 #pragma once
 
 #include <cstddef>
@@ -15,20 +15,19 @@
 
 namespace lifering {
 
-/// What is believed of a member. Alive and suspect members are *present*: they are in the ring.
-/// Failed and left ones are not, and are remembered for a while only so that late news of them
-/// can't bring them back.
+/// A member's state in SWIM. Alive and suspect members are *present*. Failed and left members are
+/// kept as tombstones for a while, so that a delayed update can't bring them back.
 enum class member_state : std::uint8_t {
-  alive,    ///< Answers, or was vouched for.
-  suspect,  ///< Missed probes; it may still speak up. Keeps its keys.
+  alive,    ///< Answers probes, directly or indirectly.
+  suspect,  ///< Missed probes, and may still refute the suspicion. Keeps its keys.
   failed,   ///< Declared dead. Comes back by itself if it was only slow or cut off.
-  left,     ///< Said goodbye. Final for this life.
+  left,     ///< Called leave(). Final for this instance.
 };
 
 /// Whether a present member wants keys. Gossiped with the member.
 enum class member_phase : std::uint8_t {
   serving,   ///< Owns its share of the ring.
-  joining,   ///< Here, but owns nothing until it calls ready().
+  joining,   ///< Present, but owns nothing until it calls ready().
   draining,  ///< Still answers, but gives its keys away.
 };
 
@@ -54,25 +53,24 @@ struct member {
   /// nothing else of the member, so a restart on another address moves no key.
   std::string name;
 
-  /// Which life of that name this is. A restart makes a greater one, which replaces the older life
-  /// at once. Opaque but for its order.
+  /// Identifies the instance, that is, one run of a process under this name. A restart gets a
+  /// greater epoch. Only the order of epochs has a meaning.
   std::uint64_t epoch = 0;
 
-  /// Orders claims within a life. Only the member itself raises it, to contradict a suspicion or
-  /// to publish a change.
+  /// Orders the updates about one instance. Only the member itself raises it, to refute a suspicion
+  /// or to publish a change.
   std::uint64_t incarnation = 0;
 
   member_state state = member_state::alive;
   member_phase phase = member_phase::serving;
 
-  /// Where gossip reaches it (UDP and TCP on one port).
+  /// The member's gossip address (UDP and TCP on one port).
   endpoint address;
 
-  /// Its share of the ring against the others; 0 owns nothing (an observer).
+  /// The member's share of the ring, relative to other weights. 0 owns nothing (an observer).
   lifering::weight weight{};
 
-  /// Where the application's own traffic reaches it: whatever the application put there, up to
-  /// 255 bytes. Empty when it gave none.
+  /// The address of the application's own service, in any form of up to 255 bytes. May be empty.
   std::string service;
 
   /// Further addresses, so that libraries beside the application can each publish their own.
@@ -100,7 +98,7 @@ class LIFERING_API member_list {
 
   /// No members.
   member_list();
-  /// These, which must be sorted by name.
+  /// `members` must be sorted by name (checked).
   explicit member_list(std::vector<member> members);
 
   iterator begin() const noexcept { return members_->begin(); }

@@ -28,7 +28,7 @@ class category final : public std::error_category {
       case errc::metadata_too_large:
         return "the metadata is larger than the limit";
       case errc::message_too_large:
-        return "the message is larger than its way can carry";
+        return "the message is too large to be sent by this function";
       case errc::invalid_address:
         return "not an address that a member can have";
       case errc::invalid_seed:
@@ -56,7 +56,7 @@ class category final : public std::error_category {
       case errc::stopped:
         return "the cluster object was stopped";
       case errc::busy:
-        return "there is no room for it at the moment; try again later";
+        return "a queue or limit is full at the moment; try again later";
       case errc::would_deadlock:
         return "a waiting call on a thread of the executor that has to do the work; use the "
                "asynchronous one";
@@ -71,7 +71,7 @@ class category final : public std::error_category {
       case errc::unreachable:
         return "nobody is reachable there";
       case errc::not_a_member:
-        return "what answers there is no member of a lifering cluster";
+        return "the process at that address is no member of a lifering cluster";
       case errc::wrong_cluster:
         return "the seed belongs to another cluster";
       case errc::wrong_version:
@@ -79,7 +79,7 @@ class category final : public std::error_category {
       case errc::wrong_placement:
         return "the seed places keys by another placement";
       case errc::name_in_use:
-        return "a newer life of this name is a live member";
+        return "a running member already has this name";
       case errc::too_many_members:
         return "the cluster is at its limit of members";
       case errc::wrong_key:

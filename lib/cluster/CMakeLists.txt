@@ -1,8 +1,8 @@
-# The facade: what users hold. Joins the machine's news to the ring and speaks to the users' threads.
+# The facade: turns the protocol's effects into rings and events for the application's threads.
 
 lifering_floor(cluster
   SOURCES
-    cluster.cpp core.cpp core_phase.cpp core_strand.cpp dispatcher.cpp event_queue.cpp health.cpp loop_thread.cpp
-    member_list.cpp messages.cpp metrics.cpp news_size.cpp options.cpp peers_file.cpp publisher.cpp ring_builder.cpp roster.cpp text.cpp
+    cluster.cpp dispatcher.cpp engine.cpp engine_commands.cpp engine_effects.cpp event_queue.cpp loop_thread.cpp
+    metrics.cpp options.cpp peers_file.cpp publisher.cpp roster.cpp status_log.cpp validation.cpp
   USES base swim ring wire net
   LINKS lifering::asio Threads::Threads)

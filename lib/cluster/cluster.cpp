@@ -1,101 +1,129 @@
-// The public face of the cluster: checks what callers give, and waits where they want to wait.
-#include <algorithm>
+// The functions of lifering::cluster: they check arguments, hand work to the engine, and wait.
 #include <lifering/cluster.hpp>
 
-#include "cluster/core.hpp"
-#include "cluster/news_size.hpp"
-#include "cluster/text.hpp"
-#include "cluster/waiting.hpp"
+#include "base/text.hpp"
+#include "cluster/request.hpp"
+#include "cluster/validation.hpp"
 #include "net/seed.hpp"
 
 namespace lifering {
 namespace {
 
-using cluster_detail::bounded;
-using cluster_detail::code_of;
-using cluster_detail::core;
-using cluster_detail::port_fault;
-using cluster_detail::quoted;
-using cluster_detail::run;
-using cluster_detail::throw_if_failed;
-using cluster_detail::too_long;
-using cluster_detail::unattended_operation;
-using std::chrono::milliseconds;
+using namespace cluster_detail;
+using swim::command_id;
 
-swim::join_command join_of(std::vector<std::string> seeds, milliseconds timeout) {
-  return {{}, std::move(seeds), std::max(bounded(timeout), milliseconds(1))};
-}
-
-swim::leave_command leave_of(milliseconds timeout) {
-  return {{}, std::max(bounded(timeout), milliseconds(1))};
-}
-
-/// Begins a change of our record.
-std::error_code publish(core& inside, swim::update_command change) {
-  const auto error = inside.unavailable();
-  if (!error) inside.begin(std::move(change), std::make_unique<unattended_operation>());
-  return error;
-}
-
-std::error_code publish_metadata(core& inside, std::string metadata) {
-  swim::update_command change{};
-  change.metadata = std::move(metadata);
-  return publish(inside, std::move(change));
-}
-
-std::error_code publish_weight(core& inside, weight value) {
-  swim::update_command change{};
-  change.weight = value;
-  return publish(inside, std::move(change));
-}
-
-std::error_code publish_service(core& inside, std::string service) {
-  swim::update_command change{};
-  change.service = std::move(service);
-  return publish(inside, std::move(change));
-}
-
-/// Whether our record would fit into a datagram if these were in it.
-std::optional<problem> check_record(const core& inside, std::string_view service,
-                                    std::string_view metadata) {
-  options would_be = inside.settings();
-  would_be.service = service;
-  const auto needed = cluster_detail::news_size(would_be, metadata.size());
-  if (needed <= would_be.limits.datagram) return std::nullopt;
-  return problem{errc::metadata_too_large,
-                 "with metadata of " + std::to_string(metadata.size()) +
-                     " bytes and a service address of " + std::to_string(service.size()) +
-                     " this member's record takes " + std::to_string(needed) +
-                     " bytes; it must fit into a datagram of " +
-                     std::to_string(would_be.limits.datagram) + " (limits.datagram)"};
-}
-
-std::optional<problem> check_metadata(const core& inside, std::string_view metadata) {
-  if (auto found = inside.left_behind()) return found;
-  const auto max = inside.settings().limits.metadata;
-  if (metadata.size() > max) {
-    auto found = too_long(errc::metadata_too_large, "metadata", metadata.size(), max);
-    found.text += " (limits.metadata)";
-    return found;
-  }
-  return check_record(inside, inside.self().service, metadata);
-}
-
-std::optional<problem> check_service(const core& inside, std::string_view service) {
-  if (auto found = inside.left_behind()) return found;
-  if (service.size() > swim::service_max) {
-    return too_long(errc::service_too_long, "service address", service.size(), swim::service_max);
-  }
-  auto found = check_record(inside, service, inside.self().metadata);
-  if (found) found->code = errc::service_too_long;
-  return found;
-}
-
-std::optional<problem> check_seeds(const std::vector<std::string>& seeds) {
+request join_request(std::vector<std::string> seeds, milliseconds timeout) {
   for (const auto& seed : seeds) {
-    if (auto found = validate_seed(seed)) return found;
+    if (const auto found = validate_seed(seed)) return {outcome_of(found), {}};
   }
-  return std::nullopt;
+  return {{}, [seeds = std::move(seeds), timeout](engine& e, command_id id) {
+            e.join(id, seeds, bounded(timeout));
+          }};
+}
+
+request leave_request(milliseconds timeout) {
+  return {{}, [timeout](engine& e, command_id id) { e.leave(id, bounded(timeout)); }};
+}
+
+request agree_request(std::optional<member_phase> new_phase, milliseconds timeout) {
+  return {{}, [=](engine& e, command_id id) {
+            if (new_phase) e.request_phase(*new_phase);
+            e.agree(id, bounded(timeout));
+          }};
+}
+
+request forget_request(std::string_view name) {
+  return {{}, [name = std::string(name)](engine& e, command_id id) { e.forget(id, name); }};
+}
+
+/// Checks that we are a running member, and that `peer`, if given, is another present member.
+outcome check_peer(const engine& on, std::optional<std::string_view> peer) {
+  if (const auto error = on.unavailable()) return {error};
+  const auto state = on.state();
+  if (!state.self->present()) return {errc::stopped, "this member has left"};
+  if (!peer || (*peer != on.options().name && find_member(*state.members, *peer))) return {};
+  return {errc::unknown_member, "no other member is called " + base::quoted(*peer)};
+}
+
+request send_request(const engine& on, message_kind kind, std::optional<std::string_view> to,
+                     std::string payload) {
+  if (auto check = check_peer(on, to); check.error) return {std::move(check), {}};
+  const bool reliable = kind == message_kind::reliable;
+  const auto state = on.state();
+  const auto datagram_max = to ? state.direct_payload_max : state.broadcast_payload_max;
+  const auto max = reliable ? swim::user_payload_max : datagram_max;
+  if (payload.size() > max) {
+    return {outcome_of(too_long(errc::message_too_large, "message", payload.size(), max)), {}};
+  }
+  return {{},
+          [to = std::string(to.value_or("")), reliable, payload = std::move(payload)](
+              engine& e, command_id id) mutable {
+            e.send(id, std::move(to), reliable, std::move(payload));
+          }};
+}
+
+outcome send_message(engine& on, message_kind kind, std::optional<std::string_view> to,
+                     std::string payload) {
+  auto what = send_request(on, kind, to, std::move(payload));
+  if (kind != message_kind::reliable) return run_detached(on, std::move(what));
+  return run_and_wait(on, std::move(what), on.options().protocol.stream_timeout);
+}
+
+outcome probe(engine& on, std::string_view name) {
+  auto check = check_peer(on, name);
+  if (!check.error) on.post([name = std::string(name)](engine& e) { e.probe(name); });
+  return check;
+}
+
+outcome report_health(engine& on, bool good) {
+  const auto error = on.unavailable();
+  on.post([good](engine& e) { e.report_health(good); });
+  return {error};
+}
+
+/// Changes our phase or our weight.
+template <class Value>
+outcome change_role(engine& on, void (engine::*change)(Value), Value value) {
+  const auto step = [=](engine& e, command_id id) {
+    (e.*change)(value);
+    e.finish(id);
+  };
+  return run_locally(on, {{}, step});
+}
+
+outcome change_record(engine& on, errc if_too_large, std::function<void(member&)> edit) {
+  if (const auto error = on.unavailable()) return {error};
+  auto changed = swim::fields_of(*on.state().self);
+  edit(changed);
+  return run_locally(on,
+                     {outcome_of(check_record(on.options(), changed, if_too_large)),
+                      [edit = std::move(edit)](engine& e, command_id id) { e.update(id, edit); }});
+}
+
+outcome change_metadata(engine& on, const std::string& metadata) {
+  return change_record(on, errc::metadata_too_large,
+                       [=](member& self) { self.metadata = metadata; });
+}
+
+outcome change_service(engine& on, const std::string& service) {
+  return change_record(on, errc::service_too_long, [=](member& self) { self.service = service; });
+}
+
+outcome change_service(engine& on, const std::string& name, const std::string& address) {
+  return change_record(on, errc::service_too_long, [=](member& self) {
+    self.services.erase(name);
+    if (!address.empty()) self.services.emplace(name, address);
+  });
+}
+
+outcome await_agreement(engine& on, std::optional<member_phase> phase, milliseconds timeout) {
+  return run_and_wait(on, agree_request(phase, timeout), timeout);
+}
+
+/// Lagging members are a result, not a reason to throw.
+cluster::member_names lagging_or_throw(outcome result) {
+  if (result.lagging.empty()) or_throw(result);
+  return std::move(result.lagging);
 }
 
 }  // namespace
@@ -103,114 +131,123 @@ std::optional<problem> check_seeds(const std::vector<std::string>& seeds) {
 std::optional<problem> validate_seed(std::string_view text) {
   if (net::seed::parse(text)) return std::nullopt;
   return problem{errc::invalid_seed,
-                 quoted(text) + " is no seed" + port_fault(text) +
+                 base::quoted(text) + " is no seed" + port_fault(text) +
                      "; HOST:PORT, HOST, [IPV6]:PORT, an address or srv:SERVICE would be right, "
                      "such as 10.0.0.1:7946"};
 }
 
-cluster::cluster(lifering::options options) : core_(core::make(std::move(options))) {}
+cluster::cluster(lifering::options options) : engine_(engine::make(std::move(options))) {}
 cluster::cluster(asio::any_io_executor executor, lifering::options options,
-                 const cluster_detail::asio_threads& yours)
-    : core_(core::make(std::move(options), std::move(executor), yours)) {}
+                 const asio_threads& given_threads)
+    : engine_(engine::make(std::move(options), std::move(executor), given_threads)) {}
 cluster::~cluster() {
-  core_->abandon();
+  engine_->abandon();
 }
 
-void cluster::on_event(event_handler handler) {
-  core_->set_handler(std::move(handler));
+listener_id cluster::on_event(event_handler listener) {
+  return engine_->dispatcher().on_event(std::move(listener));
 }
 
-void cluster::on_message(message_handler handler) {
-  core_->set_message_handler(std::move(handler));
+listener_id cluster::on_message(message_handler listener) {
+  return engine_->dispatcher().on_message(std::move(listener));
 }
 
-// --- Starting and stopping ---
+void cluster::remove_listener(listener_id id) {
+  engine_->dispatcher().remove_listener(id);
+}
+
+// --- Starting, joining, leaving and stopping ---
 
 std::optional<problem> cluster::try_start(std::string_view towards) {
-  return core_->start(towards);
+  return engine_->start(towards);
 }
 
 void cluster::start(std::string_view towards) {
-  throw_if(try_start(towards));
+  or_throw(outcome_of(try_start(towards)));
 }
 
 void cluster::start(std::error_code& error, std::string_view towards) {
-  error = code_of(try_start(towards));
+  or_set(error, outcome_of(try_start(towards)));
 }
 
 void cluster::stop() {
-  core_->stop();
+  engine_->stop();
 }
 
-// --- Joining and leaving ---
-
 std::size_t cluster::join(std::vector<std::string> seeds, milliseconds timeout) {
-  throw_if(check_seeds(seeds));
-  const auto result = run(*core_, join_of(std::move(seeds), timeout), timeout);
-  throw_if_failed(result);
-  return result.count;
+  return or_throw(run_and_wait(*engine_, join_request(std::move(seeds), timeout), timeout)).count;
 }
 
 std::size_t cluster::join(std::vector<std::string> seeds, std::error_code& error,
                           milliseconds timeout) {
-  if (const auto found = check_seeds(seeds)) {
-    error = found->code;
-    return 0;
-  }
-  const auto result = run(*core_, join_of(std::move(seeds), timeout), timeout);
-  error = result.error;
-  return result.count;
+  return or_set(error, run_and_wait(*engine_, join_request(std::move(seeds), timeout), timeout))
+      .count;
 }
 
 void cluster::start_join(std::vector<std::string> seeds, milliseconds timeout, operation_ptr done) {
-  if (const auto found = check_seeds(seeds)) return done->complete(found->code, 0, found->text);
-  core_->begin(join_of(std::move(seeds), timeout), std::move(done));
+  run_async(*engine_, join_request(std::move(seeds), timeout), std::move(done));
 }
 
 std::size_t cluster::leave(milliseconds timeout) {
-  const auto result = run(*core_, leave_of(timeout), timeout);
-  throw_if_failed(result);
-  return result.count;
+  return or_throw(run_and_wait(*engine_, leave_request(timeout), timeout)).count;
 }
 
 std::size_t cluster::leave(std::error_code& error, milliseconds timeout) {
-  const auto result = run(*core_, leave_of(timeout), timeout);
-  error = result.error;
+  return or_set(error, run_and_wait(*engine_, leave_request(timeout), timeout)).count;
+}
+
+std::size_t cluster::leave(std::error_code& error, milliseconds timeout, member_names& lagging) {
+  auto result = or_set(error, run_and_wait(*engine_, leave_request(timeout), timeout));
+  lagging = std::move(result.lagging);
   return result.count;
 }
 
 void cluster::start_leave(milliseconds timeout, operation_ptr done) {
-  core_->begin(leave_of(timeout), std::move(done));
+  run_async(*engine_, leave_request(timeout), std::move(done));
 }
 
-// --- What is known ---
+// --- Queries ---
 
 ring_view cluster::ring() const noexcept {
-  return core_->published().ring();
+  return engine_->publisher().ring();
 }
 
 member_list cluster::members() const {
-  return core_->published().members();
+  return engine_->publisher().members();
 }
 
 std::optional<member> cluster::find(std::string_view name) const {
-  return core_->published().find(name);
+  const auto found = find_member(*engine_->publisher().records(), name);
+  return found ? std::optional(swim::to_member(*found)) : std::nullopt;
 }
 
 member cluster::self() const {
-  return core_->self();
+  return swim::to_member(*engine_->state().self);
 }
 
 std::optional<member> cluster::owner(std::string_view key) const {
-  return core_->published().owner(key);
+  auto first = owners(key, 1);
+  return first.empty() ? std::nullopt : std::optional(std::move(first.front()));
 }
 
 std::vector<member> cluster::owners(std::string_view key, std::size_t n) const {
-  return core_->published().owners(key, n);
+  return engine_->publisher().owners(key, n);
+}
+
+std::optional<member> cluster::previous_owner(std::string_view key) const {
+  return engine_->publisher().previous_owner(key);
 }
 
 bool cluster::owns(std::string_view key) const noexcept {
-  return core_->published().ring().owns(core_->settings().name, key);
+  return ring().owns(engine_->options().name, key);
+}
+
+lifering::standing cluster::standing() const noexcept {
+  return engine_->publisher().standing();
+}
+
+std::uint64_t cluster::evictions() const noexcept {
+  return engine_->evictions();
 }
 
 bool cluster::wait_for(std::size_t n, milliseconds timeout) const {
@@ -222,104 +259,175 @@ bool cluster::wait_for(std::size_t n, milliseconds timeout) const {
 
 bool cluster::wait_for(std::size_t n, milliseconds timeout, std::error_code& error) const {
   error.clear();
-  if (core_->may_wait()) return core_->published().wait_for(n, bounded(timeout));
+  if (engine_->may_wait()) return engine_->publisher().wait_for(n, bounded(timeout, {}));
   error = errc::would_deadlock;
   return false;
 }
 
 std::vector<member> cluster::tombstones() const {
-  return core_->tombstones();
+  return engine_->tombstones();
 }
 
 ring_agreement cluster::agreement() const {
-  return core_->take_numbers().agreement;
+  const auto refresh = [](engine& e, command_id id) {
+    e.refresh_peers();
+    e.complete(id, {});
+  };
+  if (engine_->has_own_threads()) run_locally(*engine_, {{}, refresh});
+  return engine_->agreement();
 }
 
 std::vector<metric> cluster::stats() const {
-  return cluster_detail::to_metrics(core_->take_numbers());
+  return to_metrics(engine_->measure(), ring(), engine_->agreement());
 }
-
-// --- What others are told ---
-
-void cluster::set_metadata(std::string metadata) {
-  throw_if(check_metadata(*core_, metadata));
-  throw_if_failed(publish_metadata(*core_, std::move(metadata)));
-}
-
-void cluster::set_metadata(std::string metadata, std::error_code& error) {
-  error = code_of(check_metadata(*core_, metadata));
-  if (!error) error = publish_metadata(*core_, std::move(metadata));
-}
-
-void cluster::set_service(std::string service) {
-  throw_if(check_service(*core_, service));
-  throw_if_failed(publish_service(*core_, std::move(service)));
-}
-
-void cluster::set_service(std::string service, std::error_code& error) {
-  error = code_of(check_service(*core_, service));
-  if (!error) error = publish_service(*core_, std::move(service));
-}
-
-void cluster::set_weight(lifering::weight value) {
-  throw_if_failed(publish_weight(*core_, value));
-}
-
-void cluster::set_weight(lifering::weight value, std::error_code& error) {
-  error = publish_weight(*core_, value);
-}
-
-void cluster::ready() {
-  throw_if_failed(core_->set_phase(member_phase::serving));
-}
-
-void cluster::ready(std::error_code& error) {
-  error = core_->set_phase(member_phase::serving);
-}
-
-void cluster::drain() {
-  throw_if_failed(core_->set_phase(member_phase::draining));
-}
-
-void cluster::drain(std::error_code& error) {
-  error = core_->set_phase(member_phase::draining);
-}
-
-void cluster::set_health(bool good) {
-  throw_if_failed(core_->set_health(good));
-}
-
-void cluster::set_health(bool good, std::error_code& error) {
-  error = core_->set_health(good);
-}
-
-// --- Forgetting ---
-
-void cluster::start_forget(std::string name, operation_ptr done) {
-  core_->begin(swim::forget_command{{}, std::move(name)}, std::move(done));
-}
-
-void cluster::forget(std::string_view name) {
-  auto result = run(*core_, swim::forget_command{{}, std::string(name)}, default_timeout);
-  if (result.error == errc::unknown_member) {
-    result.why = "no failed member that is remembered is called " + quoted(name) +
-                 "; tombstones() lists them";
-  }
-  throw_if_failed(result);
-}
-
-void cluster::forget(std::string_view name, std::error_code& error) {
-  error = run(*core_, swim::forget_command{{}, std::string(name)}, default_timeout).error;
-}
-
-// --- The rest ---
 
 asio::any_io_executor cluster::executor() const noexcept {
-  return core_->events().executor();
+  return engine_->dispatcher().executor();
 }
 
 endpoint cluster::local_address() const {
-  return core_->local_address();
+  return engine_->state().local_address;
+}
+
+// --- Our own record ---
+
+void cluster::set_metadata(std::string metadata) {
+  or_throw(change_metadata(*engine_, metadata));
+}
+
+void cluster::set_metadata(std::string metadata, std::error_code& error) {
+  or_set(error, change_metadata(*engine_, metadata));
+}
+
+void cluster::set_service(std::string service) {
+  or_throw(change_service(*engine_, service));
+}
+
+void cluster::set_service(std::string service, std::error_code& error) {
+  or_set(error, change_service(*engine_, service));
+}
+
+void cluster::set_service(std::string name, std::string address) {
+  or_throw(change_service(*engine_, name, address));
+}
+
+void cluster::set_service(std::string name, std::string address, std::error_code& error) {
+  or_set(error, change_service(*engine_, name, address));
+}
+
+void cluster::set_weight(lifering::weight value) {
+  or_throw(change_role(*engine_, &engine::request_weight, value));
+}
+
+void cluster::set_weight(lifering::weight value, std::error_code& error) {
+  or_set(error, change_role(*engine_, &engine::request_weight, value));
+}
+
+void cluster::ready() {
+  or_throw(change_role(*engine_, &engine::request_phase, member_phase::serving));
+}
+
+void cluster::ready(std::error_code& error) {
+  or_set(error, change_role(*engine_, &engine::request_phase, member_phase::serving));
+}
+
+void cluster::drain() {
+  or_throw(change_role(*engine_, &engine::request_phase, member_phase::draining));
+}
+
+void cluster::drain(std::error_code& error) {
+  or_set(error, change_role(*engine_, &engine::request_phase, member_phase::draining));
+}
+
+void cluster::set_health(bool good) {
+  or_throw(report_health(*engine_, good));
+}
+
+void cluster::set_health(bool good, std::error_code& error) {
+  or_set(error, report_health(*engine_, good));
+}
+
+// --- Agreement ---
+
+cluster::member_names cluster::agreed(milliseconds timeout) {
+  return lagging_or_throw(await_agreement(*engine_, std::nullopt, timeout));
+}
+
+cluster::member_names cluster::agreed(milliseconds timeout, std::error_code& error) {
+  return or_set(error, await_agreement(*engine_, std::nullopt, timeout)).lagging;
+}
+
+cluster::member_names cluster::ready(milliseconds timeout) {
+  return lagging_or_throw(await_agreement(*engine_, member_phase::serving, timeout));
+}
+
+cluster::member_names cluster::ready(milliseconds timeout, std::error_code& error) {
+  return or_set(error, await_agreement(*engine_, member_phase::serving, timeout)).lagging;
+}
+
+cluster::member_names cluster::drain(milliseconds timeout) {
+  return lagging_or_throw(await_agreement(*engine_, member_phase::draining, timeout));
+}
+
+cluster::member_names cluster::drain(milliseconds timeout, std::error_code& error) {
+  return or_set(error, await_agreement(*engine_, member_phase::draining, timeout)).lagging;
+}
+
+void cluster::start_agreed(milliseconds timeout, operation_ptr done) {
+  run_async(*engine_, agree_request(std::nullopt, timeout), std::move(done));
+}
+
+// --- Messages ---
+
+void cluster::send(std::string_view to, std::string payload) {
+  or_throw(send_message(*engine_, message_kind::direct, to, std::move(payload)));
+}
+
+void cluster::send(std::string_view to, std::string payload, std::error_code& error) {
+  or_set(error, send_message(*engine_, message_kind::direct, to, std::move(payload)));
+}
+
+void cluster::broadcast(std::string payload) {
+  or_throw(send_message(*engine_, message_kind::broadcast, std::nullopt, std::move(payload)));
+}
+
+void cluster::broadcast(std::string payload, std::error_code& error) {
+  or_set(error, send_message(*engine_, message_kind::broadcast, std::nullopt, std::move(payload)));
+}
+
+void cluster::send_reliably(std::string_view to, std::string payload) {
+  or_throw(send_message(*engine_, message_kind::reliable, to, std::move(payload)));
+}
+
+void cluster::send_reliably(std::string_view to, std::string payload, std::error_code& error) {
+  or_set(error, send_message(*engine_, message_kind::reliable, to, std::move(payload)));
+}
+
+void cluster::start_send(std::string to, std::string payload, operation_ptr done) {
+  run_async(*engine_, send_request(*engine_, message_kind::reliable, to, std::move(payload)),
+            std::move(done));
+}
+
+// --- Failures ---
+
+void cluster::suspect(std::string_view name) {
+  or_throw(probe(*engine_, name));
+}
+
+void cluster::suspect(std::string_view name, std::error_code& error) {
+  or_set(error, probe(*engine_, name));
+}
+
+void cluster::forget(std::string_view name) {
+  or_throw(run_and_wait(*engine_, forget_request(name), default_timeout));
+}
+
+void cluster::forget(std::string_view name, std::error_code& error) {
+  or_set(error, run_and_wait(*engine_, forget_request(name), default_timeout));
+}
+
+void cluster::start_forget(std::string name, operation_ptr done) {
+  run_async(*engine_, forget_request(name), std::move(done));
 }
 
 }  // namespace lifering

@@ -1,83 +1,73 @@
-// Calls the application back: in order, one call at a time, never under a lock.
+// Calls the application's listeners: in order, one call at a time, never under a lock.
 #pragma once
 
 #include <asio/any_io_executor.hpp>
 #include <asio/strand.hpp>
 #include <condition_variable>
 #include <cstdint>
+#include <exception>
 #include <functional>
+#include <lifering/cluster.hpp>
 #include <list>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <span>
 #include <string>
 #include <thread>
-#include <variant>
 #include <vector>
 
 #include "cluster/event_queue.hpp"
 
 namespace lifering::cluster_detail {
 
-/// The way from the protocol to the application's handlers of events and messages. They run on a
-/// strand of their own, so that one that is slow or stuck holds up nothing but later calls. Events
-/// and messages take turns, so that neither waits for all of the other.
+/// Listeners run on a strand of their own, so a slow one delays nothing but later calls. Events and
+/// messages alternate, so that neither starves the other.
 ///
-/// Held by shared_ptr: what is posted keeps it alive. Safe from any thread.
+/// Held by shared_ptr: posted work keeps the dispatcher alive. Thread-safe.
 class dispatcher : public std::enable_shared_from_this<dispatcher> {
  public:
-  using handler = std::function<void(const event&)>;
-  using message_handler = std::function<void(const message&)>;
+  /// `on_exception` receives the text of each exception that the application throws.
+  dispatcher(asio::any_io_executor executor, const limit_options& limits,
+             std::function<void(const std::string&)> on_exception);
 
-  /// What the application's code threw out of a call, in words.
-  using complaint = std::function<void(std::string)>;
+  listener_id on_event(cluster::event_handler listener);
+  listener_id on_message(cluster::message_handler listener);
+  void remove_listener(listener_id id);
 
-  struct limits {
-    std::size_t events;
-    std::size_t message_bytes;
-  };
+  /// Queues the events of one batch, in the order of the arguments.
+  void push(std::vector<member_change> members, std::optional<ring_event> ring = {},
+            std::span<const standing_event> standings = {});
 
-  dispatcher(asio::any_io_executor executor, limits queues, complaint on_throw);
-
-  /// Replace the handlers. Before the first push().
-  void set_handler(handler value);
-  void set_message_handler(message_handler value);
-
-  /// Queues the events of one batch, the ring's last.
-  void push(std::vector<member_change> members, const std::optional<ring_event>& ring);
-
-  /// Queues a message; drops it if there is no room.
+  /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);
 
-  /// Whether there is a handler of messages. After the first push().
-  bool takes_messages() const noexcept { return message_handler_ != nullptr; }
+  bool takes_messages() const;
 
-  /// Whether a message with that many bytes would find room.
-  bool has_room(std::size_t payload) const;
+  /// Whether push() would accept a payload of that size. Counts a refusal if not.
+  bool has_room(std::size_t payload);
 
-  /// Has this called as a handler is, once, after those that wait now. What it throws is the
-  /// caller's own affair.
-  void invoke(std::function<void()> call);
+  /// Calls a function of the application once, under the same rules as a listener.
+  void invoke(std::function<void()> function);
 
-  /// Ends it: no call begins after this. Waits for one that is under way, unless that is the
-  /// caller.
+  /// Begins no further call, and waits for a call that runs on another thread.
   void close();
 
-  /// Waits until all that was pushed is delivered. Not on the thread that delivers.
+  /// Waits until the queues are empty and no call runs. Not for listeners (checked).
   void await_idle();
 
-  /// Where the handler runs, and the application's completions by default.
   asio::any_io_executor executor() const { return strand_; }
 
-  /// Tells of a throw on the application's behalf.
-  void complain(std::exception_ptr thrown);
+  /// Counts and logs an exception that the application threw.
+  void report_exception(std::exception_ptr thrown);
 
   struct counts {
     std::size_t queued = 0;
     std::uint64_t delivered = 0;
     std::uint64_t merged = 0;
     std::uint64_t thrown = 0;
-    std::size_t message_bytes = 0;  ///< Waiting.
+    std::size_t message_bytes = 0;  ///< Of the messages in the queue.
     std::uint64_t messages_delivered = 0;
     std::uint64_t messages_dropped = 0;
     std::uint64_t messages_refused = 0;
@@ -85,30 +75,41 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   counts count() const;
 
  private:
-  using item = std::variant<std::monostate, event, message>;
+  using unique_lock = std::unique_lock<std::mutex>;
 
+  /// Shared pointers, so that a listener may remove itself while it runs.
+  template <class Value>
+  using listeners = std::map<listener_id, std::shared_ptr<std::function<void(const Value&)>>>;
+
+  template <class Value>
+  listener_id add(listeners<Value>& to, std::function<void(const Value&)> listener);
+  void deliver_some();
+
+  // The caller of these functions holds the mutex.
+  template <class Value>
+  void deliver(unique_lock& lock, const listeners<Value>& to, const Value& value);
+  void call_unlocked(unique_lock& lock, listener_id id, const std::function<void()>& function);
   void schedule();
-  void drain();
-  item next();
-  template <class Call>
-  void run(const Call& call);
   bool fits(std::size_t payload) const noexcept;
+  bool is_calling_elsewhere() const noexcept;
 
   const asio::strand<asio::any_io_executor> strand_;
-  const complaint on_throw_;
-  handler handler_;
-  message_handler message_handler_;
+  const std::function<void(const std::string&)> on_exception_;
+  const std::size_t message_bytes_max_;
 
-  mutable std::mutex mutex_;
-  std::condition_variable idle_;
-  event_queue queue_;
+  mutable std::mutex mutex_;  ///< Guards all that follows.
+  std::condition_variable progressed_;
+  listeners<event> event_listeners_;
+  listeners<message> message_listeners_;
+  std::uint64_t last_listener_ = 0;
+  event_queue events_;
   std::list<message> messages_;
-  const std::size_t message_limit_;
-  bool message_next_ = false;  ///< Whose turn it is.
-  bool scheduled_ = false;
+  bool message_is_next_ = false;
+  bool scheduled_ = false;  ///< deliver_some() is posted or running.
   bool closed_ = false;
-  std::thread::id caller_;  ///< The thread that is inside the handler, if any.
-  mutable counts counts_;   ///< Those that aren't kept elsewhere.
+  std::thread::id calling_thread_;  ///< The thread that is in the application's code, if any.
+  listener_id called_listener_{};
+  counts counts_;
 };
 
 }  // namespace lifering::cluster_detail

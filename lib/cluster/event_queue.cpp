@@ -3,19 +3,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.hpp"
+
 namespace lifering::cluster_detail {
 namespace {
 
-constexpr std::size_t buckets_kept = 32;
-
-/// Whether the event says something about ourselves that no state shows. It is folded into its like
-/// only.
-bool says_more(event_kind kind) noexcept {
-  return kind == event_kind::superseded || kind == event_kind::isolated;
-}
-
-/// The kind of the step from one state to another; nothing where an observer needs none.
-std::optional<event_kind> step(const swim::record_ptr& before, const swim::record& after) {
+/// The kind of event that leads from `before` to `after`; none if the member is absent in both.
+std::optional<event_kind> kind_between(const swim::record_ptr& before, const swim::record& after) {
   if (!before) {
     return after.present() ? std::optional(event_kind::joined) : std::nullopt;
   }
@@ -38,73 +32,83 @@ std::optional<event_kind> step(const swim::record_ptr& before, const swim::recor
 
 }  // namespace
 
-bool event_queue::merge(member_change& change, position waiting) {
-  const auto& older = std::get<member_change>(waiting->value);
-  const bool alike = older.kind == change.kind;
-  if (!alike && (says_more(older.kind) || says_more(change.kind))) return false;
-  change.before = older.before;
-  const std::uint32_t folded = waiting->merged + 1;
+event_queue::merge_key event_queue::key_of(const entry& value) {
+  const auto* change = std::get_if<member_change>(&value);
+  if (change == nullptr) return {value.index(), event_kind{}, {}};
+  return {value.index(), is_notice(change->kind) ? change->kind : event_kind{},
+          change->after->name()};
+}
+
+void event_queue::insert(position before, entry value) {
+  if (const auto* ring = std::get_if<ring_event>(&value)) ring_bytes_ += ring->after.bytes();
+  const auto at = entries_.insert(before, std::move(value));
+  last_.erase(key_of(*at));
+  last_.emplace(key_of(*at), at);
+}
+
+event_queue::entry event_queue::take(position at) {
+  if (const auto* ring = std::get_if<ring_event>(&*at)) ring_bytes_ -= ring->after.bytes();
+  const auto last = last_.find(key_of(*at));
+  if (last != last_.end() && last->second == at) last_.erase(last);
+  entry result = std::move(*at);
+  entries_.erase(at);
+  LIFERING_CHECK(!entries_.empty() || (last_.empty() && ring_bytes_ == 0));
+  return result;
+}
+
+/// Removes the last waiting event that `newer` can be merged with, if there is one.
+template <class Event>
+std::optional<Event> event_queue::take_last_like(const Event& newer) {
+  const auto last = last_.find(key_of(newer));
+  if (last == last_.end()) return std::nullopt;
   ++merged_;
-  last_of_member_.erase(change.after->name());
-  entries_.erase(waiting);
-  const auto kind = says_more(change.kind) ? change.kind : step(change.before, *change.after);
-  if (!kind) {
-    ++merged_;  // The new one disappears as well.
-    return true;
-  }
-  change.kind = *kind;
-  add(std::move(change), folded);
-  return true;
+  return std::get<Event>(take(last->second));
 }
 
 void event_queue::push(member_change change) {
-  const auto waiting = last_of_member_.find(change.after->name());
-  if (waiting != last_of_member_.end()) {
-    if (entries_.size() >= limit_ && merge(change, waiting->second)) return;
-    last_of_member_.erase(waiting);
+  if (const auto older = size() >= events_max_ ? take_last_like(change) : std::nullopt) {
+    const auto kind =
+        is_notice(change.kind) ? change.kind : kind_between(older->before, *change.after);
+    if (!kind) {
+      ++merged_;
+      return;
+    }
+    change.kind = *kind;
+    change.before = older->before;
+    change.merged = older->merged + 1;
   }
-  add(std::move(change), 0);
+  const auto where = change.kind == event_kind::evicted ? entries_.begin() : entries_.end();
+  insert(where, std::move(change));
 }
 
-void event_queue::add(member_change change, std::uint32_t merged) {
-  const std::string_view name = change.after->name();
-  entries_.push_back({std::move(change), merged});
-  last_of_member_.emplace(name, std::prev(entries_.end()));
+void event_queue::push(ring_event change) {
+  const bool is_full = ring_bytes_ + change.after.bytes() > ring_bytes_max_;
+  if (const auto older = is_full ? take_last_like(change) : std::nullopt) {
+    change.before = older->before;
+    change.moved = std::min(1.0, change.moved + older->moved);
+    change.merged = older->merged + 1;
+  }
+  insert(entries_.end(), std::move(change));
 }
 
-void event_queue::push(const ring_event& change) {
-  entries_.push_back({change});
-  if (entries_.size() > limit_ && last_of_ring_) {
-    const auto& older = std::get<ring_event>((*last_of_ring_)->value);
-    auto& newer = std::get<ring_event>(entries_.back().value);
-    newer.moved = std::min(1.0, newer.moved + older.moved);
-    entries_.erase(*last_of_ring_);
-    ++merged_;
-  }
-  last_of_ring_ = std::prev(entries_.end());
+void event_queue::push(standing_event change) {
+  if (size() >= events_max_) take_last_like(change);
+  insert(entries_.end(), change);
 }
 
 std::optional<event> event_queue::pop() {
   if (entries_.empty()) return std::nullopt;
-  const auto first = entries_.begin();
-  event result;
-  if (const auto* change = std::get_if<member_change>(&first->value)) {
-    const auto last = last_of_member_.find(change->after->name());
-    if (last != last_of_member_.end() && last->second == first) last_of_member_.erase(last);
-    result = member_event{change->kind, ++last_number_, change->time, first->merged,
-                          swim::to_member(*change->after)};
-  } else {
-    if (last_of_ring_ == first) last_of_ring_.reset();
-    auto& ring = std::get<ring_event>(first->value);
-    ring.number = ++last_number_;
-    result = ring;
+  entry first = take(entries_.begin());
+  const auto number = ++last_number_;
+  if (auto* ring = std::get_if<ring_event>(&first)) {
+    ring->number = number;
+    return std::move(*ring);
   }
-  entries_.pop_front();
-  // Of an empty map the table stays as large as a storm made it.
-  if (entries_.empty() && last_of_member_.bucket_count() > buckets_kept) {
-    last_of_member_ = decltype(last_of_member_)();
-  }
-  return result;
+  if (const auto* own = std::get_if<standing_event>(&first))
+    return standing_event{number, own->time, own->standing};
+  const auto& [kind, time, before, after, merged] = std::get<member_change>(first);
+  const bool restarted = before && after->present() && before->epoch != after->epoch;
+  return member_event{kind, number, time, merged, swim::to_member(*after), restarted};
 }
 
 }  // namespace lifering::cluster_detail

@@ -9,18 +9,17 @@
 
 namespace lifering::cluster_detail {
 
-/// The process that an object belongs to: the one that made it.
-class home_process {
+/// Remembers the process that made it.
+class fork_detector {
  public:
-  /// Whether this process is a child that was forked from it since.
-  bool is_left() const noexcept { return id_ != ::getpid(); }
+  bool is_forked_child() const noexcept { return id_ != ::getpid(); }
 
  private:
   pid_t id_ = ::getpid();
 };
 
-/// Keeps what can't be ended in such a child, where leak checkers find it, until the child ends.
-inline void keep_for_ever(std::shared_ptr<void> what) {
+/// Leaks an object that a forked child can't destroy, but keeps it reachable for leak checkers.
+inline void leak_on_purpose(std::shared_ptr<void> what) {
   struct kept {
     std::shared_ptr<void> what;
     kept* before = nullptr;

@@ -1,35 +1,45 @@
-// Whether the application can serve, with patience: a rule about what it says and for how long.
+// Hysteresis for the application's health reports.
 #pragma once
 
 #include <lifering/options.hpp>
+#include <utility>
 
 #include "base/time.hpp"
 
 namespace lifering::cluster_detail {
 
-/// Sick after bad words for `bad_for` without a good one, well again after good ones for
-/// `good_for`. What was said holds until something else is said. Knows no clock and no thread.
+/// Turns unhealthy when reports have been bad for `bad_for`, and healthy when they have been good
+/// for `good_for`. A report holds until the next one. Reads no clock; not thread-safe.
 class health_rule {
  public:
   explicit health_rule(const health_options& options)
       : bad_for_(options.bad_for), good_for_(options.good_for) {}
 
-  void report(bool good, base::time_point now);
+  void report(bool good, base::time_point now) {
+    if (std::exchange(reported_good_, good) != good) reported_since_ = now;
+  }
 
-  /// Time has passed. True if that changed sick().
-  bool advance(base::time_point now);
+  /// Returns whether unhealthy() has changed.
+  bool advance(base::time_point now) {
+    if (now < next_deadline()) return false;
+    unhealthy_ = !reported_good_;
+    return true;
+  }
 
-  bool sick() const noexcept { return sick_; }
+  bool unhealthy() const noexcept { return unhealthy_; }
 
-  /// When advance() will change something if nothing else is said; never if not.
-  base::time_point next_deadline() const noexcept;
+  /// When unhealthy() will change unless another report comes.
+  base::time_point next_deadline() const noexcept {
+    if (unhealthy_ != reported_good_) return base::never;
+    return reported_since_ + (unhealthy_ ? good_for_ : bad_for_);
+  }
 
  private:
   base::duration bad_for_;
   base::duration good_for_;
-  bool last_good_ = true;
-  base::time_point since_{};  ///< Of the last words, as far back as they were alike.
-  bool sick_ = false;
+  bool reported_good_ = true;
+  base::time_point reported_since_{};
+  bool unhealthy_ = false;
 };
 
 }  // namespace lifering::cluster_detail

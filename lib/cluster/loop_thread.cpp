@@ -12,10 +12,10 @@
 namespace lifering::cluster_detail {
 namespace {
 
-/// Which loop this thread runs. A thread's id would not do: ids are given anew.
+/// The loop that this thread runs. Comparing thread ids would be wrong, since ids are reused.
 thread_local const void* loop_of_this_thread = nullptr;
 
-/// Threads inherit the signal mask of the one that makes them.
+/// Blocks all signals in a scope, so that a thread started there inherits that mask.
 class signals_blocked {
  public:
   signals_blocked() {
@@ -33,7 +33,7 @@ class signals_blocked {
 
 }  // namespace
 
-/// Shared with the thread, which may outlive the loop_thread when that ends on it.
+/// Shared with the thread, which outlives a loop_thread that is destroyed on it.
 struct loop_thread::loop {
   std::string name;
   std::function<void(std::exception_ptr)> on_throw;
@@ -44,7 +44,7 @@ struct loop_thread::loop {
     loop_of_this_thread = this;
     pthread_setname_np(pthread_self(), name.substr(0, 15).c_str());
     guarded([this] { context.run(); });
-    // Stopped: what is ready still has its turn, what waits for a timer or a socket has not.
+    // After stop(), run the handlers that are ready, but wait for no timer or socket.
     context.restart();
     guarded([this] { context.poll(); });
   }
@@ -84,9 +84,9 @@ bool loop_thread::is_this_thread() const noexcept {
 
 void loop_thread::finish() {
   if (!thread_.joinable()) return;
-  if (home_.is_left()) {
-    keep_for_ever(loop_);
-    return keep_for_ever(std::make_shared<std::thread>(std::move(thread_)));
+  if (process_.is_forked_child()) {
+    leak_on_purpose(loop_);
+    return leak_on_purpose(std::make_shared<std::thread>(std::move(thread_)));
   }
   loop_->context.stop();
   if (is_this_thread()) {

@@ -15,9 +15,8 @@ namespace lifering::cluster_detail {
 /// the program's threads.
 class loop_thread {
  public:
-  /// Starts the thread. The system shows its name, of which it keeps 15 bytes. `on_throw` is told
-  /// what a handler threw, after which the next handlers run; without it a throw ends the program,
-  /// as from any thread.
+  /// Starts the thread; the system keeps 15 bytes of its name. `on_throw` receives the exceptions
+  /// of handlers, and the loop goes on. Without it, an exception terminates the program.
   explicit loop_thread(std::string name, std::function<void(std::exception_ptr)> on_throw = {});
 
   /// As finish().
@@ -27,15 +26,14 @@ class loop_thread {
 
   bool is_this_thread() const noexcept;
 
-  /// Lets the thread run what is ready, then end, and waits for that. Called on the thread itself
-  /// it can't wait: the thread then ends by itself soon after. Does nothing in a forked child,
-  /// which has no such thread.
+  /// Runs the handlers that are ready, then joins the thread; or detaches it, if called on the
+  /// thread itself. Does nothing in a forked child.
   void finish();
 
  private:
   struct loop;
   std::shared_ptr<loop> loop_;
-  home_process home_;
+  fork_detector process_;
   std::thread thread_;
 };
 

@@ -3,8 +3,8 @@
 #include <concepts>
 #include <lifering/options.hpp>
 
-#include "cluster/news_size.hpp"
-#include "cluster/text.hpp"
+#include "base/text.hpp"
+#include "cluster/validation.hpp"
 #include "net/address.hpp"
 #include "net/advertise.hpp"
 #include "net/allow_list.hpp"
@@ -13,14 +13,17 @@
 namespace lifering {
 namespace {
 
-using cluster_detail::in_words;
+using base::quoted;
+using base::quoted_start;
 using cluster_detail::port_fault;
-using cluster_detail::quoted;
-using cluster_detail::quoted_start;
 using namespace std::chrono_literals;
 using std::chrono::milliseconds;
 
-/// Collects the first fault of a row of checks.
+std::string to_text(milliseconds time) {
+  return std::to_string(time.count()) + " ms";
+}
+
+/// Keeps the first problem that a sequence of checks finds.
 class checker {
  public:
   void require(bool fine, errc code, auto&& sentence) {
@@ -36,8 +39,8 @@ class checker {
 
   void range(std::string_view what, milliseconds value, milliseconds min, milliseconds max) {
     require(value >= min && value <= max, errc::invalid_option, [&] {
-      return std::string(what) + " is " + in_words(value) + "; it must be " + in_words(min) +
-             " to " + in_words(max);
+      return std::string(what) + " is " + to_text(value) + "; it must be " + to_text(min) + " to " +
+             to_text(max);
     });
   }
 
@@ -52,7 +55,6 @@ class checker {
     if (!found_) found_ = std::move(other);
   }
 
-  bool fine_so_far() const noexcept { return !found_; }
   std::optional<problem> result() { return std::move(found_); }
 
  private:
@@ -116,28 +118,29 @@ void check_protocol(const protocol_options& given, checker& check) {
   check.range("protocol.probe_interval", given.probe_interval, 10ms, 1min);
   check.range("protocol.probe_timeout", given.probe_timeout, 1ms, 1min);
   check.require(given.probe_timeout < given.probe_interval, errc::invalid_option, [&] {
-    return "protocol.probe_timeout is " + in_words(given.probe_timeout) +
-           "; it must be below protocol.probe_interval, which is " +
-           in_words(given.probe_interval) + ", so that other members can be asked in time";
+    return "protocol.probe_timeout is " + to_text(given.probe_timeout) +
+           "; it must be below protocol.probe_interval, which is " + to_text(given.probe_interval) +
+           ", so that other members can be asked in time";
   });
   check.range("protocol.indirect_probes", given.indirect_probes, 0, 16);
   check.range("protocol.suspicion_multiplier", given.suspicion_multiplier, 1, 100);
   check.range("protocol.suspicion_stretch", given.suspicion_stretch, 1, 100);
+  check.range("protocol.tolerated_outage", given.tolerated_outage, 0ms, 1h);
   check.range("protocol.gossip_interval", given.gossip_interval, 1ms, 1min);
   check.range("protocol.gossip_peers", given.gossip_peers, 1, 100);
   check.range("protocol.retransmit_multiplier", given.retransmit_multiplier, 1, 100);
   check.require(given.push_pull_interval == 0ms ||
                     (given.push_pull_interval >= 100ms && given.push_pull_interval <= 24h),
                 errc::invalid_option, [&] {
-                  return "protocol.push_pull_interval is " + in_words(given.push_pull_interval) +
-                         "; it must be 0 (no timer) or " + in_words(100ms) + " to " + in_words(24h);
+                  return "protocol.push_pull_interval is " + to_text(given.push_pull_interval) +
+                         "; it must be 0 (no timer) or " + to_text(100ms) + " to " + to_text(24h);
                 });
   check.range("protocol.stream_timeout", given.stream_timeout, 10ms, 10min);
   check.range("protocol.tombstone_time", given.tombstone_time, 10 * given.probe_interval, 168h);
   check.require(given.hold_down == 0ms || (given.hold_down >= 1s && given.hold_down <= 1h),
                 errc::invalid_option, [&] {
-                  return "protocol.hold_down is " + in_words(given.hold_down) +
-                         "; it must be 0 (off) or " + in_words(1s) + " to " + in_words(1h);
+                  return "protocol.hold_down is " + to_text(given.hold_down) +
+                         "; it must be 0 (off) or " + to_text(1s) + " to " + to_text(1h);
                 });
 }
 
@@ -148,27 +151,17 @@ void check_limits(const options& given, checker& check) {
   check.range("limits.streams", given.limits.streams, 4, 10'000);
   check.range("limits.streams_per_source", given.limits.streams_per_source, 1, 10'000);
   check.range("limits.event_queue", given.limits.event_queue, 16, 1'000'000);
+  check.range("limits.ring_queue", given.limits.ring_queue, 0, std::size_t{1} << 31);
   check.range("limits.message_queue", given.limits.message_queue, std::size_t{64} << 10,
               std::size_t{1} << 30);
 }
 
-void check_pace(const options& given, checker& check) {
+void check_delays(const options& given, checker& check) {
   check.range("ring_gather", given.ring_gather, 0ms, 10s);
+  check.range("previous_owner_time", given.previous_owner_time, 0ms, 1h);
   check.range("health.interval", given.health.interval, 10ms, 1h);
   check.range("health.bad_for", given.health.bad_for, 0ms, 24h);
   check.range("health.good_for", given.health.good_for, 0ms, 24h);
-}
-
-/// News of a member travels whole in one datagram.
-void check_record_fits(const options& given, checker& check) {
-  if (!check.fine_so_far()) return;  // A text may be longer than any record's.
-  const std::size_t needed = cluster_detail::news_size(given, given.metadata.size());
-  check.require(needed <= given.limits.datagram, errc::invalid_option, [&] {
-    return "limits.datagram is " + std::to_string(given.limits.datagram) +
-           ", which this member's name, zone, service address and metadata don't fit in; at "
-           "least " +
-           std::to_string(needed) + " would be right";
-  });
 }
 
 }  // namespace
@@ -182,6 +175,7 @@ options options::wan() {
   result.protocol.probe_interval = 3s;
   result.protocol.probe_timeout = 1500ms;  // Above a round trip of a second.
   result.protocol.suspicion_multiplier = 3;
+  result.protocol.tolerated_outage = 12s;  // A probe interval and the shortest suspicion.
   result.protocol.gossip_interval = 500ms;
   result.protocol.gossip_peers = 4;
   result.protocol.push_pull_interval = 60s;
@@ -193,9 +187,10 @@ options options::local() {
   options result;
   result.protocol.probe_interval = 200ms;
   result.protocol.probe_timeout = 80ms;  // A busy machine schedules late; loopback itself is fast.
-  // Nobody is failed in less than a second of silence, which processes have that wait for a core. A
-  // process that ends is found sooner: its port refuses.
+  // A process may wait most of a second for a core, so a suspicion lasts at least that long. A
+  // crashed process is detected sooner, because its port refuses packets.
   result.protocol.suspicion_multiplier = 5;
+  result.protocol.tolerated_outage = 1s;
   result.protocol.gossip_interval = 50ms;
   result.protocol.push_pull_interval = 10s;
   result.protocol.stream_timeout = 5s;
@@ -212,9 +207,10 @@ std::optional<problem> options::validate() const {
   check.merge(placement.validate({&self, 1}));
   check_protocol(protocol, check);
   check_limits(*this, check);
-  check_pace(*this, check);
-  check_record_fits(*this, check);
-  return check.result();
+  check_delays(*this, check);
+  if (auto found = check.result()) return found;  // No record can be made of overlong texts.
+  return cluster_detail::check_record(*this, cluster_detail::initial_record(*this),
+                                      errc::invalid_option);
 }
 
 }  // namespace lifering

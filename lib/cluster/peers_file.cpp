@@ -1,5 +1,8 @@
 #include "cluster/peers_file.hpp"
 
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <asio/post.hpp>
 #include <cerrno>
@@ -23,27 +26,28 @@ constexpr std::size_t bytes_max = 8192;
 
 peers_file::peers_file(std::string path, std::string_view cluster, base::logger log)
     : path_(std::move(path)),
-      head_("lifering peers of " + base::quoted(cluster)),
+      first_line_("lifering peers of " + base::quoted(cluster)),
       log_(std::move(log)) {}
 
 std::vector<endpoint> peers_file::read() const {
   std::string text(bytes_max, '\0');
   std::ifstream file(path_, std::ios::binary);
-  const bool is_there = file.is_open();
+  const int open_error = file.is_open() ? 0 : errno;
   file.read(text.data(), static_cast<std::streamsize>(text.size()));
   text.resize(static_cast<std::size_t>(file.gcount()));
   std::istringstream lines(text);
   std::string line;
-  const bool is_ours = std::getline(lines, line) && line == head_;
+  const bool is_ours = std::getline(lines, line) && line == first_line_;
   std::vector<endpoint> found;
-  while (is_ours && std::getline(lines, line) && line != last_line) {
+  // A line without a newline is truncated, and might name the wrong port.
+  while (is_ours && std::getline(lines, line).good() && line != last_line) {
     const auto address = endpoint::parse(line);
-    const bool is_sound = address && address->port != 0 && !address->is_unspecified();
-    if (is_sound && found.size() < peers_max) found.push_back(*address);
+    const bool is_usable = address && address->port != 0 && !address->is_unspecified();
+    if (is_usable && found.size() < peers_max) found.push_back(*address);
   }
   std::string what = std::to_string(found.size()) + " addresses of peers, tried beside the seeds";
-  if (!is_there) {
-    what = "no peers yet: " + std::generic_category().message(errno);
+  if (open_error != 0) {
+    what = "no peers yet: " + std::generic_category().message(open_error);
   } else if (!is_ours) {
     what = "no peers of this cluster, and is written anew";
   } else if (line != last_line) {
@@ -53,23 +57,23 @@ std::vector<endpoint> peers_file::read() const {
   return found;
 }
 
-void peers_file::keep(std::vector<endpoint> peers) {
+void peers_file::save(std::vector<endpoint> peers) {
   if (const int error = error_.exchange(0); error != 0) {
-    written_.clear();  // So that it is tried again.
-    if (!std::exchange(has_complained_, true)) {
+    written_.clear();  // Makes the next call write again.
+    if (!std::exchange(has_logged_error_, true)) {
       log_(log_level::warning, "Can't keep the addresses of peers in " + base::quoted(path_) +
                                    ": " + std::generic_category().message(error) +
                                    ". After a restart only the seeds are known.");
     }
   }
-  const bool may_write = !std::exchange(was_written_, false) && !is_writing_;
+  const bool may_write = !std::exchange(wrote_in_last_call_, false) && !is_writing_;
   if (!may_write || peers.empty() || peers == written_) return;
-  std::string text = head_ + '\n';
+  std::string text = first_line_ + '\n';
   for (const endpoint& each : peers)
     text += each.to_string() + '\n';
   text += std::string(last_line) + '\n';
   written_ = std::move(peers);
-  was_written_ = is_writing_ = true;
+  wrote_in_last_call_ = is_writing_ = true;
   asio::post(writer_.executor(), [this, text = std::move(text)] {
     write(text);
     is_writing_ = false;
@@ -79,10 +83,13 @@ void peers_file::keep(std::vector<endpoint> peers) {
 void peers_file::write(const std::string& text) {
   const std::string next = path_ + ".new";
   errno = 0;
-  std::ofstream file(next, std::ios::binary | std::ios::trunc);
-  file << text;
-  file.close();
-  if (!file || std::rename(next.c_str(), path_.c_str()) != 0) error_ = errno != 0 ? errno : EIO;
+  const int file = ::open(next.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+  // Without fsync(), a power cut could leave an empty file just when all members need theirs.
+  const bool is_replaced = file >= 0 &&
+                           ::write(file, text.data(), text.size()) == std::ssize(text) &&
+                           ::fsync(file) == 0 && std::rename(next.c_str(), path_.c_str()) == 0;
+  if (!is_replaced) error_ = errno != 0 ? errno : ENOSPC;
+  if (file >= 0) ::close(file);
 }
 
 std::vector<endpoint> peers_file::choose(const record_list& present, std::string_view self,

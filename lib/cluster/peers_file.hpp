@@ -1,4 +1,4 @@
-// Where peers were, kept over a restart: who finds none of its seeds then asks there.
+// Keeps the addresses of peers over a restart, for a member that finds none of its seeds then.
 #pragma once
 
 #include <atomic>
@@ -15,28 +15,23 @@
 
 namespace lifering::cluster_detail {
 
-/// A text file, replaced as a whole. It is written on a thread of its own, so that a slow disk
-/// holds up that thread alone; whoever destroys this object waits for it. All else is for one
-/// caller at a time.
+/// A text file that is replaced atomically. It is written on a thread of its own, so that a slow
+/// disk delays no probe; the destructor waits for that thread. Not thread-safe.
 class peers_file {
  public:
   static constexpr std::size_t peers_max = 64;
 
   peers_file(std::string path, std::string_view cluster, base::logger log);
-  peers_file(const peers_file&) = delete;
-  peers_file& operator=(const peers_file&) = delete;
-  ~peers_file() = default;
 
-  /// What the last run has written. A file that is missing, torn or of another cluster has nothing,
-  /// which the log says.
+  /// The addresses that an earlier run saved. Logs one line about the state of the file.
   std::vector<endpoint> read() const;
 
-  /// Has them written if they aren't in the file, in every second call at most. No peers at all
-  /// leave it as it is: they may be back after the next restart.
-  void keep(std::vector<endpoint> peers);
+  /// Writes the addresses if they have changed, but in every second call at most. An empty list
+  /// isn't written: the old peers may be back after the next restart.
+  void save(std::vector<endpoint> peers);
 
-  /// The addresses worth keeping: those of the members whose names follow ours, so that in a large
-  /// cluster each keeps others, and of who has gone.
+  /// Chooses the present members whose names follow ours, so that members of a large cluster keep
+  /// different peers, and fills up with failed and left members.
   static std::vector<endpoint> choose(const record_list& present, std::string_view self,
                                       std::span<const swim::view_row> gone);
 
@@ -44,11 +39,11 @@ class peers_file {
   void write(const std::string& text);
 
   const std::string path_;
-  const std::string head_;
+  const std::string first_line_;
   const base::logger log_;
   std::vector<endpoint> written_;
-  bool was_written_ = false;  // By the last call.
-  bool has_complained_ = false;
+  bool wrote_in_last_call_ = false;
+  bool has_logged_error_ = false;
   std::atomic<bool> is_writing_{false};
   std::atomic<int> error_{0};
   loop_thread writer_{"lifering-peers"};

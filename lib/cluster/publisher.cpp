@@ -14,32 +14,22 @@
 namespace lifering::cluster_detail {
 namespace {
 
-/// Adds the later batch to the earlier one.
+constexpr std::size_t history_max = 8;
+
+void append(auto& to, auto& from) {
+  std::move(from.begin(), from.end(), std::back_inserter(to));
+}
+
 void gather(batch& earlier, batch later) {
   earlier.members = std::move(later.members);
   earlier.ring_changes += later.ring_changes;
   earlier.urgent = earlier.urgent || later.urgent;
-  std::move(later.changes.begin(), later.changes.end(), std::back_inserter(earlier.changes));
-  std::move(later.completions.begin(), later.completions.end(),
-            std::back_inserter(earlier.completions));
+  append(earlier.changes, later.changes);
+  append(earlier.standings, later.standings);
+  append(earlier.when_published, later.when_published);
 }
 
 }  // namespace
-
-publisher::publisher(placement_options placement) : ring_(std::move(placement)) {}
-
-publisher::~publisher() {
-  disconnect();
-}
-
-void publisher::bind(const strand& where, std::shared_ptr<dispatcher> events,
-                     std::function<void(std::uint64_t)> on_ring, ring_pace pace, base::logger log) {
-  strand_ = where;
-  events_ = std::move(events);
-  on_ring_ = std::move(on_ring);
-  pace_ = std::move(pace);
-  log_ = std::move(log);
-}
 
 // --- Readers ---
 
@@ -65,16 +55,6 @@ member_list publisher::members() const {
   return result;
 }
 
-std::optional<member> publisher::find(std::string_view name) const {
-  const auto found = find_member(*records(), name);
-  return found ? std::optional(swim::to_member(*found)) : std::nullopt;
-}
-
-std::optional<member> publisher::owner(std::string_view key) const {
-  auto first = owners(key, 1);
-  return first.empty() ? std::nullopt : std::optional(std::move(first.front()));
-}
-
 std::vector<member> publisher::owners(std::string_view key, std::size_t n) const {
   std::vector<member> result;
   // Under the lock the ring is that of `records_`, or already that of `incoming_`.
@@ -86,6 +66,21 @@ std::vector<member> publisher::owners(std::string_view key, std::size_t n) const
     if (found) result.push_back(swim::to_member(*found));
   }
   return result;
+}
+
+std::optional<member> publisher::previous_owner(std::string_view key) const {
+  const std::lock_guard lock(mutex_);
+  const auto view = ring_.view();
+  const ring_node* current = view.owner(key);
+  for (const auto& old : history_) {
+    if (old.expires <= environment_->now()) break;
+    const ring_node* owner = old.ring.owner(key);
+    if (owner == nullptr || (current != nullptr && current->name == owner->name)) continue;
+    auto found = find_member(*records_, owner->name);
+    if (!found || found->epoch != owner->epoch) found = find_member(*old.members, owner->name);
+    if (found) return swim::to_member(*found);
+  }
+  return std::nullopt;
 }
 
 bool publisher::wait_for(std::size_t n, std::chrono::milliseconds timeout) const {
@@ -101,162 +96,125 @@ publisher::counts publisher::count() const {
 
 // --- The writer ---
 
-bool publisher::is_long_build(const batch& next) const {
-  if (next.ring_changes == 0) return false;
-  return ring_detail::estimated_change(ring_.placement(), ring_.points(), next.members->size(),
-                                       next.ring_changes) > pace_.short_build;
+void publisher::bind(environment given) {
+  LIFERING_CHECK(!environment_);
+  environment_.emplace(std::move(given));
 }
 
-void publisher::expect_more() {
-  if (!waiting_) be_quiet(base::duration::zero());  // What waits already waits no longer for that.
+void publisher::expect_join() {
+  if (!handed_over_ && !pending_) start_gathering({});  // A waiting batch isn't delayed further.
 }
 
-void publisher::be_quiet(base::duration after_build) {
-  constexpr int builds = 10;      // While changes go on, builds take a tenth of the time,
-  constexpr int gatherings = 10;  // unless rings would become too old.
-  const base::duration gather(pace_.gather);
-  const auto patience = std::clamp(builds * after_build, gather, gatherings * gather);
-  quiet_until_ = pace_.now() + gather;
-  patient_until_ = std::max(patient_until_, pace_.now() + patience);
+/// While changes keep coming, builds get a tenth of the time, unless rings would become too old.
+/// Otherwise hundreds of members that start on one machine would spend its time on building rings.
+void publisher::start_gathering(base::duration last_build) {
+  const auto now = environment_->now();
+  earliest_due_ = now + gather_;
+  latest_due_ = std::max(latest_due_, now + std::clamp(10 * last_build, gather_, 10 * gather_));
 }
 
+/// The gathered batch is due when changes have paused, within the bounds of start_gathering().
 base::time_point publisher::due() const {
-  constexpr int lulls = 3;  // In a gathering: the last changes of a storm don't wait for patience.
-  const auto lull_at = changed_at_ + base::duration(pace_.gather) / lulls;
-  return std::clamp(lull_at, quiet_until_, patient_until_);
+  return std::clamp(last_ring_change_ + gather_ / 3, earliest_due_, latest_due_);
 }
 
 void publisher::submit(batch next) {
-  if (next.ring_changes > 0) changed_at_ = pace_.now();
-  const bool too_soon = next.ring_changes > 0 && next.can_wait() && pace_.now() < due();
-  if (!building_ && !waiting_ && !too_soon) return start(std::move(next));
+  const auto now = environment_->now();
+  if (next.ring_changes > 0) last_ring_change_ = now;
+  const bool too_soon = next.ring_changes > 0 && next.can_wait() && now < due();
   {
     const std::lock_guard lock(mutex_);
-    ++counts_.gathered;
-    if (queued_) return gather(*queued_, std::move(next));  // The builder's turn is still to come.
+    if (too_soon || handed_over_ || pending_) ++counts_.gathered;
+    gather(pending_ ? *pending_ : pending_.emplace(), std::move(next));
   }
-  if (waiting_) {
-    gather(*waiting_, std::move(next));
-  } else {
-    waiting_ = std::move(next);
-  }
-  if (!building_) start_when_due();
+  advance();
 }
 
-void publisher::start_when_due() {
-  if (!waiting_->can_wait() || waiting_->ring_changes == 0 || pace_.now() >= due()) {
-    return start_waiting();
+void publisher::advance() {
+  if (disconnected_ || handed_over_ || !pending_) return;
+  if (pending_->ring_changes > 0) {
+    if (pending_->can_wait() && environment_->now() < due()) return environment_->wake_at(due());
+    const auto estimate = ring_detail::estimated_change(
+        ring_.placement(), ring_.points(), pending_->members->size(), pending_->ring_changes);
+    if (estimate > environment_->inline_build_max && hand_to_builder()) return;
   }
-  if (std::exchange(called_, true)) return;
-  pace_.call_at(due(), [weak = weak_from_this()] {
-    const auto self = weak.lock();
-    if (!self) return;
-    self->called_ = false;
-    if (self->waiting_ && !self->building_) self->start_when_due();
-  });
+  publish_now(*std::exchange(pending_, std::nullopt));
 }
 
-void publisher::start_waiting() {
-  start(*std::exchange(waiting_, std::nullopt));
-}
-
-void publisher::start(batch next) {
-  if (is_long_build(next) && has_builder() && may_use_builder()) {
-    build_on_thread(std::move(next));
-  } else {
-    submit_now(std::move(next));
-  }
-}
-
-void publisher::submit_now(batch next) {
-  LIFERING_CHECK(!building_);
-  began_ = pace_.now();
+void publisher::publish_now(batch next) {
+  LIFERING_CHECK(!handed_over_ || disconnected_);
+  build_began_ = environment_->now();
   publish(next);
   conclude(next);
 }
 
-bool publisher::has_builder() {
-  if (builder_) return true;
-  try {
-    builder_ = ring_builder::of(strand_->get_inner_executor()).executor();
-  } catch (const std::system_error& error) {
-    log_(log_level::warning,
-         std::string("A ring is built on the loop, for want of a thread: ") + error.what());
-  }
-  return builder_.has_value();
-}
-
-/// Counts a piece of the builder's work, unless nobody would be there any more to be told of it.
-bool publisher::may_use_builder() {
-  const std::lock_guard lock(mutex_);
-  if (disconnected_) return false;
-  ++builds_now_;
+/// The builder takes the pending batch when its turn comes, with all that was gathered until then.
+bool publisher::hand_to_builder() try {
+  asio::post(ring_builder::of(environment_->strand.get_inner_executor()).executor(),
+             [weak = weak_from_this()] {
+               if (auto self = weak.lock()) build_pending(std::move(self));
+             });
+  build_began_ = environment_->now();
+  handed_over_ = true;
   return true;
+} catch (const std::system_error& error) {
+  environment_->log(
+      log_level::warning,
+      std::string("Building a ring on the event loop, as no thread can be started: ") +
+          error.what());
+  return false;
 }
 
-/// Tells the strand that such a piece is done. This object's end waits for that, and so must not
-/// happen on the builder's thread: the strand's handler alone owns it.
-void publisher::tell_strand(std::function<void()> what) {
-  const std::lock_guard lock(mutex_);
-  asio::post(*strand_, std::move(what));
-  --builds_now_;
-  changed_.notify_all();
-}
-
-void publisher::build_on_thread(batch next) {
-  building_ = true;
-  began_ = pace_.now();
-  {
-    const std::lock_guard lock(mutex_);
-    queued_ = std::move(next);
-  }
-  asio::post(*builder_, [weak = weak_from_this()] {
-    if (auto self = weak.lock()) build_queued(std::move(self));
+/// Runs on the builder's thread. `self` moves on to the strand, so that the publisher isn't
+/// destroyed here after its executors.
+void publisher::build_pending(std::shared_ptr<publisher> self) {
+  auto& me = *self;
+  std::unique_lock lock(me.mutex_);
+  if (me.disconnected_) return;
+  LIFERING_CHECK(me.pending_ && !me.builder_running_);
+  batch work = *std::exchange(me.pending_, std::nullopt);
+  me.builder_running_ = true;
+  ++me.counts_.long_builds;
+  lock.unlock();
+  me.publish(work);
+  lock.lock();
+  asio::post(me.environment_->strand, [self = std::move(self), work = std::move(work)] {
+    self->handed_over_ = false;
+    self->conclude(work);
+    self->advance();
   });
+  me.builder_running_ = false;
+  me.changed_.notify_all();
 }
 
-/// On the builder's thread, where `self` is left to the strand's handler.
-void publisher::build_queued(std::shared_ptr<publisher> self) {
-  auto& mine = *self;
-  auto work = std::make_shared<batch>();
-  {
-    const std::lock_guard lock(mine.mutex_);
-    if (!mine.queued_) return;  // Disconnected meanwhile.
-    *work = *std::exchange(mine.queued_, std::nullopt);
-    ++mine.counts_.long_builds;
-  }
-  mine.publish(*work);
-  mine.tell_strand([self = std::move(self), work = std::move(work)] { self->on_built(*work); });
-}
-
-void publisher::on_built(batch& done) {
-  building_ = false;
-  conclude(done);
-  if (waiting_) start_when_due();
-}
-
-/// Any thread, one at a time.
+/// Runs on the strand or on the builder's thread, never on both at once.
 void publisher::publish(batch& next) {
-  std::optional<ring_event> ring;
-  if (next.ring_changes > 0) ring = publish_ring(next);
-  std::optional<member_list> old;  // Goes after the lock does.
+  auto ring = next.ring_changes > 0 ? publish_ring(next) : std::nullopt;
+  std::optional<member_list> old;  // Freed outside of the lock.
   {
     const std::lock_guard lock(mutex_);
     records_ = next.members;
     old = std::exchange(members_, std::nullopt);
     incoming_ = nullptr;
+    if (!next.standings.empty()) standing_ = next.standings.back().standing;
     ++counts_.publications;
     changed_.notify_all();
   }
-  events_->push(std::move(next.changes), ring);
+  environment_->events->push(std::move(next.changes), std::move(ring), next.standings);
 }
 
 std::optional<ring_event> publisher::publish_ring(batch& next) {
+  const auto before = ring_.snapshot();
   {
+    // Readers may see the new ring at any moment of the build, and then need both of these.
     const std::lock_guard lock(mutex_);
+    LIFERING_CHECK(!incoming_);
     incoming_ = next.members;
+    if (history_time_ > base::duration::zero()) {
+      if (history_.size() == history_max) history_.pop_back();
+      history_.insert(history_.begin(), {before, records_, environment_->now() + history_time_});
+    }
   }
-  // The build, under no lock.
   ring_change change;
   try {
     change = ring_.assign(ring_nodes(*next.members), next.error);
@@ -264,64 +222,43 @@ std::optional<ring_event> publisher::publish_ring(batch& next) {
     next.error = std::make_error_code(std::errc::not_enough_memory);
   }
   if (next.error || !change.changed) return std::nullopt;
-  return ring_event{0,
-                    std::chrono::system_clock::now(),
-                    change.version,
-                    change.fingerprint,
-                    change.nodes,
-                    change.moved_share()};
+  return ring_event{.time = std::chrono::system_clock::now(),
+                    .version = change.version,
+                    .fingerprint = change.fingerprint,
+                    .members = change.nodes,
+                    .moved = change.moved_share(),
+                    .before = before,
+                    .after = ring_.snapshot()};
 }
 
-void publisher::conclude(batch& done) {
-  if (done.error) log_(log_level::error, "The ring stays as it was: " + done.error.message());
+void publisher::conclude(const batch& done) {
+  if (done.error)
+    environment_->log(log_level::error, "The ring stays as it was: " + done.error.message());
   if (done.ring_changes > 0) {
-    on_ring_(ring_.fingerprint());
-    if (done.can_wait()) be_quiet(pace_.now() - began_);
+    environment_->on_ring(ring_.view());
+    if (done.can_wait()) start_gathering(environment_->now() - build_began_);
   }
-  for (const auto& each : done.completions)
-    each.tell();
+  for (const auto& each : done.when_published)
+    each();
 }
 
-void publisher::close(std::function<void()> closed) {
-  if (tell_what_is_left()) return closed();
-  if (!building_ && waiting_) start_waiting();
-  if (building_) {
-    return after_build(
-        [self = shared_from_this(), closed = std::move(closed)] { self->close(closed); });
-  }
-  closed();
+void publisher::expire_history() {
+  const std::lock_guard lock(mutex_);
+  while (!history_.empty() && history_.back().expires <= environment_->now())
+    history_.pop_back();
 }
 
-/// After a disconnect nobody sees another ring; but operations that ended have still to be told of.
-bool publisher::tell_what_is_left() {
-  {
-    const std::lock_guard lock(mutex_);
-    if (!disconnected_) return false;
-  }
-  for (auto* left : {&abandoned_, &waiting_}) {
-    if (!*left) continue;
-    const batch told = *std::exchange(*left, std::nullopt);
-    for (const auto& each : told.completions)
-      each.tell();
-  }
-  return true;
-}
-
-/// Calls back on the strand after on_built().
-void publisher::after_build(std::function<void()> call) {
-  if (!may_use_builder()) return asio::post(*strand_, std::move(call));
-  asio::post(*builder_, [this, call = std::move(call)]() mutable { tell_strand(std::move(call)); });
+void publisher::close() {
+  const bool has_readers = !disconnected_;
+  disconnect();
+  if (has_readers && pending_) publish_now(*std::exchange(pending_, std::nullopt));
 }
 
 void publisher::disconnect() {
   std::unique_lock lock(mutex_);
   disconnected_ = true;
-  if (queued_) {  // Behind the builds of others, for which nobody is to wait.
-    abandoned_ = std::exchange(queued_, std::nullopt);
-    --builds_now_;
-  }
   changed_.notify_all();
-  changed_.wait(lock, [this] { return builds_now_ == 0; });
+  changed_.wait(lock, [this] { return !builder_running_; });
 }
 
 }  // namespace lifering::cluster_detail

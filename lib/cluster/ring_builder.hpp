@@ -1,8 +1,9 @@
-// The thread `lifering-ring`: where rings are built that would hold up a strand.
+// The thread `lifering-ring`, which builds the rings that would block a strand for too long.
 #pragma once
 
 #include <asio/any_io_executor.hpp>
 #include <asio/execution_context.hpp>
+#include <asio/query.hpp>
 #include <mutex>
 #include <optional>
 
@@ -10,27 +11,30 @@
 
 namespace lifering::cluster_detail {
 
-/// A service of an execution context, as Asio's own are: all members whose strands run there build
-/// their rings on this one thread, in turns. So hundreds of them in one process don't take the
-/// processors from the thread that answers probes, and what changes while a member waits for its
-/// turn goes into the ring that it builds then.
+/// An Asio service: all members on one execution context build their rings on this one thread, in
+/// turn, so that hundreds of them in a process don't starve the thread that answers probes.
 ///
 /// The thread starts with the first build and ends with the context.
 class ring_builder final : public asio::execution_context::service {
  public:
   using key_type = ring_builder;
-  static asio::execution_context::id id;
+  static inline asio::execution_context::id id;
 
-  /// The one of the context that `executor` belongs to. Any thread.
-  static ring_builder& of(const asio::any_io_executor& executor);
+  /// The service of the executor's context. Thread-safe.
+  static ring_builder& of(const asio::any_io_executor& executor) {
+    return asio::use_service<ring_builder>(asio::query(executor, asio::execution::context));
+  }
 
   explicit ring_builder(asio::execution_context& owner) : service(owner) {}
 
-  /// Of the thread, which runs what is posted in the order in which it came. Throws a system_error
-  /// where the system has no thread to give. Any thread.
-  asio::any_io_executor executor();
+  /// The thread's executor. Throws std::system_error if no thread can be started. Thread-safe.
+  asio::any_io_executor executor() {
+    const std::lock_guard lock(mutex_);
+    if (!thread_) thread_.emplace("lifering-ring");
+    return thread_->executor();
+  }
 
-  void shutdown() override;
+  void shutdown() override { thread_.reset(); }
 
  private:
   std::mutex mutex_;

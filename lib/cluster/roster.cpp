@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.hpp"
+
 namespace lifering::cluster_detail {
 namespace {
 
@@ -10,61 +12,42 @@ bool in_ring(const swim::record* subject) noexcept {
   return subject != nullptr && subject->present() && subject->phase == member_phase::serving;
 }
 
-/// Whether a step from one state of a member to the next makes another ring. Null: not known.
+/// Whether this change of a member changes the ring. `before` is null for a new member.
 bool changes_ring(const swim::record* before, const swim::record* after) noexcept {
   if (in_ring(before) != in_ring(after)) return true;
-  return in_ring(after) && (before->weight != after->weight || before->zone() != after->zone());
-}
-
-/// Where in a sorted list the name is or would be.
-record_list::const_iterator find_place(const record_list& in, std::string_view name) {
-  return std::lower_bound(in.begin(), in.end(), name,
-                          [](const swim::record_ptr& held, std::string_view sought) {
-                            return held->name() < sought;  // which compares unsigned bytes
-                          });
+  return in_ring(after) && (before->weight != after->weight || before->zone() != after->zone() ||
+                            before->epoch != after->epoch);
 }
 
 }  // namespace
 
 swim::record_ptr find_member(const record_list& in, std::string_view name) {
-  const auto place = find_place(in, name);
-  return place != in.end() && (*place)->name() == name ? *place : nullptr;
-}
-
-record_list& roster::draft() {
-  if (!draft_) draft_ = std::make_shared<record_list>(*published_);
-  return *draft_;
+  const auto position = std::ranges::lower_bound(in, name, {}, &swim::record::name);
+  return position != in.end() && (*position)->name() == name ? *position : nullptr;
 }
 
 swim::record_ptr roster::apply(swim::record_ptr subject) {
-  auto& members = draft();
-  const auto place = members.begin() + (find_place(members, subject->name()) - members.cbegin());
-  const bool known = place != members.end() && (*place)->name() == subject->name();
-  swim::record_ptr before = known ? *place : nullptr;
+  if (!draft_) draft_ = std::make_shared<record_list>(*published_);
+  auto& members = *draft_;
+  const auto position = std::ranges::lower_bound(members, subject->name(), {}, &swim::record::name);
+  const bool known = position != members.end() && (*position)->name() == subject->name();
+  swim::record_ptr before = known ? *position : nullptr;
   if (changes_ring(before.get(), subject.get())) ++ring_changes_;
   if (subject->present()) {
     if (known) {
-      *place = std::move(subject);
+      *position = std::move(subject);
     } else {
-      members.insert(place, std::move(subject));
+      members.insert(position, std::move(subject));
     }
   } else if (known) {
-    members.erase(place);
+    members.erase(position);
   }
   return before;
 }
 
-void roster::clear() {
-  auto& members = draft();
-  for (const auto& held : members) {
-    if (in_ring(held.get())) ++ring_changes_;
-  }
-  members.clear();
-}
-
 roster::list roster::publish() {
   if (draft_) {
-    draft_->shrink_to_fit();  // It may stay the last one for long.
+    draft_->shrink_to_fit();  // In a stable cluster this list is kept for a long time.
     published_ = std::exchange(draft_, nullptr);
   }
   return published_;
@@ -77,11 +60,28 @@ std::size_t roster::take_ring_changes() noexcept {
 std::vector<ring_node> ring_nodes(const record_list& members) {
   std::vector<ring_node> nodes;
   nodes.reserve(members.size());
-  for (const auto& held : members) {
-    if (in_ring(held.get()))
-      nodes.push_back({std::string(held->name()), held->weight, std::string(held->zone())});
+  for (const auto& each : members) {
+    if (in_ring(each.get()))
+      nodes.push_back(
+          {std::string(each->name()), each->weight, std::string(each->zone()), each->epoch});
   }
   return nodes;
 }
 
 }  // namespace lifering::cluster_detail
+
+namespace lifering {
+
+member_list::member_list() : member_list(std::vector<member>()) {}
+
+member_list::member_list(std::vector<member> members)
+    : members_(std::make_shared<const std::vector<member>>(std::move(members))) {
+  LIFERING_CHECK(std::ranges::is_sorted(*members_, {}, &member::name));
+}
+
+const member* member_list::find(std::string_view name) const noexcept {
+  const auto position = std::ranges::lower_bound(*members_, name, std::less<>(), &member::name);
+  return position != end() && position->name == name ? &*position : nullptr;
+}
+
+}  // namespace lifering

@@ -9,7 +9,7 @@ endif()
 lifering_test(cluster_parts
   SOURCES
     dispatcher_test.cpp event_queue_test.cpp health_test.cpp metrics_test.cpp options_test.cpp peers_file_test.cpp publisher_test.cpp
-    roster_test.cpp
+    roster_test.cpp status_log_test.cpp
     ${compat}
   FLOORS ${all_floors})
 # These give names of their own to what the others name too, and are compiled apart.
@@ -17,8 +17,8 @@ set_source_files_properties(foreign_placement_test.cpp publisher_test.cpp PROPER
 
 lifering_test(cluster_facade
   SOURCES async_test.cpp callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp sentences_test.cpp
-    thread_test.cpp
-    addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp weather_test.cpp
+    handover_test.cpp standing_test.cpp thread_test.cpp
+    addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
   LINKS lifering::lifering
   WAITS)
 

@@ -1,4 +1,4 @@
-// How members find each other and who is heard: names, services, dead seeds, allowed networks.
+// Seeds and addresses: host names, SRV records, dead seeds, allowed networks.
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -143,7 +143,7 @@ TEST_CASE("a host name is advertised by its address", "[cluster][addresses]") {
   CHECK(found->text.find("absent.test") != std::string::npos);
 }
 
-TEST_CASE("who lies outside of the allowed networks is not heard, by packet or by stream",
+TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by stream",
           "[cluster][addresses]") {
   auto options = member_options("closed");
   options.allow = {"10.0.0.0/8", "127.0.0.2"};
@@ -157,7 +157,7 @@ TEST_CASE("who lies outside of the allowed networks is not heard, by packet or b
   CHECK(eventually([&] { return dropped(closed, "not_allowed") > 0; }));
   CHECK(closed.members().size() == 1);
 
-  // Nor is anybody called there.
+  // Nor are connections opened to an address outside of them.
   closed.join(seeds_of(outside), error, 1s);
   CHECK(error == errc::no_seed_answered);
   CHECK(outside.members().size() == 1);
@@ -170,7 +170,7 @@ TEST_CASE("who lies outside of the allowed networks is not heard, by packet or b
   CHECK(closed.wait_for(2, patience));
 }
 
-TEST_CASE("a member elsewhere isn't admitted through one who is allowed", "[cluster][addresses]") {
+TEST_CASE("a member elsewhere isn't admitted through an allowed peer", "[cluster][addresses]") {
   auto options = member_options("closed");
   options.allow = {"127.0.0.1"};
   cluster closed(options);

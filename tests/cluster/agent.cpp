@@ -43,7 +43,7 @@ bool is_event(const std::string& line, const std::string& kind, const std::strin
   return event["event"].text() == kind && event["member"]["name"].text() == member;
 }
 
-bool is_doubt(const std::string& kind) {
+bool is_suspicion(const std::string& kind) {
   return kind == "suspected" || kind == "recovered";
 }
 
@@ -66,7 +66,7 @@ agent::agent(const std::string& name, const words& seeds, const words& more,
     return line.starts_with("{\"event\":\"ready\"");
   };
   std::optional<std::string> ready;
-  // A stream of a neighbour may have got the port of an earlier life, for as long as it lasts.
+  // Another process may be using the earlier instance's port for an outgoing connection.
   const auto is_taken = [&] { return process_->errors().find("is in use") != std::string::npos; };
   eventually([&] {
     process_ = std::make_unique<process>(command_line(name, seeds, more, bind, runner));
@@ -88,7 +88,7 @@ json agent::ask(const std::string& command) {
   return json::parse(*answer);
 }
 
-std::map<std::string, double> agent::lives() {
+std::map<std::string, double> agent::epochs() {
   std::map<std::string, double> result;
   const json answer = ask("members");
   for (const json& each : answer["members"].items())
@@ -120,7 +120,7 @@ agent::words agent::story_of(const std::string& member) {
 
 agent::words agent::changes_of(const std::string& member) {
   auto story = story_of(member);
-  std::erase_if(story, is_doubt);
+  std::erase_if(story, is_suspicion);
   return story;
 }
 
@@ -129,7 +129,7 @@ std::map<std::string, agent::words> agent::all_changes() {
   for (const auto& line : process_->lines()) {
     if (is_answer(line)) continue;
     const json event = json::parse(line);
-    if (!event.has("member") || is_doubt(event["event"].text())) continue;
+    if (!event.has("member") || is_suspicion(event["event"].text())) continue;
     all[event["member"]["name"].text()].push_back(event["event"].text());
   }
   return all;
@@ -150,7 +150,7 @@ void agent::kill() {
 int agent::exit_code() {
   const auto code = process_->wait(agent_patience);
   if (!code) throw std::runtime_error(name_ + " does not end");
-  // A sanitizer's report, most likely: whoever reads the failed check wants it.
+  // Most likely a sanitizer's report, which explains the failed check.
   if (*code > 2 && *code <= 128) std::cerr << name_ << " said: " << process_->errors() << '\n';
   return *code;
 }
@@ -170,11 +170,11 @@ void await_agreement(const agents& all, std::size_t count) {
     std::set<std::string> fingerprints;
     for (const auto& each : all)
       fingerprints.insert(each->fingerprint());
-    // Lists are long; they are worth looking at once the rings are the same.
+    // Member lists are long, so they are compared only once the rings are equal.
     if (fingerprints.size() != 1) return false;
     std::set<std::map<std::string, double>> views;
     for (const auto& each : all)
-      views.insert(each->lives());
+      views.insert(each->epochs());
     return views.size() == 1 && views.begin()->size() == count;
   };
   if (!eventually(agree)) throw std::runtime_error("the agents do not agree");

@@ -1,4 +1,4 @@
-// A vocabulary for lifering-agent as separate processes: start, ask, see, kill.
+// Test helpers that run lifering-agent as separate processes.
 #pragma once
 
 #include <map>
@@ -15,8 +15,8 @@ namespace lifering_test {
 /// How long a test waits for what must come. Generous: ten processes may share one busy core.
 inline constexpr std::chrono::seconds agent_patience{60};
 
-/// Where an agent listens unless told otherwise: any free port of an address of loopback that the
-/// processes of no other test use, who could take an agent's port between two of its lives.
+/// The default bind address: any free port on a loopback address that no other test uses, so that
+/// no other test takes an agent's port while it restarts.
 std::string any_port();
 
 /// One agent of cluster "test" on loopback with the local profile; with that for a LAN, which is
@@ -25,10 +25,9 @@ class agent {
  public:
   using words = std::vector<std::string>;
 
-  /// Starts it and waits until it says that it is ready. `more` are further words, of which the
-  /// last of a kind counts; `bind` may name the port that an earlier life had, and is waited for if
-  /// somebody has taken it meanwhile; `runner` is a command that runs the words after it, such as
-  /// /usr/bin/env with NAME=VALUE words.
+  /// Starts the agent and waits for its `ready` event. `more` are further arguments, of which later
+  /// ones win. If the port in `bind` is taken, this waits until it is free. `runner` is a command
+  /// prefix, such as /usr/bin/env NAME=VALUE.
   agent(const std::string& name, const words& seeds = {}, const words& more = {},
         const std::string& bind = any_port(), const words& runner = {});
 
@@ -45,8 +44,8 @@ class agent {
   std::string fingerprint() { return ask("fingerprint")["fingerprint"].text(); }
   std::size_t member_count() { return ask("members")["members"].size(); }
 
-  /// The name of each member it sees, and which life of that name.
-  std::map<std::string, double> lives();
+  /// The epoch of each member that the agent sees, by name.
+  std::map<std::string, double> epochs();
 
   std::string owner(const std::string& key) { return ask("owner " + key)["owner"].text(); }
 
@@ -56,10 +55,10 @@ class agent {
   /// The kinds of all events about a member so far, in order.
   words story_of(const std::string& member);
 
-  /// The same without doubts, which a busy machine may raise and which move nothing.
+  /// As story_of(), without suspicions, which a busy machine may cause and which move no key.
   words changes_of(const std::string& member);
 
-  /// The same for every member of whom anything was told.
+  /// changes_of() for every member that had an event.
   std::map<std::string, words> all_changes();
 
   /// How many events of that kind about that member there were so far.
@@ -67,7 +66,7 @@ class agent {
 
   std::size_t line_count() { return process_->lines().size(); }
 
-  /// Ends it without any goodbye.
+  /// Kills the agent with SIGKILL.
   void kill();
 
   int exit_code();
@@ -83,8 +82,8 @@ using agents = std::vector<std::unique_ptr<agent>>;
 /// `count` agents named n0, n1, ... that have joined through the first, all seeing all.
 agents form_cluster(std::size_t count, const agent::words& more = {});
 
-/// Waits until all of them see the same lives of `count` members and hold the same ring; throws if
-/// they don't. A ring doesn't tell lives of a name apart: who was restarted is in it all the time.
+/// Waits until all agents see the same instances of `count` members and have the same ring; throws
+/// otherwise. The fingerprint alone wouldn't show a restart.
 void await_agreement(const agents& all, std::size_t count);
 
 }  // namespace lifering_test

@@ -77,7 +77,7 @@ TEST_CASE("an agent that leaves is reported as left and never as failed", "[agen
   for (auto& each : all)
     each->wait_for_event("left", "n3");
   await_agreement(all, 3);
-  check_stories(all, "n3", {"joined", "left"});
+  check_stories(all, "n3", {"joined", "updated", "left"});
   check_nothing_else(all, {"n3"});
 }
 
@@ -93,10 +93,11 @@ TEST_CASE("a stopped process is reported as failed, and comes back when it goes 
   await_agreement(all, 4);
   CHECK(all[0]->fingerprint() == fingerprint);
   check_stories(all, "n1", {"joined", "failed", "joined"});
-  check_nothing_else(all, {"n1"});  // It accused nobody when it woke.
+  check_nothing_else(all, {"n1"});  // The agent suspected no peer when it woke.
 }
 
-TEST_CASE("a restart under the same name is another life, and moves no key in the end", "[agent]") {
+TEST_CASE("a restart under the same name is another instance, and moves no key in the end",
+          "[agent]") {
   auto all = form_cluster(3);
   const auto fingerprint = all[0]->fingerprint();
   const auto epoch = [&](const std::string& name) -> double {
@@ -111,7 +112,7 @@ TEST_CASE("a restart under the same name is another life, and moves no key in th
   all[2]->kill();
   const std::string bind = same_port ? all[2]->address() : any_port();
   all[2] = std::make_unique<agent>("n2", agent::words{all[0]->address()}, agent::words{}, bind);
-  // The others may hold the old life for a moment, and agree all the same.
+  // The others may hold the old instance for a moment, and agree all the same.
   CHECK(eventually([&] { return epoch("n2") > first; }));
   await_agreement(all, 3);
   CHECK(all[0]->fingerprint() == fingerprint);
@@ -140,7 +141,7 @@ TEST_CASE("metadata and weight are changed at run time and seen by all", "[agent
   CHECK(all[1]->ask("set-meta " + std::string(16385, 'x')).has("error"));
 }
 
-TEST_CASE("messages of each way are events of those whom they were for", "[agent]") {
+TEST_CASE("messages of each kind are events at their receivers", "[agent]") {
   auto all = form_cluster(3);
   const auto heard = [&](std::size_t by, const std::string& text) {
     const auto line = all[by]->own().wait_for_line(
@@ -363,7 +364,7 @@ std::vector<trap> all_traps() {
   return all;
 }
 
-/// How often an agent has said it, once it was `wanted` times or patience is at an end.
+/// How often the agent has logged the warning, once that is `wanted` times or the wait is over.
 std::size_t await_times(agent& of, const std::string& sentence, std::size_t wanted) {
   const auto end = process::clock::now() + agent_patience;
   for (;;) {
@@ -386,28 +387,45 @@ TEST_CASE("members that the placement can't tell apart are warned of, once each 
     one.wait_for_event("joined", other.name());
     auto words = placement;
     words.push_back("--log=error");
-    agent twin(second, {one.address()}, words);
+    agent duplicate(second, {one.address()}, words);
     CHECK(await_times(one, sentence, 1) == 1);
     CHECK(one.own().errors().find("lifering-agent: warning: ") != std::string::npos);
 
-    // Further rings say nothing that is known; one without the twin ends it.
+    // Later rings don't repeat the warning; a ring without the duplicate resets it.
     const auto since = one.line_count();
     CHECK(other.ask("set-weight 2")["ok"].boolean());
     one.wait_for_event("updated", other.name(), since);
-    CHECK(twin.ask("drain")["ok"].boolean());
-    one.wait_for_event("updated", twin.name(), since);
+    CHECK(duplicate.ask("drain")["ok"].boolean());
+    one.wait_for_event("updated", duplicate.name(), since);
     CHECK(await_times(one, sentence, 1) == 1);
-    CHECK(twin.ask("ready")["ok"].boolean());
+    CHECK(duplicate.ask("ready")["ok"].boolean());
     CHECK(await_times(one, sentence, 2) == 2);
-    CHECK(await_times(twin, sentence, 0) == 0);  // Its log has no warnings.
+    CHECK(await_times(duplicate, sentence, 0) == 0);  // Its log has no warnings.
   }
 }
 
 #if defined(LIFERING_COMPAT)
-TEST_CASE("who has left is not warned of the keys that nobody owns then", "[agent]") {
+TEST_CASE("an agent that has left is not warned of the keys that nobody owns then", "[agent]") {
   agent one("one", {}, {"--placement=redis_slots"});
   one.own().write("leave\n");
   CHECK(one.exit_code() == 0);
   CHECK(one.own().errors().empty());
 }
 #endif
+
+TEST_CASE("after SIGTERM an agent exits only when no ring has it any more", "[agent]") {
+  auto all = form_cluster(4);
+  const auto without = all[0]->fingerprint();
+  agent last("last", {all[0]->address()}, {"--no-serve-alone", "--named-service", "http=h:80"});
+  REQUIRE(eventually([&] {
+    return last.ask("standing")["standing"].text() == "joined" && last.member_count() == 5;
+  }));
+  CHECK(last.ask("agreed 60000")["lagging"].size() == 0);
+  CHECK(last.ask("agreement")["agreement"]["peers"][3]["fingerprint"].text() == last.fingerprint());
+  CHECK(all[3]->ask("members")["members"][0]["services"]["http"].text() == "h:80");
+  CHECK(all[3]->fingerprint() != without);
+  last.own().signal(SIGTERM);
+  CHECK(last.exit_code() == 0);
+  for (auto& each : all)
+    CHECK(each->fingerprint() == without);
+}

@@ -17,7 +17,7 @@ using lifering::errc;
 
 namespace {
 
-/// A seed that takes connections and never says a word: as silent as a packet filter, but at once.
+/// A seed that accepts connections and never answers.
 struct silent_seed {
   asio::io_context context;
   asio::ip::tcp::acceptor acceptor{context,

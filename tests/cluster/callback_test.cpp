@@ -73,6 +73,8 @@ void call_everything(cluster& member, std::error_code& waiting) {
   CHECK(error == errc::unknown_member);
   member.forget("nobody", error);
   CHECK(error == (waiting ? waiting : errc::unknown_member));
+  member.agreed(patience, error);
+  CHECK(error == waiting);
   member.join({}, error);
   CHECK((waiting ? error == waiting : (!error || error == errc::busy)));
   member.leave(error);
@@ -197,9 +199,9 @@ TEST_CASE("an object may be stopped inside its own handler", "[callback]") {
   SECTION("on its own threads") {
     cluster member(member_options("a"));
     std::promise<void> stopped;
-    member.on_event([&](const event&) {
+    member.on_event([&](const event& value) {
       member.stop();
-      stopped.set_value();
+      if (std::holds_alternative<lifering::standing_event>(value)) stopped.set_value();
     });
     member.start();
     REQUIRE(stopped.get_future().wait_for(patience) == std::future_status::ready);
@@ -290,7 +292,7 @@ TEST_CASE("a handler that is stuck holds up neither the membership nor the looku
       merged += change->merged;
       last_number = change->number;
     } else {
-      last_number = std::get<lifering::ring_event>(value).number;
+      last_number = std::visit([](const auto& other) { return other.number; }, value);
     }
   });
   first.start();

@@ -16,7 +16,7 @@ using namespace lifering_test;
 
 namespace {
 
-/// If not, says so in a line that skips the test.
+/// Whether libfaketime is installed. If not, prints the line that skips the test.
 bool can_set_clocks() {
   const bool can = std::filesystem::exists(FAKETIME_LIBRARY);
   if (!can) std::cout << "SKIPPED: libfaketime is not installed (apt-get install libfaketime)\n";
@@ -36,7 +36,7 @@ class settable_clock {
     REQUIRE(std::rename((file_ + ".new").c_str(), file_.c_str()) == 0);
   }
 
-  /// The words before a command that runs by it. `timers_too`: not the time of day alone jumps.
+  /// The command prefix that applies this clock. With `timers_too`, the monotonic clock jumps too.
   agent::words runner(bool timers_too = false) const {
     agent::words made{"/usr/bin/env", std::string("LD_PRELOAD=") + FAKETIME_LIBRARY,
                       "FAKETIME_TIMESTAMP_FILE=" + file_, "FAKETIME_NO_CACHE=1"};
@@ -93,7 +93,7 @@ TEST_CASE("a clock that is set back or forward for one changes nothing", "[clock
   check_stories(all, "n3", {"joined", "updated", "updated", "updated"});
 }
 
-TEST_CASE("a clock that jumps while members prove themselves keeps nobody out", "[clock]") {
+TEST_CASE("a clock that jumps during handshakes keeps nobody out", "[clock]") {
   if (!can_set_clocks()) return;
   const key_file keys;
   const auto sealed = keys.required();
@@ -104,7 +104,7 @@ TEST_CASE("a clock that jumps while members prove themselves keeps nobody out", 
   await_agreement(all, 3);
   const agent::words jumping{all[2]->address()};
   agent::words guests;
-  // Forward, as a virtual machine's may when it is moved; what timers run by never goes back.
+  // Only forward, as after the migration of a virtual machine: a monotonic clock never goes back.
   for (const std::string offset : {"+6", "+15", "+30", "+1h", "+3d"}) {
     INFO(offset);
     all.push_back(std::make_unique<agent>("late" + offset, jumping, sealed));

@@ -155,7 +155,8 @@ TEST_CASE("another cluster's members and another placement's are refused with th
   CHECK(foreign.members().size() == 1);
 }
 
-TEST_CASE("who leaves is reported as left, and may join again with the same object", "[cluster]") {
+TEST_CASE("a member that leaves is reported as left, and may join again with the same object",
+          "[cluster]") {
   event_memory seen;
   event_memory seen_by_goer;
   auto options = member_options("stays");
@@ -163,7 +164,9 @@ TEST_CASE("who leaves is reported as left, and may join again with the same obje
   cluster stays(options);
   seen.attach(stays);
   stays.start();
-  auto restarts = std::make_unique<cluster>(member_options("restarts"));
+  auto restart_options = options;
+  restart_options.name = "restarts";
+  auto restarts = std::make_unique<cluster>(restart_options);
   restarts->start();
   restarts->join(seeds_of(stays));
   options.name = "goes";
@@ -185,7 +188,7 @@ TEST_CASE("who leaves is reported as left, and may join again with the same obje
       restarts->leave();
       restarts.reset();
     } else {
-      restarts = std::make_unique<cluster>(member_options("restarts"));
+      restarts = std::make_unique<cluster>(restart_options);
       restarts->start();
       restarts->join(seeds_of(stays));
     }
@@ -284,63 +287,54 @@ TEST_CASE("a crashed member is reported as failed, and can be forgotten", "[clus
   CHECK(error == errc::unknown_member);
 }
 
-TEST_CASE("of two that run under one name the older is told and stops", "[cluster]") {
+TEST_CASE("a second process under one name is refused and told where the first is", "[cluster]") {
   cluster seed(member_options("seed"));
   seed.start();
-  event_memory seen;
-  cluster older(member_options("twin"));
-  seen.attach(older);
-  older.start();
-  older.join(seeds_of(seed));
-  cluster newer(member_options("twin"));
-  newer.start();
-  std::error_code error;
-  newer.join(seeds_of(seed), error);
-  CHECK(seen.has(event_kind::superseded, "twin"));
-  CHECK(eventually([&] {
-    older.leave(error, 10ms);
-    return error == errc::stopped;
-  }));
-  CHECK(eventually([&] {
-    const auto held = seed.find("twin");
-    return held && held->address == newer.local_address();
-  }));
+  cluster first(member_options("same"));
+  first.start();
+  first.join(seeds_of(seed));
+  cluster second(member_options("same"));
+  second.start();
+  const bool asks_the_first = GENERATE(false, true);
+  CAPTURE(asks_the_first);
+  try {
+    second.join(seeds_of(asks_the_first ? first : seed));
+    FAIL("the join succeeded");
+  } catch (const std::system_error& error) {
+    CHECK(error.code() == errc::name_in_use);
+    CHECK_THAT(error.what(), Catch::Matchers::ContainsSubstring(seeds_of(first).front()));
+  }
+  CHECK(first.agreed(patience).empty());
+  CHECK(seed.find("same").value().address == first.local_address());
 }
 
-TEST_CASE("an older life is told also where nobody but probes could tell", "[cluster]") {
-  // One other member, whose answers to a stranger's address are short, and no comparison of views.
-  const auto patient = [](const std::string& name) {
+TEST_CASE("an instance that was replaced while frozen learns it from probes, and owns nothing",
+          "[cluster]") {
+  const auto without_push_pull = [](const std::string& name) {
     auto options = member_options(name);
     options.protocol.push_pull_interval = 0ms;
     return options;
   };
-  cluster seed(patient("seed"));
+  cluster seed(without_push_pull("seed"));
   seed.start();
-  event_memory seen;
-  cluster older(patient("twin"));
-  seen.attach(older);
-  older.start();
-  older.join(seeds_of(seed));
-  cluster newer(patient("twin"));
+  freezable_member older(without_push_pull("same"), seed);
+  REQUIRE(seed.wait_for(2, patience));
+  older.freeze();
+  cluster newer(without_push_pull("same"));
   newer.start();
   newer.join(seeds_of(seed));
-  CHECK(seen.has(event_kind::superseded, "twin"));
-  CHECK(eventually([&] { return newer.wait_for(2, 0ms); }));
-}
-
-TEST_CASE("a life whose only seed is its own older life replaces it", "[cluster]") {
-  event_memory seen;
-  cluster older(member_options("twin"));
-  seen.attach(older);
-  older.start();
-  cluster newer(member_options("twin"));
-  newer.start();
-  std::error_code error;
-  newer.join(seeds_of(older), error);
-  CHECK(seen.has(event_kind::superseded, "twin"));
-  newer.set_metadata("still here", error);
-  CHECK_FALSE(error);
-  CHECK(newer.owns("key"));
+  older.thaw();
+  REQUIRE(older.events.has(event_kind::superseded, "same"));
+  CHECK(older.member.ring().find("same") == nullptr);
+  CHECK(eventually([&] {
+    std::error_code error;
+    older.member.set_metadata("late", error);
+    return error == errc::stopped;
+  }));
+  CHECK(eventually([&] {
+    const auto held = seed.find("same");
+    return held && held->address == newer.local_address();
+  }));
 }
 
 TEST_CASE("a leave ends when the hosts of all peers say that nobody is there", "[cluster]") {
@@ -359,14 +353,14 @@ TEST_CASE("stop ends a leave that waits in vain, from another thread", "[cluster
   first.start();
   auto work = asio::make_work_guard(context);
   std::thread runner([&] { context.run(); });
-  cluster second(member_options("b"));
+  cluster second(never_failing_options("b"));
   second.start();
   second.join(seeds_of(first));
   context.stop();  // From now on nobody reads at the other end, nor says that nobody is there.
   runner.join();
   std::error_code error;
   auto leaving = std::async(std::launch::async, [&] { second.leave(error, patience); });
-  CHECK(eventually([&] { return !second.owns("key") && !second.find("b"); }));
+  CHECK(eventually([&] { return second.ring().find("b") == nullptr; }));
   second.stop();
   leaving.get();
   CHECK(error == errc::canceled);
@@ -400,7 +394,7 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
     cluster member(options);
     member.on_event([](const lifering::event&) { throw std::runtime_error("on purpose"); });
     member.start();
-    CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 1; }));
+    CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 2; }));
     CHECK(eventually([&] { return lines > 1; }));
   }
   CHECK_FALSE(overlapped);

@@ -28,7 +28,7 @@ outcome run(std::vector<std::string> words) {
   return result;
 }
 
-/// The required words, and others after them.
+/// The required arguments, followed by further ones.
 std::vector<std::string> with(std::vector<std::string> more) {
   more.insert(more.begin(), {"--name", "a", "--bind", "127.0.0.1:0", "--cluster", "test"});
   return more;
@@ -242,7 +242,7 @@ TEST_CASE("on a full disk lines are lost, which is said once, and those after it
     words.push_back(word);
   process made(words);
   REQUIRE(eventually([&] { return last_line().starts_with("{\"event\":\"ring\""); }));
-  // A limit of the file stands for the disk's.
+  // A file size limit simulates a full disk.
   rlimit none{};
   ::prlimit(made.pid(), RLIMIT_FSIZE, nullptr, &none);
   const rlimit full{std::filesystem::file_size(file) + 10, none.rlim_max};

@@ -53,7 +53,7 @@ ring_event ring(std::uint64_t version, double moved) {
 
 /// A queue whose limit is reached, so that what follows is folded where it can be.
 event_queue full_queue() {
-  event_queue queue(4);
+  event_queue queue(4, 0);
   for (const auto* name : {"w", "x", "y", "z"})
     queue.push(joined(name));
   return queue;
@@ -70,7 +70,7 @@ std::vector<member_event> drain_members(event_queue& queue) {
 }  // namespace
 
 TEST_CASE("events come out in order with numbers from one", "[event_queue]") {
-  event_queue queue(16);
+  event_queue queue(16, 0);
   queue.push(joined("a"));
   queue.push(ring(1, 1.0));
   queue.push(suspected("a"));
@@ -84,7 +84,7 @@ TEST_CASE("events come out in order with numbers from one", "[event_queue]") {
 }
 
 TEST_CASE("below the limit nothing is folded", "[event_queue]") {
-  event_queue queue(16);
+  event_queue queue(16, 0);
   queue.push(joined("a"));
   queue.push(suspected("a"));
   queue.push(recovered("a"));
@@ -117,6 +117,7 @@ TEST_CASE("a full queue folds the events of one member into what differs", "[eve
     const auto all = drain_members(queue);
     CHECK(all.back().kind == event_kind::updated);
     CHECK(all.back().subject.state == member_state::alive);
+    CHECK_FALSE(all.back().restarted);
   }
   SECTION("failed and joined again are an update") {
     queue.push(failed("known"));
@@ -126,6 +127,7 @@ TEST_CASE("a full queue folds the events of one member into what differs", "[eve
     const auto all = drain_members(queue);
     CHECK(all.back().kind == event_kind::updated);
     CHECK(all.back().subject.epoch == 2);
+    CHECK(all.back().restarted);
   }
   SECTION("failed stays failed, whatever came before it") {
     queue.push(suspected("known"));
@@ -164,7 +166,7 @@ TEST_CASE("an application that is far behind ends with the right view", "[event_
   // alternate properly, and leave it with the true state.
   const auto seed = GENERATE(range(1, 21));
   lifering::base::rng random(static_cast<std::uint64_t>(seed));
-  event_queue queue(16);
+  event_queue queue(16, 0);
   std::map<std::string, member_state> truth;  // present members
   std::map<std::string, member_state> seen;
   std::uint64_t numbers = 0;
@@ -207,4 +209,37 @@ TEST_CASE("an application that is far behind ends with the right view", "[event_
   }
   CHECK(seen == truth);
   CHECK(queue.merged() > 0);
+}
+
+TEST_CASE("ring events stay a chain, and only their own limit merges them", "[event_queue]") {
+  const bool has_room = GENERATE(true, false);
+  lifering::hash_ring source;
+  source.add({"a"});
+  event_queue queue(1, has_room ? 1 << 20 : 5 * source.view().bytes());
+  for (int i = 0; i < 20; ++i) {
+    ring_event change;
+    change.before = source.snapshot();
+    i % 2 == 0 ? source.add({"b"}) : source.remove("b");
+    change.after = source.snapshot();
+    queue.push(change);
+  }
+  CHECK((has_room ? queue.size() == 20 : queue.size() <= 5));
+  std::uint64_t version = 1;
+  while (const auto value = queue.pop()) {
+    const auto& change = std::get<ring_event>(*value);
+    CHECK(change.before.version() == version);
+    version += 1 + change.merged;
+    CHECK(change.after.version() == version);
+  }
+  CHECK(version == 21);
+}
+
+TEST_CASE("a member whose standing keeps changing doesn't overfill the queue", "[event_queue]") {
+  auto queue = full_queue();
+  for (int i = 0; i < 100; ++i) {
+    for (const auto kind : {event_kind::isolated, event_kind::evicted})
+      queue.push({kind, {}, {}, make("me", member_state::alive)});
+    queue.push(lifering::standing_event{});
+  }
+  CHECK(queue.size() == 4 + 3);
 }

@@ -15,7 +15,7 @@ constexpr std::chrono::seconds patience{60};
 
 /// Ports from which the system gives none away by itself, apart for each run of the tests.
 std::string next_address() {
-  static int next = 20000 + static_cast<int>(getpid() % 1000) * 10;
+  static int next = 20000 + static_cast<int>(getpid() % 300) * 40;
   return "127.0.0.1:" + std::to_string(next++);
 }
 
@@ -97,6 +97,26 @@ TEST_CASE("an example that starts before its seed serves alone and finds it late
   process late({HELLO_CLUSTER, "late", seed});
   CHECK(early.wait_for_line([](const std::string& line) { return line == "late joined"; }, patience)
             .has_value());
+}
+
+TEST_CASE("shard_cache returns no value that was overwritten at another instance", "[examples]") {
+  const auto seed = next_address();
+  const auto at_a = next_address();
+  const auto at_b = next_address();
+  const auto a = start({SHARD_CACHE, "a", seed, at_a});
+  const words keys{"k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7"};
+  for (const auto& key : keys)
+    REQUIRE(request(at_a, "PUT " + key + " old") == "a stored");
+  const auto b = start({SHARD_CACHE, "b", "127.0.0.1:0", at_b, seed});
+  words moved;
+  for (const auto& key : keys) {
+    if (request(at_b, "PUT " + key + " new") == "b stored") moved.push_back(key);
+  }
+  REQUIRE_FALSE(moved.empty());
+  b->close_input();
+  REQUIRE(b->wait(patience) == 0);
+  for (const auto& key : moved)
+    CHECK(request(at_a, "GET " + key) == "a has nothing");
 }
 
 TEST_CASE("shard_cache keeps a value at its key's owner and finds it from everywhere",

@@ -7,6 +7,7 @@
 #include <lifering/lifering.hpp>
 #include <mutex>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "support/eventually.hpp"
@@ -24,6 +25,14 @@ inline lifering::options member_options(std::string name) {
   options.cluster = "test";
   options.bind = "127.0.0.1:0";
   options.level = lifering::log_level::off;
+  return options;
+}
+
+/// Options of a member that suspects a silent peer for longer than any test waits.
+inline lifering::options never_failing_options(std::string name) {
+  auto options = member_options(std::move(name));
+  options.protocol.suspicion_multiplier = 100;
+  options.protocol.tolerated_outage = 1min;
   return options;
 }
 
@@ -60,15 +69,56 @@ class event_memory {
     return all_;
   }
 
+  /// The events of one type so far.
+  template <class Event>
+  std::vector<Event> all_of() {
+    std::vector<Event> found;
+    for (const auto& each : all()) {
+      if (const auto* event = std::get_if<Event>(&each)) found.push_back(*event);
+    }
+    return found;
+  }
+
  private:
   std::mutex mutex_;
   std::condition_variable changed_;
   std::vector<lifering::event> all_;
 };
 
-inline std::uint64_t stat(const lifering::cluster& of, std::string_view name) {
+/// A member that has joined a seed, and can be frozen as by SIGSTOP: its port stays open.
+struct freezable_member {
+  freezable_member(lifering::options options, const lifering::cluster& seed)
+      : member(context, std::move(options)) {
+    events.attach(member);
+    member.start();
+    thaw();
+    std::error_code ignored;  // The test's first check fails instead.
+    member.join(seeds_of(seed), ignored);
+  }
+  ~freezable_member() { freeze(); }
+
+  void freeze() {
+    context.stop();
+    if (thread.joinable()) thread.join();
+  }
+  void thaw() {
+    context.restart();
+    thread = std::thread([this] {
+      const auto work = asio::make_work_guard(context);
+      context.run();
+    });
+  }
+
+  event_memory events;
+  asio::io_context context;
+  lifering::cluster member;
+  std::thread thread;
+};
+
+inline std::uint64_t stat(const lifering::cluster& of, std::string_view name,
+                          std::string_view reason = {}) {
   for (const auto& row : of.stats()) {
-    if (row.name == name) return row.value;
+    if (row.name == name && row.reason == reason) return row.value;
   }
   throw std::logic_error("no metric " + std::string(name));
 }

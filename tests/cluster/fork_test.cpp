@@ -16,8 +16,7 @@ using lifering::errc;
 
 namespace {
 
-/// What the rule comes to in a child, which is killed if it hangs. No test macros in `rule`: the
-/// parent alone reports.
+/// Evaluates `rule` in a forked child, which is killed if it hangs. `rule` must use no test macros.
 template <class Rule>
 bool holds_in_child(const Rule& rule) {
   const pid_t child = fork();

@@ -1,4 +1,4 @@
-// When the application's word about its health counts: times pinned from both sides.
+// When health reports take effect, with each time checked from both sides.
 #include "cluster/health.hpp"
 
 #include "support/catch.hpp"
@@ -20,29 +20,29 @@ health_rule made() {
 
 }  // namespace
 
-TEST_CASE("who says nothing is well", "[health]") {
+TEST_CASE("an application without reports is healthy", "[health]") {
   auto rule = made();
-  CHECK_FALSE(rule.sick());
+  CHECK_FALSE(rule.unhealthy());
   CHECK(rule.next_deadline() == lifering::base::never);
   CHECK_FALSE(rule.advance(start + 24h));
   rule.report(true, start);
   CHECK(rule.next_deadline() == lifering::base::never);
 }
 
-TEST_CASE("bad words make sick after their time, however many there are", "[health]") {
+TEST_CASE("bad reports take effect after their delay, however many there are", "[health]") {
   auto rule = made();
   rule.report(false, start);
   rule.report(false, start + 1s);
   rule.report(false, start + 2s);
   CHECK(rule.next_deadline() == start + 3s);
   CHECK_FALSE(rule.advance(start + 3s - 1ms));
-  CHECK_FALSE(rule.sick());
+  CHECK_FALSE(rule.unhealthy());
   CHECK(rule.advance(start + 3s));
-  CHECK(rule.sick());
+  CHECK(rule.unhealthy());
   CHECK(rule.next_deadline() == lifering::base::never);
 }
 
-TEST_CASE("a good word between starts the time anew, in both directions", "[health]") {
+TEST_CASE("a contrary report restarts the delay, in both directions", "[health]") {
   auto rule = made();
   rule.report(false, start);
   rule.report(true, start + 2s);
@@ -56,14 +56,14 @@ TEST_CASE("a good word between starts the time anew, in both directions", "[heal
   CHECK(rule.next_deadline() == lifering::base::never);
   rule.report(true, start + 16s);
   CHECK_FALSE(rule.advance(start + 26s - 1ms));
-  CHECK(rule.sick());
+  CHECK(rule.unhealthy());
   CHECK(rule.advance(start + 26s));
-  CHECK_FALSE(rule.sick());
+  CHECK_FALSE(rule.unhealthy());
 }
 
 TEST_CASE("a check that flaps each few seconds changes nothing, or one thing once", "[health]") {
-  // Bad for half of each period. Shorter than bad_for: always well. Longer: sick, and so it stays,
-  // since it is never good for good_for.
+  // Bad for half of each period. Shorter than bad_for: always well. Longer: unhealthy, and so it
+  // stays, since it is never good for good_for.
   const auto changes_of = [](lifering::base::duration half) {
     auto rule = made();
     std::size_t changes = 0;
@@ -73,25 +73,25 @@ TEST_CASE("a check that flaps each few seconds changes nothing, or one thing onc
       changes += rule.advance(now);
       rule.report(good, now);
     }
-    CHECK(rule.sick() == (changes == 1));
+    CHECK(rule.unhealthy() == (changes == 1));
     return changes;
   };
   CHECK(changes_of(1s) == 0);
   CHECK(changes_of(2500ms) == 0);
   CHECK(changes_of(4s) == 1);
   CHECK(changes_of(9500ms) == 1);
-  CHECK(changes_of(15s) > 2);  // such a check tells of two different things, and is believed
+  CHECK(changes_of(15s) > 2);  // Each state lasts long enough to count.
 }
 
-TEST_CASE("times of zero make each word count at once", "[health]") {
+TEST_CASE("times of zero make each report count at once", "[health]") {
   lifering::health_options options;
   options.bad_for = 0ms;
   options.good_for = 0ms;
   health_rule rule(options);
   rule.report(false, start);
   CHECK(rule.advance(start));
-  CHECK(rule.sick());
+  CHECK(rule.unhealthy());
   rule.report(true, start);
   CHECK(rule.advance(start));
-  CHECK_FALSE(rule.sick());
+  CHECK_FALSE(rule.unhealthy());
 }

@@ -22,7 +22,7 @@ namespace {
 // Three hundred take two to five seconds, by the machine.
 constexpr std::size_t count = 300;
 constexpr std::chrono::duration<double> bound = 15s;
-// What else the machine does may spoil one of them; what is broken spoils all.
+// Load on the machine may spoil one attempt, but a defect spoils all.
 constexpr int tries = 3;
 
 std::shared_ptr<lifering::keyring> one_key() {
@@ -34,7 +34,7 @@ std::shared_ptr<lifering::keyring> one_key() {
   return keys;
 }
 
-/// Members on a thread, and what they were told, counted.
+/// Members on one thread, with counts of their events.
 class crowd {
  public:
   explicit crowd(const std::shared_ptr<lifering::keyring>& keys) {
@@ -45,6 +45,7 @@ class crowd {
       options.bind = "127.0.0.1:0";
       options.level = lifering::log_level::off;
       options.limits.streams_per_source = options.limits.streams;  // All come from one address.
+      options.previous_owner_time = 0ms;  // Hundreds of members would hold a gigabyte of old rings.
       options.keys = keys;
       members_.push_back(std::make_unique<lifering::cluster>(context_, options));
       members_.back()->on_event([this](const lifering::event& event) {
@@ -78,7 +79,7 @@ class crowd {
   void note(lifering::event_kind kind) {
     using lifering::event_kind;
     if (kind == event_kind::joined) ++joined_;
-    // Doubts, which a busy machine may raise, move nothing.
+    // Suspicions, which a busy machine may cause, move no key.
     if (kind == event_kind::failed || kind == event_kind::left || kind == event_kind::updated)
       ++others_;
   }

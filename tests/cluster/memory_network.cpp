@@ -25,7 +25,7 @@ class pipe {
     settle([&] { is_ended_ = true; });
   }
 
-  /// The one who reads is gone, or the one who writes without an end.
+  /// The reader is gone, or the writer closed without an orderly end.
   void cut_off() {
     settle([&] { is_cut_off_ = !is_ended_ || is_cut_off_; });
   }

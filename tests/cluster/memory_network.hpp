@@ -12,7 +12,7 @@
 
 namespace lifering_test {
 
-/// Carries at once, on the thread of who sends. Safe from any thread.
+/// Delivers at once, on the sender's thread. Thread-safe.
 class memory_network : public std::enable_shared_from_this<memory_network> {
  public:
   /// For a member at `at`.
@@ -27,17 +27,17 @@ class memory_network : public std::enable_shared_from_this<memory_network> {
   struct stream {
     lifering::endpoint from;
     lifering::endpoint to;
-    std::vector<std::uint8_t> bytes;  ///< Of the one who opened it.
+    std::vector<std::uint8_t> bytes;  ///< Sent by the side that opened the stream.
     std::vector<std::uint8_t> answer;
   };
   std::vector<datagram> datagrams();
   std::vector<stream> streams();
 
-  /// What goes to or from there is lost without a word: datagrams, and streams that are opened.
+  /// Silently drops all datagrams and new streams to or from that address.
   void cut(const lifering::endpoint& at);
 
-  /// Set before members start: takes what they send, which then arrives only as far as inject() is
-  /// called for it. From several threads at once.
+  /// If set before members start, receives every datagram instead of its addressee, and may pass it
+  /// on with inject(). Called from several threads at once.
   std::function<void(const datagram&)> divert;
 
   /// Puts a datagram on the network as if `from` had sent it.

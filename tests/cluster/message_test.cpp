@@ -64,7 +64,7 @@ struct company {
 
 }  // namespace
 
-TEST_CASE("each way brings the bytes, the sender's name and the way", "[message]") {
+TEST_CASE("each kind of message brings its bytes, sender and kind", "[message]") {
   company of(3);
   const std::string bytes("\0\xff\n\"", 4);
   of.all[1]->send("n0", bytes);
@@ -104,7 +104,7 @@ TEST_CASE("many broadcasts arrive once each, in the order of each sender", "[mes
   }
 }
 
-TEST_CASE("a message of each way's limit arrives, and one byte more is refused in words",
+TEST_CASE("a message of each kind's limit arrives, and one byte more is refused in words",
           "[message]") {
   company of(2);
   auto& sender = *of.all[1];
@@ -205,7 +205,7 @@ TEST_CASE("a reliable message may be given up", "[message]") {
   signal.emit(asio::cancellation_type::terminal);
   own.run();
   REQUIRE(result.has_value());
-  // Nobody takes messages at the other end: had the refusal been faster, that were the answer.
+  // The receiver has no listener, so its refusal may come before the cancellation.
   CHECK((*result == errc::canceled || *result == errc::busy));
 }
 

@@ -7,17 +7,17 @@
 #include <set>
 #include <sstream>
 
-#include "cluster/numbers.hpp"
+#include "cluster/measurements.hpp"
 #include "support/catch.hpp"
 
 using lifering::metric;
 using lifering::to_prometheus;
-using lifering::cluster_detail::numbers;
+using lifering::cluster_detail::measurements;
 using lifering::cluster_detail::to_metrics;
 
 TEST_CASE("every metric has a name of its own and a sentence", "[metrics]") {
   std::set<std::pair<std::string_view, std::string_view>> seen;
-  for (const auto& row : to_metrics(numbers{})) {
+  for (const auto& row : to_metrics(measurements{}, lifering::ring_snapshot(), {})) {
     INFO(row.name << ' ' << row.reason);
     CHECK(seen.insert({row.name, row.reason}).second);
     CHECK(row.name.find_first_not_of("abcdefghijklmnopqrstuvwxyz_") == std::string_view::npos);
@@ -27,7 +27,7 @@ TEST_CASE("every metric has a name of its own and a sentence", "[metrics]") {
 
 TEST_CASE("no counter of the floors below is left out", "[metrics]") {
   // Each counter gets another value, by its place in its struct, and each value must come out.
-  numbers all;
+  measurements all;
   std::uint64_t next = 1'000;
   const auto fill = [&next](auto& counters) {
     using counters_type = std::remove_reference_t<decltype(counters)>;
@@ -37,12 +37,12 @@ TEST_CASE("no counter of the floors below is left out", "[metrics]") {
       value = next++;
     counters = std::bit_cast<counters_type>(values);
   };
-  fill(all.machine);
-  fill(all.machine_now);
+  fill(all.protocol);
+  fill(all.protocol_gauges);
   fill(all.transport);
-  fill(all.transport_now);
+  fill(all.transport_gauges);
   std::set<std::uint64_t> shown;
-  for (const auto& row : to_metrics(all))
+  for (const auto& row : to_metrics(all, lifering::ring_snapshot(), {}))
     shown.insert(row.value);
   for (std::uint64_t value = 1'000; value < next; ++value) {
     INFO("counter number " << value - 1'000);
@@ -93,12 +93,12 @@ std::map<std::string, family> scrape(const std::string& text) {
 }  // namespace
 
 TEST_CASE("a scraper understands every line, name, type and unit", "[metrics]") {
-  numbers some;
-  some.machine_now.round_trip = 1'500;
-  some.machine.round_trip_microseconds = 12'000'007;
-  some.machine_now.queued_failures = 4;
+  measurements some;
+  some.protocol_gauges.round_trip = 1'500;
+  some.protocol.round_trip_microseconds = 12'000'007;
+  some.protocol_gauges.queued_failures = 4;
   some.view_digest = ~std::uint64_t{0};
-  const auto rows = to_metrics(some);
+  const auto rows = to_metrics(some, lifering::ring_snapshot(), {});
   const auto all = scrape(to_prometheus(rows, "cluster=\"a\\\\b\\\"c\\n\",zone=\"\""));
   std::size_t values = 0;
   for (const auto& [name, each] : all) {

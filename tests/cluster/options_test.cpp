@@ -136,7 +136,7 @@ TEST_CASE("addresses are checked", "[options]") {
   }
 }
 
-TEST_CASE("what bounds messages, rings and patience is checked", "[options]") {
+TEST_CASE("message, ring and health options are checked", "[options]") {
   check({
       {"hardly any room", [](options& o) { o.limits.message_queue = 65535; }, errc::invalid_option,
        "limits.message_queue is 65535"},
@@ -155,8 +155,7 @@ TEST_CASE("what bounds messages, rings and patience is checked", "[options]") {
   });
 }
 
-TEST_CASE("the protocol's clockwork is checked, each value and against its neighbours",
-          "[options]") {
+TEST_CASE("the protocol's timing is checked, each value and against its neighbours", "[options]") {
   check({
       {"no probe interval", [](options& o) { o.protocol.probe_interval = 0ms; },
        errc::invalid_option, "probe_interval is 0 ms"},
@@ -167,6 +166,8 @@ TEST_CASE("the protocol's clockwork is checked, each value and against its neigh
        errc::invalid_option, "below protocol.probe_interval"},
       {"timeout above the interval", [](options& o) { o.protocol.probe_timeout = 2s; },
        errc::invalid_option, "2000 ms"},
+      {"negative outage", [](options& o) { o.protocol.tolerated_outage = -1ms; },
+       errc::invalid_option, "tolerated_outage is -1 ms"},
       {"many helpers", [](options& o) { o.protocol.indirect_probes = 17; }, errc::invalid_option,
        "0 to 16"},
       {"no suspicion", [](options& o) { o.protocol.suspicion_multiplier = 0; },
@@ -215,7 +216,7 @@ TEST_CASE("limits are checked", "[options]") {
   });
 }
 
-TEST_CASE("a member whose news doesn't fit into a datagram is refused", "[options]") {
+TEST_CASE("a member whose record doesn't fit into a datagram is refused", "[options]") {
   auto given = valid();
   given.limits.datagram = 600;
   given.name = std::string(150, 'n');

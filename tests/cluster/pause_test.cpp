@@ -8,7 +8,7 @@
 
 using namespace lifering_test;
 
-TEST_CASE("one that slept for 20 s is failed and comes back, and nobody else is ever blamed",
+TEST_CASE("a member that slept for 20 s is failed and comes back, and nobody else is ever blamed",
           "[pause][long]") {
   auto all = form_cluster(4, {"--profile", "lan"});
   const auto fingerprint = all[0]->fingerprint();
@@ -18,14 +18,14 @@ TEST_CASE("one that slept for 20 s is failed and comes back, and nobody else is 
   sleeper.own().signal(SIGCONT);
   await_agreement(all, 4);
   CHECK(all[0]->fingerprint() == fingerprint);
-  let_pass(std::chrono::seconds(3));  // What it believed while it woke would show by now.
+  let_pass(std::chrono::seconds(3));  // Any false accusation by the woken member would show by now.
   await_agreement(all, 4);
   check_stories(all, "n1", {"joined", "failed", "joined"});
   check_nothing_else(all, {"n1"});
   CHECK(sleeper.changes_of("n1") == agent::words{});
 }
 
-TEST_CASE("one that is replaced while it sleeps finds that out when it wakes, and stops",
+TEST_CASE("a member that is replaced while it sleeps finds that out when it wakes, and stops",
           "[pause][long]") {
   auto all = form_cluster(3);
   auto sleeper = std::move(all[2]);

@@ -50,7 +50,7 @@ std::vector<endpoint> some_peers(int count) {
 
 TEST_CASE("the next run reads the peers that the last one has kept", "[peers_file]") {
   const kept_peers at;
-  at.open().keep(some_peers(3));  // Whoever destroys it waits until it is written.
+  at.open().save(some_peers(3));  // The destructor waits for the write.
   CHECK(at.read() == some_peers(3));
   CHECK(at.log.says("3 addresses of peers"));
   CHECK(at.read("stock").empty());
@@ -61,16 +61,16 @@ TEST_CASE("peers are written in every second call at most, and never none", "[pe
   const kept_peers at;
   {
     auto file = at.open();
-    file.keep(some_peers(1));
+    file.save(some_peers(1));
     REQUIRE(eventually([&] { return at.text().ends_with("end\n"); }));
-    file.keep(some_peers(2));
-    file.keep({});
+    file.save(some_peers(2));
+    file.save({});
   }
   CHECK(at.read() == some_peers(1));
   {
     auto file = at.open();
-    file.keep({});
-    file.keep(some_peers(2));
+    file.save({});
+    file.save(some_peers(2));
   }
   CHECK(at.read() == some_peers(2));
 }
@@ -79,9 +79,9 @@ TEST_CASE("a file of peers that is missing or torn does no harm", "[peers_file]"
   const kept_peers at;
   CHECK(at.read().empty());
   CHECK(at.log.says("no peers yet: No such file"));
-  at.open().keep(some_peers(3));
-  std::filesystem::resize_file(at.path, at.text().size() - 12);
-  CHECK(at.read().size() <= 3);
+  at.open().save(some_peers(3));
+  std::filesystem::resize_file(at.path, at.text().size() - 6);
+  CHECK(at.read() == some_peers(2));  // The third address has lost a digit of its port.
   CHECK(at.log.says("its end is missing"));
   std::ofstream(at.path) << std::string(100000, '\xff');
   CHECK(at.read().empty());
@@ -92,11 +92,11 @@ TEST_CASE("a file of peers that can't be written is said once", "[peers_file]") 
   std::filesystem::remove(at.folder);
   auto file = at.open();
   REQUIRE(eventually([&] {
-    file.keep(some_peers(1));
+    file.save(some_peers(1));
     return at.log.says("Can't keep the addresses of peers");
   }));
   for (int i = 0; i < 100; ++i)
-    file.keep(some_peers(1));
+    file.save(some_peers(1));
   CHECK(at.log.lines().size() == 1);
 }
 

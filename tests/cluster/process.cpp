@@ -48,7 +48,7 @@ void close_end(int& end) {
 }  // namespace
 
 process::process(const std::vector<std::string>& words) {
-  ::signal(SIGPIPE, SIG_IGN);  // A child that is gone is no reason to go.
+  ::signal(SIGPIPE, SIG_IGN);  // Writing to a dead child must not kill the test.
   auto in = make_pipe();
   auto out = make_pipe();
   auto err = make_pipe();

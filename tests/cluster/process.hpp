@@ -33,11 +33,11 @@ class process {
   /// What stdout has given so far, line by line, without ends. Reads what there is.
   const std::vector<std::string>& lines();
 
-  /// The same, and forgets them: for who runs for long.
+  /// As lines(), but removes them, so that long runs stay bounded.
   std::vector<std::string> take_lines();
 
-  /// Waits until a line pleases, counted from line `from`; nothing when the time is up or the
-  /// process closed its output.
+  /// Waits for a matching line, starting at line `from`. Returns nothing on timeout or end of
+  /// output.
   std::optional<std::string> wait_for_line(const std::function<bool(const std::string&)>& pleases,
                                            std::chrono::milliseconds patience,
                                            std::size_t from = 0);

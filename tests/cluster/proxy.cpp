@@ -202,7 +202,7 @@ void tell(const proxy_story& story) {
     answered.insert(request(port, key));
   CHECK(answered.size() == 5);
 
-  // A name that is no address, but something to a reader of configurations, never gets there.
+  // A member name that would inject configuration is never written to the file.
   const std::string before = contents(servers);
   agent stranger("127.0.0.1:1 down; include /etc/passwd", {all[0]->member().address()},
                  {"--placement", story.placement});

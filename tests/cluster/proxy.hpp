@@ -29,7 +29,7 @@ class instance {
   const std::string& name() const { return name_; }
   agent& member() { return *agent_; }
 
-  /// Ends both without any goodbye.
+  /// Stops the server and kills the agent.
   void kill();
 
  private:

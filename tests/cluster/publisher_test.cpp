@@ -23,8 +23,8 @@ namespace detail = lifering::cluster_detail;
 
 namespace {
 
-lifering::swim::record_ptr make(const std::string& name, member_state state,
-                                const std::string& metadata = "") {
+lifering::swim::record_ptr record_of(const std::string& name, member_state state,
+                                     const std::string& metadata = "") {
   lifering::swim::record_fields result;
   result.name = name;
   result.state = state;
@@ -32,20 +32,10 @@ lifering::swim::record_ptr make(const std::string& name, member_state state,
   return lifering::swim::make_record(result);
 }
 
-class remembered_operation final : public detail::operation {
- public:
-  explicit remembered_operation(std::function<void()> told) : told_(std::move(told)) {}
-  void complete(std::error_code, std::size_t, const std::string&) override { told_(); }
-  void on_cancel(std::function<void()>) override {}
-
- private:
-  std::function<void()> told_;
-};
-
 /// A publisher whose strand and whose callbacks run on this thread, step by step.
 struct publishing {
   explicit publishing(placement_options placement) {
-    events->set_handler([this](const event& value) {
+    events->on_event([this](const event& value) {
       if (const auto* change = std::get_if<member_event>(&value)) {
         // The promise: the ring that includes the change is already published.
         const bool in_ring = published->ring().find(change->subject.name) != nullptr;
@@ -56,24 +46,26 @@ struct publishing {
         story.push_back("ring of " + std::to_string(std::get<ring_event>(value).members));
       }
     });
-    published = std::make_shared<detail::publisher>(placement);
+    lifering::options options;
+    options.placement = std::move(placement);
+    published = std::make_shared<detail::publisher>(options);
     published->bind(
-        strand, events, [this](std::uint64_t fingerprint) { last_fingerprint = fingerprint; },
-        {300ms, [this] { return now; },
-         [this](lifering::base::time_point when, std::function<void()> call) {
-           CHECK_FALSE(due);
-           due_at = when;
-           due = std::move(call);
-         }},
-        lifering::base::logger([this](lifering::log_level, std::string_view) { ++warnings; },
-                               lifering::log_level::warning));
+        {strand, events,
+         lifering::base::logger([this](lifering::log_level, std::string_view) { ++warnings; },
+                                lifering::log_level::warning),
+         [this] {
+           const std::lock_guard lock(clock_mutex);
+           return now;
+         },
+         [this](lifering::base::time_point when) { due_at = when; },
+         [this](const lifering::ring_table& ring) { last_fingerprint = ring.fingerprint(); }});
   }
 
-  /// A batch in which these members come.
-  detail::batch coming(const std::vector<std::string>& names) {
+  /// A batch in which these members join.
+  detail::batch joining(const std::vector<std::string>& names) {
     detail::batch next;
     for (const auto& name : names) {
-      const auto subject = make(name, member_state::alive);
+      const auto subject = record_of(name, member_state::alive);
       roster.apply(subject);
       next.changes.push_back({event_kind::joined, {}, {}, subject});
     }
@@ -90,17 +82,21 @@ struct publishing {
     return made;
   }
 
-  /// Lets time pass up to there, and what waits for it happen.
+  /// Advances the clock, and wakes the publisher if it asked for that.
   void at(lifering::base::time_point then) {
-    now = then;
-    if (due && due_at <= now) std::exchange(due, nullptr)();
+    {
+      const std::lock_guard lock(clock_mutex);
+      now = then;
+    }
+    if (now < due_at) return;
+    due_at = lifering::base::never;
+    published->advance();
   }
 
   /// Closes, and runs until that is done.
   void close() {
-    bool closed = false;
-    published->close([&] { closed = true; });
-    run_until([&] { return closed; });
+    published->close();
+    run();
   }
 
   void run() {
@@ -120,7 +116,7 @@ struct publishing {
   asio::strand<asio::any_io_executor> strand{
       asio::make_strand(asio::any_io_executor(context.get_executor()))};
   std::shared_ptr<detail::dispatcher> events = std::make_shared<detail::dispatcher>(
-      context.get_executor(), detail::dispatcher::limits{1000, 1 << 20}, [](const std::string&) {});
+      context.get_executor(), lifering::limit_options{}, [](const std::string&) {});
   std::shared_ptr<detail::publisher> published;
   detail::roster roster;
   std::vector<std::string> story;
@@ -129,8 +125,8 @@ struct publishing {
 
   // The clock, and what waits for it.
   lifering::base::time_point now{1h};
-  lifering::base::time_point due_at{};
-  std::function<void()> due;
+  lifering::base::time_point due_at = lifering::base::never;
+  std::mutex clock_mutex;  ///< The builder's thread reads the clock too.
 };
 
 }  // namespace
@@ -138,10 +134,10 @@ struct publishing {
 TEST_CASE("member events of a batch come first, its ring next, completions after the view is set",
           "[publisher]") {
   publishing on(placement_options::classic());
-  auto next = on.coming({"a", "b"});
+  auto next = on.joining({"a", "b"});
   bool seen = false;
-  next.completions.push_back({std::make_unique<remembered_operation>(
-      [&] { seen = on.published->members().size() == 2 && on.published->ring().size() == 2; })});
+  next.when_published.push_back(
+      [&] { seen = on.published->members().size() == 2 && on.published->ring().size() == 2; });
   on.published->submit(std::move(next));
   CHECK(seen);
   on.run();
@@ -151,9 +147,9 @@ TEST_CASE("member events of a batch come first, its ring next, completions after
 
 TEST_CASE("a batch that moves no key publishes no ring", "[publisher]") {
   publishing on(placement_options::classic());
-  on.published->submit(on.coming({"a"}));
+  on.published->submit(on.joining({"a"}));
   const auto version = on.published->ring().version();
-  const auto changed = make("a", member_state::alive, "new");
+  const auto changed = record_of("a", member_state::alive, "new");
   detail::batch next;
   const auto before = on.roster.apply(changed);
   next.changes.push_back({event_kind::updated, {}, before, changed});
@@ -172,8 +168,8 @@ TEST_CASE("a long build leaves the strand, and what comes meanwhile is one publi
   publishing on(placement);
   int completed = 0;
   const auto batch_of = [&](const std::vector<std::string>& names) {
-    auto next = on.coming(names);
-    next.completions.push_back({std::make_unique<remembered_operation>([&] { ++completed; })});
+    auto next = on.joining(names);
+    next.when_published.push_back([&] { ++completed; });
     return next;
   };
   on.published->submit(batch_of({"a", "b"}));
@@ -197,11 +193,10 @@ TEST_CASE("members on one loop build in turns, and what comes before a turn goes
   placement.segments = 20;
   publishing on(placement);
   auto other_build = on.begin_other_build();
-  on.published->submit(on.coming({"a", "b"}));
-  on.published->submit(on.coming({"c"}));
-  auto next = on.coming({"d"});
-  next.completions.push_back(
-      {std::make_unique<remembered_operation>([&] { on.story.push_back("completed"); })});
+  on.published->submit(on.joining({"a", "b"}));
+  on.published->submit(on.joining({"c"}));
+  auto next = on.joining({"d"});
+  next.when_published.push_back([&] { on.story.push_back("completed"); });
   on.published->submit(std::move(next));
   CHECK(on.published->ring().size() == 0);
   other_build.set_value();
@@ -225,14 +220,14 @@ TEST_CASE("where the system has no thread to give, a ring is built on the loop",
   REQUIRE(pthread_getattr_default_np(&huge) == 0);
   REQUIRE(pthread_attr_setstacksize(&huge, std::size_t{1} << 46) == 0);
   REQUIRE(pthread_setattr_default_np(&huge) == 0);
-  on.published->submit(on.coming({"a", "b"}));
+  on.published->submit(on.joining({"a", "b"}));
   REQUIRE(pthread_setattr_default_np(&usual) == 0);
   CHECK(on.published->ring().size() == 2);
   CHECK(on.published->count().long_builds == 0);
   CHECK(on.warnings == 1);
   // As soon as there is one, it serves.
   on.at(on.now + 1h);
-  on.published->submit(on.coming({"c", "d"}));
+  on.published->submit(on.joining({"c", "d"}));
   on.run_until([&] { return on.published->ring().size() == 4; });
   CHECK(on.published->count().long_builds == 1);
   on.close();
@@ -243,12 +238,12 @@ TEST_CASE("the first change of a quiet ring is published at once, later ones gat
           "[publisher]") {
   publishing on(placement_options::classic());
   const auto begin = on.now;
-  on.published->submit(on.coming({"a"}));
+  on.published->submit(on.joining({"a"}));
   CHECK(on.published->ring().size() == 1);
   on.now = begin + 1ms;
-  on.published->submit(on.coming({"b"}));
+  on.published->submit(on.joining({"b"}));
   on.now = begin + 200ms;
-  on.published->submit(on.coming({"c", "d"}));
+  on.published->submit(on.joining({"c", "d"}));
   on.at(begin + 299ms);
   CHECK(on.published->ring().size() == 1);
   CHECK(on.published->members().size() == 1);
@@ -258,13 +253,13 @@ TEST_CASE("the first change of a quiet ring is published at once, later ones gat
   CHECK(on.published->ring().version() == 2);
   // The next one follows that ring, not the first.
   on.now = begin + 599ms;
-  on.published->submit(on.coming({"e"}));
+  on.published->submit(on.joining({"e"}));
   CHECK(on.published->ring().size() == 4);
   on.at(begin + 600ms);
   CHECK(on.published->ring().size() == 5);
   // And after a quiet time it is at once again.
   on.now = begin + 900ms;
-  on.published->submit(on.coming({"f"}));
+  on.published->submit(on.joining({"f"}));
   CHECK(on.published->ring().size() == 6);
   on.run();
   CHECK(on.story == std::vector<std::string>{"joined a", "ring of 1", "joined b", "joined c",
@@ -281,8 +276,8 @@ TEST_CASE("after a long build a ring waits while changes go on, for ten builds a
   auto placement = placement_options::slots();
   placement.segments = 20;
   publishing on(placement);
-  on.published->submit(on.coming({"a", "b"}));
-  on.now += build;
+  on.published->submit(on.joining({"a", "b"}));
+  on.at(on.now + build);
   on.run_until([&] { return on.last_fingerprint != 0; });
   const auto built = on.now;
   auto last = built;  // Changes go on until then.
@@ -290,8 +285,8 @@ TEST_CASE("after a long build a ring waits while changes go on, for ten builds a
     if (built + 50ms * i >= built + patience) break;
     last = built + 50ms * i;
     on.at(last);
-    on.published->submit(on.coming({"c" + std::to_string(i)}));
-    on.published->expect_more();  // A join that begins then changes nothing.
+    on.published->submit(on.joining({"c" + std::to_string(i)}));
+    on.published->expect_join();  // A join that begins then changes nothing.
   }
   const auto expected = std::clamp(last + 100ms, built + 300ms, built + patience);
   // The call that was asked for may find that it is too early, and ask again.
@@ -306,9 +301,9 @@ TEST_CASE("after a long build a ring waits while changes go on, for ten builds a
 TEST_CASE("what changes no ring waits for no other ring, but not before one that is held back",
           "[publisher]") {
   publishing on(placement_options::classic());
-  on.published->submit(on.coming({"a"}));
+  on.published->submit(on.joining({"a"}));
   const auto suspicion_of_a = [&] {
-    const auto subject = make("a", member_state::suspect);
+    const auto subject = record_of("a", member_state::suspect);
     detail::batch next;
     const auto before = on.roster.apply(subject);
     next.changes.push_back({event_kind::suspected, {}, before, subject});
@@ -318,7 +313,7 @@ TEST_CASE("what changes no ring waits for no other ring, but not before one that
   };
   on.published->submit(suspicion_of_a());
   CHECK(on.published->members()[0].state == member_state::suspect);
-  on.published->submit(on.coming({"b"}));
+  on.published->submit(on.joining({"b"}));
   on.published->submit(suspicion_of_a());
   CHECK(on.published->members().size() == 1);
   on.at(on.now + 300ms);
@@ -330,16 +325,16 @@ TEST_CASE("what changes no ring waits for no other ring, but not before one that
 TEST_CASE("what an operation of our own completes with is published at once, with what waits",
           "[publisher]") {
   publishing on(placement_options::classic());
-  on.published->submit(on.coming({"a"}));
-  on.published->submit(on.coming({"b"}));
+  on.published->submit(on.joining({"a"}));
+  on.published->submit(on.joining({"b"}));
   CHECK(on.published->ring().size() == 1);
-  auto next = on.coming({"c"});
+  auto next = on.joining({"c"});
   bool seen = false;
-  next.completions.push_back({std::make_unique<remembered_operation>(
-      [&] { seen = on.published->ring().size() == 3 && on.published->members().size() == 3; })});
+  next.when_published.push_back(
+      [&] { seen = on.published->ring().size() == 3 && on.published->members().size() == 3; });
   on.published->submit(std::move(next));
   CHECK(seen);
-  auto own = on.coming({"d"});
+  auto own = on.joining({"d"});
   own.urgent = true;
   on.published->submit(std::move(own));
   CHECK(on.published->ring().size() == 4);
@@ -352,15 +347,15 @@ TEST_CASE("what a join brings is gathered until it completes, or for 0.3 s", "[p
   const bool completes = GENERATE(true, false);
   publishing on(placement_options::classic());
   const auto begin = on.now;
-  on.published->expect_more();
-  on.published->submit(on.coming({"a"}));
+  on.published->expect_join();
+  on.published->submit(on.joining({"a"}));
   on.now = begin + 100ms;
-  on.published->submit(on.coming({"b"}));
-  on.published->expect_more();  // another join: what waits doesn't wait for it
+  on.published->submit(on.joining({"b"}));
+  on.published->expect_join();  // another join: what waits doesn't wait for it
   CHECK(on.published->ring().size() == 0);
   if (completes) {
-    auto next = on.coming({"c"});
-    next.completions.push_back({std::make_unique<remembered_operation>([] {})});
+    auto next = on.joining({"c"});
+    next.when_published.push_back([] {});
     on.published->submit(std::move(next));
     CHECK(on.published->ring().size() == 3);
   } else {
@@ -374,8 +369,8 @@ TEST_CASE("what a join brings is gathered until it completes, or for 0.3 s", "[p
 
 TEST_CASE("closing publishes what is held back", "[publisher]") {
   publishing on(placement_options::classic());
-  on.published->submit(on.coming({"a"}));
-  on.published->submit(on.coming({"b"}));
+  on.published->submit(on.joining({"a"}));
+  on.published->submit(on.joining({"b"}));
   on.close();
   CHECK(on.published->ring().size() == 2);
   CHECK(on.published->members().size() == 2);
@@ -389,8 +384,8 @@ TEST_CASE("closing completes what waits for a build", "[publisher]") {
   publishing on(placement);
   int completed = 0;
   for (const auto* name : {"a", "b"}) {
-    auto next = on.coming({name, std::string(name) + "2"});
-    next.completions.push_back({std::make_unique<remembered_operation>([&] { ++completed; })});
+    auto next = on.joining({name, std::string(name) + "2"});
+    next.when_published.push_back([&] { ++completed; });
     on.published->submit(std::move(next));
   }
   on.close();
@@ -404,8 +399,8 @@ TEST_CASE("a disconnected publisher's builder has done its work and leaves the e
   placement.segments = 20;
   publishing on(placement);
   int completed = 0;
-  auto next = on.coming({"a", "b"});
-  next.completions.push_back({std::make_unique<remembered_operation>([&] { ++completed; })});
+  auto next = on.joining({"a", "b"});
+  next.when_published.push_back([&] { ++completed; });
   on.published->submit(std::move(next));
   while (on.published->count().long_builds == 0)
     std::this_thread::yield();
@@ -416,9 +411,8 @@ TEST_CASE("a disconnected publisher's builder has done its work and leaves the e
   CHECK(completed == 1);
 }
 
-TEST_CASE(
-    "a publisher whose build waits for its turn is disconnected at once, and tells its operations",
-    "[publisher]") {
+TEST_CASE("a publisher whose build waits for its turn is disconnected at once, and builds nothing",
+          "[publisher]") {
   const bool closes = GENERATE(true, false);
   auto placement = placement_options::slots();
   placement.segments = 20;
@@ -426,15 +420,15 @@ TEST_CASE(
   auto other_build = on.begin_other_build();
   int completed = 0;
   const auto completing = [&](const std::vector<std::string>& names) {
-    auto next = on.coming(names);
-    next.completions.push_back({std::make_unique<remembered_operation>([&] { ++completed; })});
+    auto next = on.joining(names);
+    next.when_published.push_back([&] { ++completed; });
     return next;
   };
   on.published->submit(completing({"a", "b"}));
   on.published->submit(completing({"c"}));
   on.published->disconnect();  // Returns, although the other build is under way.
   if (closes) on.close();
-  CHECK(completed == (closes ? 2 : 0));
+  CHECK(completed == 0);  // The engine cancels these operations.
   on.published.reset();
   other_build.set_value();
   on.run();
@@ -443,23 +437,43 @@ TEST_CASE(
 
 TEST_CASE("an owner that the ring names is found with its addresses", "[publisher]") {
   publishing on(placement_options::classic());
-  CHECK_FALSE(on.published->owner("key").has_value());
-  on.published->submit(on.coming({"a", "b", "c"}));
-  const auto owner = on.published->owner("key");
-  REQUIRE(owner.has_value());
-  CHECK(owner->name == on.published->ring().owner("key")->name);
+  CHECK(on.published->owners("key", 1).empty());
+  on.published->submit(on.joining({"a", "b", "c"}));
   const auto all = on.published->owners("key", 10);
   CHECK(all.size() == 3);
-  CHECK(all[0].name == owner->name);
-  CHECK_FALSE(on.published->owner("").has_value());
+  CHECK(all[0].name == on.published->ring().owner("key")->name);
+  CHECK(on.published->owners("", 1).empty());
 }
 
 TEST_CASE("waiting for members ends when they are there, when time is up or when it is over",
           "[publisher]") {
   publishing on(placement_options::classic());
-  on.published->submit(on.coming({"a", "b"}));
+  on.published->submit(on.joining({"a", "b"}));
   CHECK(on.published->wait_for(2, 0ms));
   CHECK_FALSE(on.published->wait_for(3, 1ms));
   on.published->disconnect();
   CHECK_FALSE(on.published->wait_for(3, 1h));
+}
+
+TEST_CASE("the previous owner outlasts unrelated changes, for ten seconds", "[publisher]") {
+  publishing on(placement_options::classic());
+  on.published->submit(on.joining({"a"}));
+  const auto moved_at = on.now + 1s;
+  on.at(moved_at);
+  on.published->submit(on.joining({"b"}));
+  on.at(moved_at + 1s);
+  on.published->submit(on.joining({"c"}));
+  const auto key_of = [&](std::string_view name) {
+    std::string key = "k";
+    while (!on.published->ring().owns(name, key))
+      key += 'k';
+    return key;
+  };
+  CHECK_FALSE(on.published->previous_owner(key_of("a")));
+  on.at(moved_at + 9999ms);
+  on.published->expire_history();
+  CHECK(on.published->previous_owner(key_of("b")).value().name == "a");
+  on.at(moved_at + 10s);
+  CHECK_FALSE(on.published->previous_owner(key_of("b")));
+  CHECK(on.published->previous_owner(key_of("c")));
 }

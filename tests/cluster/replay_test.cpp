@@ -1,10 +1,10 @@
-// Whoever can listen and speak, but has no key: what he has recorded of sealed members, said again
-// to them or to others, changes nothing.
+// Replay attacks: an attacker without a key records sealed traffic and sends it again, to the same
+// members or to others. Nothing may change.
 #include <algorithm>
 #include <array>
 #include <span>
 
-#include "cluster/inhabitant.hpp"
+#include "cluster/memory_member.hpp"
 #include "support/catch.hpp"
 
 using namespace lifering_test;
@@ -13,10 +13,10 @@ using lifering::event_kind;
 
 namespace {
 
-struct witness : inhabitant {
+struct witness : memory_member {
   witness(const std::shared_ptr<memory_network>& network, std::uint8_t number,
           const std::shared_ptr<lifering::keyring>& keys)
-      : inhabitant([&] {
+      : memory_member([&] {
           auto options = options_of(network, number, keys);
           options.limits.streams_per_source = 96;
           return options;
@@ -37,7 +37,7 @@ struct witness : inhabitant {
   }
 };
 
-/// Says on a new stream what was said on another, and waits until the member ends it.
+/// Replays recorded bytes on a new stream, and waits until the member closes it.
 bool replay(memory_network& network, const endpoint& from, const endpoint& to,
             const std::vector<std::uint8_t>& bytes) {
   const auto stream = network.open_stream(from, to);
@@ -81,8 +81,7 @@ std::vector<std::vector<std::uint8_t>> frames_of(std::span<const std::uint8_t> s
 
 }  // namespace
 
-TEST_CASE("what was recorded of sealed members and is said again changes nothing",
-          "[replay][long]") {
+TEST_CASE("replayed sealed traffic changes nothing", "[replay][long]") {
   const auto keys = one_key();
   const auto network = std::make_shared<memory_network>();
   witness one(network, 1, keys);
@@ -91,7 +90,7 @@ TEST_CASE("what was recorded of sealed members and is said again changes nothing
   witness four(network, 4, keys);
   const std::vector<witness*> all{&one, &two, &three, &four};
   for (auto* each : {&two, &three, &four})
-    REQUIRE(each->member->join({place(1).to_string()}) == 1);
+    REQUIRE(each->member->join({host_address(1).to_string()}) == 1);
   for (auto* each : all)
     REQUIRE(each->member->wait_for(4, patience));
 
@@ -103,7 +102,7 @@ TEST_CASE("what was recorded of sealed members and is said again changes nothing
   REQUIRE(eventually([&] { return two.times_heard("direct") == 1; }));
   REQUIRE(eventually([&] { return three.times_heard("broadcast") == 1; }));
   REQUIRE(eventually([&] { return three.member->find("member-1")->metadata.size() == 4'000; }));
-  // One who leaves must not come back by what he said while he was here.
+  // Replaying the packets of a member that has left must not bring it back.
   REQUIRE(four.member->leave() > 0);
   for (auto* each : {&one, &two, &three})
     REQUIRE(each->events.has(event_kind::left, "member-4"));
@@ -126,17 +125,17 @@ TEST_CASE("what was recorded of sealed members and is said again changes nothing
   REQUIRE(datagrams.size() > 50);
   REQUIRE(streams.size() >= 4);
 
-  // To whom it was meant; to everybody else; and as if it came from elsewhere.
+  // Replay to the original receiver, to all other members, and from a forged source.
   for (const auto& each : datagrams) {
     for (std::uint8_t to = 1; to <= 3; ++to) {
-      network->inject(each.from, place(to), each.bytes);
-      network->inject(place(99), place(to), each.bytes);
+      network->inject(each.from, host_address(to), each.bytes);
+      network->inject(host_address(99), host_address(to), each.bytes);
     }
   }
   for (const auto& each : streams) {
     for (std::uint8_t to = 1; to <= 3; ++to) {
-      CHECK(replay(*network, each.from, place(to), each.bytes));
-      CHECK(replay(*network, place(98), place(to), each.answer));
+      CHECK(replay(*network, each.from, host_address(to), each.bytes));
+      CHECK(replay(*network, host_address(98), host_address(to), each.answer));
     }
   }
 
@@ -156,39 +155,40 @@ TEST_CASE("what was recorded of sealed members and is said again changes nothing
     CHECK(each->times_heard("direct") == (each == &two ? 1 : 0));
     CHECK(each->times_heard("broadcast") == (each == &one ? 0 : 1));
     CHECK(each->dropped("repeated") > 0);
-    CHECK(each->dropped("unproven") > 0);
+    CHECK(each->dropped("unverified") > 0);
   }
-  // Nor to one who knows nothing: he asks the members whether they live, which they do, and takes
-  // nothing that they said before their answer.
+  // A fresh member isn't fooled either: it challenges the senders, and accepts no packet from
+  // before their responses.
   witness five(network, 5, keys);
   for (const auto& each : datagrams)
-    network->inject(each.from, place(5), each.bytes);
-  CHECK(eventually(
-      [&] { return five.dropped("unproven") + five.dropped("repeated") > datagrams.size() / 2; }));
-  CHECK(five.dropped("unproven") > 0);
+    network->inject(each.from, host_address(5), each.bytes);
+  CHECK(eventually([&] {
+    return five.dropped("unverified") + five.dropped("repeated") > datagrams.size() / 2;
+  }));
+  CHECK(five.dropped("unverified") > 0);
   CHECK(five.member->members().size() == 1);
   CHECK(five.times_heard("direct") + five.times_heard("broadcast") == 0);
 }
 
-TEST_CASE("what was said on a stream is heard no second time as datagrams", "[replay][long]") {
+TEST_CASE("a stream's frames can't be replayed as datagrams", "[replay][long]") {
   const auto keys = one_key();
   const auto network = std::make_shared<memory_network>();
   witness one(network, 1, keys);
   witness two(network, 2, keys);
-  REQUIRE(two.member->join({place(1).to_string()}) == 1);
+  REQUIRE(two.member->join({host_address(1).to_string()}) == 1);
   REQUIRE(one.member->wait_for(2, patience));
   for (int round = 0; round < 5; ++round) {
     const std::string text = "reliable " + std::to_string(round);
     one.member->send_reliably("member-2", text);
     REQUIRE(eventually([&] { return two.times_heard(text) == 1; }));
-    // At once: a number that much has overtaken is dropped for its age.
+    // Replay at once: later the sequence number would be outside of the replay window anyway.
     const auto said = network->streams().back();
-    REQUIRE(said.from == place(1));
+    REQUIRE(said.from == host_address(1));
     const auto dropped = two.dropped("repeated");
     const auto frames = frames_of(said.bytes);
     REQUIRE(frames.size() >= 2);
     for (const auto& each : frames)
-      network->inject(place(1), place(2), each);
+      network->inject(host_address(1), host_address(2), each);
     CHECK(eventually([&] { return two.dropped("repeated") >= dropped + frames.size(); }));
     CHECK(two.times_heard(text) == 1);
   }

@@ -1,9 +1,12 @@
 // Processes that end and come again: fast, slowly, elsewhere, all at once, under each other's names
 // and at each other's addresses. In each story any event that isn't told here is a defect.
 #include <signal.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
+#include <filesystem>
+#include <fstream>
 #include <random>
 #include <span>
 #include <stdexcept>
@@ -31,7 +34,7 @@ words addresses_of(const agents& all) {
   return result;
 }
 
-/// Waits until it has said that so often.
+/// Waits until the agent has reported that event `count` times.
 void await_count(agent& by, const std::string& kind, const std::string& name, std::size_t count) {
   if (!eventually([&] { return by.count_events(kind, name) >= count; }))
     throw std::runtime_error(by.name() + " never said: " + kind);
@@ -41,13 +44,13 @@ void await_count(agent& by, const std::string& kind, const std::string& name, st
 /// host itself says that the process is gone.
 constexpr std::chrono::milliseconds detection_min{250};
 
-/// Waits until it was told of the second life of a member.
+/// Waits until the agent has seen the second instance of a member.
 void await_came_again(agent& by, const std::string& name) {
   eventually(
       [&] { return by.count_events("updated", name) + by.count_events("joined", name) >= 2; });
 }
 
-/// What it was told of a member is one of these stories.
+/// Checks that the agent's events about a member are one of these sequences.
 void check_told(agent& by, const std::string& name, const std::vector<words>& stories) {
   const auto told = by.changes_of(name);
   INFO(by.name() << " about " << name);
@@ -65,7 +68,7 @@ void check_came_again(agent& by, const std::string& name, process::clock::durati
   check_told(by, name, {one_update, one_return});
 }
 
-/// The same to somebody who started when it did: its earlier life may have been there still.
+/// As check_came_again(), for an observer that restarted too and may have missed the old instance.
 void check_came(agent& by, const std::string& name) {
   check_told(by, name, {{"joined"}, one_update, one_return});
 }
@@ -89,7 +92,7 @@ TEST_CASE("a restart that is faster than its detection is one update, wherever i
   CHECK(process::clock::now() - ready < std::chrono::seconds(2));
   await_agreement(all, 4);
   CHECK(all[0]->fingerprint() == fingerprint);
-  let_pass(std::chrono::seconds(4));  // The old life's failure would be found in this time.
+  let_pass(std::chrono::seconds(4));  // The old instance's failure would be found in this time.
   for (const std::size_t each : {std::size_t{0}, std::size_t{1}, std::size_t{3}})
     check_came_again(*all[each], "n2", took);
   check_nothing_else(all, {"n2"});
@@ -113,7 +116,7 @@ TEST_CASE("a restart after the failure was seen is one arrival", "[restart]") {
   check_nothing_else(all, {"n2"});
 }
 
-TEST_CASE("one that leaves and is gone at once has left for everybody and never fails",
+TEST_CASE("a member that leaves and is gone at once has left for everybody and never fails",
           "[restart]") {
   auto all = form_cluster(5);
   for (int i = 0; i < 2; ++i) {
@@ -127,7 +130,7 @@ TEST_CASE("one that leaves and is gone at once has left for everybody and never 
   await_agreement(all, 3);
   let_pass(std::chrono::seconds(2));
   for (const auto* name : {"n3", "n4"})
-    check_stories(all, name, {"joined", "left"});
+    check_stories(all, name, {"joined", "updated", "left"});
   check_nothing_else(all, {"n3", "n4"});
 }
 
@@ -160,11 +163,11 @@ TEST_CASE("a rolling restart of all is an update each, or a leave and an arrival
       if (i == other) continue;
       const auto name = all[i]->name();
       INFO(all[other]->name() << " about " << name);
-      // Who restarted later saw the first life end; who restarted before saw only the second come.
+      // An observer that restarted later has seen only the second instance.
       if (i < other) {
         CHECK(all[other]->changes_of(name) == words{"joined"});
       } else if (leaves) {
-        CHECK(all[other]->changes_of(name) == words{"joined", "left", "joined"});
+        CHECK(all[other]->changes_of(name) == words{"joined", "updated", "left", "joined"});
       } else {
         check_came_again(*all[other], name, took[i]);
       }
@@ -211,9 +214,9 @@ TEST_CASE("fifty times left and started again: fifty departures and arrivals, no
     await_count(*each, "joined", "goes", 51);
   for (const auto& each : all) {
     const auto story = each->changes_of("goes");
-    CHECK(story.size() == 101);
+    CHECK(story.size() == 151);
     for (std::size_t i = 0; i < story.size(); ++i)
-      CHECK(story[i] == (i % 2 == 0 ? "joined" : "left"));
+      CHECK(story[i] == words{"joined", "updated", "left"}[i % 3]);
   }
   all.push_back(std::move(goes));
   check_nothing_else(all, {"goes"});
@@ -261,7 +264,7 @@ TEST_CASE("of fifty, three die, two leave and three restart at once; the others 
     for (const auto& name : dead)
       check_told(*each, name, {{"joined", "failed"}});
     for (const auto& name : gone)
-      check_told(*each, name, {{"joined", "left"}});
+      check_told(*each, name, {{"joined", "updated", "left"}});
     for (const auto& name : restarted)
       check_came_again(*each, name, took);
   }
@@ -269,7 +272,7 @@ TEST_CASE("of fifty, three die, two leave and three restart at once; the others 
     for (const auto& name : dead)
       check_told(*each, name, {{}, {"joined", "failed"}});
     for (const auto& name : gone)
-      check_told(*each, name, {{}, {"joined", "left"}});
+      check_told(*each, name, {{}, {"joined", "left"}, {"joined", "updated", "left"}});
     for (const auto& name : restarted) {
       if (name != each->name()) check_came(*each, name);
     }
@@ -277,31 +280,24 @@ TEST_CASE("of fifty, three die, two leave and three restart at once; the others 
   check_nothing_else(all, concerned);
 }
 
-TEST_CASE("of two agents with one name the older is told and exits with 1, the newer stays",
+TEST_CASE("of two agents with one name the first stays, and the second exits with 1",
           "[restart][long]") {
   const key_file keys(new_key());
   const words more = GENERATE(false, true) ? keys.required() : words{};
   auto all = form_cluster(3, more);
-  auto newer = make("n2", {all[0]->address()}, any_port(), more);
-  auto older = std::move(all[2]);
-  all.pop_back();
-  older->wait_for_event("superseded", "n2");
-  CHECK(older->exit_code() == 1);
-  for (auto& each : all)
-    each->wait_for_event("updated", "n2");
-  let_pass(std::chrono::seconds(2));
-  check_stories(all, "n2", {"joined", "updated"});
-  CHECK(newer->member_count() == 3);
-  CHECK(newer->fingerprint() == all[0]->fingerprint());
-  all.push_back(std::move(newer));
-  check_nothing_else(all, {"n2"});
-  CHECK(all[2]->changes_of("n2") == words{});
+  for (int restart = 0; restart < 3; ++restart) {
+    const auto second = make("n2", {all[0]->address()}, any_port(), more);
+    CHECK(second->exit_code() == 1);
+    CHECK(second->own().errors().find("already has the name \"n2\"") != std::string::npos);
+  }
+  await_agreement(all, 3);
+  check_nothing_else(all);
 }
 
 TEST_CASE(
-    "two that come back elsewhere and meet each other first don't stop for their former lives",
+    "two that come back elsewhere and meet each other first don't stop for their former instances",
     "[restart][long]") {
-  // Those lives are on hosts that have gone silent, and the others believe in them for a while.
+  // The former instances are on silent hosts, and peers consider them alive for a while.
   const words lan{"--profile", "lan"};
   auto all = form_cluster(5, lan);
   for (const std::size_t again : {std::size_t{0}, std::size_t{1}}) {  // A later generation.
@@ -339,7 +335,7 @@ TEST_CASE("two clusters that swap addresses stay two", "[restart][long]") {
   const auto of_a_before = addresses_of(a);
   const auto of_b_before = addresses_of(b);
   const auto begin = process::clock::now();
-  // One of each keeps its place, and knows the others where now the other cluster is.
+  // One member of each cluster stays, and still has addresses that now belong to the other cluster.
   for (const std::size_t i : {std::size_t{1}, std::size_t{2}}) {
     a[i]->kill();
     b[i]->kill();
@@ -404,4 +400,30 @@ TEST_CASE("two members that swap addresses are found where they are now", "[rest
   check_came(*all[1], "n2");
   check_came(*all[2], "n1");
   check_nothing_else(all, {"n1", "n2"});
+}
+
+TEST_CASE("agents with peers files find each other again without their seed", "[restart]") {
+  const auto folder =
+      std::filesystem::temp_directory_path() / ("lifering-restart-" + std::to_string(getpid()));
+  std::filesystem::create_directory(folder);
+  agent seed("seed");
+  const auto start = [&](const std::string& name, const std::string& bind) {
+    return make(name, {seed.address()}, bind, {"--peers-file", folder / name});
+  };
+  agents all;
+  all.push_back(start("a", any_port()));
+  all.push_back(start("b", any_port()));
+  REQUIRE(eventually([&] {
+    std::string text;
+    std::getline(std::ifstream(folder / "b"), text, '\0');
+    return text.find(all[0]->address()) != std::string::npos;
+  }));
+  seed.kill();
+  for (auto& each : all)
+    each->kill();
+  for (auto& each : all)
+    each = start(each->name(), each->address());
+  await_agreement(all, 2);
+  all.clear();
+  std::filesystem::remove_all(folder);
 }

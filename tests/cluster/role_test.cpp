@@ -1,4 +1,4 @@
-// What a member wants to be, how its application fares, and what peers think of the ring.
+// Phases, weights, health reports, tombstones and agreement.
 #include <asio/use_future.hpp>
 #include <future>
 #include <thread>
@@ -19,7 +19,7 @@ bool serves(const cluster& in, std::string_view name) {
   return in.ring().find(name) != nullptr;
 }
 
-/// Two that see each other. `b` is made of these options.
+/// Two joined members; the second one has the given options.
 struct pair_of_members {
   explicit pair_of_members(lifering::options options = member_options("b"))
       : first(member_options("a")), second(std::move(options)) {
@@ -59,8 +59,9 @@ TEST_CASE("an observer is a member that owns nothing", "[role]") {
   }
 }
 
-TEST_CASE("one that is bad for long enough drains, and serves again when it is good for longer",
-          "[role]") {
+TEST_CASE(
+    "a member that is bad for long enough drains, and serves again when it is good for longer",
+    "[role]") {
   auto options = member_options("b");
   options.health.bad_for = 200ms;
   options.health.good_for = 400ms;
@@ -72,9 +73,9 @@ TEST_CASE("one that is bad for long enough drains, and serves again when it is g
   CHECK(both.first.members().size() == 2);
   // The list of members follows its ring.
   CHECK(eventually([&] { return both.first.find("b")->phase == member_phase::draining; }));
-  CHECK(stat(both.second, "sick") == 1);
+  CHECK(stat(both.second, "unhealthy") == 1);
 
-  // Asking to serve is remembered, but doesn't make well.
+  // ready() is remembered, but doesn't override bad health.
   both.second.ready();
   both.second.set_metadata("later");
   CHECK(eventually([&] { return both.first.find("b")->metadata == "later"; }));
@@ -84,7 +85,7 @@ TEST_CASE("one that is bad for long enough drains, and serves again when it is g
   both.second.set_health(true);
   CHECK(eventually([&] { return serves(both.first, "b"); }));
   CHECK(std::chrono::steady_clock::now() - again >= 400ms);
-  CHECK(stat(both.second, "sick") == 0);
+  CHECK(stat(both.second, "unhealthy") == 0);
 }
 
 TEST_CASE("a drained member that gets well stays drained", "[role]") {
@@ -102,7 +103,7 @@ TEST_CASE("a drained member that gets well stays drained", "[role]") {
   CHECK(eventually([&] { return serves(both.first, "b"); }));
 }
 
-TEST_CASE("the check is asked again and again; a throw or its absence is a bad word", "[role]") {
+TEST_CASE("the check is asked again and again; a throw or its absence is a bad report", "[role]") {
   std::atomic<int> mode{0};  // fine, false, throws, stuck
   std::atomic<int> asked{0};
   auto options = member_options("b");
@@ -133,17 +134,17 @@ TEST_CASE("the check is asked again and again; a throw or its absence is a bad w
   CHECK(asked == after);
 }
 
-TEST_CASE("what is set after a leave is what the next life says", "[role]") {
+TEST_CASE("what is set after a leave is what the next instance says", "[role]") {
   pair_of_members both;
   both.second.leave();
-  both.second.set_metadata("second life");
+  both.second.set_metadata("second instance");
   both.second.set_weight(*weight::parse("2"));
   both.second.drain();
   REQUIRE(eventually([&] { return both.first.members().size() == 1; }));
   CHECK_FALSE(both.second.find("b"));
   both.second.join(seeds_of(both.first));
   REQUIRE(both.first.wait_for(2, patience));
-  CHECK(eventually([&] { return both.first.find("b")->metadata == "second life"; }));
+  CHECK(eventually([&] { return both.first.find("b")->metadata == "second instance"; }));
   CHECK(both.first.find("b")->weight == *weight::parse("2"));
   CHECK(eventually([&] { return both.first.find("b")->phase == member_phase::draining; }));
 }
@@ -174,7 +175,7 @@ TEST_CASE("tombstones are listed with how they went, and forgotten ones as left"
   CHECK_THROWS_AS(first.async_forget("nobody", asio::use_future).get(), std::system_error);
 }
 
-TEST_CASE("agreement counts who says the same as we do now, and who was not heard since",
+TEST_CASE("agreement counts the peers that have our ring, and those not heard since it changed",
           "[role][long]") {
   pair_of_members both;
   const auto all_agree = [&] {

@@ -1,4 +1,4 @@
-// Who is present: lists that never change, and which changes concern the ring.
+// The roster: immutable member lists, and which changes affect the ring.
 #include "cluster/roster.hpp"
 
 #include <lifering/member.hpp>
@@ -79,7 +79,7 @@ TEST_CASE("what is known before a change is told", "[roster]") {
   CHECK(names.publish()->empty());
 }
 
-TEST_CASE("the ring changes with who serves, with weights and with zones, and nothing else",
+TEST_CASE("the ring changes with the serving instances, their weights and zones, and nothing else",
           "[roster]") {
   roster names;
   auto subject = make("a");
@@ -91,8 +91,9 @@ TEST_CASE("the ring changes with who serves, with weights and with zones, and no
   CHECK_FALSE(changes_ring());
   subject.metadata = "m";
   subject.incarnation = 7;
-  subject.epoch = 9;
   CHECK_FALSE(changes_ring());
+  subject.epoch = 9;
+  CHECK(changes_ring());
   subject.state = member_state::suspect;
   CHECK_FALSE(changes_ring());
   subject.weight = *weight::parse("2");

@@ -23,7 +23,7 @@ void obey(agent& who, const std::string& command) {
   REQUIRE(answer.has("ok"));
 }
 
-/// Messages of each to each, which arrive; so all that was sent before them has been read.
+/// Sends a message between every pair and waits for it, so that all earlier packets have been read.
 void exchange(const agents& all, const std::string& how, const std::string& text) {
   std::vector<std::size_t> since;
   for (const auto& each : all)
@@ -146,7 +146,7 @@ TEST_CASE("a key is rotated every 100 ms under load, and neither a member nor a 
     const std::string next_id = all[0]->ask("keys")["keys"][1].text();
     for (std::size_t i = 0; i < all.size(); ++i) {
       obey(*all[i], "key use " + next_id);
-      // News and messages must get through while one has the new key and the next one hasn't.
+      // Updates and messages must get through while only some members use the new key.
       obey(*all[i], "set-meta turn " + number);
       obey(*all[i], "send-reliably n" + std::to_string((i + 1) % all.size()) + " turn " + number);
     }

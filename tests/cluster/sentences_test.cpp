@@ -1,4 +1,4 @@
-// What a person reads when a call of the facade is refused, and times that no clock reaches.
+// Error messages and log lines of the facade, and extreme timeouts.
 #include <asio/io_context.hpp>
 #include <asio/ip/tcp.hpp>
 #include <functional>
@@ -99,10 +99,10 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
   CHECK(log.says("No seed has answered yet ("));
   CHECK(log.says(seeds[0] + ": no answer in time"));
   CHECK(log.says(seeds[1] + ": nobody listens there"));
-  CHECK(log.says("Serving alone and trying on."));
+  CHECK(log.says("Serving alone and retrying."));
 }
 
-TEST_CASE("who joins itself alone isn't said to have joined", "[cluster]") {
+TEST_CASE("a member that joins only itself isn't said to have joined", "[cluster]") {
   cluster other(member_options("other"));
   other.start();
   log_memory log;

@@ -1,6 +1,6 @@
 // A night of churn: agents join, leave, are killed and stopped, change their data and rotate their
-// key, round after round. After each round all must agree, and nobody may have been told what isn't
-// so; over the whole time memory and file handles of those who stay must be flat.
+// key, round after round. After each round all must agree, and no agent may have had a false event.
+// The memory and file handles of permanent agents must stay flat.
 //
 //     lifering-soak [--minutes M] [--agents N] [--seed S] [--profile P] [--growth MIB]
 //
@@ -41,7 +41,7 @@ struct plan {
   double growth = 8;  ///< MiB that a member may grow, beside what it remembers of ended lives.
 };
 
-/// What a sealed member keeps of each life that it heard, up to 32768 of them.
+/// What a sealed member keeps of each instance that it heard, up to 32768 of them.
 constexpr double kib_per_life = 1;
 constexpr std::size_t lives_max = 32768;
 
@@ -62,62 +62,64 @@ class soak {
   static constexpr const char* anywhere = "127.0.0.1:0";
 
   /// A name, and the agent that bears it while there is one.
-  struct place {
+  struct participant {
     std::string name;
     std::string address = anywhere;
     std::unique_ptr<agent> living;
-    bool has_slept = false;  ///< This life was stopped once; a second time it would be held down.
+    bool has_slept =
+        false;  ///< This instance was stopped once; a second time it would be held down.
   };
 
   /// The first of them live from the beginning to the end.
   static constexpr std::size_t residents = 3;
 
-  /// Seconds after a round in which there may be news of it. Who dies before more than one member
-  /// has heard of it is suspected by that one alone, for the longest suspicion.
-  static constexpr double told_for = 10;
+  /// Seconds after a round in which its events may still come. A member that dies when only one
+  /// peer knows it stays suspected for the longest suspicion timeout.
+  static constexpr double event_delay_max = 10;
 
   std::size_t below(std::size_t bound) { return random_() % bound; }
-  place& anybody();
+  participant& anybody();
   std::optional<std::size_t> guest(bool living);
   std::size_t living() const;
 
   void round();
   void act();
-  void start(place& at);
+  void start(participant& at);
   void kill();
   void leave();
   void sleep();
-  void change(place& of);
-  void talk(place& from);
+  void change(participant& of);
+  void talk(participant& from);
   void rotate_key();
   void write_key(const std::string& key);
   void await_agreement();
   void judge_round();
-  void judge_line(const place& by, const json& event);
+  void judge_line(const participant& by, const json& event);
   void judge_resources() const;
   void report(double minute);
-  void obey(place& who, const std::string& command);
+  void obey(participant& who, const std::string& command);
   void note(const std::string& deed);
 
   plan plan_;
   std::mt19937 random_;
   std::string key_path_;
-  std::vector<place> places_;
+  std::vector<participant> participants_;
   std::vector<resources> measured_{residents};
   std::size_t rounds_ = 0;
   std::size_t lives_ = 0;
   std::size_t rotations_ = 0;
-  /// Who did what in a round.
-  struct deeds {
+  /// The actions of one round, by member.
+  struct round_actions {
     std::set<std::string> came;
     std::set<std::string> died;
     std::set<std::string> left;
   };
-  std::deque<std::string> diary_;  ///< The last deeds, for who must find out what went wrong.
-  deeds now_;
+  std::deque<std::string>
+      diary_;  ///< The last round_actions, for who must find out what went wrong.
+  round_actions now_;
   struct past_round {
     double end;  ///< Unix seconds.
-    deeds what;
+    round_actions what;
   };
   std::deque<past_round> past_;  ///< The last ones: an event may be printed rounds after it was.
 };
@@ -136,10 +138,10 @@ soak::soak(const plan& plan)
                 ("lifering-soak-key-" + std::to_string(::getpid()))) {
   write_key(new_key());
   for (std::size_t i = 0; i < plan_.agents; ++i) {
-    places_.emplace_back();
-    places_.back().name = 'n' + std::to_string(i);
+    participants_.emplace_back();
+    participants_.back().name = 'n' + std::to_string(i);
   }
-  for (auto& each : places_)
+  for (auto& each : participants_)
     start(each);
 }
 
@@ -150,32 +152,32 @@ void soak::write_key(const std::string& key) {
 }
 
 std::size_t soak::living() const {
-  return static_cast<std::size_t>(
-      std::ranges::count_if(places_, [](const place& each) { return each.living != nullptr; }));
+  return static_cast<std::size_t>(std::ranges::count_if(
+      participants_, [](const participant& each) { return each.living != nullptr; }));
 }
 
-soak::place& soak::anybody() {
+soak::participant& soak::anybody() {
   for (;;) {
-    auto& drawn = places_[below(places_.size())];
+    auto& drawn = participants_[below(participants_.size())];
     if (drawn.living) return drawn;
   }
 }
 
-/// One of those who come and go, who lives or doesn't.
+/// Picks a non-permanent member that is running, or one that isn't.
 std::optional<std::size_t> soak::guest(bool living) {
   std::vector<std::size_t> found;
-  for (std::size_t i = residents; i < places_.size(); ++i) {
-    if ((places_[i].living != nullptr) == living) found.push_back(i);
+  for (std::size_t i = residents; i < participants_.size(); ++i) {
+    if ((participants_[i].living != nullptr) == living) found.push_back(i);
   }
   if (found.empty()) return std::nullopt;
   return found[below(found.size())];
 }
 
-void soak::start(place& at) {
+void soak::start(participant& at) {
   words seeds;
   for (std::size_t i = 0; i < residents; ++i) {
-    if (places_[i].living && places_[i].name != at.name) {
-      seeds.push_back(places_[i].living->address());
+    if (participants_[i].living && participants_[i].name != at.name) {
+      seeds.push_back(participants_[i].living->address());
     }
   }
   const words options{"--profile", plan_.profile, "--quit-on-eof", "--key-file",
@@ -207,7 +209,7 @@ void soak::note(const std::string& deed) {
 void soak::kill() {
   const auto victim = guest(true);
   if (!victim) return;
-  auto& at = places_[*victim];
+  auto& at = participants_[*victim];
   note("kills " + at.name);
   at.living->kill();
   at.living.reset();
@@ -217,7 +219,7 @@ void soak::kill() {
 void soak::leave() {
   const auto leaver = guest(true);
   if (!leaver) return;
-  auto& at = places_[*leaver];
+  auto& at = participants_[*leaver];
   note("leaves " + at.name);
   at.living->own().write("leave\n");
   const int code = at.living->exit_code();
@@ -228,8 +230,8 @@ void soak::leave() {
 
 void soak::sleep() {
   const auto sleeper = guest(true);
-  if (!sleeper || places_[*sleeper].has_slept) return;
-  auto& at = places_[*sleeper];
+  if (!sleeper || participants_[*sleeper].has_slept) return;
+  auto& at = participants_[*sleeper];
   at.has_slept = true;
   now_.died.insert(at.name);
   now_.came.insert(at.name);
@@ -240,13 +242,13 @@ void soak::sleep() {
   note("continues " + at.name);
 }
 
-void soak::obey(place& who, const std::string& command) {
+void soak::obey(participant& who, const std::string& command) {
   const json answer = who.living->ask(command);
   if (answer.has("ok")) return;
   throw wrong(who.name + " refuses " + command.substr(0, 20) + ": " + answer["error"].text());
 }
 
-void soak::change(place& of) {
+void soak::change(participant& of) {
   switch (below(4)) {
     case 0:
       return obey(of, "set-meta " + std::string(below(10) == 0 ? 16383 : below(700), 'm') +
@@ -261,7 +263,7 @@ void soak::change(place& of) {
   }
 }
 
-void soak::talk(place& from) {
+void soak::talk(participant& from) {
   obey(from, "broadcast " + std::string(1 + below(300), 'b'));
   auto& to = anybody();
   // Its receiver may have been killed just now, or not be known yet.
@@ -274,19 +276,19 @@ void soak::rotate_key() {
   const auto next = new_key();
   std::string old_id;
   std::string next_id;
-  for (auto& each : places_) {
+  for (auto& each : participants_) {
     if (!each.living) continue;
     obey(each, "key add " + next);
     const json keys = each.living->ask("keys")["keys"];
     old_id = keys[0].text();
     next_id = keys[1].text();
   }
-  for (auto& each : places_) {
+  for (auto& each : participants_) {
     if (each.living) obey(each, "key use " + next_id);
   }
   write_key(next);
   std::this_thread::sleep_for(std::chrono::milliseconds(100));  // What is on its way arrives.
-  for (auto& each : places_) {
+  for (auto& each : participants_) {
     if (each.living) obey(each, "key remove " + old_id);
   }
   ++rotations_;
@@ -303,7 +305,7 @@ void soak::act() {
     case 3:
     case 4:
     case 5:
-      if (absent) start(places_[*absent]);
+      if (absent) start(participants_[*absent]);
       return;
     case 6:
       return below(4) == 0 ? sleep() : rotate_key();
@@ -329,7 +331,7 @@ void soak::await_agreement() {
   for (;;) {
     std::set<std::string> fingerprints;
     bool whole = true;
-    for (const auto& each : places_) {
+    for (const auto& each : participants_) {
       if (!each.living) continue;
       fingerprints.insert(each.living->fingerprint());
       whole = whole && each.living->member_count() == living() &&
@@ -338,7 +340,7 @@ void soak::await_agreement() {
     if (whole && fingerprints.size() == 1) return;
     if (clock_type::now() > end) {
       std::string state;
-      for (const auto& each : places_) {
+      for (const auto& each : participants_) {
         if (!each.living) continue;
         state += "\n  " + each.name + " sees " + std::to_string(each.living->member_count()) +
                  " of " + std::to_string(living()) + ", fingerprint " + each.living->fingerprint();
@@ -349,33 +351,33 @@ void soak::await_agreement() {
   }
 }
 
-void soak::judge_line(const place& by, const json& event) {
+void soak::judge_line(const participant& by, const json& event) {
   if (!event.has("member")) return;
   const auto kind = event["event"].text();
   const auto about = event["member"]["name"].text();
   const double when = event["t"].number();
-  const auto did = [&](std::set<std::string> deeds::*what, const std::string& who) {
+  const auto did = [&](std::set<std::string> round_actions::*what, const std::string& who) {
     return (now_.*what).contains(who) ||
            std::any_of(past_.begin(), past_.end(), [&](const past_round& each) {
-             return when <= each.end + told_for && (each.what.*what).contains(who);
+             return when <= each.end + event_delay_max && (each.what.*what).contains(who);
            });
   };
-  const bool slept = did(&deeds::died, by.name);  // It may be told of what happened before.
-  const auto told_wrongly = [&] {
-    if (kind == "failed") return !did(&deeds::died, about);
-    if (kind == "left") return !did(&deeds::left, about);
-    if (kind == "joined") return !did(&deeds::came, about) && !did(&deeds::came, by.name);
-    if (kind == "isolated") return !slept;
+  const bool slept = did(&round_actions::died, by.name);  // It may be told of what happened before.
+  const auto is_false_event = [&] {
+    if (kind == "failed") return !did(&round_actions::died, about);
+    if (kind == "left") return !did(&round_actions::left, about);
+    if (kind == "joined")
+      return !did(&round_actions::came, about) && !did(&round_actions::came, by.name);
+    if (kind == "isolated" || kind == "evicted") return !slept;
     return kind == "superseded";
   };
-  if (told_wrongly())
+  if (is_false_event())
     throw wrong(by.name + " was told that " + about + ' ' + kind + " at " + std::to_string(when));
 }
 
-/// All agreed, so whatever was to be told of this round has been told; what isn't of this round is
-/// wrong.
+/// All agents agree, so this round's events have come; any other event is an error.
 void soak::judge_round() {
-  for (const auto& each : places_) {
+  for (const auto& each : participants_) {
     if (!each.living) continue;
     for (const auto& line : each.living->own().take_lines()) {
       if (!line.starts_with("{\"event\":")) continue;
@@ -393,16 +395,16 @@ void soak::judge_round() {
     }
   }
   past_.push_back({unix_seconds(), std::exchange(now_, {})});
-  while (past_.front().end + told_for + told_for < past_.back().end)
+  while (past_.front().end + event_delay_max + event_delay_max < past_.back().end)
     past_.pop_front();
 }
 
 void soak::report(double minute) {
   std::string text;
   for (std::size_t i = 0; i < residents; ++i) {
-    const auto& seen = measured_[i].measure(places_[i].living->own().pid());
-    text += ", " + places_[i].name + ' ' + std::to_string(seen.mib).substr(0, 5) + " MiB and " +
-            std::to_string(seen.handles) + " handles";
+    const auto& seen = measured_[i].measure(participants_[i].living->own().pid());
+    text += ", " + participants_[i].name + ' ' + std::to_string(seen.mib).substr(0, 5) +
+            " MiB and " + std::to_string(seen.handles) + " handles";
   }
   std::printf("minute %.0f: %zu rounds, %zu lives, %zu key rotations%s\n", minute, rounds_, lives_,
               rotations_, text.c_str());
@@ -415,9 +417,9 @@ void soak::judge_resources() const {
     const auto grown = measured_[i].grown();
     if (!grown) return;
     std::printf("%s: %+.2f MiB, %+.0f handles from the second quarter to the last\n",
-                places_[i].name.c_str(), grown->mib, grown->handles);
-    if (grown->mib > plan_.growth + remembered) throw wrong(places_[i].name + " grows");
-    if (grown->handles > 8) throw wrong(places_[i].name + " collects handles");
+                participants_[i].name.c_str(), grown->mib, grown->handles);
+    if (grown->mib > plan_.growth + remembered) throw wrong(participants_[i].name + " grows");
+    if (grown->handles > 8) throw wrong(participants_[i].name + " collects handles");
   }
 }
 
@@ -439,7 +441,7 @@ void soak::run() {
       next = passed() + step;
     }
     judge_resources();
-    for (auto& each : places_) {
+    for (auto& each : participants_) {
       if (!each.living) continue;
       each.living->own().write("leave\n");
       if (each.living->exit_code() != 0) throw wrong(each.name + " doesn't end well");
@@ -455,7 +457,7 @@ void soak::run() {
   std::printf("fine: %zu rounds, %zu lives, %zu key rotations\n", rounds_, lives_, rotations_);
 }
 
-/// False, with a sentence on stderr, when the words are wrong.
+/// Returns false and prints the error if the arguments are wrong.
 bool read_plan(int argc, char** argv, plan& to) {
   for (int i = 1; i < argc; i += 2) {
     const std::string flag = argv[i];

@@ -11,7 +11,7 @@
 namespace lifering_test {
 namespace {
 
-/// All that it said of members, with the seconds before now: what a failed check wants to know.
+/// The agent's member events with their ages in seconds, for the message of a failed check.
 std::string history_of(agent& of) {
   const auto now = std::chrono::system_clock::now().time_since_epoch();
   std::ostringstream text;
@@ -51,7 +51,7 @@ void check_stories(const agents& all, const std::string& about, const agent::wor
 
 namespace {
 
-/// What it was told of everybody but those named.
+/// The agent's events about all members but the named ones.
 std::map<std::string, agent::words> stories_of(agent& by, const agent::words& but) {
   auto stories = by.all_changes();
   for (const auto& name : but)
@@ -59,7 +59,7 @@ std::map<std::string, agent::words> stories_of(agent& by, const agent::words& bu
   return stories;
 }
 
-/// Everybody but those named has joined for everybody else.
+/// The expected events: one `joined` for every other agent but the named ones.
 std::map<std::string, agent::words> arrivals(const agents& all, const agent& by,
                                              const agent::words& but) {
   std::map<std::string, agent::words> stories;

@@ -1,4 +1,4 @@
-// What agents were told of each other, checked to the last event.
+// Exact checks of the events that agents reported about each other.
 #pragma once
 
 #include <chrono>
@@ -8,24 +8,24 @@
 
 namespace lifering_test {
 
-/// What everybody but itself was told of a member, doubts apart, is this, once they were told as
-/// many changes: a view shows a change before its event is told.
+/// Checks that every other agent reported exactly these events about a member, apart from
+/// suspicions. Waits for them first, since a view shows a change before its event comes.
 void check_stories(const agents& all, const std::string& about, const agent::words& story);
 
-/// Of everybody but those named all others were told once that it joined, itself nothing, and of
-/// nobody else anything. Nobody at all was told that it has failed or left itself.
+/// Checks that, apart from the named members, each agent reported one `joined` for every other
+/// agent and nothing else. Includes check_selves().
 void check_nothing_else(const agents& all, const agent::words& but = {});
 
-/// The same, but news of what they say of themselves may have been told too.
+/// As check_nothing_else(), but `updated` events are allowed.
 void check_updates_alone(const agents& all, const agent::words& but = {});
 
-/// Waits until all but itself were told of that many changes of a member.
+/// Waits until every other agent has reported that many changes of a member.
 void await_changes(const agents& by, const std::string& about, std::size_t count);
 
-/// Nobody was told that it has failed or left itself.
+/// Checks that no agent reported itself as failed or left.
 void check_selves(const agents& all);
 
-/// Time that must pass whatever happens: the length of a fault, or for what must not come.
+/// Sleeps: for the length of a fault, or to show that an event doesn't come.
 void let_pass(std::chrono::milliseconds time);
 
 }  // namespace lifering_test

@@ -12,7 +12,7 @@ using lifering::weight;
 
 namespace {
 
-/// What may be said to a caller whose object joins, leaves and stops at the same time.
+/// The errors that are legitimate while other threads join, leave and stop the object.
 bool is_expected(std::error_code error) {
   for (const auto code :
        {errc::stopped, errc::busy, errc::canceled, errc::unknown_member, errc::no_seed_answered,
@@ -22,7 +22,7 @@ bool is_expected(std::error_code error) {
   return !error;
 }
 
-/// Asks for all that can be asked.
+/// Calls every query, and checks that the results are consistent.
 bool is_whole(const cluster& member) {
   const auto owner = member.owner("key");
   const auto all = member.members();
@@ -40,8 +40,8 @@ bool is_whole(const cluster& member) {
   return sorted && (!owner || !owner->name.empty()) && ring.size() <= 3;
 }
 
-/// Says all that can be said. The first error that was not to be expected.
-std::error_code say_all(cluster& member, int round) {
+/// Calls every function that changes or sends something. Returns the first unexpected error.
+std::error_code change_everything(cluster& member, int round) {
   std::error_code error;
   std::error_code found;
   const auto note = [&] {
@@ -64,7 +64,7 @@ std::error_code say_all(cluster& member, int round) {
   if (round % 10 == 5) member.send_reliably("a", std::string(5000, 'x'), error);
   note();
   member.async_forget("nobody", [](std::error_code) {});
-  // Waits its turn, so that what is asked for doesn't pile up before those who join.
+  // This call waits, so that requests don't pile up in front of the joining threads.
   member.forget("nobody", error);
   note();
   member.async_send_reliably("a", "hello", [](std::error_code) {});
@@ -79,7 +79,7 @@ std::error_code come_and_go(cluster& member, const std::vector<std::string>& see
   member.join(seeds, error, 5s);
   if (!is_expected(error)) return error;
   if (!error) ++joins;
-  // A leave ends the join of another thread, some of which come to their end.
+  // A leave cancels another thread's join, so let some joins finish.
   if (error == errc::busy && (joins < joins_min || round % 8 != 0)) {
     std::this_thread::sleep_for(5ms);
     return {};
@@ -88,7 +88,7 @@ std::error_code come_and_go(cluster& member, const std::vector<std::string>& see
   return is_expected(error) ? std::error_code() : error;
 }
 
-/// Threads that do all of that until it was stopped under their hands, in the midst of its lives.
+/// Runs all of these calls on several threads, and stops the member in the middle.
 void storm(cluster& member, const std::vector<std::string>& seeds) {
   std::atomic<bool> over{false};
   std::atomic<bool> whole{true};
@@ -107,7 +107,7 @@ void storm(cluster& member, const std::vector<std::string>& seeds) {
     });
     threads.emplace_back([&] {
       for (int round = 0; !over; ++round)
-        note(say_all(member, round));
+        note(change_everything(member, round));
     });
     threads.emplace_back([&] {
       for (int round = 0; !over; ++round)
@@ -127,7 +127,7 @@ void storm(cluster& member, const std::vector<std::string>& seeds) {
   CHECK_FALSE(wrong);
 }
 
-/// Has both done at the same moment.
+/// Runs both functions at the same moment.
 template <class One, class Other>
 void together(One one, Other other) {
   std::atomic<int> ready{0};

@@ -1,10 +1,10 @@
-// Sealed members on a network that loses, repeats and overtakes, with somebody in it who plays what
-// he has heard again to anybody, as from anywhere. Nothing of that may show.
+// Sealed members on a network that loses, duplicates and reorders datagrams, while an attacker
+// replays them to any member from any address. The application must notice none of it.
 #include <algorithm>
 #include <cstdlib>
 #include <random>
 
-#include "cluster/inhabitant.hpp"
+#include "cluster/memory_member.hpp"
 #include "support/catch.hpp"
 
 using namespace lifering_test;
@@ -14,16 +14,16 @@ using lifering::event_kind;
 namespace {
 
 constexpr std::uint8_t members = 5;
-const endpoint nowhere = place(99);
+const endpoint nowhere = host_address(99);
 
-/// Carries the datagrams of a memory_network, in its way.
-class weather {
+/// Applies these faults to the datagrams of a memory_network.
+class faulty_network {
  public:
-  weather(memory_network& network, unsigned seed) : network_(network), random_(seed) {
+  faulty_network(memory_network& network, unsigned seed) : network_(network), random_(seed) {
     network.divert = [this](const memory_network::datagram& sent) { carry(sent); };
   }
 
-  /// Bytes that were said in the name of nobody, and that nobody was answered.
+  /// Bytes sent from a forged address, and bytes sent to that address in reply.
   std::uint64_t as_nobody() const { return as_nobody_; }
   std::uint64_t to_nobody() const { return to_nobody_; }
 
@@ -46,7 +46,7 @@ class weather {
   }
 
   memory_network::datagram played_again() {
-    // More often of what was said just now, which is good for longer.
+    // Prefer recent datagrams, which are still inside the replay window.
     const auto back = one_in(2) ? std::min<std::size_t>(heard_.size(), 20) : heard_.size();
     auto made = heard_[heard_.size() - 1 - random_() % back];
     if (one_in(2)) made.to = anybody();
@@ -63,7 +63,7 @@ class weather {
     return taken;
   }
 
-  endpoint anybody() { return place(static_cast<std::uint8_t>(1 + random_() % members)); }
+  endpoint anybody() { return host_address(static_cast<std::uint8_t>(1 + random_() % members)); }
   bool one_in(unsigned times) { return random_() % times == 0; }
 
   memory_network& network_;
@@ -81,10 +81,10 @@ std::string name_of(std::uint8_t number) {
   return std::string(sizes[number - 1], static_cast<char>('a' + number));
 }
 
-struct dweller : inhabitant {
+struct dweller : memory_member {
   dweller(const std::shared_ptr<memory_network>& network, std::uint8_t number,
           const std::shared_ptr<lifering::keyring>& keys)
-      : inhabitant([&] {
+      : memory_member([&] {
           auto options = options_of(network, number, keys);
           options.name = name_of(number);
           return options;
@@ -92,11 +92,11 @@ struct dweller : inhabitant {
 
   bool join() {
     std::error_code error;
-    member->join({place(1).to_string(), place(2).to_string()}, error);
+    member->join({host_address(1).to_string(), host_address(2).to_string()}, error);
     return !error;
   }
 
-  /// How often what was heard most often was.
+  /// The highest number of deliveries of any one message.
   std::ptrdiff_t most_times_heard() {
     const std::lock_guard lock(mutex);
     std::ptrdiff_t most = 0;
@@ -129,7 +129,7 @@ void talk(dwellers& all, int round) {
 
 }  // namespace
 
-TEST_CASE("in any weather sealed members find each other, and hear nothing twice",
+TEST_CASE("on a faulty network sealed members find each other, and hear nothing twice",
           "[replay][long]") {
   const char* more = std::getenv("LIFERING_SEEDS");
   const unsigned seeds = more != nullptr ? static_cast<unsigned>(std::atoi(more)) : 2;
@@ -137,7 +137,7 @@ TEST_CASE("in any weather sealed members find each other, and hear nothing twice
     CAPTURE(seed);
     const auto keys = one_key();
     const auto network = std::make_shared<memory_network>();
-    weather around(*network, seed);
+    faulty_network around(*network, seed);
     dwellers all;
     for (std::uint8_t number = 1; number <= members; ++number)
       all.push_back(std::make_unique<dweller>(network, number, keys));
@@ -152,7 +152,7 @@ TEST_CASE("in any weather sealed members find each other, and hear nothing twice
     rotate(*keys);
     for (; round < 10; ++round)
       talk(all, round);
-    // One of them ends without a word and begins again, where it was.
+    // One member crashes and restarts at the same address.
     all[2].reset();
     all[2] = std::make_unique<dweller>(network, 3, keys);
     CHECK(all[2]->join());
@@ -186,7 +186,7 @@ TEST_CASE("in any weather sealed members find each other, and hear nothing twice
       }
     }
     all.clear();
-    // Whose address anybody can write on a packet gets no more than that.
+    // No amplification: a forged source address gets no more bytes than it sent.
     CHECK(around.as_nobody() > 10'000);
     CHECK(around.to_nobody() <= around.as_nobody());
   }

@@ -18,7 +18,7 @@
 
 namespace lifering_test {
 
-inline lifering::endpoint place(std::uint8_t number) {
+inline lifering::endpoint host_address(std::uint8_t number) {
   return lifering::endpoint::v4({10, 0, 0, number}, 7946);
 }
 
@@ -32,12 +32,12 @@ inline std::shared_ptr<lifering::keyring> one_key() {
   return keys;
 }
 
-struct inhabitant {
-  inhabitant(const std::shared_ptr<memory_network>& network, std::uint8_t number,
-             const std::shared_ptr<lifering::keyring>& keys = {})
-      : inhabitant(options_of(network, number, keys)) {}
+struct memory_member {
+  memory_member(const std::shared_ptr<memory_network>& network, std::uint8_t number,
+                const std::shared_ptr<lifering::keyring>& keys = {})
+      : memory_member(options_of(network, number, keys)) {}
 
-  explicit inhabitant(lifering::options options) {
+  explicit memory_member(lifering::options options) {
     member.emplace(std::move(options));
     events.attach(*member);
     member->on_message([this](const lifering::message& message) {
@@ -51,7 +51,7 @@ struct inhabitant {
                                       std::uint8_t number,
                                       const std::shared_ptr<lifering::keyring>& keys = {}) {
     auto options = member_options("member-" + std::to_string(number));
-    options.transport = network->make_transport(place(number));
+    options.transport = network->make_transport(host_address(number));
     options.keys = keys;
     return options;
   }

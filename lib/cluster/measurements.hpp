@@ -1,8 +1,8 @@
-// What the library counts, taken down at one moment, and as the list that users see.
+// A copy of everything that the library counts, and its conversion to public metrics.
 #pragma once
 
 #include <cstdint>
-#include <lifering/cluster.hpp>
+#include <lifering/metrics.hpp>
 #include <vector>
 
 #include "cluster/dispatcher.hpp"
@@ -12,11 +12,11 @@
 
 namespace lifering::cluster_detail {
 
-struct numbers {
-  swim::stats machine;
-  swim::gauges machine_now;
+struct measurements {
+  swim::stats protocol;
+  swim::gauges protocol_gauges;
   net::counters transport;
-  net::gauges transport_now;
+  net::gauges transport_gauges;
   dispatcher::counts events;
   publisher::counts publications;
 
@@ -24,18 +24,14 @@ struct numbers {
   std::uint64_t suspect = 0;
   std::uint64_t failed = 0;
   std::uint64_t left = 0;
-  std::uint64_t ring_nodes = 0;
-  std::uint64_t ring_points = 0;
-  std::uint64_t ring_bytes = 0;
-  std::uint64_t ring_version = 0;
-  std::uint64_t ring_fingerprint = 0;
   std::uint64_t view_digest = 0;
   std::uint64_t local_health = 0;
-  std::uint64_t sick = 0;
-
-  ring_agreement agreement;
+  std::uint64_t evictions = 0;
+  bool unhealthy = false;
+  lifering::standing standing{};
 };
 
-std::vector<metric> to_metrics(const numbers& from);
+std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
+                               const ring_agreement& agreement);
 
 }  // namespace lifering::cluster_detail

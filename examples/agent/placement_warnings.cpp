@@ -1,10 +1,10 @@
-#include "traps.hpp"
+#include "placement_warnings.hpp"
 
 #include <algorithm>
 #include <iterator>
 
-std::vector<std::string> traps::look(const lifering::ring_table& ring) {
-  if (ring.empty()) return {};  // We have left, or nobody serves: a trap for no key.
+std::vector<std::string> placement_warnings::new_for(const lifering::ring_table& ring) {
+  if (ring.empty()) return {};  // We have left, or no member serves.
   std::vector<lifering::ring_node> nodes;
   for (const auto* node : ring.nodes())
     nodes.push_back(*node);

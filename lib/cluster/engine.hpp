@@ -1,0 +1,219 @@
+// The implementation of a cluster object: it connects the network driver and its protocol machine
+// to the application's threads.
+#pragma once
+
+#include <asio/any_io_executor.hpp>
+#include <asio/post.hpp>
+#include <atomic>
+#include <chrono>
+#include <condition_variable>
+#include <functional>
+#include <lifering/cluster.hpp>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <span>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "base/log.hpp"
+#include "cluster/dispatcher.hpp"
+#include "cluster/forked.hpp"
+#include "cluster/health.hpp"
+#include "cluster/loop_thread.hpp"
+#include "cluster/measurements.hpp"
+#include "cluster/peers_file.hpp"
+#include "cluster/publisher.hpp"
+#include "cluster/roster.hpp"
+#include "cluster/status_log.hpp"
+#include "net/driver.hpp"
+
+namespace lifering::cluster_detail {
+
+inline base::time_point steady_now() {
+  return base::time_point(std::chrono::steady_clock::now().time_since_epoch());
+}
+
+/// Held by shared_ptr: tasks on the strand keep the engine alive until it has closed.
+///
+/// Every task on the strand collects its changes in one batch and ends with commit(), which hands
+/// that batch to the publisher.
+class engine : public std::enable_shared_from_this<engine> {
+ public:
+  using task = std::function<void(engine&)>;
+  /// The first step of an operation, which is given the id that the operation is finished under.
+  using first_step = std::function<void(engine&, swim::command_id)>;
+
+  /// Without an executor, the engine starts threads of its own. Throws if the options are invalid.
+  static std::shared_ptr<engine> make(lifering::options given,
+                                      std::optional<asio::any_io_executor> executor = {},
+                                      const asio_threads& given_threads = {});
+
+  // Functions for any thread.
+
+  const lifering::options& options() const noexcept { return options_; }
+  cluster_detail::publisher& publisher() const noexcept { return *publisher_; }
+  cluster_detail::dispatcher& dispatcher() const noexcept { return *dispatcher_; }
+  bool has_own_threads() const noexcept { return !given_executor_; }
+
+  std::optional<problem> start(std::string_view towards);
+  void stop();
+
+  /// For the cluster's destructor: stops, and calls no listener any more.
+  void abandon();
+
+  /// not_started or stopped, unless the engine is running. Safe in a forked child.
+  std::error_code unavailable() const;
+
+  /// False if this thread would block the strand by waiting for it.
+  bool may_wait() const;
+
+  /// Runs a task on the strand, unless the engine has stopped by then.
+  void post(task work);
+
+  /// Begins an operation on the strand. `done` is completed once: by finish(), by a cancellation or
+  /// by stop().
+  void begin(std::unique_ptr<operation> done, first_step step);
+
+  /// The state of the protocol as other threads see it.
+  struct shared_state {
+    swim::record_ptr self;
+    roster::list members;  ///< May be ahead of the publisher's list.
+    endpoint local_address;
+    std::size_t direct_payload_max = 0;
+    std::size_t broadcast_payload_max = 0;
+  };
+  shared_state state() const;
+
+  std::uint64_t evictions() const noexcept { return evictions_; }
+  std::vector<member> tombstones() const;
+  ring_agreement agreement() const;
+  measurements measure() const;
+
+  // Functions for tasks on the strand. Those that take an id finish the operation with that id.
+
+  void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout);
+  void leave(swim::command_id id, base::duration timeout);
+  void agree(swim::command_id id, base::duration timeout);
+  void forget(swim::command_id id, const std::string& name);
+  void send(swim::command_id id, std::string to, bool reliable, std::string payload);
+  void probe(std::string name);
+
+  /// Changes our metadata or service addresses, unless the result breaks a limit.
+  void update(swim::command_id id, const std::function<void(member&)>& edit);
+  void request_phase(member_phase phase) { requested_role_.phase = phase; }
+  void request_weight(weight value) { requested_role_.weight = value; }
+  void report_health(bool good);
+
+  /// Copies what the protocol knows about its peers, for agreement().
+  void refresh_peers();
+
+  /// Completes an operation as soon as all changes so far are published.
+  void finish(swim::command_id id, outcome result = {});
+
+  /// Completes an operation now, unless it was canceled.
+  void complete(swim::command_id id, outcome result);
+
+ private:
+  enum class lifecycle { created, starting, running, stopping, stopped };
+  using continuation = std::function<void(const swim::completed&)>;
+
+  /// The changeable part of our record that decides which keys we own.
+  struct role {
+    member_phase phase;
+    lifering::weight weight;
+    friend bool operator==(const role&, const role&) = default;
+  };
+
+  engine(lifering::options given, std::optional<asio::any_io_executor> executor,
+         const asio_threads& given_threads);
+
+  // Starting and stopping (engine.cpp).
+  net::driver_options driver_options(std::string_view towards) const;
+  std::optional<problem> open(std::string_view towards);
+  void run(std::shared_ptr<net::driver> driver);
+  void end_start();
+  void begin_stop();
+  void await_stopped();
+  void close();
+  void schedule(net::io::timer& timer, base::time_point when, task work);
+
+  // Commands, our role and the health check (engine_commands.cpp).
+  swim::command_id new_id() { return swim::command_id{next_id_++}; }
+  template <class Command>
+  void issue(Command command, continuation then);
+  void post_when_published(task work);
+  void announce_leave(swim::command_id id, base::time_point deadline, outcome agreement);
+  role effective_role() const;
+  swim::record_ptr with_own_role(swim::record_ptr record) const;
+  void announce(role value);
+  void advance_health();
+  void schedule_health_check(base::duration delay);
+  void run_health_check();
+
+  // The protocol's effects (engine_effects.cpp).
+  void on_effects(std::span<const swim::effect> effects);
+  void on_member_changed(const swim::member_changed& effect);
+  void commit();
+  void collect_standing();
+  void collect_own_record();
+  void refresh_measurements();
+  void refresh_tombstones();
+  void tick();
+
+  const fork_detector process_;
+  const lifering::options options_;
+  const std::optional<asio::any_io_executor> given_executor_;
+  const asio_threads given_threads_;
+
+  // The threads outlive everything that refers to their executors.
+  std::optional<loop_thread> protocol_thread_;
+  std::optional<loop_thread> event_thread_;
+
+  /// Made before the threads start: registering a process for the ring's memory barriers is quick
+  /// only while the process has one thread.
+  const std::shared_ptr<cluster_detail::publisher> publisher_;
+  std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
+  std::atomic<std::uint64_t> next_id_{1};
+  std::atomic<std::uint64_t> evictions_{0};
+
+  mutable std::mutex mutex_;  ///< Held to write this group, and to read it off the strand.
+  std::condition_variable lifecycle_changed_;
+  lifecycle lifecycle_ = lifecycle::created;
+  std::thread::id starting_thread_;
+  shared_state state_;
+  measurements measurements_;
+  std::vector<swim::view_row> tombstones_;
+  std::vector<swim::peer_status> peers_;
+  std::uint64_t peers_ring_version_ = 0;  ///< The ring that `peers_` were compared with.
+  base::time_point agreed_since_ = base::never;
+
+  // Set up by start(), and used on the strand only from then on.
+  const base::logger log_;
+  status_log status_log_;
+  std::shared_ptr<net::driver> driver_;
+  struct timers {
+    explicit timers(const net::driver::strand& on) : tick(on), ring(on), health(on), check(on) {}
+    net::io::timer tick, ring, health, check;
+  };
+  std::optional<timers> timers_;
+  std::unique_ptr<peers_file> peers_file_;
+  roster roster_;
+  batch batch_;
+  std::map<swim::command_id, std::unique_ptr<operation>> operations_;
+  std::map<swim::command_id, continuation> continuations_;  ///< Of the protocol's pending commands.
+  health_rule health_;
+  bool health_check_running_ = false;
+  bool has_joined_ = false;  ///< This instance has joined or founded a cluster.
+  bool leaving_ = false;
+  bool superseded_ = false;
+  bool announcing_role_ = false;
+  lifering::standing collected_standing_ = standing::alone;  ///< May be ahead of the publisher's.
+  std::uint64_t announced_ring_version_ = 0;  ///< The ring whose fingerprint the protocol has.
+  role requested_role_;                       ///< As the application asked.
+  role role_;  ///< As the roster has it. The protocol gets it after the ring does.
+};
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,109 @@
+#include "cluster/status_log.hpp"
+
+#include <algorithm>
+
+#include "base/text.hpp"
+
+namespace lifering::cluster_detail {
+
+namespace {
+
+std::string name_and_address(std::string_view name, const endpoint& address) {
+  return base::quoted(name) + " at " + address.to_string();
+}
+
+}  // namespace
+
+std::string list_of(std::span<const std::string> names) {
+  const auto shown = std::min<std::size_t>(names.size(), 10);
+  std::string text;
+  for (const auto& name : names.first(shown))
+    text += (text.empty() ? "" : ", ") + base::quoted(name);
+  if (shown < names.size()) text += " and " + std::to_string(names.size() - shown) + " more";
+  return text;
+}
+
+void status_log::member_changed(event_kind kind, const swim::record& subject) const {
+  if (kind == event_kind::isolated) return;  // standing() logs it.
+  if (kind == event_kind::superseded) {
+    return log_(log_level::error, "Another process runs under our name, at " +
+                                      subject.address.to_string() +
+                                      ", and keeps it; this member stops.");
+  }
+  if (kind == event_kind::evicted) {
+    return log_(log_level::warning,
+                "Peers had declared this member failed and taken over its keys.");
+  }
+  auto level = kind == event_kind::failed ? log_level::warning : log_level::debug;
+  if (kind == event_kind::joined || kind == event_kind::left) level = log_level::info;
+  if (!log_.enabled(level)) return;
+  log_(level, name_and_address(subject.name(), subject.address) + ": " +
+                  std::string(to_string(kind)) + '.');
+}
+
+void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_alone) const {
+  if (result.error == errc::canceled || result.error == errc::busy) return;
+  if (!result.error && result.count > 0) return log_(log_level::info, "Joined.");
+  if (!result.error) {
+    // Either the first member of a cluster, or one that advertises a seed's address by mistake.
+    const std::string why = has_seeds ? "Every seed is ourselves" : "No seed was given";
+    return log_(log_level::info, why + ". Serving alone.");
+  }
+  const auto why = result.reason.empty() ? result.error.message() : result.reason;
+  auto line = result.error == errc::no_seed_answered ? "No seed has answered yet (" + why + ')'
+                                                     : "Could not join: " + why;
+  if (result.error == errc::name_in_use) return log_(log_level::error, line + '.');
+  line += serves_alone ? ". Serving alone and retrying." : ". Owning no keys and retrying.";
+  log_(log_level::warning, line);
+}
+
+void status_log::join_refused(const swim::join_refused& refusal, base::time_point now) {
+  limited_(limited_line::join_refused, log_level::warning, now, [&] {
+    return "Refused to admit " + name_and_address(refusal.name, refusal.address) + ": " +
+           refusal.why + '.';
+  });
+}
+
+void status_log::callback_threw(const std::string& what, base::time_point now) {
+  limited_(limited_line::callback_threw, log_level::error, now,
+           [&] { return "A callback of the application threw: " + what; });
+}
+
+void status_log::standing(lifering::standing current, const endpoint& self,
+                          std::span<const swim::seed_report> seeds, base::time_point now) {
+  // Every member is alone at first, so that is only worth a line when it lasts.
+  if (std::exchange(standing_, current) != current)
+    standing_due_ = current == standing::alone ? now + repeat : now;
+  if (current == standing::joined || now < standing_due_) return;
+  standing_due_ = now + repeat;
+  std::string line = "This member is still alone";
+  if (current == standing::isolated) line = "This member is isolated: no peer answers";
+  if (current == standing::refused) {
+    line =
+        "This member is refused by its peers and owns no keys; it advertises " + self.to_string();
+  }
+  for (const auto& each : seeds)
+    line += "; seed " + each.seed + ": " + each.why;
+  const bool may_be_intended = current == standing::alone && seeds.empty();
+  log_(may_be_intended ? log_level::info : log_level::warning, line + '.');
+}
+
+void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
+                               base::time_point now) {
+  constexpr std::size_t lines_max = 8;  // A minute: a firewall on our host blocks every peer.
+  constexpr std::chrono::seconds recent{5};
+  std::erase_if(paths_logged_, [now](const auto& entry) { return now - entry.second >= repeat; });
+  for (const auto& [peer, protocol, seen, is_certain] : paths) {
+    if (!is_certain || now - seen > recent || paths_logged_.size() == lines_max) continue;
+    if (!paths_logged_.try_emplace({std::string(peer->name()), protocol}, now).second) continue;
+    const bool is_udp = protocol == swim::transport_protocol::udp;
+    const std::string blocked = is_udp ? "UDP" : "TCP";
+    log_(log_level::warning, name_and_address(peer->name(), peer->address) + " answers over " +
+                                 (is_udp ? "TCP" : "UDP") + " but not over " + blocked +
+                                 "; check that firewalls allow " + blocked + " port " +
+                                 std::to_string(peer->address.port) + " there and " +
+                                 std::to_string(self.port) + " here.");
+  }
+}
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,51 @@
+// The log lines about membership, for operators: what happened, and what is still wrong.
+#pragma once
+
+#include <chrono>
+#include <lifering/asio.hpp>
+#include <map>
+#include <span>
+#include <string>
+#include <utility>
+
+#include "base/limited_log.hpp"
+#include "swim/effect.hpp"
+#include "swim/stats.hpp"
+
+namespace lifering::cluster_detail {
+
+/// Up to ten quoted names, separated by commas, and the number of the others.
+std::string list_of(std::span<const std::string> names);
+
+/// Reads no clock. Not thread-safe.
+class status_log {
+ public:
+  /// How often a lasting fault is logged again.
+  static constexpr base::duration repeat = std::chrono::minutes(1);
+
+  explicit status_log(const base::logger& log) : log_(log), limited_(log) {}
+
+  void member_changed(event_kind kind, const swim::record& subject) const;
+  void join_ended(const outcome& result, bool has_seeds, bool serves_alone) const;
+  void join_refused(const swim::join_refused& refusal, base::time_point now);
+  void callback_threw(const std::string& what, base::time_point now);
+
+  // The engine calls these once a second. `self` is our advertised address.
+
+  void standing(lifering::standing current, const endpoint& self,
+                std::span<const swim::seed_report> seeds, base::time_point now);
+  void blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
+                     base::time_point now);
+
+ private:
+  enum class limited_line { callback_threw, join_refused, count_ };
+
+  const base::logger log_;
+  base::limited_log<limited_line> limited_;
+  lifering::standing standing_ = standing::joined;  ///< At the previous call of standing().
+  base::time_point standing_due_{};
+  /// When the blocked paths of the last minute were logged, by peer name and protocol.
+  std::map<std::pair<std::string, swim::transport_protocol>, base::time_point> paths_logged_;
+};
+
+}  // namespace lifering::cluster_detail

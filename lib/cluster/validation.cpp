@@ -1,0 +1,108 @@
+#include "cluster/validation.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <cstdint>
+
+#include "net/seed.hpp"
+#include "swim/message.hpp"
+#include "wire/seal.hpp"
+#include "wire/vouchers.hpp"
+
+namespace lifering::cluster_detail {
+namespace {
+
+/// An upper bound of the largest datagram that a member with this record must be able to send.
+std::size_t datagram_needed(const options& given, swim::record_fields record) {
+  record.address = endpoint::v4({10, 0, 0, 1}, 1);
+  swim::hash_metadata(record);
+  swim::packet alive;
+  alive.from.name = given.name;
+  alive.updates.emplace_back().subject = swim::make_record(record);
+  // These packets name a peer, whose name may have the maximum length.
+  const std::string longest(swim::name_max, ' ');
+  swim::packet request;
+  request.from.name = given.name;
+  request.body = swim::ping_request{0, longest, 0, {}, 0};
+  swim::packet accusation;
+  accusation.from.name = given.name;
+  swim::update& suspicion = accusation.updates.emplace_back();
+  suspicion.kind = swim::update_kind::suspect;
+  suspicion.name = longest;
+  suspicion.accuser = given.name;
+  suspicion.epoch = suspicion.accuser_epoch = suspicion.incarnation = ~std::uint64_t{0};
+  swim::packet leave;
+  leave.from.name = given.name;
+  leave.body = swim::ping{0, longest, ~std::uint64_t{0}};
+  leave.updates.push_back(suspicion);
+  leave.updates.back().kind = swim::update_kind::left;
+  leave.updates.back().name = given.name;
+  leave.updates.back().accuser.clear();
+  constexpr std::size_t envelope_max = 32;  // Beside the cluster id.
+  const std::size_t seal = given.keys ? wire::seal_overhead + wire::vouchers_size_max : 0;
+  return std::max({swim::size_bound(alive), swim::size_bound(request), swim::size_bound(accusation),
+                   swim::size_bound(leave)}) +
+         given.cluster.size() + envelope_max + seal;
+}
+
+}  // namespace
+
+swim::record_fields initial_record(const options& given) {
+  swim::record_fields record;
+  record.name = given.name;
+  record.phase = given.phase;
+  record.address = endpoint::parse(given.bind, net::default_port).value_or(endpoint{});
+  record.weight = given.weight;
+  record.zone = given.zone;
+  record.service = given.service;
+  record.services = given.services;
+  record.metadata = given.metadata;
+  return record;
+}
+
+std::optional<problem> check_record(const options& given, const swim::record_fields& record,
+                                    errc if_too_large) {
+  if (record.metadata.size() > given.limits.metadata) {
+    auto found = too_long(errc::metadata_too_large, "metadata", record.metadata.size(),
+                          given.limits.metadata);
+    found.text += " (limits.metadata)";
+    return found;
+  }
+  if (record.service.size() > swim::service_max) {
+    return too_long(errc::service_too_long, "service address", record.service.size(),
+                    swim::service_max);
+  }
+  std::size_t services_size = 0;
+  for (const auto& [name, address] : record.services)
+    services_size += name.size() + address.size() + 2;
+  if (!swim::within_limits(record.services)) {
+    return problem{errc::service_too_long,
+                   "the named services take " + std::to_string(services_size) + " bytes; at most " +
+                       std::to_string(swim::services_max) +
+                       " would do, with names of 1 to 255 bytes and addresses of up to 255"};
+  }
+  const auto needed = datagram_needed(given, record);
+  if (needed <= given.limits.datagram) return std::nullopt;
+  return problem{if_too_large, "limits.datagram is " + std::to_string(given.limits.datagram) +
+                                   ", which this member's name, zone, service addresses and "
+                                   "metadata don't fit in; at least " +
+                                   std::to_string(needed) + " would be right"};
+}
+
+problem too_long(errc code, std::string_view what, std::size_t size, std::size_t max) {
+  return {code, "the " + std::string(what) + " has " + std::to_string(size) + " bytes; at most " +
+                    std::to_string(max) + " would do"};
+}
+
+std::string port_fault(std::string_view address) {
+  const auto colon = address.rfind(':');
+  if (colon == address.npos || (address.find(':') != colon && !address.starts_with('['))) return "";
+  const char* const begin = address.data() + colon + 1;
+  const char* const end = address.data() + address.size();
+  std::uint16_t port = 0;
+  const auto [stopped, error] = std::from_chars(begin, end, port);
+  const bool is_above = error == std::errc::result_out_of_range && stopped == end;
+  return is_above ? ", whose port is above 65535" : "";
+}
+
+}  // namespace lifering::cluster_detail

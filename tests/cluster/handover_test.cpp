@@ -1,0 +1,223 @@
+// Following a change of owners: ring events, waiting for agreement, and leaving without loss.
+#include <asio/use_future.hpp>
+#include <future>
+#include <list>
+
+#include "cluster/facade_support.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering_test;
+using lifering::cluster;
+using lifering::errc;
+using lifering::event_kind;
+using lifering::ring_event;
+
+TEST_CASE("a blocked listener still sees keys move away and back", "[handover]") {
+  event_memory seen;
+  auto options = member_options("a");
+  options.limits.event_queue = 16;
+  options.ring_gather = 0ms;
+  cluster first(options);
+  std::promise<void> release;
+  first.on_event([released = release.get_future().share()](const auto&) { released.wait(); });
+  seen.attach(first);
+  first.start();
+  cluster second(member_options("b"));
+  second.start();
+  second.join(seeds_of(first));
+  for (int i = 0; i < 10; ++i) {
+    REQUIRE(second.ready(patience).empty());
+    REQUIRE(second.drain(patience).empty());
+  }
+  release.set_value();
+  first.stop();
+  std::uint64_t version = 0;
+  int returns = 0;
+  for (const auto& each : seen.all_of<ring_event>()) {
+    CHECK(each.before.version() == version);
+    CHECK(each.after.version() == ++version);
+    if (each.before.find("b") != nullptr && each.after.find("b") == nullptr) ++returns;
+  }
+  CHECK(returns == 10);
+  CHECK(stat(first, "events_merged") > 0);
+}
+
+TEST_CASE("our own phase and weight are in our ring when the call returns", "[handover]") {
+  cluster first(member_options("a"));
+  first.start();
+  event_memory seen;
+  auto options = member_options("b");
+  options.phase = lifering::member_phase::joining;
+  options.ring_gather = 10s;
+  cluster second(options);
+  seen.attach(second);
+  second.start();
+  second.join(seeds_of(first));
+  second.ready();
+  REQUIRE(second.ring().find("b") != nullptr);
+  second.set_weight(*lifering::weight::parse("3"));
+  CHECK(second.ring().find("b")->weight == *lifering::weight::parse("3"));
+  std::string key = "k";
+  while (!second.owns(key))
+    key += 'k';
+  second.drain();
+  CHECK_FALSE(second.owns(key));
+  CHECK(second.previous_owner(key).value().name == "b");
+  REQUIRE(second.agreed(patience).empty());
+  second.stop();
+  CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), event_kind::updated,
+                           &lifering::member_event::kind) == 3);
+}
+
+TEST_CASE("peers learn of our drain only after our own ring has it", "[handover]") {
+  std::atomic<const cluster*> drainer{nullptr};
+  std::promise<bool> was_out;
+  auto options = member_options("b");
+  options.placement.segments = 20;  // A build that takes longer than gossip does.
+  options.protocol.gossip_interval = 1ms;
+  cluster second(options);
+  // The log sink runs when the update arrives, before the receiver builds its own ring.
+  options.name = "a";
+  options.level = lifering::log_level::debug;
+  options.log = [&](lifering::log_level, std::string_view line) {
+    const auto* other = line.ends_with("updated.") ? drainer.exchange(nullptr) : nullptr;
+    if (other != nullptr) was_out.set_value(other->ring().find("b") == nullptr);
+  };
+  cluster first(options);
+  first.start();
+  second.start();
+  second.join(seeds_of(first));
+  drainer = &second;
+  REQUIRE(second.drain(patience).empty());
+  REQUIRE(drainer == nullptr);
+  CHECK(was_out.get_future().get());
+}
+
+TEST_CASE("drain, ready and leave return when every member has the new ring", "[handover]") {
+  std::list<cluster> all;
+  for (int i = 0; i < 6; ++i) {
+    all.emplace_back(member_options("m" + std::to_string(i))).start();
+    all.back().join(seeds_of(all.front()));
+  }
+  cluster& last = all.back();
+  REQUIRE(last.wait_for(6, patience));
+  const auto rings_with_last = [&] {
+    return std::ranges::count_if(all,
+                                 [](cluster& each) { return each.ring().find("m5") != nullptr; });
+  };
+  CHECK(last.drain(patience).empty());
+  CHECK(rings_with_last() == 0);
+  last.ready();
+  CHECK(last.async_agreed(patience, asio::use_future).get().empty());
+  CHECK(rings_with_last() == 6);
+  CHECK(last.agreement().all_agree());
+  last.leave(patience);
+  CHECK(rings_with_last() == 0);
+}
+
+TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[handover]") {
+  cluster first(never_failing_options("a"));
+  first.start();
+  CHECK(first.agreed(patience).empty());
+  CHECK_FALSE(first.agreement().all_agree());
+  CHECK_FALSE(first.agreement().agreed_for);
+
+  freezable_member second(member_options("b"), first);
+  REQUIRE(first.wait_for(2, patience));
+  REQUIRE(first.agreed(patience).empty());
+  REQUIRE(eventually([&] { return first.agreement().peers.at(0).round_trip.has_value(); }));
+  const auto peer = first.agreement().peers.at(0);
+  CHECK(peer.name == "b");
+  CHECK(peer.agrees == true);
+  CHECK(peer.fingerprint == first.ring().fingerprint());
+  CHECK(peer.heard_ago.value() < patience);
+
+  second.freeze();
+  const cluster::member_names frozen{"b"};
+  CHECK(first.drain(50ms) == frozen);
+  CHECK(first.agreement().agreeing == 0);
+  std::error_code error;
+  CHECK(first.agreed(50ms, error) == frozen);
+  CHECK(error == errc::timed_out);
+  cluster::member_names lagging;
+  first.leave(error, 100ms, lagging);
+  CHECK(error == errc::timed_out);
+  CHECK(lagging == frozen);
+  CHECK(first.self().state == lifering::member_state::left);
+}
+
+TEST_CASE("a member that was declared failed learns that it was evicted", "[handover]") {
+  event_memory seen;
+  cluster first(member_options("a"));
+  seen.attach(first);
+  first.start();
+  freezable_member second(member_options("b"), first);
+  second.freeze();
+  REQUIRE(seen.has(event_kind::failed, "b"));
+  CHECK(second.member.evictions() == 0);
+  second.thaw();
+  CHECK(second.events.has(event_kind::evicted, "b"));
+  CHECK(second.member.evictions() == 1);
+  CHECK(first.evictions() == 0);
+}
+
+TEST_CASE("a restart shows in events and in the diff, though no key moves", "[handover]") {
+  event_memory seen;
+  cluster first(never_failing_options("a"));
+  seen.attach(first);
+  first.start();
+  freezable_member old_instance(member_options("b"), first);
+  REQUIRE(first.wait_for(2, patience));
+  old_instance.freeze();
+  cluster new_instance(member_options("b"));
+  new_instance.start();
+  new_instance.join(seeds_of(first));
+  REQUIRE(seen.has(event_kind::updated, "b"));
+  first.stop();
+  CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), true,
+                           &lifering::member_event::restarted) == 1);
+  const auto change = seen.all_of<ring_event>().back();
+  const auto difference = diff(change.before, change.after);
+  CHECK(difference.moved() == 0);
+  REQUIRE(difference.restarted().size() == 1);
+  CHECK(difference.restarted()[0]->name == "b");
+}
+
+TEST_CASE("suspect() probes a member at once", "[handover]") {
+  auto options = member_options("a");
+  options.protocol.probe_interval = 1min;
+  cluster first(options);
+  first.start();
+  options.name = "b";
+  cluster second(options);
+  second.start();
+  second.join(seeds_of(first));
+  REQUIRE(first.wait_for(2, patience));
+  std::error_code error;
+  first.suspect("a", error);
+  CHECK(error == errc::unknown_member);
+  const auto before = stat(first, "probes");
+  first.suspect("b");
+  first.set_metadata("refreshes the metrics");
+  first.stop();
+  CHECK(stat(first, "probes") > before);
+}
+
+TEST_CASE("named services are set one by one and reach the peers", "[handover]") {
+  cluster first(member_options("a"));
+  first.start();
+  auto options = member_options("b");
+  options.services = {{"http", "10.0.0.2:80"}, {"old", "10.0.0.2:81"}};
+  cluster second(options);
+  second.start();
+  second.join(seeds_of(first));
+  REQUIRE(first.wait_for(2, patience));
+  second.set_service("shards", "10.0.0.2:82");
+  second.set_service("old", "");
+  std::error_code error;
+  second.set_service("long", std::string(256, 'x'), error);
+  CHECK(error == errc::service_too_long);
+  const lifering::service_map expected{{"http", "10.0.0.2:80"}, {"shards", "10.0.0.2:82"}};
+  CHECK(second.self().services == expected);
+  CHECK(eventually([&] { return first.find("b").value().services == expected; }));
+}

@@ -1,0 +1,81 @@
+// Whether a member is alone, joined or refused, and what it owns meanwhile.
+#include "cluster/facade_support.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering_test;
+using lifering::cluster;
+using lifering::errc;
+using lifering::event_kind;
+using lifering::standing;
+
+TEST_CASE("the standing is an event from the start, a field and a metric", "[standing]") {
+  cluster first(member_options("a"));
+  first.start();
+  event_memory seen;
+  cluster second(member_options("b"));
+  seen.attach(second);
+  second.start();
+  CHECK(second.standing() == standing::alone);
+  CHECK(stat(second, "standing", "alone") == 1);
+  second.join(seeds_of(first));
+  CHECK(second.standing() == standing::joined);
+  CHECK(stat(second, "standing", "alone") == 0);
+  CHECK(stat(second, "standing", "joined") == 1);
+  first.leave();
+  CHECK(eventually([&] { return second.standing() == standing::alone; }));
+  second.stop();
+  std::vector<standing> reported;
+  for (const auto& each : seen.all_of<lifering::standing_event>())
+    reported.push_back(each.standing);
+  CHECK(reported == std::vector{standing::alone, standing::joined, standing::alone});
+}
+
+TEST_CASE("a member that must not serve alone owns nothing until it has joined", "[standing]") {
+  auto options = member_options("a");
+  options.serve_alone = false;
+  cluster first(options);
+  first.start();
+  first.ready();
+  CHECK_FALSE(first.owner("key"));
+
+  SECTION("the only seed founds the cluster") {
+    first.join(seeds_of(first));
+    CHECK(first.owns("key"));
+  }
+  SECTION("one of several seeds waits for a second member, and may outlive it") {
+    std::error_code error;
+    first.join({seeds_of(first).front(), "127.0.0.1:1"}, error);
+    CHECK(error == errc::no_seed_answered);
+    CHECK_FALSE(first.owner("key"));
+    options.name = "b";
+    cluster second(options);
+    second.start();
+    second.join(seeds_of(first));
+    CHECK(second.ring().find("b") != nullptr);
+    CHECK(eventually([&] { return first.ring().size() == 2 && second.ring().size() == 2; }));
+    second.leave();
+    CHECK(eventually([&] { return first.standing() == standing::alone; }));
+    CHECK(first.owns("key"));
+  }
+}
+
+TEST_CASE("a refused member knows it, and has the ring of the others", "[standing][long]") {
+  cluster first(member_options("a"));
+  first.start();
+  auto options = member_options("b");
+  {
+    cluster crashes(options);
+    crashes.start();
+    crashes.join(seeds_of(first));
+    REQUIRE(first.wait_for(2, patience));
+    options.bind = seeds_of(crashes).front();
+  }
+  REQUIRE(eventually([&] { return !first.find("b"); }));
+  options.advertise = "127.0.0.1:1";
+  cluster second(options);
+  second.start();
+  second.async_join(seeds_of(first), [](std::error_code, std::size_t) {});
+  REQUIRE(eventually([&] { return second.standing() == standing::refused; }));
+  CHECK(second.ring().fingerprint() == first.ring().fingerprint());
+  CHECK_FALSE(second.owns("key"));
+}

@@ -1,0 +1,68 @@
+// The log lines about lasting faults: their words and their times.
+#include "cluster/status_log.hpp"
+
+#include "support/catch.hpp"
+#include "support/log_memory.hpp"
+
+using namespace std::chrono_literals;
+using lifering::standing;
+
+namespace {
+
+struct logged_status {
+  lifering_test::log_memory log;
+  lifering::cluster_detail::status_log status{{log.sink(), lifering::log_level::info}};
+  const lifering::endpoint self = lifering::endpoint::v4({10, 0, 0, 1}, 7946);
+  const lifering::endpoint peer = lifering::endpoint::v4({10, 0, 0, 2}, 7000);
+  const lifering::base::time_point start{1h};
+};
+
+}  // namespace
+
+TEST_CASE("a member that stays alone logs each seed's error once a minute", "[status_log]") {
+  logged_status at;
+  const std::vector<lifering::swim::seed_report> seeds{{"one", "no address"}, {"two", "refused"}};
+  const auto lines_after = [&](standing current, std::chrono::seconds time) {
+    at.status.standing(current, at.self, seeds, at.start + time);
+    return at.log.lines().size();
+  };
+  CHECK(lines_after(standing::alone, 0s) == 0);
+  CHECK(lines_after(standing::alone, 59s) == 0);
+  CHECK(lines_after(standing::alone, 60s) == 1);
+  CHECK(at.log.says("still alone; seed one: no address; seed two: refused."));
+  CHECK(lines_after(standing::alone, 119s) == 1);
+  CHECK(lines_after(standing::alone, 120s) == 2);
+  CHECK(lines_after(standing::joined, 200s) == 2);
+  CHECK(lines_after(standing::refused, 201s) == 3);
+  CHECK(at.log.says("owns no keys; it advertises 10.0.0.1:7946"));
+}
+
+TEST_CASE("a blocked protocol is logged at once, and each minute while it lasts", "[status_log]") {
+  logged_status at;
+  lifering::swim::record_fields peer;
+  peer.name = "b";
+  peer.address = at.peer;
+  lifering::swim::blocked_path path{make_record(peer), lifering::swim::transport_protocol::udp,
+                                    at.start, false};
+  const auto lines_after = [&](std::chrono::seconds seen, std::chrono::seconds now) {
+    path.seen = at.start + seen;
+    at.status.blocked_paths({&path, 1}, at.self, at.start + now);
+    return at.log.lines().size();
+  };
+  CHECK(lines_after(0s, 0s) == 0);
+  path.is_certain = true;
+  CHECK(lines_after(1s, 1s) == 1);
+  CHECK(at.log.says("\"b\" at 10.0.0.2:7000 answers over TCP but not over UDP"));
+  CHECK(at.log.says("UDP port 7000 there and 7946 here"));
+  CHECK(lines_after(60s, 60s) == 1);
+  CHECK(lines_after(60s, 61s) == 2);
+  CHECK(lines_after(70s, 121s) == 2);
+}
+
+TEST_CASE("a flood of refused joins is one line with the cause", "[status_log]") {
+  logged_status at;
+  for (int i = 0; i < 100; ++i)
+    at.status.join_refused({"b", at.peer, "the cause"}, at.start);
+  CHECK(at.log.lines() ==
+        std::vector<std::string>{"Refused to admit \"b\" at 10.0.0.2:7000: the cause."});
+}
