@@ -3,7 +3,7 @@
 add_subdirectory(agent)
 add_subdirectory(ring)
 
-foreach(program hello_cluster shard_cache tenant_router)
+foreach(program hello_cluster shard_cache)
   lifering_program(${program} SOURCES ${program}.cpp)
 endforeach()
 
@@ -15,6 +15,12 @@ endif()
 find_package(PkgConfig QUIET)
 if(PkgConfig_FOUND)
   pkg_check_modules(lifering_httplib QUIET IMPORTED_TARGET GLOBAL cpp-httplib)
+endif()
+
+if(lifering_httplib_FOUND)
+  lifering_program(tenant_router SOURCES tenant_router.cpp LINKS PkgConfig::lifering_httplib)
+else()
+  message(STATUS "tenant_router left out: it needs pkg-config and cpp-httplib")
 endif()
 
 find_package(nlohmann_json QUIET)

@@ -62,7 +62,12 @@ lifering_test(process
   LINKS lifering_stories
   LABELS process
   WAITS)
-runs_programs(process_test hello_cluster shard_cache tenant_router)
+runs_programs(process_test hello_cluster shard_cache)
+
+if(TARGET tenant_router)
+  lifering_test(tenant_router SOURCES tenant_router_test.cpp LINKS lifering_agents PkgConfig::lifering_httplib LABELS process long WAITS)
+  runs_programs(tenant_router_test tenant_router)
+endif()
 
 # These cases start up to fifty agents, so the trees take turns with them.
 get_property(crowded DIRECTORY PROPERTY TESTS)

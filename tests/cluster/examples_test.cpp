@@ -75,8 +75,6 @@ TEST_CASE("an example that is given something wrong says so in one sentence and 
       {{SHARD_CACHE, "a", "127.0.0.1:0", "127.0.0.1:0", "a:b"}, "\"a:b\" is no seed"},
       {{SHARD_CACHE, "a", "127.0.0.1:0", "127.0.0.1"}, "127.0.0.1 is no IP:PORT"},
       {{SHARD_CACHE, "a", "127.0.0.1:0", "192.0.2.1:80"}, "can't listen on 192.0.2.1:80"},
-      {{TENANT_ROUTER, "router", "", "127.0.0.1:0"}, "the name is empty"},
-      {{TENANT_ROUTER, "instance", "a", "127.0.0.1:0", "127.0.0.1:0", ""}, "\"\" is no seed"},
   };
   for (const auto& [command, sentence] : rows) {
     process wrong(command);
@@ -150,31 +148,4 @@ TEST_CASE("shard_cache keeps a value at its key's owner and finds it from everyw
     each->close_input();
     CHECK(each->wait(patience) == 0);
   }
-}
-
-TEST_CASE("tenant_router keeps a tenant at its instance and moves on when that is gone",
-          "[examples]") {
-  const auto seed = next_address();
-  std::vector<std::unique_ptr<process>> instances;
-  for (int i = 0; i < 3; ++i) {
-    instances.push_back(start({TENANT_ROUTER, "instance", "i" + std::to_string(i),
-                               i == 0 ? seed : next_address(), next_address(), seed}));
-  }
-  auto router = start({TENANT_ROUTER, "router", "r", next_address(), seed});
-  // Until the router knows all three, a tenant may be sent elsewhere once or twice.
-  std::string chosen;
-  CHECK(eventually([&] {
-    const auto first = ask(*router, "acme");
-    const auto second = ask(*router, "acme");
-    chosen = first.substr(0, 2);
-    return first.starts_with('i') && second.starts_with(chosen) && first != second;
-  }));
-
-  const auto index = static_cast<std::size_t>(chosen[1] - '0');
-  instances[index]->signal(SIGKILL);
-  instances[index]->wait(patience);
-  const auto next = ask(*router, "acme");  // before anybody has noticed
-  CHECK(next.starts_with('i'));
-  CHECK_FALSE(next.starts_with(chosen));
-  CHECK(ask(*router, "acme").starts_with(next.substr(0, 2)));
 }
