@@ -256,7 +256,10 @@ class router {
     if (answer) {
       pool_.give_back(target.service, std::move(connection));
       response.status = answer->status;
-      response.headers = end_to_end(std::move(answer->headers));
+      response.headers = end_to_end(answer->headers);
+      if (request.method == "HEAD") {  // There is no body to take the length from.
+        response.set_header("Content-Length", answer->get_header_value("Content-Length"));
+      }
       response.body = std::move(answer->body);
       return outcome::done;
     }

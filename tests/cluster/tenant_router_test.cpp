@@ -124,6 +124,7 @@ TEST_CASE("a rolling restart behind tenant_router loses no request and moves no 
 TEST_CASE("a session ends on the instance where it began, which drains until then", "[examples]") {
   deployment service(2, {"--timeout", "60000"});
   const std::string home = service.ask("GET", "acme");
+  CHECK(service.send("HEAD", "acme").get_header_value("Content-Length") == "7");
   const std::string session = service.send("GET", "acme", "new").get_header_value("X-Session");
   service[home].signal(SIGTERM);
   service.await(home, "drained");
