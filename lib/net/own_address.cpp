@@ -83,18 +83,24 @@ bool own_address::take(const std::optional<endpoint>& found, basis by, std::stri
   return true;
 }
 
+bool own_address::follow(const endpoint& target, std::string_view origin) {
+  if (!take(source_towards(target), basis::route, origin)) return false;
+  followed_ = target;
+  return true;
+}
+
 bool own_address::follow_members(const swim::protocol& machine, member_state in_state) {
-  std::optional<endpoint> found;
+  bool found = false;
   int tries = 0;
   machine.for_each_member([&](const swim::record_ptr& of, std::uint64_t, member_state state) {
     if (state == member_state::suspect) state = member_state::alive;
     // A member on loopback or at our own address says nothing about how other hosts reach us.
     const bool is_elsewhere = !of->address.is_loopback() && of->address.bytes != address_.bytes;
     if (!found && state == in_state && is_elsewhere && tries++ < routes_tried_max) {
-      found = source_towards(of->address);
+      found = follow(of->address, "the route to the members");
     }
   });
-  return take(found, basis::route, "the route to the members");
+  return found;
 }
 
 /// Prefers IPv4, which members of either binding reach. With no address at all, ours stays.
@@ -122,15 +128,14 @@ void own_address::note_seed(std::span<const endpoint> addresses, base::time_poin
 bool own_address::refresh(const swim::protocol* machine, base::time_point now) {
   if (basis_ == basis::fixed || now < next_refresh_) return false;
   next_refresh_ = now + refresh_interval;
-  const bool is_valid = is_on_this_host();
   const bool is_joined = machine != nullptr && machine->standing() == standing::joined;
-  if (is_valid && (basis_ == basis::host_name || (basis_ == basis::route && is_joined)))
-    return false;
+  if (basis_ == basis::route && is_joined && source_towards(followed_) == address_) return false;
+  const bool is_valid = is_on_this_host();
+  if (basis_ == basis::host_name && is_valid) return false;
   const endpoint before = address_;
-  const bool has_route =
-      (machine != nullptr && follow_members(*machine, member_state::alive)) ||
-      (seed_ && take(source_towards(*seed_), basis::route, "the route to a seed")) ||
-      (machine != nullptr && follow_members(*machine, member_state::failed));
+  const bool has_route = (machine != nullptr && follow_members(*machine, member_state::alive)) ||
+                         (seed_ && follow(*seed_, "the route to a seed")) ||
+                         (machine != nullptr && follow_members(*machine, member_state::failed));
   if (!has_route && !is_valid) guess();
   return address_ != before;
 }

@@ -2,7 +2,7 @@
 //
 // An address given by `advertise` or `bind` is kept for ever. Bound to all addresses, we take the
 // source address of the route to a present member, else to a seed, else to a failed member; without
-// any such route we guess. The choice stays while we are joined and the host has that address.
+// any such route we guess. The choice stays while we are joined and that route has that source.
 #pragma once
 
 #include <lifering/endpoint.hpp>
@@ -41,6 +41,7 @@ class own_address {
   std::optional<endpoint> source_towards(const endpoint& target) const;
   bool is_on_this_host() const { return source_towards(address_) == address_; }
   bool take(const std::optional<endpoint>& found, basis by, std::string_view origin);
+  bool follow(const endpoint& target, std::string_view origin);
   bool follow_members(const swim::protocol& machine, member_state in_state);
   void guess();
 
@@ -48,6 +49,7 @@ class own_address {
   endpoint address_;
   basis basis_ = basis::fixed;
   std::string_view origin_;
+  endpoint followed_;  // With basis::route, the destination of that route.
   std::optional<endpoint> seed_;
   base::time_point next_seed_{};
   base::time_point next_refresh_{};

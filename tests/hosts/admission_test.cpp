@@ -69,7 +69,7 @@ TEST_CASE("a member whose seed is down knows that it is alone, and owns no keys 
   if (!can_make_hosts()) return;
   network net(3);
   const auto standing_of = [](agent& of) { return of.ask("standing")["standing"].text(); };
-  const auto owns_key = [](agent& of) { return of.owner("key") == of.name(); };
+  const auto owns_key = [](agent& of) { return !of.ask("owner key")["owner"].is_null(); };
   agents all;
   all.push_back(start_unbound(net, 1, "cache", {net.address(0)}));
   all.push_back(start_unbound(net, 2, "tenants", {net.address(0)}, {"--no-serve-alone"}));
