@@ -74,7 +74,11 @@ std::map<std::string, agent::words> arrivals(const agents& all, const agent& by,
 void check_arrivals(const agents& all, const agent::words& but, bool with_updates) {
   for (const auto& by : all) {
     const auto expected = arrivals(all, *by, but);
-    eventually([&] { return stories_of(*by, but).size() >= expected.size(); });
+    eventually([&] {
+      const auto seen = stories_of(*by, but);
+      const auto has_come = [&](const auto& each) { return seen.contains(each.first); };
+      return std::all_of(expected.begin(), expected.end(), has_come);
+    });
     auto stories = stories_of(*by, but);
     if (with_updates) {
       for (auto& [about, story] : stories)
