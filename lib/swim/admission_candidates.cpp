@@ -110,14 +110,16 @@ void admission::on_verified(candidate& waiting) {
 }
 
 bool admission::on_probe_ended(row_id id, bool answered) {
+  const std::uint64_t probed = shared_.table.at(id).subject->epoch;
   bool was_awaited = false;
   for (candidate& each : candidates_) {
     if (each.at != candidate::step::probing_holder || holder_of_name(*each.instance) != id)
       continue;
     was_awaited = true;
     if (!answered) {
-      admit(each);
-      break;  // A further candidate for the name competes with this one.
+      // If an earlier candidate has taken the name, this one competes with that.
+      if (shared_.table.at(id).subject->epoch == probed) admit(each);
+      continue;
     }
     refuse(each,
            {refusal_reason::name_in_use, name_in_use_sentence(*shared_.table.at(id).subject)});

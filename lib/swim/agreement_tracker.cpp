@@ -12,6 +12,10 @@ void agreement_tracker::set_fingerprint(std::uint64_t fingerprint) noexcept {
   recheck();
 }
 
+void agreement_tracker::recheck() noexcept {
+  pings_left_ = shared_.others() <= idle_peers_max ? 3 * shared_.others() : 0;
+}
+
 peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
   const row& peer = shared_.table.at(id);
   if (!peer.ever_heard || peer.heard <= ring_changed_) return peer_agreement::unknown;

@@ -21,7 +21,7 @@ class agreement_tracker {
   std::vector<peer_status> peers() const;
 
   /// Allows idle rounds again, after a change of the view that may leave the ring as it is.
-  void recheck() noexcept { pings_left_ = 3 * shared_.others(); }
+  void recheck() noexcept;
 
   void wait(const agree_command& command);
   void cancel(command_id target);
@@ -56,6 +56,8 @@ class agreement_tracker {
   std::size_t pings_left_ =
       0;  ///< For rounds without a waiter; bounded, as a peer may never answer.
 
+  /// Idle rounds cost a ping per pair of members and change, so larger clusters go without them.
+  static constexpr std::size_t idle_peers_max = 256;
   static constexpr std::size_t pings_per_idle_round = 8;
   static constexpr std::size_t pings_per_urgent_round = 128;
 };

@@ -239,12 +239,12 @@ void failure_detector::set_deadline(suspicion& running) {
                                                                 confirmations, expected));
   }
   // The outage may be over before the deadline, and the suspect may not have heard the suspicion.
-  // So its accusers probe it once more, and so does each member that lacks confirmations.
+  // So each member pings it once more; a member that lacks confirmations makes a full probe.
   if (running.witnesses() < needed) {
     running.final_probe = running.started + std::max(tolerated, longest_suspicion()) - 2 * interval;
   } else {
-    const bool is_ours = running.refusals() < needed && running.accused_by(shared_.self->name());
-    running.final_probe = is_ours ? running.deadline - interval / 2 : base::never;
+    running.final_probe =
+        running.refusals() < needed ? running.deadline - margin * 3 / 4 : base::never;
   }
   running.deadline = std::max(running.deadline, grace_until_);
 }
@@ -265,7 +265,12 @@ void failure_detector::advance() {
     suspicion& running = suspicions_[i];
     if (running.final_probe <= shared_.now) {
       running.final_probe = base::never;
-      shared_.urgent_probes.push_back(running.subject);
+      const row& known = shared_.table.at(running.subject);
+      if (running.witnesses() < witnesses_needed(running.subject)) {
+        shared_.urgent_probes.push_back(running.subject);
+      } else {
+        request_refutation(running.subject, known.subject, known.incarnation);
+      }
     }
     if (running.deadline <= shared_.now) expire(running);
   }
@@ -284,8 +289,10 @@ void failure_detector::expire(suspicion& running) {
   const row& known = shared_.table.at(id);
   LIFERING_CHECK(known.state == member_state::suspect);
   const base::time_point latest = running.started + longest_suspicion();
-  if (known.ever_heard && known.heard > running.started) {
+  if (known.ever_heard && known.heard > running.started &&
+      running.extensions++ < suspicion::extensions_max) {
     // The suspect has sent us packets since, so it is alive and only its refutation is missing.
+    // If that never comes, the suspect cannot be reached at its address.
     request_refutation(id, known.subject, known.incarnation);
     running.started = known.heard;
     running.deadline = shared_.now + shortest_suspicion();

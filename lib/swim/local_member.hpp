@@ -50,9 +50,6 @@ class local_member {
   void advance();
   base::time_point next_deadline() const noexcept;
 
-  /// Whether our own row says failed because we are held down or refused.
-  bool out_of_ring() const noexcept { return shared_.held_down || shared_.is_refused(); }
-
  private:
   void on_accusation(const update& item, row_id from);
   void refute(std::uint64_t accused_incarnation);

@@ -218,9 +218,10 @@ void machine::handle(const stream_received& input) {
   if (!streams_.is_open(input.stream)) return;
   const judged_sender by = admission_.receive(input.content);
   if (!shared_.active()) return;
+  const bool is_probe = streams_.is_probe(input.stream);
   streams_.on_frame(input.stream, input.content, by);
   // A member whose UDP is blocked learns only here that its view differs.
-  if (std::holds_alternative<ack>(input.content.body)) compare_digests(input.content.from, by);
+  if (is_probe) compare_digests(input.content.from, by);
 }
 
 // Evidence from the transport.

@@ -200,10 +200,10 @@ void stream_sessions::serve_ping(session& at, const packet& content, const judge
   }
   packet& answer = shared_.frame(at.stream);
   answer.body = ack{request.sequence, by.state != sender_state::member};
-  // The sender may get no datagrams: it learns here that it is accused or replaced, and that we
+  // The sender may get no datagrams: it learns here that it is failed or replaced, and that we
   // have refuted its accusation of us.
   const row_id id = by.state == sender_state::replaced ? shared_.table.find(by.name) : by.row;
-  if (id != no_row && (by.row == no_row || !shared_.table.at(id).alive())) {
+  if (id != no_row && by.state != sender_state::member) {
     answer.updates.push_back(shared_.update_of(id));
   }
   if (!content.updates.empty()) answer.updates.push_back(shared_.update_of(shared_.self_row));

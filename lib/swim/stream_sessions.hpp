@@ -50,6 +50,7 @@ class stream_sessions {
   bool is_connected(std::uint64_t sequence) const noexcept;
   /// The number of pending exchanges that we opened.
   std::size_t exchanges() const noexcept { return count(purpose::exchange); }
+  bool is_probe(stream_id stream) noexcept { return find(stream)->what == purpose::probe; }
   bool is_open(stream_id stream) noexcept { return find(stream) != nullptr; }
 
   void on_opened(stream_id stream) noexcept;

@@ -40,8 +40,9 @@ struct suspicion {
   row_id subject = no_row;
   base::time_point started{};
   base::time_point deadline = base::never;
-  base::time_point final_probe = base::never;  ///< When we probe the suspect one last time.
-  std::vector<accuser> accusers{};             ///< Distinct; the first started the suspicion.
+  base::time_point final_probe = base::never;  ///< When the suspect gets a last chance to refute.
+  unsigned extensions = 0;  ///< Times that the deadline was put off because the suspect was heard.
+  std::vector<accuser> accusers{};  ///< Distinct; the first started the suspicion.
 
   /// If a `failed` update started this suspicion, that update's witnesses and failures; else 0.
   std::uint32_t reported_witnesses = 0;
@@ -60,6 +61,7 @@ struct suspicion {
   bool host_vanished() const noexcept;
 
   static constexpr std::size_t accusers_max = 8;
+  static constexpr unsigned extensions_max = 3;
 };
 
 }  // namespace lifering::swim

@@ -93,10 +93,14 @@ set(scenarios
   lossy-senders
   metadata-lossy
   moved-twice
+  newcomer-reached-by-one
   no-datagrams
+  no-datagrams-restart
   observers-only
   one-change-1000
   one-way
+  outage
+  outage-long
   partition-half
   partition-short
   partition-three
@@ -104,9 +108,11 @@ set(scenarios
   pause-most
   reached-by-one
   readdress
+  readdress-50
   readiness
   refused-by-some
   refused-streams
+  replaced-container
   restart-after-failure
   restart-all
   restart-during-leave
@@ -120,12 +126,14 @@ set(scenarios
   seeds-move
   seeds-move-again
   three
-  troubled
   three-cut
+  troubled
   two
   two-cut
   two-cut-long
   vanish
+  vanish-lossy
+  vanish-quick
   weight
   zone-restarts)
 if(LIFERING_SANITIZE)

@@ -157,9 +157,7 @@ int dispatch(int argc, char** argv) {
   const command_line given = parse_command_line(argc, argv);
   if (given.command == "run") return run(given);
   if (given.command == "sweep") return sweep(given);
-  if (given.command == "paper") {
-    return reproduce(given.subject, {given.sample, given.seed, given.jobs});
-  }
+
   throw usage_error{"\"" + given.command + "\" is no command"};
 }
 

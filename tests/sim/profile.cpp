@@ -47,63 +47,6 @@ profile local() {
   return result;
 }
 
-/// memberlist's LAN defaults and rules: its nacks come too late to count, its probe timeout isn't
-/// scaled, two confirmations end a suspicion, a failed stream probe is one more try, and nothing
-/// but gossip and push/pull repairs a view.
-profile memberlist() {
-  profile result;
-  auto& timing = result.machine.timing;
-  timing.probe_interval = 1s;
-  timing.probe_timeout = 500ms;
-  timing.indirect_probes = 3;
-  timing.suspicion_multiplier = 4;
-  timing.suspicion_stretch = 6;
-  timing.gossip_interval = 200ms;
-  timing.gossip_peers = 3;
-  timing.retransmit_multiplier = 4;
-  timing.push_pull_interval = 30s;
-  timing.stream_timeout = 10s;
-  timing.tombstone_time = 30s;
-  timing.hold_down = 0s;
-  result.machine.suspicion_confirmations = 2;
-  result.machine.local_health_max = 7;
-  auto& parts = result.machine.parts;
-  parts.urgent_gossip = false;
-  parts.adaptive_timeout = false;
-  parts.repeated_pings = false;
-  parts.confirm_at_once = false;
-  parts.transport_evidence = false;
-  parts.stall_detector = false;
-  parts.lone_accuser_rule = false;
-  parts.digest_sync = false;
-  parts.heal = false;
-  parts.scale_probe_timeout = false;
-  return result;
-}
-
-using feature = bool swim::features::*;
-constexpr std::pair<std::string_view, feature> features[] = {
-    {"suspicion", &swim::features::suspicion},
-    {"gossip_rounds", &swim::features::gossip_rounds},
-    {"urgent_gossip", &swim::features::urgent_gossip},
-    {"stream_probe", &swim::features::stream_probe},
-    {"nacks", &swim::features::nacks},
-    {"local_health_probe", &swim::features::local_health_probe},
-    {"local_health_suspicion", &swim::features::local_health_suspicion},
-    {"buddy", &swim::features::buddy},
-    {"adaptive_timeout", &swim::features::adaptive_timeout},
-    {"repeated_pings", &swim::features::repeated_pings},
-    {"confirm_at_once", &swim::features::confirm_at_once},
-    {"transport_evidence", &swim::features::transport_evidence},
-    {"stall_detector", &swim::features::stall_detector},
-    {"lone_accuser_rule", &swim::features::lone_accuser_rule},
-    {"digest_sync", &swim::features::digest_sync},
-    {"push_pull", &swim::features::push_pull},
-    {"heal", &swim::features::heal},
-    {"shuffled_rounds", &swim::features::shuffled_rounds},
-    {"scale_probe_timeout", &swim::features::scale_probe_timeout},
-};
-
 /// Far beyond what is sensible, and far below what overflows a product of them.
 constexpr std::uint64_t number_max = 1'000'000;
 constexpr auto duration_max = std::chrono::hours(24 * 30);

@@ -3,7 +3,7 @@
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -11,13 +11,13 @@ using namespace lifering::swim::test;
 
 namespace {
 
-bool has_joined(village& v, std::size_t who) {
+bool has_joined(test_cluster& v, std::size_t who) {
   return !v.at(who).done.empty() && !v.at(who).done.front().error;
 }
 
 /// Three members that know each other.
-struct formed_village : village {
-  explicit formed_village(std::uint64_t seed = 1) : village(3, {}, seed) { form(); }
+struct formed_cluster : test_cluster {
+  explicit formed_cluster(std::uint64_t seed = 1) : test_cluster(3, {}, seed) { form(); }
 
   std::size_t count_members(event_kind kind, const std::string& about) const {
     return count(0, kind, about) + count(1, kind, about) + count(2, kind, about);
@@ -27,10 +27,11 @@ struct formed_village : village {
 }  // namespace
 
 TEST_CASE("a newcomer that moves while it is asked is admitted where it has gone", "[swim]") {
-  formed_village v;
+  formed_cluster v;
   const std::size_t late = v.add("late");
   bool reachable = false;
   v.filter = [&](std::size_t, std::size_t to, const packet&) { return reachable || to != late; };
+  v.refuses_stream = [&](std::size_t, std::size_t to) { return !reachable && to == late; };
   v.join(late, 0);
   v.run_for(2s);
   REQUIRE(v.at(late).done.empty());
@@ -48,13 +49,14 @@ TEST_CASE("a newcomer that moves while it is asked is admitted where it has gone
 }
 
 TEST_CASE("those whom nobody reaches keep nobody waiting, however many come at one instant",
-          "[swim]") {
-  village v(1);
+          "[swim][long]") {
+  test_cluster v(1);
   const std::size_t lost = 200;  // More than a seed has streams for.
   for (std::size_t i = 0; i < 200 + lost; ++i)
     v.add("late-" + std::to_string(i));
   const auto is_lost = [](std::size_t who) { return who % 2 == 1; };
   v.filter = [&](std::size_t, std::size_t to, const packet&) { return !is_lost(to); };
+  v.refuses_stream = [&](std::size_t, std::size_t to) { return is_lost(to); };
   for (std::size_t who = 1; who < v.size(); ++who)
     v.join(who, 0);
   const auto each_other_sees = [&](std::size_t count) {
@@ -75,7 +77,7 @@ TEST_CASE("those whom nobody reaches keep nobody waiting, however many come at o
 
 TEST_CASE("of two newcomers with one name at one instant one is let in and the other stops",
           "[swim]") {
-  formed_village v(GENERATE(range<std::uint64_t>(1, 12)));
+  formed_cluster v(GENERATE(range<std::uint64_t>(1, 12)));
   const std::size_t one = v.add("late");
   const std::size_t other = v.add("late");
   v.join(one, 0);
@@ -93,7 +95,7 @@ TEST_CASE("of two newcomers with one name at one instant one is let in and the o
 TEST_CASE("a newcomer that stood still while it was asked isn't told that it is nowhere",
           "[swim]") {
   const auto pause = GENERATE(6s, 9s);  // Longer than it is asked for; less than the join may take.
-  formed_village v;
+  formed_cluster v;
   const std::size_t late = v.add("late");
   v.join(late, 0);
   v.run_for(1100us);
@@ -112,7 +114,7 @@ TEST_CASE("a seed that goes while it asks a newcomer leaves it to another one", 
   const bool has_another = GENERATE(false, true);
   INFO(how << " after " << when.count() << " us, "
            << (has_another ? "one of two" : "the only one"));
-  formed_village v;
+  formed_cluster v;
   const std::size_t late = v.add("late");
   join_command asked{command_id{50}, {v.at(0).address.to_string()}, 10s};
   if (has_another) asked.seeds.push_back(v.at(1).address.to_string());
@@ -139,7 +141,7 @@ TEST_CASE("a seed that goes while it asks a newcomer leaves it to another one", 
 
 TEST_CASE("a newcomer that starts anew again and again while it is asked is let in once",
           "[swim]") {
-  formed_village v(GENERATE(range<std::uint64_t>(1, 20)));
+  formed_cluster v(GENERATE(range<std::uint64_t>(1, 20)));
   const auto life = GENERATE(1100us, 2100us, 3100us);
   const std::size_t late = v.add("late");
   for (int starts = 0; starts < 4; ++starts) {
@@ -156,4 +158,38 @@ TEST_CASE("a newcomer that starts anew again and again while it is asked is let 
   CHECK(v.same_view());
   CHECK(v.count_members(event_kind::joined, "late") == 3);
   CHECK(v.count_members(event_kind::failed, "late") == 0);
+}
+
+TEST_CASE("a newcomer that no datagram reaches is admitted by TCP after a second", "[swim]") {
+  formed_cluster v;
+  const std::size_t late = v.add("late");
+  v.filter = [late](std::size_t, std::size_t to, const packet&) { return to != late; };
+  v.join(late, 0);
+  v.run_for(900ms);
+  CHECK(v.machine(0).present_members() == 3);
+  v.run_for(100ms);
+  CHECK(has_joined(v, late));
+  v.run_for(30s);
+  CHECK(v.all_see(4));
+  CHECK(v.count_members(event_kind::suspected, "late") == 0);
+}
+
+TEST_CASE("members on other hosts never hear of a member on loopback, whichever joins first",
+          "[swim]") {
+  const bool local_first = GENERATE(true, false);
+  test_cluster v(2);
+  const std::size_t local = v.add("local", "127.0.0.1:7947");
+  v.cut(1, local);
+  v.cut(local, 1);
+  v.join(local_first ? local : 1, 0);
+  v.run_for(2s);
+  CHECK(v.machine(0).present_members() == 2);
+  v.join(local_first ? 1 : local, 0);
+  v.run_for(60s);
+  CHECK(v.count(1, event_kind::joined, "local") == 0);
+  CHECK(v.count(0, event_kind::joined, "local") == (local_first ? 1 : 0));
+  CHECK(v.machine(0).view_digest() == v.machine(1).view_digest());
+  CHECK(v.machine(local).standing() == (local_first ? standing::refused : standing::alone));
+  REQUIRE_FALSE(v.machine(local).seed_reports().empty());
+  CHECK(v.machine(local).seed_reports().front().why.find("loopback") != std::string::npos);
 }

@@ -8,7 +8,7 @@
 #include "newcomer.hpp"
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -17,7 +17,7 @@ using namespace lifering::swim::test;
 namespace {
 
 bool welcomed(const stage& s) {
-  return !s.frames.empty() && std::holds_alternative<sync_reply>(s.frames.front().content.body);
+  return std::get_if<sync_reply>(first_reply(s)) != nullptr;
 }
 
 }  // namespace
@@ -26,9 +26,9 @@ TEST_CASE("an unknown life is admitted, and told so, when it has answered where 
           "[swim]") {
   stage s = quiet_stage();
   const record_fields life = newcomer();
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   CHECK(pings_for(s, life).size() == 1);
-  CHECK(s.frames.empty());
+  CHECK(first_reply(s) == nullptr);
   CHECK(s.count(event_kind::joined) == 0);
   s.run_for(5ms);
   answer_ping(s, life);
@@ -49,15 +49,16 @@ TEST_CASE("one that answers no ping is refused in words after half a stream's ti
   stage s = quiet_stage(settings);
   const record_fields life = newcomer();
   const auto start = s.now();
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   s.run_to(start + patience - 1ms);
-  CHECK(s.frames.empty());
+  CHECK(first_reply(s) == nullptr);
   s.run_to(start + patience);
   REQUIRE(refused(s));
   CHECK(refused(s)->reason == refusal_reason::invalid_member);
-  CHECK(refused(s)->detail ==
-        "we can't reach 10.0.0.77:7946: nobody there answers our pings by UDP for it; advertise "
-        "the address that members reach this process at");
+  CHECK(
+      refused(s)->detail ==
+      "we can't reach 10.0.0.77:7946: nobody there answers by UDP or TCP, or a firewall drops it; "
+      "advertise an address that members can reach");
   CHECK(pings_for(s, life).size() == admission::tries_max);
   CHECK(s.count(event_kind::joined) == 0);
   s.run_for(10s);
@@ -69,7 +70,7 @@ TEST_CASE("a refusal's words fit into a frame, whatever the address", "[swim]") 
   stage s = quiet_stage();
   const record_fields life =
       newcomer("newcomer", "[2001:0db8:1111:2222:3333:4444:5555:6666]:65535");
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   s.run_for(5s);
   REQUIRE(refused(s));
   CHECK(refused(s)->detail.size() <= name_max);
@@ -81,12 +82,12 @@ TEST_CASE("where nobody listens, a few refusals over a quarter of the time are e
   const record_fields life = newcomer();
   const auto start = s.now();
   const bool enough = GENERATE(true, false);
-  knock_by_stream(s, life);
-  for (unsigned i = 0; i < admission::refusals_enough - (enough ? 0 : 1); ++i)
+  request_by_stream(s, life);
+  for (unsigned i = 0; i < admission::closed_ports_needed - (enough ? 0 : 1); ++i)
     s.give(peer_refused{life.address});
   s.give(peer_refused{*endpoint::parse("10.0.0.77:1")});  // somebody else's
   s.run_to(start + 1293ms);
-  CHECK(s.frames.empty());
+  CHECK(first_reply(s) == nullptr);
   s.run_to(start + 1294ms);
   REQUIRE((refused(s) != nullptr) == enough);
   if (!enough) return;
@@ -96,11 +97,11 @@ TEST_CASE("where nobody listens, a few refusals over a quarter of the time are e
 TEST_CASE("who binds late is admitted although its host refused at first", "[swim]") {
   stage s = quiet_stage();
   const record_fields life = newcomer();
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   for (int i = 0; i < 10; ++i)
     s.give(peer_refused{life.address});
   s.run_for(1200ms);
-  CHECK(s.frames.empty());
+  CHECK(first_reply(s) == nullptr);
   answer_ping(s, life);
   CHECK(welcomed(s));
   CHECK(s.count(event_kind::joined, "newcomer") == 1);
@@ -109,7 +110,7 @@ TEST_CASE("who binds late is admitted although its host refused at first", "[swi
 TEST_CASE("that there is no way to a newcomer's address says nothing about ourselves", "[swim]") {
   stage s(3);
   const record_fields life = newcomer("newcomer", "192.0.2.1:7946");
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   s.give(send_failed{life.address, errc::unreachable});
   CHECK(s.machine.local_health() == 0);
   s.give(send_failed{s.part(1)->address, errc::unreachable});
@@ -119,7 +120,7 @@ TEST_CASE("that there is no way to a newcomer's address says nothing about ourse
 TEST_CASE("only the life that was asked can answer for itself", "[swim]") {
   stage s = quiet_stage();
   const record_fields life = newcomer();
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   const auto sequence = pings_for(s, life).back().sequence;
   packet other = s.saying(2, ack{sequence});
   s.hear(2, other);
@@ -131,7 +132,7 @@ TEST_CASE("only the life that was asked can answer for itself", "[swim]") {
   other = said_by(s, life);
   other.body = ack{sequence + 1};
   s.give(packet_received{life.address, other});
-  CHECK(s.frames.empty());
+  CHECK(first_reply(s) == nullptr);
   CHECK(s.count(event_kind::joined) == 0);
 }
 
@@ -141,7 +142,7 @@ TEST_CASE("a newer life at an address that doesn't answer replaces nobody", "[sw
   record_fields life = fields_of(*s.part(2));
   life.address = *endpoint::parse("192.0.2.1:7946");
   life.epoch = fresh_below ? life.epoch - 1 : make_epoch(2, 5);
-  knock_by_stream(s, life, true);
+  request_by_stream(s, life, true);
   s.run_for(5s);
   REQUIRE(refused(s));
   CHECK(refused(s)->reason == refusal_reason::invalid_member);
@@ -156,8 +157,8 @@ TEST_CASE("a new process is asked before it is told its epoch, and not again aft
   stage s = quiet_stage();
   record_fields life = fields_of(*s.part(2));
   life.epoch -= 1;
-  knock_by_stream(s, life, true);
-  CHECK(s.frames.empty());
+  request_by_stream(s, life, true);
+  CHECK(first_reply(s) == nullptr);
   answer_ping(s, life);
   REQUIRE(welcomed(s));
   CHECK(std::get<sync_reply>(s.frames.front().content.body).remembered_epoch == s.part(2)->epoch);
@@ -178,7 +179,7 @@ TEST_CASE("who had failed is asked where it says that it is before it comes back
   record_fields life = fields_of(*s.part(2));
   life.incarnation = 2;
   if (moved) life.address = *endpoint::parse("10.0.0.99:7946");
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   CHECK(s.state(2) == member_state::failed);
   CHECK_FALSE(welcomed(s));
   CHECK(pings_for(s, life).size() == 1);
@@ -190,7 +191,7 @@ TEST_CASE("who had failed is asked where it says that it is before it comes back
 TEST_CASE("one whom another member vouches for needn't answer us", "[swim]") {
   stage s = quiet_stage();
   const record_fields life = newcomer();
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   s.run_for(100ms);
   update news;
   news.subject = make_record(life);
@@ -207,9 +208,11 @@ TEST_CASE("what a stranger says of itself in gossip is asked of it first", "[swi
   if (newer_life) {
     life.name = s.part(2)->name();
     life.epoch = make_epoch(2, 1);
+    life.address = s.part(2)->address;
+    s.silence();
   }
   packet news = said_by(s, life);
-  news.updates.push_back(news_of(life));
+  news.updates.push_back(update_of(life));
   s.datagrams.clear();
   s.give(packet_received{life.address, news});
   CHECK(s.events.empty());
@@ -224,7 +227,7 @@ TEST_CASE("who knocked by datagram is told whom we know once it is admitted", "[
   stage s = quiet_stage();
   const record_fields life = newcomer();
   packet knock = said_by(s, life);
-  knock.updates.push_back(news_of(life));
+  knock.updates.push_back(update_of(life));
   knock.body = view_compare{std::vector<std::uint64_t>(16, 1)};
   s.datagrams.clear();
   s.give(packet_received{life.address, knock});
@@ -240,7 +243,7 @@ TEST_CASE("who knocked by datagram is told whom we know once it is admitted", "[
 TEST_CASE("one stream has us ping one address, and none once it is gone", "[swim]") {
   stage s = quiet_stage();
   const record_fields life = newcomer();
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   record_fields elsewhere = life;
   elsewhere.address = *endpoint::parse("10.0.0.78:7946");
   s.give(stream_received{accepted_stream, own_row(s, elsewhere)});
@@ -258,7 +261,7 @@ TEST_CASE("a place that was taken while a newcomer was asked is one that it can'
   settings.limits.members = 5;
   stage s = quiet_stage(settings);
   const record_fields life = newcomer();
-  knock_by_stream(s, life);
+  request_by_stream(s, life);
   const record_fields faster = newcomer("faster", "10.0.0.78:7946");
   update news;
   news.subject = make_record(faster);
@@ -271,25 +274,21 @@ TEST_CASE("a place that was taken while a newcomer was asked is one that it can'
 
 TEST_CASE("who joins admits a seed only where it can be reached, and says so if that is nowhere",
           "[swim]") {
-  // Has it pinged us from the address that it advertises, or does it answer there, or neither?
-  const std::string how = GENERATE("called", "answers", "silent");
+  // Does it advertise the address that we connected to, or answer at another one, or neither?
+  const std::string how = GENERATE("connected", "answers", "silent");
   stage s(0);
   s.give(join_command{command_id{1}, {"10.0.0.9:7946"}, 20s});
   s.give(seed_resolved{"10.0.0.9:7946", {*endpoint::parse("10.0.0.9:7946")}, {}});
   REQUIRE(s.streams.size() == 1);
   const stream_id ours = s.streams.front().stream;
-  const record_fields seed = newcomer("seed", "10.0.0.9:7946");
-  if (how == "called") {
-    packet call = said_by(s, seed);
-    call.body = ping{5, s.name(0), s.machine.self()->epoch};
-    s.give(packet_received{seed.address, call});
-  }
+  const record_fields seed =
+      newcomer("seed", how == "connected" ? "10.0.0.9:7946" : "10.0.1.9:7946");
   packet reply = said_by(s, seed);
   reply.body = sync_reply{0, {}};
   s.give(stream_received{ours, reply});
   s.give(stream_received{ours, own_row(s, seed)});
-  CHECK(pings_for(s, seed).size() == (how == "called" ? 0 : 1));
-  CHECK(s.count(event_kind::joined) == (how == "called" ? 1 : 0));
+  CHECK(pings_for(s, seed).size() == (how == "connected" ? 0 : 1));
+  CHECK(s.count(event_kind::joined) == (how == "connected" ? 1 : 0));
   if (how == "answers") answer_ping(s, seed);
   if (how != "silent") {
     REQUIRE(s.done.size() == 1);
@@ -302,18 +301,19 @@ TEST_CASE("who joins admits a seed only where it can be reached, and says so if 
   s.run_for(1ms);
   REQUIRE(s.done.size() == 1);
   CHECK(s.done.front().error == errc::no_seed_answered);
-  CHECK(s.done.front().detail.find("it advertises 10.0.0.9:7946, but nobody there answers") !=
+  CHECK(s.done.front().detail.find("we can't reach 10.0.1.9:7946: nobody there answers") !=
         std::string::npos);
   CHECK(s.count(event_kind::joined) == 0);
 }
 
 TEST_CASE("members that join each other at one moment let all in but the one that is nowhere",
           "[swim]") {
-  village v(4);
+  test_cluster v(4);
   const std::size_t lost = v.add("lost");
   // Its packets arrive, and it hears what is sent to where its streams go; but nobody can send to
   // what it advertises.
   v.filter = [lost](std::size_t, std::size_t to, const packet&) { return to != lost; };
+  v.refuses_stream = [lost](std::size_t, std::size_t to) { return to == lost; };
   for (std::size_t who = 0; who < v.size(); ++who) {
     join_command all{command_id{100 + who}, {}, 10s};
     for (std::size_t other = 0; other < v.size(); ++other)
@@ -341,7 +341,7 @@ TEST_CASE("members that join each other at one moment let all in but the one tha
 
 TEST_CASE("a seed that can't reach a newcomer doesn't end a join that another one can serve",
           "[swim]") {
-  village v(2);
+  test_cluster v(2);
   v.form();
   const std::size_t third = v.add("third");
   v.filter = [third](std::size_t from, std::size_t to, const packet&) {
@@ -357,7 +357,7 @@ TEST_CASE("a seed that can't reach a newcomer doesn't end a join that another on
 }
 
 TEST_CASE("at 40 % loss each way no member that can be reached is refused", "[swim]") {
-  village v(1);
+  test_cluster v(1);
   base::rng random(7);
   v.filter = [&random](std::size_t, std::size_t, const packet&) { return !random.chance(2, 5); };
   for (int i = 0; i < 60; ++i)

@@ -48,7 +48,7 @@ class quiet_cluster {
  private:
   static config settings() {
     config made;
-    made.parts.stream_probe = made.parts.push_pull = made.parts.heal = false;
+    made.timing.push_pull_interval = {};
     return made;
   }
 
@@ -82,7 +82,9 @@ class quiet_cluster {
   /// Gives the pings and ping requests in `out_` their acks.
   std::size_t answer(bool lossy) {
     acks_.clear();
+    std::vector<stream_id> streams;
     for (const effect& e : out_.list()) {
+      if (const auto* opened = std::get_if<open_stream>(&e)) streams.push_back(opened->stream);
       const auto* sent = std::get_if<send_datagram>(&e);
       if (!sent) continue;
       const packet& content = out_.packet_at(sent->packet);
@@ -93,6 +95,8 @@ class quiet_cluster {
       }
     }
     std::size_t inside = 0;
+    for (const stream_id each : streams)
+      inside += counted([&] { machine_.handle(now_, stream_ended{each, {}}, out_); });
     for (const auto& [by, sequence] : acks_) {
       for (const auto& known : peers_) {
         if (known->address == by) sign(*known);

@@ -6,7 +6,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -58,7 +58,7 @@ TEST_CASE("A21 packets of the longest names keep to their datagram", "[swim][bou
   // As small as the options let a member with such a name have it.
   config settings;
   settings.datagram_budget = 900;
-  village v(0, settings);
+  test_cluster v(0, settings);
   for (const char with : {'a', 'b', 'c', 'd'})
     v.add(std::string(255, with));
   std::size_t largest = 0;
@@ -75,7 +75,7 @@ TEST_CASE("A21 packets of the longest names keep to their datagram", "[swim][bou
 }
 
 TEST_CASE("a leave waits for as many peers as live, not for more", "[swim][bounds]") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.vanish(1);
   REQUIRE(v.run_until([&] { return v.state(0, "m2") != member_state::alive; }, 10s));
@@ -102,7 +102,7 @@ TEST_CASE("a leave doesn't wait for a peer that has left before, unheard", "[swi
 }
 
 TEST_CASE("a leave doesn't wait for a peer whose host refuses it", "[swim][bounds]") {
-  village v(2);
+  test_cluster v(2);
   v.form();
   v.crash(1);
   const auto start = v.now();

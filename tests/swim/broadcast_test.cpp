@@ -4,7 +4,7 @@
 
 #include "support/catch.hpp"
 #include "swim/broadcast_queue.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -12,7 +12,7 @@ using namespace lifering::swim::test;
 
 namespace {
 
-void shout(village& v, std::size_t from, const std::string& payload, std::uint64_t id) {
+void shout(test_cluster& v, std::size_t from, const std::string& payload, std::uint64_t id) {
   v.command(from, send_command{command_id{id}, "", false, payload});
 }
 
@@ -23,7 +23,7 @@ broadcast numbered(std::uint64_t sequence, std::size_t size = 10) {
 }  // namespace
 
 TEST_CASE("a broadcast reaches every other member once, and not its sender", "[swim]") {
-  village v(20);
+  test_cluster v(20);
   v.form();
   for (std::uint64_t i = 0; i < 3; ++i)
     shout(v, 4, "news " + std::to_string(i), 500 + i);
@@ -37,7 +37,7 @@ TEST_CASE("a broadcast reaches every other member once, and not its sender", "[s
 }
 
 TEST_CASE("who missed a broadcast pulls it", "[swim]") {
-  village v(5);
+  test_cluster v(5);
   v.form();
   // Not one copy reaches the last by gossip; only what answers its pull does.
   bool asked = false;
@@ -54,7 +54,7 @@ TEST_CASE("who missed a broadcast pulls it", "[swim]") {
 }
 
 TEST_CASE("every broadcast is delivered where half of all packets are lost", "[swim]") {
-  village v(12, {}, 5);
+  test_cluster v(12, {}, 5);
   v.form();
   base::rng weather(9);
   v.filter = [&](std::size_t, std::size_t, const packet&) { return weather.chance(1, 2); };
@@ -70,7 +70,7 @@ TEST_CASE("every broadcast is delivered where half of all packets are lost", "[s
 }
 
 TEST_CASE("a newcomer isn't told what was said before it came", "[swim]") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   shout(v, 0, "old", 500);
   v.run_for(10s);
@@ -85,7 +85,7 @@ TEST_CASE("a newcomer isn't told what was said before it came", "[swim]") {
 }
 
 TEST_CASE("a broadcast that fits into no datagram is refused and changes nothing", "[swim]") {
-  village v(2);
+  test_cluster v(2);
   v.form();
   const auto before = v.machine(0).self()->incarnation;
   v.at(0).done.clear();

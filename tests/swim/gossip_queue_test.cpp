@@ -240,8 +240,8 @@ TEST_CASE("a suspicion goes out in the name of each accuser in turn, the newest 
   gossip_queue queue;
   queue.put(1, gossip_class::suspicion, suspicion_of(1, "anna"));
   CHECK(take(queue, plenty, 20).front().accuser == "anna");
-  queue.add_accuser(1, "bertha", 7, true);
-  queue.add_accuser(1, "carl", 8, false);
+  queue.add_accuser(1, {"bertha", 7, true});
+  queue.add_accuser(1, {"carl", 8, false});
   CHECK(queue.fresh() == 1);
   std::vector<std::string> accusers;
   for (int i = 0; i < 6; ++i) {
@@ -264,7 +264,7 @@ TEST_CASE("each new accuser sends a suspicion afresh; altogether (K + 1) times t
   for (int k = 0; k < 4; ++k) {
     for (int i = 0; i < 7; ++i)
       sent += static_cast<int>(take(queue, plenty, 8).size());
-    if (k < 3) queue.add_accuser(1, "b" + std::to_string(k), 1, false);
+    if (k < 3) queue.add_accuser(1, {"b" + std::to_string(k), 1, false});
   }
   while (queue.size() > 0)
     sent += static_cast<int>(take(queue, plenty, 8).size());
@@ -274,7 +274,7 @@ TEST_CASE("each new accuser sends a suspicion afresh; altogether (K + 1) times t
 TEST_CASE("accusers of longer names stay within the budget", "[swim]") {
   gossip_queue queue;
   queue.put(1, gossip_class::suspicion, suspicion_of(1, "a"));
-  queue.add_accuser(1, std::string(200, 'x'), ~std::uint64_t{0}, true);
+  queue.add_accuser(1, {std::string(200, 'x'), ~std::uint64_t{0}, true});
   for (std::size_t budget = 0; budget < 400; ++budget) {
     std::vector<update> out;
     const std::size_t used = queue.take(budget, 60, no_row, out);
@@ -287,14 +287,14 @@ TEST_CASE("accusers of a suspicion are bounded, and none is added to other news"
   gossip_queue queue;
   queue.put(1, gossip_class::suspicion, suspicion_of(1, "a0"));
   for (int i = 1; i < 100; ++i)
-    queue.add_accuser(1, "a" + std::to_string(i), 1, false);
+    queue.add_accuser(1, {"a" + std::to_string(i), 1, false});
   std::set<std::string> accusers;
   for (int i = 0; i < 50; ++i)
     accusers.insert(take(queue, plenty, 60).front().accuser);
   CHECK(accusers.size() == suspicion::accusers_max);
   queue.put(2, gossip_class::failure, news(2, 1));
-  queue.add_accuser(2, "late", 1, false);
-  queue.add_accuser(77, "nobody", 1, false);
+  queue.add_accuser(2, {"late", 1, false});
+  queue.add_accuser(77, {"nobody", 1, false});
   for (int i = 0; i < 5; ++i) {
     for (const update& u : take(queue, plenty, 60, 1))
       CHECK(u.accuser.empty());
@@ -329,11 +329,11 @@ TEST_CASE(
   queue.put(3, gossip_class::join, news(3, 1));
   take(queue, size_bound(news(2, 1)), 12);  // 2 was sent once
   std::vector<update> shown;
-  queue.show(plenty, shown);
+  queue.peek(plenty, shown);
   CHECK(names(shown) == std::vector<std::string>{"2", "3", "1"});
   CHECK(queue.fresh() == 2);
   shown.clear();
-  queue.show(size_bound(news(2, 1)), shown);
+  queue.peek(size_bound(news(2, 1)), shown);
   CHECK(names(shown) == std::vector<std::string>{"2"});
   for (int i = 0; i < 11; ++i)
     CHECK(names(take(queue, plenty, 12)).size() == 3);

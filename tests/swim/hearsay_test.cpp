@@ -12,7 +12,7 @@ using namespace lifering::swim::test;
 TEST_CASE("of whom a stranger tells must answer, and whom a member tells of needn't", "[swim]") {
   stage s = quiet_stage();
   const record_fields other = newcomer("other", "10.0.0.78:7946");
-  const update news = news_of(other);
+  const update news = update_of(other);
   packet said = said_by(s, newcomer());
   said.updates = {news};
   s.datagrams.clear();
@@ -35,7 +35,7 @@ TEST_CASE("the life after a member's is a stranger until it is admitted", "[swim
   next.epoch = make_epoch(2, 1);
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   packet said = said_by(s, next);
-  said.updates.push_back(news_of(other));
+  said.updates.push_back(update_of(other));
   s.give(packet_received{next.address, said});
   CHECK(s.events.empty());
 }
@@ -47,7 +47,7 @@ TEST_CASE("a stranger who invents members has few addresses asked, and none is l
   for (int i = 0; i < 1000; ++i) {
     const record_fields made = newcomer("ghost-" + std::to_string(i), "10.0.0.78:7946");
     packet said = said_by(s, newcomer());
-    said.updates.push_back(news_of(made));
+    said.updates.push_back(update_of(made));
     s.give(packet_received{newcomer().address, said});
     asked += pings_for(s, made).size();
   }
@@ -62,30 +62,29 @@ TEST_CASE("of whom a stranger tells isn't asked if it can't be a member, or is a
   record_fields other = newcomer("other", "10.0.0.78:7946");
   const bool is_asked = GENERATE(false, true);
   if (is_asked) {
-    knock_by_stream(s, other);
+    request_by_stream(s, other);
     REQUIRE(pings_for(s, other).size() == 1);
   } else {
     other.address = endpoint::v4({224, 0, 0, 1}, 7946);  // A group's.
   }
   packet said = said_by(s, newcomer());
-  said.updates.push_back(news_of(other));
+  said.updates.push_back(update_of(other));
   s.datagrams.clear();
   s.give(packet_received{newcomer().address, said});
   CHECK(pings_for(s, other).empty());
-  CHECK(s.machine.stats().dropped_bad_sender == (is_asked ? 0 : 1));
+  CHECK(s.machine.stats().dropped_bad_record == (is_asked ? 0 : 1));
 }
 
-TEST_CASE("on a stream nobody is told of in gossip but who speaks", "[swim]") {
+TEST_CASE("a stranger's gossip on a stream admits no member either", "[swim]") {
   stage s = quiet_stage();
   const record_fields other = newcomer("other", "10.0.0.78:7946");
-  knock_by_stream(s, newcomer());
+  request_by_stream(s, newcomer());
   s.datagrams.clear();
   packet said = said_by(s, newcomer());
-  said.updates.push_back(news_of(other));
+  said.updates.push_back(update_of(other));
   s.give(stream_received{accepted_stream, said});
   CHECK(s.events.empty());
-  CHECK(pings_for(s, other).empty());
-  CHECK(s.machine.stats().dropped_bad_sender == 1);
+  CHECK(pings_for(s, other).size() == 1);
 }
 
 TEST_CASE("who answers our knock is let in by that, and is believed about others at once",
@@ -104,7 +103,7 @@ TEST_CASE("who answers our knock is let in by that, and is believed about others
   REQUIRE(s.run_until(has_knocked, 20s));
   packet told = said_by(s, seed);
   told.body = view_summary{};
-  told.updates = {news_of(seed), news_of(other)};
+  told.updates = {update_of(seed), update_of(other)};
   s.give(packet_received{seed.address, told});
   CHECK(s.count(event_kind::joined, "seed") == 1);
   CHECK(s.count(event_kind::joined, "other") == 1);

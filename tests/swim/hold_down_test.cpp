@@ -6,7 +6,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -22,7 +22,7 @@ update verdict(const stage& s, std::uint32_t failures, std::uint64_t incarnation
 }
 
 /// Deaf for so long that it is failed, then well again.
-void fail_once(village& v, std::size_t who) {
+void fail_once(test_cluster& v, std::size_t who) {
   for (std::size_t i = 0; i < v.size(); ++i)
     if (i != who) v.cut(i, who);
   v.run_for(15s);
@@ -139,7 +139,7 @@ TEST_CASE("a member's own word that it is away is believed of itself, not from o
 
 TEST_CASE("a member that failed twice stays out of all views alike, then comes back to all",
           "[swim][hold]") {
-  village v(8);
+  test_cluster v(8);
   v.form();
   fail_once(v, 3);
   REQUIRE(v.all_see(8));
@@ -162,7 +162,7 @@ TEST_CASE("a member that failed twice stays out of all views alike, then comes b
 }
 
 TEST_CASE("a relapse while held down starts the time anew, and doubles it", "[swim][hold]") {
-  village v(8);
+  test_cluster v(8);
   v.form();
   fail_once(v, 3);
   fail_once(v, 3);
@@ -175,7 +175,7 @@ TEST_CASE("a relapse while held down starts the time anew, and doubles it", "[sw
 }
 
 TEST_CASE("restarts are no flapping: a life starts without a past", "[swim][hold]") {
-  village v(8);
+  test_cluster v(8);
   v.form();
   for (int i = 0; i < 4; ++i) {
     v.crash(3);
@@ -188,7 +188,7 @@ TEST_CASE("restarts are no flapping: a life starts without a past", "[swim][hold
 }
 
 TEST_CASE("a process that is stopped again and again is held down as well", "[swim][hold]") {
-  village v(8);
+  test_cluster v(8);
   v.form();
   for (int i = 0; i < 2; ++i) {
     v.freeze(3);
@@ -203,7 +203,7 @@ TEST_CASE("a process that is stopped again and again is held down as well", "[sw
 }
 
 TEST_CASE("a cut through the middle, again and again, holds nobody down", "[swim][hold]") {
-  village v(8);
+  test_cluster v(8);
   v.form();
   for (int round = 0; round < 3; ++round) {
     for (std::size_t a = 0; a < 4; ++a) {

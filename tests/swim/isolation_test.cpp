@@ -4,7 +4,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -15,7 +15,7 @@ namespace {
 constexpr std::size_t nobody = ~std::size_t{0};
 
 /// Failures that were reported about others than `except`, anywhere.
-std::size_t failures(const village& v, std::size_t except = nobody) {
+std::size_t failures(const test_cluster& v, std::size_t except = nobody) {
   std::size_t sum = 0;
   for (std::size_t who = 0; who < v.size(); ++who) {
     sum += v.count(who, event_kind::failed, "");
@@ -80,7 +80,7 @@ TEST_CASE("the verdict of one who is gone from here has its subject asked and pr
 TEST_CASE("one way cut between two members, out of many, removes neither", "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{4}, std::size_t{10});
   const bool both_ways = GENERATE(false, true);
-  village v(size);
+  test_cluster v(size);
   v.form();
   v.cut(0, 1);
   if (both_ways) v.cut(1, 0);
@@ -94,7 +94,7 @@ TEST_CASE("a member that hears nobody removes nobody and says once that it is is
           "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{3}, std::size_t{4}, std::size_t{10}, std::size_t{25});
   const bool deaf_only = GENERATE(true, false);  // it can still be heard
-  village v(size);
+  test_cluster v(size);
   v.form();
   for (std::size_t i = 1; i < size; ++i) {
     v.cut(i, 0);
@@ -117,7 +117,7 @@ TEST_CASE("a member that hears nobody removes nobody and says once that it is is
 
 TEST_CASE("the others give up one that is cut off, all of them, once", "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{3}, std::size_t{4}, std::size_t{10});
-  village v(size);
+  test_cluster v(size);
   v.form();
   v.cut_off(0);
   CAPTURE(size);
@@ -137,7 +137,7 @@ TEST_CASE("the others give up one that is cut off, all of them, once", "[swim][i
 TEST_CASE("isolation that ends is told again when it comes again", "[swim][isolation]") {
   config settings;
   settings.timing.hold_down = 0s;
-  village v(5, settings);
+  test_cluster v(5, settings);
   v.form();
   for (std::size_t times = 1; times <= 3; ++times) {
     v.cut_off(0);
@@ -169,7 +169,7 @@ TEST_CASE("who chose to take all when isolated takes all after the longest suspi
           "[swim][isolation]") {
   config settings;
   settings.take_all_when_isolated = true;
-  village v(5, settings);
+  test_cluster v(5, settings);
   v.form();
   v.cut_off(0);
   CHECK(v.run_until([&] { return v.machine(0).present_members() == 1; }, 60s));
@@ -181,7 +181,7 @@ TEST_CASE("who chose to take all when isolated takes all after the longest suspi
 TEST_CASE("of two members each gives the other up after its own tries, in double the time",
           "[swim][isolation]") {
   // N = 2: suspicion 2 * 500 ms doubled, and no stretch, since nobody else can confirm.
-  village v(2);
+  test_cluster v(2);
   v.form();
   v.vanish(1);
   REQUIRE(v.run_until([&] { return v.state(0, "m2") == member_state::suspect; }, 2s));
@@ -194,7 +194,7 @@ TEST_CASE("of two members each gives the other up after its own tries, in double
 }
 
 TEST_CASE("of two cut apart both serve alone, and come together again", "[swim][isolation]") {
-  village v(2);
+  test_cluster v(2);
   v.form();
   v.cut_off(0);
   v.run_for(120s);
@@ -206,7 +206,7 @@ TEST_CASE("of two cut apart both serve alone, and come together again", "[swim][
 
 TEST_CASE("of three the two that hear each other remove the third, on both words",
           "[swim][isolation]") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.vanish(2);
   REQUIRE(v.run_until([&] { return v.everywhere("m3", member_state::failed); }, 6s));
@@ -216,7 +216,7 @@ TEST_CASE("of three the two that hear each other remove the third, on both words
 }
 
 TEST_CASE("of three one whom only one of two can't reach stays", "[swim][isolation]") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.cut(0, 2);
   v.cut(2, 0);
@@ -274,7 +274,7 @@ TEST_CASE("two hosts with one address take nobody else along, and settle", "[swi
   // what was meant for the other, and both send.
   const auto turn = GENERATE(base::duration(2s), base::duration(20s), base::duration(1h));
   CAPTURE(turn.count());
-  village v(10);
+  test_cluster v(10);
   v.form();
   const endpoint shared = v.at(9).address;
   const std::size_t twin = v.add("twin", shared.to_string());

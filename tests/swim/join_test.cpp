@@ -6,7 +6,7 @@
 #include "newcomer.hpp"
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -128,7 +128,7 @@ TEST_CASE("a join that is refused for our address fails for that reason", "[swim
 TEST_CASE("a restarted process joins without a refusal, whatever its first guess of an epoch",
           "[swim]") {
   const auto seed = GENERATE(range(1u, 9u));  // half of the guesses are below the life before
-  village v(4, {}, seed);
+  test_cluster v(4, {}, seed);
   v.form();
   v.crash(3);
   v.restart(3);
@@ -210,7 +210,6 @@ TEST_CASE(
     "[swim]") {
   // Where four packets of ten are lost, a view that only the seed tells is slow to come.
   config settings = papers();
-  settings.parts.push_pull = settings.parts.heal = false;
   stage s(8, settings);
   s.silence();
   s.give(join_command{command_id{1}, {"10.9.9.9:7946"}, 30s});
@@ -242,7 +241,7 @@ TEST_CASE("a join can be cancelled, and only one is under way at a time", "[swim
 TEST_CASE("a seed that turns out to be ourselves is none, and who has no other begins alone",
           "[swim]") {
   const bool has_another = GENERATE(false, true);
-  village v(2);
+  test_cluster v(2);
   const std::string alias = "192.0.2.7:7946";  // As behind a router that translates addresses.
   v.holder = [&](const endpoint& address) {
     return address == *endpoint::parse(alias) ? std::size_t{0} : v.size();
@@ -274,7 +273,7 @@ TEST_CASE("only a seed's whole view ends a join, not whatever else it may say", 
 }
 
 TEST_CASE("a seed whose firewall refuses streams is joined by datagrams", "[swim]") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   const std::size_t late = v.add("late");
   v.refuses_stream = [&](std::size_t, std::size_t) { return true; };
@@ -284,7 +283,7 @@ TEST_CASE("a seed whose firewall refuses streams is joined by datagrams", "[swim
 }
 
 TEST_CASE("a seed that refuses streams and datagrams keeps nobody waiting", "[swim]") {
-  village v(2);
+  test_cluster v(2);
   v.crash(0);
   v.join(1, 0);
   REQUIRE(v.run_until([&] { return !v.at(1).done.empty(); }, 20ms));
@@ -304,7 +303,7 @@ TEST_CASE("another's word that it is ourselves is no answer of a seed", "[swim]"
 
 TEST_CASE("a good seed behind more silent ones than are called at once is no wait", "[swim]") {
   const int silent = GENERATE(31, 32, 40, 100);
-  village v(2);
+  test_cluster v(2);
   join_command asked{command_id{50}, {}, 10s};
   for (int i = 1; i <= silent; ++i)
     asked.seeds.push_back("192.0.2." + std::to_string(i) + ":7946");

@@ -69,19 +69,19 @@ void compare(member_table& table, const twin& expected) {
   REQUIRE(std::set<row_id>(others.begin(), others.end()) == expected.others());
   REQUIRE(others.size() == expected.others().size());
   for (std::size_t i = 0; i < others.size(); ++i)
-    REQUIRE(table.at(others[i]).order_slot == i);
+    REQUIRE(table.at(others[i]).order_index == i);
   std::set<row_id> ids;
   for (const auto& [name, e] : expected.members) {
     REQUIRE(table.find(name) == e.id);
     const row& held = table.at(e.id);
     REQUIRE(held.subject->name() == name);
-    REQUIRE(held.held() == evidence{e.epoch, e.incarnation, e.state});
+    REQUIRE(held.evidence() == evidence{e.epoch, e.incarnation, e.state});
     REQUIRE(held.since == e.since);
     REQUIRE(ids.insert(e.id).second);
-    if (!is_present(e.state)) REQUIRE(held.order_slot == no_row);
+    if (!is_present(e.state)) REQUIRE(held.order_index == no_row);
   }
   std::size_t used = 0;
-  for (row_id id = 0; id < table.slots(); ++id)
+  for (row_id id = 0; id < table.id_limit(); ++id)
     used += table.at(id).subject != nullptr;
   REQUIRE(used == expected.members.size());
 }
@@ -266,7 +266,7 @@ TEST_CASE("one that joins in the middle of a round stands at a random place (SWI
   for (int run = 0; run < 8'000; ++run) {
     member_table table = with(7, random);
     const row_id id = table.insert(make("new"), 1, member_state::alive, true, start, random);
-    ++places[table.at(id).order_slot];
+    ++places[table.at(id).order_index];
   }
   CHECK(places.size() == 8);
   for (const auto& [place, times] : places) {  // 1000 each; five standard deviations are 148
@@ -334,13 +334,13 @@ TEST_CASE("who was heard is remembered within a life, not beyond it", "[swim]") 
   member_table table = with(1, random);
   const row_id id = table.find("n0");
   CHECK_FALSE(table.at(id).ever_heard);
-  table.mark_heard(id, start + 1s, true);
+  table.mark_heard(id, start + 1s, 77);
   CHECK(table.at(id).ever_heard);
   CHECK(table.at(id).heard == start + 1s);
-  CHECK(table.at(id).agrees);
+  CHECK(table.at(id).fingerprint == 77);
   table.change(id, nullptr, 1, member_state::suspect, start + 2s, random);
   CHECK(table.at(id).ever_heard);
   table.change(id, make("n0", 2), 1, member_state::alive, start + 3s, random);
   CHECK_FALSE(table.at(id).ever_heard);
-  CHECK_FALSE(table.at(id).agrees);
+  CHECK(table.at(id).fingerprint == 0);
 }

@@ -3,7 +3,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -11,7 +11,7 @@ using namespace lifering::swim::test;
 
 TEST_CASE("members that join one seed see each other once") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{10}, std::size_t{30});
-  village v(size);
+  test_cluster v(size);
   for (std::size_t i = 1; i < size; ++i)
     v.join(i, 0);
   REQUIRE(v.run_until([&] { return v.all_see(size) && v.same_view(); }, 2s));
@@ -24,7 +24,7 @@ TEST_CASE("members that join one seed see each other once") {
 }
 
 TEST_CASE("nothing happens in a quiet cluster") {
-  village v(10);
+  test_cluster v(10);
   v.form();
   for (std::size_t i = 0; i < 10; ++i)
     v.at(i).events.clear();
@@ -39,7 +39,7 @@ TEST_CASE("nothing happens in a quiet cluster") {
 TEST_CASE("a crashed process is suspected, then failed, once everywhere") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
   const bool host_answers = GENERATE(true, false);
-  village v(size);
+  test_cluster v(size);
   v.form();
   if (host_answers)
     v.crash(size - 1);
@@ -59,7 +59,7 @@ TEST_CASE("a crashed process is suspected, then failed, once everywhere") {
 TEST_CASE("a refused packet makes a crash known sooner than silence does") {
   base::duration times[2];
   for (const bool host_answers : {false, true}) {
-    village v(10, {}, 7);
+    test_cluster v(10, {}, 7);
     v.form();
     const auto start = v.now();
     if (host_answers)
@@ -74,7 +74,7 @@ TEST_CASE("a refused packet makes a crash known sooner than silence does") {
 
 TEST_CASE("a leave is acknowledged, seen as left everywhere, and never as failed") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
-  village v(size);
+  test_cluster v(size);
   v.form();
   v.at(size - 1).done.clear();
   v.leave(size - 1);
@@ -92,14 +92,14 @@ TEST_CASE("a leave is acknowledged, seen as left everywhere, and never as failed
 }
 
 TEST_CASE("a member alone leaves at once") {
-  village v(1);
+  test_cluster v(1);
   v.leave(0);
   REQUIRE(v.at(0).done.size() == 1);
   CHECK_FALSE(v.at(0).done.front().error);
 }
 
 TEST_CASE("after a leave the same object joins again, as a newer life") {
-  village v(4);
+  test_cluster v(4);
   v.form();
   const auto before = v.machine(3).self()->epoch;
   for (int round = 0; round < 5; ++round) {
@@ -116,7 +116,7 @@ TEST_CASE("after a leave the same object joins again, as a newer life") {
 }
 
 TEST_CASE("a suspected member that lives contradicts and is alive again") {
-  village v(6);
+  test_cluster v(6);
   v.form();
   packet lie;
   lie.from.name = "m2";
@@ -147,7 +147,7 @@ TEST_CASE("a restart is one event everywhere, at the same or at another address"
   const bool noticed = GENERATE(false, true);
   const bool joins = GENERATE(true, false);
   if (moved && !joins) return;  // nobody could know the new address
-  village v(6);
+  test_cluster v(6);
   v.form();
   const auto before = v.machine(5).self()->epoch;
   v.crash(5);
@@ -179,24 +179,8 @@ TEST_CASE("a restart is one event everywhere, at the same or at another address"
   CHECK(v.machine(5).self()->epoch > before);
 }
 
-TEST_CASE("of two live holders of a name the older is told and stops") {
-  village v(4);
-  v.form();
-  const std::size_t usurper = v.add("m4", "10.0.7.7:7946");
-  v.join(usurper, 0);
-  REQUIRE(v.run_until([&] { return v.count(3, event_kind::superseded, "m4") == 1; }, 3s));
-  CHECK(v.machine(3).next_deadline() == base::never);
-  v.run_for(5s);
-  view_row row;
-  REQUIRE(v.machine(0).find_member("m4", row));
-  CHECK(row.subject->address == v.at(usurper).address);
-  CHECK(v.count(0, event_kind::failed, "m4") == 0);
-  CHECK(v.count(0, event_kind::updated, "m4") == 1);
-  CHECK(v.count(usurper, event_kind::superseded, "") == 0);
-}
-
 TEST_CASE("all restarted at once come together") {
-  village v(12);
+  test_cluster v(12);
   v.form();
   for (std::size_t i = 0; i < 12; ++i)
     v.crash(i);
@@ -209,7 +193,7 @@ TEST_CASE("all restarted at once come together") {
 }
 
 TEST_CASE("a change of one's own record reaches everybody, once") {
-  village v(8);
+  test_cluster v(8);
   v.form();
   effects out;
   update_command change{command_id{99}, weight{}, std::nullopt, std::string("v2"), std::nullopt};
@@ -224,7 +208,7 @@ TEST_CASE("a change of one's own record reaches everybody, once") {
 }
 
 TEST_CASE("who leaves while a peer's host refuses doesn't storm it") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.crash(2);
   v.cut(0, 1);
@@ -244,7 +228,12 @@ TEST_CASE("who leaves while a peer's host refuses doesn't storm it") {
 TEST_CASE("who speaks of no view says nothing about whether we agree", "[swim]") {
   stage s(3);
   s.run_for(10s);
-  const auto differing = [&] { return s.machine.agreement(s.now()).differing; };
+  const auto differing = [&] {
+    const auto peers = s.machine.peers();
+    return std::count_if(peers.begin(), peers.end(), [](const peer_status& each) {
+      return each.agreement == peer_agreement::differs;
+    });
+  };
   REQUIRE(differing() == 0);
   packet other = s.saying(1, ack{1});
   other.from.ring_fingerprint ^= 1;

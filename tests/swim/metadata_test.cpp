@@ -4,7 +4,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -16,14 +16,14 @@ std::string bytes_of(std::size_t size, char with) {
   return std::string(size, with);
 }
 
-void set_metadata(village& v, std::size_t who, std::string metadata) {
+void set_metadata(test_cluster& v, std::size_t who, std::string metadata) {
   update_command change{};
   change.id = command_id{1000};
   change.metadata = std::move(metadata);
   v.command(who, change);
 }
 
-bool all_have(village& v, std::size_t who, const std::string& metadata) {
+bool all_have(test_cluster& v, std::size_t who, const std::string& metadata) {
   for (std::size_t i = 0; i < v.size(); ++i) {
     view_row row;
     if (!v.machine(i).find_member(v.name(who), row) || row.subject->metadata() != metadata) {
@@ -68,7 +68,7 @@ TEST_CASE("records are equal whether or not their large metadata has been pulled
 
 TEST_CASE("16 KiB of metadata reach every member, also those that join later, and each change",
           "[swim][metadata]") {
-  village v(6);
+  test_cluster v(6);
   v.form();
   const std::string first = bytes_of(16384, 'x');
   set_metadata(v, 2, first);
@@ -85,7 +85,7 @@ TEST_CASE("16 KiB of metadata reach every member, also those that join later, an
 }
 
 TEST_CASE("metadata that hasn't changed isn't pulled again", "[swim][metadata]") {
-  village v(4);
+  test_cluster v(4);
   v.form();
   const std::string large = bytes_of(8000, 'x');
   set_metadata(v, 1, large);
@@ -101,7 +101,7 @@ TEST_CASE("metadata that hasn't changed isn't pulled again", "[swim][metadata]")
 }
 
 TEST_CASE("who can't reach the member itself pulls from another", "[swim][metadata]") {
-  village v(5);
+  test_cluster v(5);
   v.form();
   v.cut(0, 4);
   v.cut(4, 0);

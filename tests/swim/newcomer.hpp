@@ -13,8 +13,15 @@ namespace lifering::swim::test {
 inline constexpr stream_id accepted_stream{accepted_stream_bit | 1};
 
 /// The refusal with which the machine answered on a stream, or null.
+/// The first frame that the machine has sent on a stream that it accepted, or null.
+inline const body* first_reply(const stage& s) {
+  for (const auto& each : s.frames)
+    if (each.to == endpoint{}) return &each.content.body;
+  return nullptr;
+}
+
 inline const refusal* refused(const stage& s) {
-  return s.frames.empty() ? nullptr : std::get_if<refusal>(&s.frames.front().content.body);
+  return std::get_if<refusal>(first_reply(s));
 }
 
 inline record_fields newcomer(const std::string& name = "newcomer",
@@ -36,7 +43,7 @@ inline packet said_by(const stage& s, const record_fields& life) {
   return made;
 }
 
-inline update news_of(const record_fields& life) {
+inline update update_of(const record_fields& life) {
   update made;
   made.subject = make_record(life);
   made.incarnation = life.incarnation;
@@ -54,7 +61,7 @@ inline packet own_row(const stage& s, const record_fields& life,
 }
 
 /// That life asks for our view on a stream of its own, and shows itself.
-inline void knock_by_stream(stage& s, const record_fields& life, bool fresh = false) {
+inline void request_by_stream(stage& s, const record_fields& life, bool fresh = false) {
   s.datagrams.clear();
   s.frames.clear();
   s.events.clear();

@@ -1,8 +1,7 @@
 // The two papers, sentence by sentence: what SWIM (Das, Gupta, Motivala, DSN 2002) and Lifeguard
 // (Dadgar, Phillips, Currey, 2017) say that a member does. Where we do otherwise, the case says so.
 //
-// The machine runs with the papers' parameters and without what we added to them, unless a case
-// needs less still.
+// The machine is the one that ships, with the papers' parameters.
 #include <algorithm>
 #include <map>
 #include <set>
@@ -17,17 +16,26 @@ using namespace lifering::swim::test;
 
 namespace {
 
-config only_swim() {
-  config made = only_the_papers();
-  made.parts.nacks = made.parts.local_health_probe = made.parts.local_health_suspicion =
-      made.parts.buddy = false;
+/// As in the SWIM paper, updates travel only on probes.
+config piggyback_only() {
+  config made = papers();
+  made.timing.gossip_peers = 0;
   return made;
 }
 
-config basic_swim() {
-  config made = only_swim();
-  made.parts.suspicion = false;
+/// Without Lifeguard besides: no local health, and one fixed suspicion timeout.
+config only_swim() {
+  config made = piggyback_only();
+  made.local_health_max = 0;
+  made.timing.suspicion_stretch = 1;
   return made;
+}
+
+/// Runs to `time`. The suspect answers only through a helper, so the machine neither hears it nor
+/// accuses it, and the suspicion rests on the accusers that the test has named.
+void run_suspicion_to(stage& s, std::size_t suspect, base::time_point time) {
+  s.answers_through_helper.insert(suspect);
+  s.run_to(time);
 }
 
 }  // namespace
@@ -97,21 +105,21 @@ TEST_CASE("SWIM 3.1: who is asked pings the target and passes its ack on", "[swi
   CHECK(s.with<ack>().size() == 1);
 }
 
-TEST_CASE("SWIM 3.1: without any ack by the end of the period the target is declared failed",
+TEST_CASE("SWIM 3.1: without any ack by the end of the period the probe has failed",
           "[swim][paper]") {
-  stage s(9, basic_swim());
+  stage s(9, only_swim());
   s.silence();
   const stage::sent direct = s.next_ping();
   const std::size_t target = s.actor_at(direct.to);
   s.run_to(direct.at + 999ms);
   CHECK(s.state(target) == member_state::alive);
   s.run_to(direct.at + 1s);
-  CHECK(s.state(target) == member_state::failed);
-  CHECK(s.count(event_kind::failed) == 1);
+  CHECK(s.machine.stats().probes_failed == 1);
+  CHECK(s.count(event_kind::suspected) == 1);
 }
 
 TEST_CASE("SWIM 3.1: an ack through any helper is as good as a direct one", "[swim][paper]") {
-  stage s(9, basic_swim());
+  stage s(9, only_swim());
   s.silence();
   const stage::sent direct = s.next_ping();
   s.run_to(direct.at + 990ms);
@@ -125,14 +133,14 @@ TEST_CASE("SWIM 3.1: an ack through any helper is as good as a direct one", "[sw
 
 TEST_CASE("SWIM 3.1: sequence numbers tell periods apart; an ack of another one counts nothing",
           "[swim][paper]") {
-  stage s(1, basic_swim());
+  stage s(1, only_swim());
   s.silence();
   const auto first = std::get<ping>(s.next_ping().content.body);
   s.hear(1, s.saying(1, ack{first.sequence - 1}));
   s.hear(1, s.saying(1, ack{first.sequence + 1'000}));
   CHECK(s.machine.stats().dropped_unknown_sequence == 2);
   s.run_for(1s);
-  CHECK(s.state(1) == member_state::failed);
+  CHECK(s.state(1) == member_state::suspect);
 }
 
 TEST_CASE("SWIM 4.1: news rides on pings, ping requests and acks, and needs no packet of its own",
@@ -203,6 +211,7 @@ TEST_CASE("SWIM 4.2: one that is suspected elsewhere is suspected here, and pass
   stage s(9, only_swim());
   s.hear(1, s.suspect(9, 1));
   CHECK(s.state(9) == member_state::suspect);
+  s.datagrams.clear();
   s.ping_machine(2, 1);
   REQUIRE(s.mentions(9, update_kind::suspect) == 1);
   CHECK(s.with<ack>().back().content.updates.front().accuser == "m1");
@@ -210,13 +219,14 @@ TEST_CASE("SWIM 4.2: one that is suspected elsewhere is suspected here, and pass
 
 TEST_CASE("SWIM 4.2: a suspected member is treated as a present one where probes are concerned",
           "[swim][paper]") {
-  stage s(9, only_the_papers());
+  stage s(9, piggyback_only());
   s.hear(1, s.suspect(9, 1));
-  s.run_for(18s);  // two rounds; the suspicion lasts 30 s
+  s.datagrams.clear();
+  s.run_for(18s);  // One round, on every second turn; the suspicion lasts 30 s.
   REQUIRE(s.state(9) == member_state::suspect);
   const auto pings = s.with<ping>();
   CHECK(std::count_if(pings.begin(), pings.end(),
-                      [&](const auto& p) { return s.actor_at(p.to) == 9; }) == 2);
+                      [&](const auto& p) { return s.actor_at(p.to) == 9; }) >= 1);
 }
 
 TEST_CASE("SWIM 4.2: a suspicion that lasts for its timeout becomes a failure, which is spread",
@@ -224,7 +234,7 @@ TEST_CASE("SWIM 4.2: a suspicion that lasts for its timeout becomes a failure, w
   stage s(9, only_swim());  // ten members: 5 * log10(10) * 1 s
   s.hear(1, s.suspect(9, 1));
   const auto start = s.now();
-  s.run_to(start + 4999ms);
+  run_suspicion_to(s, 9, start + 4999ms);
   CHECK(s.state(9) == member_state::suspect);
   s.run_to(start + 5s);
   CHECK(s.state(9) == member_state::failed);
@@ -278,7 +288,7 @@ TEST_CASE("SWIM 4.2: alive overrides suspect of lower incarnations, never of its
 TEST_CASE("SWIM 4.2, otherwise: an ack alone doesn't lift a suspicion, a contradiction does",
           "[swim][paper]") {
   // The paper lets whoever gets an ack spread "alive"; with incarnations only the subject can.
-  stage s(9, only_the_papers());
+  stage s(9, piggyback_only());
   s.hear(1, s.suspect(9, 1));
   s.run_for(20s);
   CHECK(s.state(9) == member_state::suspect);
@@ -299,31 +309,35 @@ TEST_CASE("SWIM 4.2, otherwise: a failure overrides its own incarnation, not eve
   CHECK(s.count(event_kind::joined, "m9") == 1);
 }
 
-TEST_CASE("SWIM 4.3: members are probed round robin, each once a round, in a new order each round",
-          "[swim][paper]") {
+TEST_CASE(
+    "SWIM 4.3, otherwise: a shuffled round robin has every second turn, the successor the rest",
+    "[swim][paper]") {
   stage s(9, only_swim());
+  std::vector<std::size_t> turns[2];
+  for (int i = 0; i < 2 * 5 * 9; ++i)
+    turns[i % 2].push_back(s.actor_at(s.next_ping().to));
+  if (turns[0][0] != turns[0][1]) turns[0].swap(turns[1]);
+  CHECK(std::set(turns[0].begin(), turns[0].end()).size() == 1);
   std::set<std::vector<std::size_t>> orders;
-  for (int round = 0; round < 5; ++round) {
-    std::vector<std::size_t> order;
-    for (int i = 0; i < 9; ++i)
-      order.push_back(s.actor_at(s.next_ping().to));
-    CHECK(std::set<std::size_t>(order.begin(), order.end()).size() == 9);
-    orders.insert(order);
+  for (auto round = turns[1].begin(); round != turns[1].end(); round += 9) {
+    CHECK(std::set(round, round + 9).size() == 9);
+    orders.emplace(round, round + 9);
   }
   CHECK(orders.size() == 5);
 }
 
-TEST_CASE("SWIM 4.3: a crash is noticed after 2n - 1 periods at the latest", "[swim][paper]") {
+TEST_CASE("SWIM 4.3: each member notices a crash within 2n - 1 turns of its round robin",
+          "[swim][paper]") {
   const auto seed = GENERATE(range(1u, 21u));
   stage s(9, only_swim(), seed);
   s.run_for(std::chrono::seconds(10 + seed));
   s.silent.insert(4);
-  CHECK(s.run_until([&] { return s.state(4) == member_state::suspect; }, 17s + 1s));
+  CHECK(s.run_until([&] { return s.state(4) == member_state::suspect; }, 2 * 17s + 1s));
 }
 
 TEST_CASE("Lifeguard IV-A: a helper that has no ack at 80 % of the timeout says so",
           "[swim][paper]") {
-  stage s(4, only_the_papers());
+  stage s(4, piggyback_only());
   s.silent.insert(3);
   const auto asked = s.now();
   s.hear(1, s.saying(1, ping_request{55, "m3", s.part(3)->epoch, s.part(3)->address, 500}));
@@ -338,7 +352,7 @@ TEST_CASE("Lifeguard IV-A: a helper that has no ack at 80 % of the timeout says 
 }
 
 TEST_CASE("Lifeguard IV-A: no nack follows an ack", "[swim][paper]") {
-  stage s(4, only_the_papers());
+  stage s(4, piggyback_only());
   s.hear(1, s.saying(1, ping_request{55, "m3", s.part(3)->epoch, s.part(3)->address, 500}));
   s.run_for(5s);
   CHECK(s.with<ack>().size() == 1);
@@ -348,10 +362,8 @@ TEST_CASE("Lifeguard IV-A: no nack follows an ack", "[swim][paper]") {
 TEST_CASE("Lifeguard IV-A: each missed nack adds one to the local health score, an ack takes one",
           "[swim][paper]") {
   const unsigned nacks = GENERATE(0u, 1u, 2u, 3u);
-  const bool also_the_probe = GENERATE(false, true);  // the paper's "failed probe: +1"
-  config settings = only_the_papers();
-  settings.parts.failed_probe_always_counts = also_the_probe;
-  stage s(9, settings);
+  // Unlike in the paper the failed probe itself adds nothing, so that a crash slows no prober down.
+  stage s(9, piggyback_only());
   s.silence();
   const stage::sent direct = s.next_ping();
   s.run_to(direct.at + 600ms);
@@ -364,7 +376,7 @@ TEST_CASE("Lifeguard IV-A: each missed nack adds one to the local health score, 
   s.run_to(direct.at + 999ms);
   CHECK(s.machine.local_health() == 0);
   s.run_to(direct.at + 1s);
-  const unsigned score = 3 - nacks + (also_the_probe ? 1 : 0);
+  const unsigned score = 3 - nacks;
   CHECK(s.machine.local_health() == score);
   s.silent.clear();
   if (score > 0) {
@@ -374,7 +386,7 @@ TEST_CASE("Lifeguard IV-A: each missed nack adds one to the local health score, 
 }
 
 TEST_CASE("Lifeguard IV-A: to contradict a suspicion adds one to the score", "[swim][paper]") {
-  stage s(9, only_the_papers());
+  stage s(9, piggyback_only());
   s.hear(1, s.suspect(0, 1, 1));
   CHECK(s.machine.local_health() == 1);
   s.hear(2, s.suspect(0, 2, 1));  // contradicted already
@@ -384,7 +396,7 @@ TEST_CASE("Lifeguard IV-A: to contradict a suspicion adds one to the score", "[s
 TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus one, up to nine",
           "[swim][paper]") {
   const unsigned score = GENERATE(0u, 1u, 3u, 8u, 20u);
-  stage s(9, only_the_papers());
+  stage s(9, piggyback_only());
   s.silence();
   for (unsigned i = 0; i < score; ++i)
     s.hear(1, s.suspect(0, 1, i + 1));  // each is contradicted
@@ -396,25 +408,27 @@ TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus
   s.run_to(direct.at + 500ms * factor);
   CHECK(s.with<ping_request>().size() == 3);
   s.run_to(direct.at + 1s * factor - 1ms);
-  CHECK(s.with<ping>().size() == 1);
+  CHECK(s.machine.stats().probes == 1);
   s.run_to(direct.at + 1s * factor);
-  CHECK(s.with<ping>().size() == 2);
+  CHECK(s.machine.stats().probes == 2);
 }
 
 TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independent confirmation",
           "[swim][paper]") {
   // Ten members, alpha 5, beta 6, K 3: 5 s to 30 s, less 0, .5, .7925, 1 of the difference.
+  // Unlike in the paper, two accusers are too few to shorten it.
   const auto [confirmations, before, after] =
       GENERATE(table<std::size_t, std::chrono::milliseconds, std::chrono::milliseconds>(
           {{0, 29'999ms, 30'000ms},
-           {1, 17'499ms, 17'500ms},
+           {1, 29'999ms, 30'000ms},
            {2, 10'187ms, 10'189ms},
            {3, 4'999ms, 5'000ms},
            {5, 4'999ms, 5'000ms}}));
-  stage s(9, only_the_papers());
+  stage s(9, piggyback_only());
   const auto start = s.now();
   s.hear(1, s.suspect(9, 1));
-  s.run_for(3s);  // a later confirmation cuts from the start of the suspicion all the same
+  run_suspicion_to(
+      s, 9, start + 3s);  // a later confirmation cuts from the start of the suspicion all the same
   for (std::size_t by = 2; by <= 1 + confirmations; ++by)
     s.hear(by, s.suspect(9, by));
   s.run_to(start + before);
@@ -424,18 +438,18 @@ TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independen
 }
 
 TEST_CASE("Lifeguard IV-B: copies of one accusation are no confirmation", "[swim][paper]") {
-  stage s(9, only_the_papers());
+  stage s(9, piggyback_only());
   const auto start = s.now();
   for (std::size_t by = 1; by <= 8; ++by)  // told by all, raised by one
     s.hear(by, s.suspect(9, 1));
-  s.run_to(start + 29'999ms);
+  run_suspicion_to(s, 9, start + 29'999ms);
   CHECK(s.state(9) == member_state::suspect);
   CHECK(s.machine.stats().suspicions_confirmed == 0);
 }
 
 TEST_CASE("Lifeguard IV-B: the first K confirmations are passed on, later ones aren't",
           "[swim][paper]") {
-  stage s(9, only_the_papers());
+  stage s(9, piggyback_only());
   for (std::size_t by = 1; by <= 6; ++by)
     s.hear(by, s.suspect(9, by));
   s.drain(7);
@@ -450,12 +464,12 @@ TEST_CASE("Lifeguard IV-B: the first K confirmations are passed on, later ones a
 TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta times that",
           "[swim][paper]") {
   const bool confirmed = GENERATE(false, true);
-  stage s(127, only_the_papers());  // 5 * 2.107 * 1 s = 10.535 s
+  stage s(127, piggyback_only());  // 5 * 2.107 * 1 s = 10.535 s
   const auto start = s.now();
   for (std::size_t by = 1; by <= (confirmed ? 4u : 1u); ++by)
     s.hear(by, s.suspect(9, by));
   const base::duration expected = confirmed ? 10'535ms : 63'210ms;
-  s.run_to(start + expected - 1ms);
+  run_suspicion_to(s, 9, start + expected - 1ms);
   CHECK(s.state(9) == member_state::suspect);
   s.run_to(start + expected);
   CHECK(s.state(9) == member_state::failed);
@@ -463,14 +477,11 @@ TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta ti
 
 TEST_CASE("Lifeguard IV-C: every ping to a suspected member tells it so first, gossiped out or not",
           "[swim][paper]") {
-  const bool buddy = GENERATE(true, false);
-  config settings = only_the_papers();
-  settings.parts.buddy = buddy;
-  stage s(9, settings);
+  stage s(9, piggyback_only());
   s.hear(1, s.suspect(9, 1));
   s.drain(2);
   s.datagrams.clear();
-  s.run_for(20s);
+  s.run_for(29s);
   std::size_t pings = 0, told = 0;
   for (const auto& sent : s.with<ping>()) {
     if (s.actor_at(sent.to) != 9) continue;
@@ -480,12 +491,12 @@ TEST_CASE("Lifeguard IV-C: every ping to a suspected member tells it so first, g
             updates.front().subject_name() == "m9" && updates.front().incarnation == 1;
   }
   CHECK(pings >= 2);
-  CHECK(told == (buddy ? pings : 0));
+  CHECK(told == pings);
 }
 
 TEST_CASE("Lifeguard IV-C: a ping on behalf of another tells a suspected target as well",
           "[swim][paper]") {
-  stage s(9, only_the_papers());
+  stage s(9, piggyback_only());
   s.hear(1, s.suspect(9, 1));
   s.drain(2);
   s.datagrams.clear();

@@ -2,7 +2,7 @@
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -10,8 +10,8 @@ using namespace lifering::swim::test;
 
 namespace {
 
-/// Cuts the village into `parts` of equal size.
-void divide(village& v, std::size_t parts) {
+/// Cuts the test_cluster into `parts` of equal size.
+void divide(test_cluster& v, std::size_t parts) {
   for (std::size_t a = 0; a < v.size(); ++a) {
     for (std::size_t b = 0; b < v.size(); ++b) {
       if (a % parts != b % parts) v.cut(a, b);
@@ -19,7 +19,7 @@ void divide(village& v, std::size_t parts) {
   }
 }
 
-std::size_t failures_within(village& v, std::size_t parts) {
+std::size_t failures_within(test_cluster& v, std::size_t parts) {
   std::size_t sum = 0;
   for (std::size_t a = 0; a < v.size(); ++a) {
     for (std::size_t b = a % parts; b < v.size(); b += parts)
@@ -28,7 +28,7 @@ std::size_t failures_within(village& v, std::size_t parts) {
   return sum;
 }
 
-void forget_events(village& v) {
+void forget_events(test_cluster& v) {
   for (std::size_t i = 0; i < v.size(); ++i)
     v.at(i).events.clear();
 }
@@ -41,7 +41,7 @@ TEST_CASE("parts that were apart for ten minutes agree ten seconds after the cut
       table<std::size_t, std::size_t>({{2, 2}, {4, 2}, {6, 2}, {20, 2}, {21, 3}, {40, 4}}));
   const std::size_t size = members;  // a lambda may not capture what a binding names
   const std::size_t parts = cuts;
-  village v(size);
+  test_cluster v(size);
   v.form();
   forget_events(v);
   divide(v, parts);
@@ -68,7 +68,7 @@ TEST_CASE("parts that were apart for ten minutes agree ten seconds after the cut
 }
 
 TEST_CASE("who dies during a partition isn't revived by the merge", "[swim][partition]") {
-  village v(10);
+  test_cluster v(10);
   v.form();
   divide(v, 2);
   v.run_for(60s);
@@ -85,7 +85,7 @@ TEST_CASE("who dies during a partition isn't revived by the merge", "[swim][part
 
 TEST_CASE("who leaves or moves during a partition has done so everywhere after it",
           "[swim][partition]") {
-  village v(10);
+  test_cluster v(10);
   v.form();
   divide(v, 2);
   v.run_for(60s);
@@ -108,7 +108,7 @@ TEST_CASE("who leaves or moves during a partition has done so everywhere after i
 }
 
 TEST_CASE("members that start before their seed find it when it comes", "[swim][partition]") {
-  village v(3);
+  test_cluster v(3);
   v.crash(0);
   v.join(1, 0);
   v.join(2, 0);
@@ -121,7 +121,7 @@ TEST_CASE("members that start before their seed find it when it comes", "[swim][
 
 TEST_CASE("a failed member that the application forgets is left everywhere and not looked for",
           "[swim][forget]") {
-  village v(6);
+  test_cluster v(6);
   v.form();
   v.vanish(5);
   REQUIRE(v.run_until([&] { return v.everywhere("m6", member_state::failed); }, 15s));
@@ -145,7 +145,7 @@ TEST_CASE("a failed member that the application forgets is left everywhere and n
 }
 
 TEST_CASE("only failed members can be forgotten", "[swim][forget]") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.leave(2);
   v.run_for(1s);
@@ -159,7 +159,7 @@ TEST_CASE("only failed members can be forgotten", "[swim][forget]") {
 }
 
 TEST_CASE("who was forgotten and lives comes back as a new life", "[swim][forget]") {
-  village v(5);
+  test_cluster v(5);
   v.form();
   v.cut_off(4);
   REQUIRE(v.run_until([&] { return v.state(0, "m5") == member_state::failed; }, 15s));
@@ -175,7 +175,7 @@ TEST_CASE("who was forgotten and lives comes back as a new life", "[swim][forget
 TEST_CASE("tombstones end after their time, not before", "[swim][forget]") {
   config settings;
   settings.timing.tombstone_time = 20s;
-  village v(4, settings);
+  test_cluster v(4, settings);
   v.form();
   v.leave(3);
   const auto left = v.now();
@@ -192,7 +192,7 @@ TEST_CASE("tombstones end after their time, not before", "[swim][forget]") {
 TEST_CASE("tombstones beyond their limit go, the oldest first", "[swim][forget]") {
   config settings;
   settings.limits.tombstones = 3;
-  village v(10, settings);
+  test_cluster v(10, settings);
   v.form();
   for (std::size_t i = 9; i > 4; --i) {
     v.leave(i);
@@ -211,7 +211,7 @@ TEST_CASE("tombstones beyond their limit go, the oldest first", "[swim][forget]"
 TEST_CASE("a tombstone that turns from failed to left still ends", "[swim][forget]") {
   config settings;
   settings.timing.tombstone_time = 20s;
-  village v(4, settings);
+  test_cluster v(4, settings);
   v.form();
   v.vanish(3);
   REQUIRE(v.run_until([&] { return v.everywhere("m4", member_state::failed); }, 15s));

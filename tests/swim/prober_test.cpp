@@ -6,7 +6,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -72,12 +72,8 @@ TEST_CASE("members in doubt aren't asked to help", "[swim]") {
   CHECK(helpers == std::set<std::size_t>{7, 9});
 }
 
-TEST_CASE("a direct ping is repeated while its probe lasts, unless that is switched off",
-          "[swim]") {
-  const bool repeated = GENERATE(true, false);
-  config settings = papers();
-  settings.parts.repeated_pings = repeated;
-  stage s(1, settings);
+TEST_CASE("a direct ping is repeated while its probe lasts", "[swim]") {
+  stage s(1);
   s.silence();
   const stage::sent direct = s.next_ping();
   s.run_to(direct.at + 999ms);
@@ -85,7 +81,7 @@ TEST_CASE("a direct ping is repeated while its probe lasts, unless that is switc
   for (const auto& sent : s.with<ping>()) {
     tries += std::get<ping>(sent.content.body) == std::get<ping>(direct.content.body);
   }
-  CHECK((tries > 1) == repeated);
+  CHECK(tries > 1);
   CHECK(tries <= 10);
 }
 
@@ -118,7 +114,7 @@ TEST_CASE("a target that refuses datagrams, a stream and every helper is suspect
   s.give(peer_refused{direct.to});
   // One way is closed, which says nothing of others.
   const auto helpers = s.with<ping_request>();
-  REQUIRE(helpers.size() == 3);
+  REQUIRE(helpers.size() == 8);  // Those of all three rounds, as far as there are any.
   REQUIRE(s.streams.size() == 1);
   for (const auto& each : helpers)
     s.hear(s.actor_at(each.to), s.saying(s.actor_at(each.to), nack{sequence}));
@@ -217,14 +213,11 @@ TEST_CASE("a host that refuses three members' packets gives its process up in a 
 
 TEST_CASE("on a suspicion some others look for themselves at once, all of a small cluster",
           "[swim]") {
-  const bool at_once = GENERATE(true, false);
-  config settings = papers();
-  settings.parts.confirm_at_once = at_once;
-  stage s(8, settings);
+  stage s(8);
   s.hear(1, s.suspect(8, 1));
   const auto pings = s.with<ping>();
-  REQUIRE(pings.size() == (at_once ? 1 : 0));
-  if (at_once) CHECK(s.actor_at(pings.front().to) == 8);
+  REQUIRE(pings.size() == 1);
+  CHECK(s.actor_at(pings.front().to) == 8);
 }
 
 TEST_CASE("in a large cluster about eight of all look at once", "[swim]") {
@@ -239,14 +232,25 @@ TEST_CASE("in a large cluster about eight of all look at once", "[swim]") {
 }
 
 TEST_CASE("news of a failure travels in milliseconds, not at the next gossip round", "[swim]") {
-  const bool urgent = GENERATE(true, false);
-  config settings = papers();
-  settings.parts.urgent_gossip = urgent;
-  settings.parts.gossip_rounds = urgent;
-  stage s(9, settings);
+  stage s(9);
   s.run_for(1500ms);
   s.datagrams.clear();
   s.hear(1, s.failed(9, 1, 3));
   s.run_for(5ms);
-  CHECK((s.mentions(9, update_kind::failed) == 3) == urgent);  // gossip_peers
+  std::erase_if(s.datagrams, [&](const auto& each) { return s.actor_at(each.to) == 9; });
+  CHECK(s.mentions(9, update_kind::failed) == 3);  // gossip_peers
+}
+
+TEST_CASE("packets that no key opens count as acks for a minute after the last readable one",
+          "[swim]") {
+  stage s(1);
+  s.ping_machine(1, 1);
+  s.silence();
+  s.run_for(1ms);
+  s.give(packet_unopened{s.part(1)->address});
+  s.run_for(59s);
+  CHECK(s.events.empty());
+  s.give(packet_unopened{s.part(1)->address});
+  s.run_for(3s);
+  CHECK(s.state(1) == member_state::suspect);
 }

@@ -36,15 +36,6 @@ config papers() {
   return made;
 }
 
-config only_the_papers() {
-  config made = papers();
-  features& parts = made.parts;
-  parts.stream_probe = parts.adaptive_timeout = parts.repeated_pings = parts.confirm_at_once =
-      parts.transport_evidence = parts.stall_detector = parts.lone_accuser_rule =
-          parts.digest_sync = parts.heal = parts.urgent_gossip = parts.gossip_rounds = false;
-  return made;
-}
-
 stage::stage(std::size_t actors, config settings, std::uint64_t seed)
     : machine(std::move(settings), describe(0), base::rng(seed), curtain) {
   for (std::size_t actor = 0; actor <= actors; ++actor)
@@ -147,6 +138,7 @@ void stage::drain(std::size_t actor) {
 
 void stage::answer(std::size_t actor, std::uint64_t sequence) {
   if (silent.count(actor) != 0) return;
+  if (answers_through_helper.contains(actor)) actor = 1;
   packet made = from(actor);
   made.body = ack{sequence};
   hear(actor, made);

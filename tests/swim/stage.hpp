@@ -23,9 +23,6 @@ inline constexpr base::time_point curtain{std::chrono::hours(1)};
 /// The parameters of the papers: one second, half a second, three helpers, alpha 5, beta 6.
 config papers();
 
-/// Only SWIM and Lifeguard as published: what we added to them is off.
-config only_the_papers();
-
 class stage {
  public:
   /// The machine is "m0" and already knows `actors` others, "m1" and so on, as alive.
@@ -58,6 +55,8 @@ class stage {
 
   /// Actors that don't answer pings.
   std::set<std::size_t> silent;
+  /// Actors whose acks come from actor 1, as if it had relayed them.
+  std::set<std::size_t> answers_through_helper;
   /// No actor answers.
   void silence();
   /// The machine gets an ack for its last ping now.

@@ -4,7 +4,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -13,7 +13,7 @@ using namespace lifering::swim::test;
 TEST_CASE("a member frozen for 20 s is failed meanwhile, and comes back by itself",
           "[swim][stall]") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
-  village v(size);
+  test_cluster v(size);
   v.form();
   v.freeze(0);
   v.run_for(20s);
@@ -27,7 +27,7 @@ TEST_CASE("a member frozen for 20 s is failed meanwhile, and comes back by itsel
   for (std::size_t i = 1; i < size; ++i) {
     CHECK(v.count(i, event_kind::failed, "m1") == 1);
     CHECK(v.count(i, event_kind::failed, "") == 1);
-    CHECK(v.count(i, event_kind::joined, "m1") == 2);  // when the village formed, and now
+    CHECK(v.count(i, event_kind::joined, "m1") == 2);  // when the test_cluster formed, and now
     CHECK(v.count(i, event_kind::suspected, "") == 1);
   }
   CHECK(v.count(0, event_kind::suspected, "") == 0);
@@ -35,7 +35,7 @@ TEST_CASE("a member frozen for 20 s is failed meanwhile, and comes back by itsel
 }
 
 TEST_CASE("a pause shorter than the shortest suspicion costs nobody anything", "[swim][stall]") {
-  village v(10);
+  test_cluster v(10);
   v.form();
   v.freeze(3);
   v.run_for(800ms);
@@ -48,7 +48,7 @@ TEST_CASE("a pause shorter than the shortest suspicion costs nobody anything", "
 
 TEST_CASE("half of a cluster frozen and thawed together blames nobody of the other half",
           "[swim][stall]") {
-  village v(12);
+  test_cluster v(12);
   v.form();
   for (std::size_t i = 0; i < 6; ++i)
     v.freeze(i);
@@ -64,7 +64,7 @@ TEST_CASE("half of a cluster frozen and thawed together blames nobody of the oth
 }
 
 TEST_CASE("all frozen together, as on a laptop that slept, blame nobody", "[swim][stall]") {
-  village v(6);
+  test_cluster v(6);
   v.form();
   for (std::size_t i = 0; i < 6; ++i)
     v.freeze(i);

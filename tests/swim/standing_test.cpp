@@ -1,34 +1,32 @@
 // How a member stands with the others, and what it holds while it is none to them.
-#include "swim/standing.hpp"
-
 #include <algorithm>
 #include <lifering/error.hpp>
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
 TEST_CASE("a member knows whether it is alone, in, or cut off", "[swim][standing]") {
-  village v(4);
+  test_cluster v(4);
   CHECK(v.machine(3).standing() == standing::alone);
   v.form();
   for (std::size_t who = 0; who < 4; ++who)
-    CHECK(v.machine(who).standing() == standing::in);
+    CHECK(v.machine(who).standing() == standing::joined);
   v.cut_off(3);
-  CHECK(v.run_until([&] { return v.machine(3).standing() == standing::cut_off; }, 30s));
+  CHECK(v.run_until([&] { return v.machine(3).standing() == standing::isolated; }, 30s));
   v.run_for(10s);
-  CHECK(v.machine(0).standing() == standing::in);
+  CHECK(v.machine(0).standing() == standing::joined);
   v.mend();
-  CHECK(v.run_until([&] { return v.machine(3).standing() == standing::in; }, 30s));
+  CHECK(v.run_until([&] { return v.machine(3).standing() == standing::joined; }, 30s));
 }
 
 TEST_CASE("a member that the others refuse holds their ring, which is without it",
           "[swim][standing]") {
-  village v(5);
+  test_cluster v(5);
   v.form();
   v.crash(4);
   REQUIRE(v.run_until([&] { return v.state(0, "m5") == member_state::failed; }, 30s));
@@ -39,7 +37,7 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   v.run_for(20s);
   REQUIRE(v.at(4).done.size() == 1);
   CHECK(v.at(4).done.front().error == errc::invalid_address);
-  CHECK(v.machine(4).standing() == standing::out);
+  CHECK(v.machine(4).standing() == standing::refused);
   CHECK(v.machine(4).out_of_ring());
   const auto agrees = [&] { return v.machine(4).view_digest() == v.machine(0).view_digest(); };
   CHECK(agrees());
@@ -54,7 +52,7 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   there.id = command_id{77};
   there.address = v.at(4).address;
   v.command(4, there);
-  CHECK(v.run_until([&] { return v.machine(4).standing() == standing::in; }, 20s));
+  CHECK(v.run_until([&] { return v.machine(4).standing() == standing::joined; }, 20s));
   v.run_for(5s);
   CHECK(v.machine(0).present_members() == 4);
   CHECK(agrees());
@@ -74,7 +72,7 @@ TEST_CASE("an ack says whether the asker is a member", "[swim][standing]") {
 
 TEST_CASE("a seed that refuses is reported with its reason until it lets us in",
           "[swim][standing]") {
-  village v(2);
+  test_cluster v(2);
   v.crash(0);
   v.join(1, 0);
   v.run_for(10s);
@@ -91,7 +89,7 @@ TEST_CASE("a seed that refuses is reported with its reason until it lets us in",
 TEST_CASE("a member to whom only one way is open is named, and which way is closed",
           "[swim][standing]") {
   const bool datagrams = GENERATE(true, false);
-  village v(3);
+  test_cluster v(3);
   v.form();
   if (datagrams)
     v.filter = [](std::size_t from, std::size_t to, const packet&) { return from != 2 && to != 2; };
@@ -102,10 +100,32 @@ TEST_CASE("a member to whom only one way is open is named, and which way is clos
     v.command(0, reliable);
   }
   v.run_for(10s);
-  const auto closed = v.machine(0).closed_ways();
+  const auto closed = v.machine(0).blocked_paths();
   REQUIRE(closed.size() == 1);
   CHECK(closed.front().peer->name() == "m3");
-  CHECK(closed.front().which == (datagrams ? way::datagram : way::stream));
+  CHECK(closed.front().protocol == (datagrams ? transport_protocol::udp : transport_protocol::tcp));
   CHECK(closed.front().is_certain);
   CHECK(v.count(0, event_kind::failed, "m3") == 0);
+}
+
+TEST_CASE("a crashed member is not reported as a blocked path", "[swim][standing]") {
+  test_cluster v(3);
+  v.form();
+  v.crash(2);
+  v.command(0, probe_command{"m3"});
+  v.run_for(10s);
+  REQUIRE_FALSE(v.machine(0).blocked_paths().empty());
+  for (const blocked_path& each : v.machine(0).blocked_paths())
+    CHECK_FALSE(each.is_certain);
+}
+
+TEST_CASE("a member that still sends, but is gone from its address, fails once and knows it",
+          "[swim][standing]") {
+  test_cluster v(GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{8}));
+  v.form();
+  v.at(1).address = *endpoint::parse("10.9.9.9:7946");
+  REQUIRE(v.run_until([&] { return v.everywhere("m2", member_state::failed); }, 15s));
+  v.run_for(120s);
+  CHECK(v.count(0, event_kind::joined, "m2") == 1);
+  CHECK(v.machine(1).standing() == standing::refused);
 }

@@ -17,8 +17,6 @@ bool near(base::duration a, base::duration b) {
   return a - b < 1ms && b - a < 1ms;
 }
 
-constexpr base::time_point noon{std::chrono::hours(12)};
-
 }  // namespace
 
 TEST_CASE("confirmations take 0, .5, .7925 and all of a suspicion's stretch away", "[swim]") {
@@ -88,13 +86,13 @@ TEST_CASE("the shortest suspicion grows with the logarithm, and with both factor
 
 TEST_CASE("an accuser counts once, and up to a limit", "[swim]") {
   suspicion s;
-  CHECK(s.add("a", 1, false));
-  CHECK_FALSE(s.add("a", 1, false));
-  CHECK_FALSE(s.add("a", 2, false));  // another life of it isn't independent
+  CHECK(s.add({"a", 1, false}));
+  CHECK_FALSE(s.add({"a", 1, false}));
+  CHECK_FALSE(s.add({"a", 2, false}));  // another life of it isn't independent
   CHECK(s.accusers.size() == 1);
   for (std::size_t i = 1; i < suspicion::accusers_max; ++i)
-    CHECK(s.add("b" + std::to_string(i), 1, false));
-  CHECK_FALSE(s.add("one too many", 1, true));
+    CHECK(s.add({"b" + std::to_string(i), 1, false}));
+  CHECK_FALSE(s.add({"one too many", 1, true}));
   CHECK(s.accusers.size() == suspicion::accusers_max);
   CHECK(s.accused_by("a"));
   CHECK_FALSE(s.accused_by("one too many"));
@@ -103,51 +101,21 @@ TEST_CASE("an accuser counts once, and up to a limit", "[swim]") {
 
 TEST_CASE("an accuser that is refused later counts as refused, and stays so", "[swim]") {
   suspicion s;
-  s.add("a", 1, false);
+  s.add({"a", 1, false});
   CHECK(s.refusals() == 0);
-  CHECK_FALSE(s.add("a", 1, true));
+  CHECK_FALSE(s.add({"a", 1, true}));
   CHECK(s.refusals() == 1);
-  s.add("a", 1, false);
+  s.add({"a", 1, false});
   CHECK(s.refusals() == 1);
 }
 
-TEST_CASE("of the suspicions that are due the earliest comes first", "[swim]") {
-  suspicion_set set;
-  CHECK(set.next_deadline() == base::never);
-  CHECK(set.due(noon) == nullptr);
-  set.start(1, noon).deadline = noon + 3s;
-  set.start(2, noon).deadline = noon + 1s;
-  set.start(3, noon).deadline = noon + 2s;
-  CHECK(set.size() == 3);
-  CHECK(set.next_deadline() == noon + 1s);
-  CHECK(set.due(noon + 999ms) == nullptr);
-  CHECK(set.due(noon + 1s)->subject == 2);
-  CHECK(set.due(noon + 9s)->subject == 2);
-  set.stop(2);
-  CHECK(set.find(2) == nullptr);
-  CHECK(set.due(noon + 9s)->subject == 3);
-  set.stop(3);
-  CHECK(set.find(1)->deadline == noon + 3s);  // moved within the set, unchanged
-  set.stop(2);                                // not there any more
-  CHECK(set.size() == 1);
-}
-
-TEST_CASE("postponing moves every start and every end", "[swim]") {
-  suspicion_set set;
-  set.start(1, noon).deadline = noon + 3s;
-  set.start(2, noon + 1s).deadline = noon + 4s;
-  set.postpone(10s, noon + 60s);
-  CHECK(set.find(1)->started == noon + 10s);
-  CHECK(set.find(1)->deadline == noon + 13s);
-  CHECK(set.find(2)->started == noon + 11s);
-  CHECK(set.find(2)->deadline == noon + 14s);
-}
-
-TEST_CASE("postponing moves no start into the future, where the suspect couldn't be heard",
-          "[swim]") {
-  suspicion_set set;
-  set.start(1, noon).deadline = noon + 3s;
-  set.postpone(10s, noon + 8s);
-  CHECK(set.find(1)->started == noon + 8s);
-  CHECK(set.find(1)->deadline == noon + 13s);
+TEST_CASE("a host has vanished if three accusers found none, and no accuser found one", "[swim]") {
+  suspicion running;
+  running.add({.name = "a", .unreachable = true});
+  running.add({.name = "b", .unreachable = true});
+  CHECK_FALSE(running.host_vanished());
+  running.add({.name = "c", .unreachable = true});
+  CHECK(running.host_vanished());
+  running.add({.name = "d"});
+  CHECK_FALSE(running.host_vanished());
 }

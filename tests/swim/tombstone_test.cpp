@@ -5,7 +5,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -92,7 +92,7 @@ TEST_CASE("A17 past the tombstone an old claim revives nobody: an unknown life m
           "[swim][tombstone]") {
   config settings;
   settings.timing.tombstone_time = 10s;
-  village v(4, settings);
+  test_cluster v(4, settings);
   v.form();
   view_row row;
   REQUIRE(v.machine(0).find_member("m4", row));
@@ -171,7 +171,7 @@ TEST_CASE("members of an old cluster join, restart and find each other again",
           "[swim][tombstone]") {
   config settings;
   settings.timing.tombstone_time = 10s;
-  village v(5, settings);
+  test_cluster v(5, settings);
   v.form();
   v.run_for(30s);
   const auto added = v.add("late");

@@ -3,7 +3,7 @@
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -11,7 +11,7 @@ using namespace lifering::swim::test;
 
 namespace {
 
-void send(village& v, std::size_t from, const std::string& to, bool reliable,
+void send(test_cluster& v, std::size_t from, const std::string& to, bool reliable,
           const std::string& payload, std::uint64_t id = 900) {
   v.command(from, send_command{command_id{id}, to, reliable, payload});
 }
@@ -19,7 +19,7 @@ void send(village& v, std::size_t from, const std::string& to, bool reliable,
 }  // namespace
 
 TEST_CASE("a best-effort message arrives once and is done when it is sent", "[swim]") {
-  village v(4);
+  test_cluster v(4);
   v.form();
   v.at(1).done.clear();
   send(v, 1, "m4", false, "hello");
@@ -34,7 +34,7 @@ TEST_CASE("a best-effort message arrives once and is done when it is sent", "[sw
 }
 
 TEST_CASE("a reliable message is done when it was acknowledged, and may be large", "[swim]") {
-  village v(4);
+  test_cluster v(4);
   v.form();
   v.at(1).done.clear();
   const std::string large(200'000, 'x');
@@ -51,7 +51,7 @@ TEST_CASE("a reliable message is done when it was acknowledged, and may be large
 TEST_CASE("a reliable message that can't be delivered says so, at its deadline at the latest",
           "[swim]") {
   const bool host_answers = GENERATE(true, false);
-  village v(4);
+  test_cluster v(4);
   v.form();
   v.at(1).done.clear();
   if (host_answers)
@@ -70,7 +70,7 @@ TEST_CASE("a reliable message that can't be delivered says so, at its deadline a
 
 TEST_CASE("a lost best-effort message stays lost, a reliable one is never delivered twice",
           "[swim]") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.filter = [](std::size_t, std::size_t, const packet& content) {
     return !std::holds_alternative<user_message>(content.body);
@@ -84,7 +84,7 @@ TEST_CASE("a lost best-effort message stays lost, a reliable one is never delive
 
 TEST_CASE("a message for another is dropped, by datagram and by stream", "[swim]") {
   // Recorded on its way and shown to us, or sent to an address that was another's.
-  village v(3);
+  test_cluster v(3);
   v.form();
   const auto deliver = [&](std::uint64_t for_whom) {
     packet content;
@@ -106,7 +106,7 @@ TEST_CASE("a message for another is dropped, by datagram and by stream", "[swim]
 
 TEST_CASE("a message to nobody, to oneself or to one that is gone is refused at once", "[swim]") {
   const bool reliable = GENERATE(false, true);
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.leave(2);
   v.run_for(2s);
@@ -121,7 +121,7 @@ TEST_CASE("a message to nobody, to oneself or to one that is gone is refused at 
 TEST_CASE("more reliable messages at once than there are streams are refused as busy", "[swim]") {
   config settings;
   settings.limits.streams = 5;
-  village v(2, settings);
+  test_cluster v(2, settings);
   v.form();
   v.at(0).done.clear();
   for (std::uint64_t i = 0; i < 8; ++i)
@@ -138,7 +138,7 @@ TEST_CASE("more reliable messages at once than there are streams are refused as 
 }
 
 TEST_CASE("a message says which way it came", "[swim]") {
-  village v(2);
+  test_cluster v(2);
   v.form();
   send(v, 0, "m2", false, "direct");
   v.run_for(1s);
@@ -159,7 +159,7 @@ TEST_CASE(
   settings.refuses = [&reason](std::size_t payload) {
     return payload > 5 ? refusal_reason::busy : reason;
   };
-  village v(2, settings);
+  test_cluster v(2, settings);
   v.form();
   v.at(0).done.clear();
   send(v, 0, "m2", true, "hello", 900);
@@ -183,7 +183,7 @@ TEST_CASE(
 
 TEST_CASE("a reliable message to an address that leads to ourselves is said to be undelivered",
           "[swim]") {
-  village v(2);
+  test_cluster v(2);
   v.form();
   const endpoint alias = *endpoint::parse("192.0.2.7:7946");
   v.holder = [&](const endpoint& address) { return address == alias ? std::size_t{0} : v.size(); };
@@ -202,7 +202,7 @@ TEST_CASE("a reliable message to an address that leads to ourselves is said to b
 }
 
 TEST_CASE("the longest message of a datagram is sent, one byte more is refused", "[swim]") {
-  village v(2);
+  test_cluster v(2);
   v.form();
   v.at(0).done.clear();
   std::size_t largest = 0;
@@ -228,7 +228,7 @@ TEST_CASE("the longest message of a datagram is sent, one byte more is refused",
 
 TEST_CASE("a member that has left sends no messages", "[swim]") {
   const bool reliable = GENERATE(false, true);
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.leave(0);
   v.run_for(2s);
@@ -241,7 +241,7 @@ TEST_CASE("a member that has left sends no messages", "[swim]") {
 }
 
 TEST_CASE("messages of strangers are dropped, by datagram and by stream", "[swim]") {
-  village v(2);
+  test_cluster v(2);
   v.form();
   const std::size_t stranger = v.add("stranger");
   packet strange;

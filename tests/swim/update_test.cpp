@@ -3,7 +3,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -117,7 +117,7 @@ TEST_CASE("a suspicion that was only heard of is never passed on in our name", "
 
 TEST_CASE("who still suspects a failed member is told, and needn't wait alone", "[swim]") {
   // One member misses both suspicion and failure of another.
-  village v(10);
+  test_cluster v(10);
   v.form();
   bool deafened = true;
   v.filter = [&](std::size_t, std::size_t to, const packet& content) {
@@ -175,7 +175,7 @@ TEST_CASE("who still suspects a member that contradicted is told by others too",
 }
 
 TEST_CASE("a machine alone keeps its news for the first who comes, and sleeps", "[swim]") {
-  village v(2);
+  test_cluster v(2);
   v.command(
       0, update_command{command_id{1}, std::nullopt, std::nullopt, std::string("x"), std::nullopt});
   v.run_for(1s);
@@ -189,7 +189,7 @@ TEST_CASE("a machine alone keeps its news for the first who comes, and sleeps", 
 
 TEST_CASE("a record too large for a datagram wakes nobody for ever, and travels in views",
           "[swim]") {
-  village v(4);
+  test_cluster v(4);
   v.form();
   v.command(1, update_command{command_id{1}, std::nullopt, std::nullopt, std::string(4'000, 'x'),
                               std::nullopt});

@@ -1,4 +1,4 @@
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>
@@ -13,16 +13,16 @@ constexpr std::size_t nobody = ~std::size_t{0};
 
 }  // namespace
 
-village::village(std::size_t size, config settings, std::uint64_t seed)
+test_cluster::test_cluster(std::size_t size, config settings, std::uint64_t seed)
     : settings_(std::move(settings)), random_(seed) {
   for (std::size_t i = 0; i < size; ++i)
     add(std::string("m").append(std::to_string(i + 1)));
 }
 
-std::size_t village::add(const std::string& name, const std::string& address) {
-  const std::size_t index = villagers_.size();
-  villagers_.push_back(std::make_unique<villager>());
-  villager& made = *villagers_.back();
+std::size_t test_cluster::add(const std::string& name, const std::string& address) {
+  const std::size_t index = members_.size();
+  members_.push_back(std::make_unique<test_member>());
+  test_member& made = *members_.back();
   made.name = name;
   made.address = address.empty() ? endpoint::v4({10, 0, static_cast<std::uint8_t>((index + 1) >> 8),
                                                  static_cast<std::uint8_t>(index + 1)},
@@ -35,11 +35,11 @@ std::size_t village::add(const std::string& name, const std::string& address) {
   return index;
 }
 
-void village::after(base::duration delay, std::function<void()> what) {
+void test_cluster::after(base::duration delay, std::function<void()> what) {
   agenda_.emplace(now_ + delay, std::move(what));
 }
 
-void village::run_for(base::duration time) {
+void test_cluster::run_for(base::duration time) {
   const base::time_point end = now_ + time;
   for (;;) {
     base::time_point next = agenda_.empty() ? base::never : agenda_.begin()->first;
@@ -65,7 +65,7 @@ void village::run_for(base::duration time) {
   now_ = end;
 }
 
-bool village::run_until(const std::function<bool()>& condition, base::duration limit) {
+bool test_cluster::run_until(const std::function<bool()>& condition, base::duration limit) {
   const base::time_point end = now_ + limit;
   while (now_ < end) {
     if (condition()) return true;
@@ -74,13 +74,13 @@ bool village::run_until(const std::function<bool()>& condition, base::duration l
   return condition();
 }
 
-void village::call(std::size_t who, const std::function<void(protocol&, effects&)>& what) {
+void test_cluster::call(std::size_t who, const std::function<void(protocol&, effects&)>& what) {
   effects out;
   what(machine(who), out);
   carry_out(who, out);
 }
 
-void village::carry_out(std::size_t who, effects& out) {
+void test_cluster::carry_out(std::size_t who, effects& out) {
   for (const effect& e : out.list()) {
     if (const auto* d = std::get_if<send_datagram>(&e)) {
       send(who, d->to, out.packet_at(d->packet));
@@ -112,8 +112,8 @@ void village::carry_out(std::size_t who, effects& out) {
   }
 }
 
-void village::deliver(std::size_t to, std::function<void()> what) {
-  villager& target = at(to);
+void test_cluster::deliver(std::size_t to, std::function<void()> what) {
+  test_member& target = at(to);
   if (!target.running) return;
   if (target.frozen)
     target.held.push_back(std::move(what));
@@ -147,7 +147,7 @@ packet as_encoded(const packet& whole) {
 
 }  // namespace
 
-void village::send(std::size_t from, const endpoint& to, const packet& content) {
+void test_cluster::send(std::size_t from, const endpoint& to, const packet& content) {
   const std::size_t target = by_address(to);
   if (target == nobody || is_cut(from, target)) return;
   if (filter && !filter(from, target, content)) return;
@@ -173,11 +173,11 @@ void village::send(std::size_t from, const endpoint& to, const packet& content) 
   });
 }
 
-void village::inject(std::size_t to, const endpoint& from, const packet& content) {
+void test_cluster::inject(std::size_t to, const endpoint& from, const packet& content) {
   call(to, [&](protocol& m, effects& out) { m.handle(now_, packet_received{from, content}, out); });
 }
 
-void village::connect(std::size_t from, const open_stream& asked) {
+void test_cluster::connect(std::size_t from, const open_stream& asked) {
   const std::size_t target = by_address(asked.to);
   const bool reachable = target != nobody && !is_cut(from, target) && !is_cut(target, from);
   if (!reachable || (!at(target).running && !at(target).host_up)) {
@@ -202,6 +202,9 @@ void village::connect(std::size_t from, const open_stream& asked) {
   }
   const stream_id server{accepted_stream_bit | ++accepted_};
   pipes_.push_back(std::make_unique<pipe>(pipe{from, asked.stream, target, server}));
+  after(2 * way, [this, from, asked] {
+    deliver(from, [this, from, asked] { command(from, stream_opened{asked.stream}); });
+  });
   after(way, [this, target, server, from] {
     const endpoint source = at(from).address;
     deliver(target, [this, target, server, source] {
@@ -212,7 +215,7 @@ void village::connect(std::size_t from, const open_stream& asked) {
   });
 }
 
-village::pipe* village::find_pipe(std::size_t who, stream_id stream) {
+test_cluster::pipe* test_cluster::find_pipe(std::size_t who, stream_id stream) {
   for (auto& p : pipes_) {
     if ((p->client == who && p->client_id == stream) ||
         (p->server == who && p->server_id == stream)) {
@@ -222,7 +225,7 @@ village::pipe* village::find_pipe(std::size_t who, stream_id stream) {
   return nullptr;
 }
 
-void village::push_frame(std::size_t from, stream_id stream, const packet& content) {
+void test_cluster::push_frame(std::size_t from, stream_id stream, const packet& content) {
   const pipe* p = find_pipe(from, stream);
   if (!p) return;
   const bool upwards = p->client == from && p->client_id == stream;
@@ -238,7 +241,7 @@ void village::push_frame(std::size_t from, stream_id stream, const packet& conte
   });
 }
 
-void village::close(std::size_t from, stream_id stream) {
+void test_cluster::close(std::size_t from, stream_id stream) {
   const pipe* p = find_pipe(from, stream);
   if (!p) return;
   const bool upwards = p->client == from && p->client_id == stream;
@@ -254,22 +257,22 @@ void village::close(std::size_t from, stream_id stream) {
   });
 }
 
-std::size_t village::by_address(const endpoint& address) const {
+std::size_t test_cluster::by_address(const endpoint& address) const {
   if (holder) {
-    if (const std::size_t found = holder(address); found < villagers_.size()) return found;
+    if (const std::size_t found = holder(address); found < members_.size()) return found;
   }
   // The newest holder of an address, as after a restart elsewhere.
   for (std::size_t i = size(); i-- > 0;) {
-    if (villagers_[i]->address == address) return i;
+    if (members_[i]->address == address) return i;
   }
   return nobody;
 }
 
-bool village::is_cut(std::size_t from, std::size_t to) const {
+bool test_cluster::is_cut(std::size_t from, std::size_t to) const {
   return cuts_.count({from, to}) != 0;
 }
 
-void village::form() {
+void test_cluster::form() {
   for (std::size_t i = 1; i < size(); ++i)
     join(i, 0);
   const bool formed = run_until([this] { return all_see(size()) && same_view(); }, 30s);
@@ -277,17 +280,17 @@ void village::form() {
   run_for(3s);  // let the news run out
 }
 
-void village::join(std::size_t who, std::size_t seed) {
+void test_cluster::join(std::size_t who, std::size_t seed) {
   const join_command asked{command_id{++commands_}, {at(seed).address.to_string()}, 10s};
   call(who, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
 }
 
-void village::leave(std::size_t who) {
+void test_cluster::leave(std::size_t who) {
   const leave_command asked{command_id{++commands_}, 5s};
   call(who, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
 }
 
-void village::crash(std::size_t who) {
+void test_cluster::crash(std::size_t who) {
   at(who).running = false;
   for (auto& p : pipes_) {
     if (p->client == who) close(who, p->client_id);
@@ -295,16 +298,16 @@ void village::crash(std::size_t who) {
   }
 }
 
-void village::vanish(std::size_t who) {
+void test_cluster::vanish(std::size_t who) {
   at(who).running = false;
   at(who).host_up = false;
 }
 
-void village::freeze(std::size_t who) {
+void test_cluster::freeze(std::size_t who) {
   at(who).frozen = true;
 }
 
-void village::thaw(std::size_t who) {
+void test_cluster::thaw(std::size_t who) {
   at(who).frozen = false;
   auto waiting = std::move(at(who).held);
   at(who).held.clear();
@@ -312,8 +315,8 @@ void village::thaw(std::size_t who) {
     what();
 }
 
-void village::restart(std::size_t who, const std::string& address, const std::string& told) {
-  villager& v = at(who);
+void test_cluster::restart(std::size_t who, const std::string& address, const std::string& told) {
+  test_member& v = at(who);
   for (auto& p : pipes_) {  // the new process counts its streams anew
     if (p->client == who) p->client = nobody;
     if (p->server == who) p->server = nobody;
@@ -329,11 +332,11 @@ void village::restart(std::size_t who, const std::string& address, const std::st
   v.events.clear();
 }
 
-void village::cut(std::size_t from, std::size_t to) {
+void test_cluster::cut(std::size_t from, std::size_t to) {
   cuts_.insert({from, to});
 }
 
-void village::cut_off(std::size_t who) {
+void test_cluster::cut_off(std::size_t who) {
   for (std::size_t i = 0; i < size(); ++i) {
     if (i == who) continue;
     cut(i, who);
@@ -341,48 +344,48 @@ void village::cut_off(std::size_t who) {
   }
 }
 
-void village::mend() {
+void test_cluster::mend() {
   cuts_.clear();
 }
 
-std::size_t village::count(std::size_t who, event_kind kind, const std::string& about) const {
-  const auto& events = villagers_[who]->events;
+std::size_t test_cluster::count(std::size_t who, event_kind kind, const std::string& about) const {
+  const auto& events = members_[who]->events;
   return static_cast<std::size_t>(std::count_if(events.begin(), events.end(), [&](const seen& e) {
     return e.kind == kind && (about.empty() || e.name == about);
   }));
 }
 
-base::time_point village::last(std::size_t who, event_kind kind) const {
-  const auto& events = villagers_[who]->events;
+base::time_point test_cluster::last(std::size_t who, event_kind kind) const {
+  const auto& events = members_[who]->events;
   const auto found = std::find_if(events.rbegin(), events.rend(),
                                   [kind](const seen& e) { return e.kind == kind; });
   LIFERING_CHECK(found != events.rend());
   return found->at;
 }
 
-member_state village::state(std::size_t who, const std::string& about) const {
+member_state test_cluster::state(std::size_t who, const std::string& about) const {
   view_row row;
-  return villagers_[who]->machine->find_member(about, row) ? row.state : member_state::left;
+  return members_[who]->machine->find_member(about, row) ? row.state : member_state::left;
 }
 
-bool village::everywhere(const std::string& about, member_state wanted) const {
+bool test_cluster::everywhere(const std::string& about, member_state wanted) const {
   for (std::size_t i = 0; i < size(); ++i) {
-    if (!villagers_[i]->running || villagers_[i]->name == about) continue;
+    if (!members_[i]->running || members_[i]->name == about) continue;
     view_row row;
-    if (!villagers_[i]->machine->find_member(about, row) || row.state != wanted) return false;
+    if (!members_[i]->machine->find_member(about, row) || row.state != wanted) return false;
   }
   return true;
 }
 
-bool village::all_see(std::size_t present) const {
-  return std::all_of(villagers_.begin(), villagers_.end(), [present](const auto& v) {
+bool test_cluster::all_see(std::size_t present) const {
+  return std::all_of(members_.begin(), members_.end(), [present](const auto& v) {
     return !v->running || v->machine->present_members() == present;
   });
 }
 
-bool village::same_view() const {
-  const villager* first = nullptr;
-  for (const auto& v : villagers_) {
+bool test_cluster::same_view() const {
+  const test_member* first = nullptr;
+  for (const auto& v : members_) {
     if (!v->running) continue;
     if (!first)
       first = v.get();

@@ -20,7 +20,7 @@ namespace lifering::swim::test {
 
 using namespace std::chrono_literals;
 
-/// One event that the application of a villager would have seen.
+/// One event that the application of a test_member would have seen.
 struct seen {
   base::time_point at;
   event_kind kind;
@@ -28,7 +28,7 @@ struct seen {
   std::uint64_t epoch;
 };
 
-struct villager {
+struct test_member {
   std::string name;
   endpoint address;
   std::unique_ptr<protocol> machine;
@@ -41,15 +41,15 @@ struct villager {
   std::deque<std::function<void()>> held;  ///< What arrived while frozen.
 };
 
-class village {
+class test_cluster {
  public:
-  explicit village(std::size_t size, config settings = {}, std::uint64_t seed = 1);
+  explicit test_cluster(std::size_t size, config settings = {}, std::uint64_t seed = 1);
 
-  villager& at(std::size_t index) { return *villagers_[index]; }
+  test_member& at(std::size_t index) { return *members_[index]; }
   protocol& machine(std::size_t index) { return *at(index).machine; }
-  std::size_t size() const noexcept { return villagers_.size(); }
+  std::size_t size() const noexcept { return members_.size(); }
   base::time_point now() const noexcept { return now_; }
-  const std::string& name(std::size_t index) const { return villagers_[index]->name; }
+  const std::string& name(std::size_t index) const { return members_[index]->name; }
 
   /// Adds another one, running, that knows nobody.
   std::size_t add(const std::string& name, const std::string& address = "");
@@ -123,7 +123,7 @@ class village {
   config settings_;
   base::rng random_;
   base::time_point now_{std::chrono::hours(1)};
-  std::vector<std::unique_ptr<villager>> villagers_;
+  std::vector<std::unique_ptr<test_member>> members_;
   std::multimap<base::time_point, std::function<void()>> agenda_;
   std::set<std::pair<std::size_t, std::size_t>> cuts_;
   std::vector<std::unique_ptr<pipe>> pipes_;

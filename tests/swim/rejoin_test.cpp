@@ -1,15 +1,15 @@
-// Leaving and joining again with the same machine; and whether peers hold the same ring.
+// Leaving and joining again with the same machine.
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
 TEST_CASE("who was suspected when we left isn't failed by our coming back", "[swim]") {
-  village v(5);
+  test_cluster v(5);
   v.form();
   v.freeze(3);
   REQUIRE(v.run_until([&] { return v.state(0, "m4") == member_state::suspect; }, 30s));
@@ -27,7 +27,7 @@ TEST_CASE("who was suspected when we left isn't failed by our coming back", "[sw
 }
 
 TEST_CASE("who died while we were gone is found dead after we come back, not at once", "[swim]") {
-  village v(4);
+  test_cluster v(4);
   v.form();
   v.leave(0);
   v.run_for(1s);
@@ -40,7 +40,7 @@ TEST_CASE("who died while we were gone is found dead after we come back, not at 
 }
 
 TEST_CASE("what is set after a leave is heard of nobody, and said by the next life", "[swim]") {
-  village v(3);
+  test_cluster v(3);
   v.form();
   v.leave(0);
   v.run_for(5s);
@@ -60,28 +60,4 @@ TEST_CASE("what is set after a leave is heard of nobody, and said by the next li
   REQUIRE(v.machine(2).find_member("m1", row));
   CHECK(row.subject->metadata() == "next");
   CHECK(row.subject->phase == member_phase::draining);
-}
-
-TEST_CASE("agreement counts what peers said of the ring that we hold now", "[swim]") {
-  village v(4);
-  v.form();
-  v.run_for(30s);
-  const auto seen = [&] { return v.machine(0).agreement(v.now()); };
-  CHECK(seen().agreeing == 3);
-  CHECK(seen().unheard == 0);
-  const auto change = v.now();
-  v.machine(0).set_ring_fingerprint(7);
-  CHECK(seen().agreeing == 0);
-  CHECK(seen().differing == 0);
-  CHECK(seen().unheard == 3);
-  v.run_for(30s);
-  CHECK(seen().differing == 3);
-  CHECK(seen().since == base::never);
-  for (std::size_t who = 1; who < 4; ++who)
-    v.machine(who).set_ring_fingerprint(7);
-  v.run_for(30s);
-  CHECK(seen().agreeing == 3);
-  CHECK(seen().differing == 0);
-  CHECK(seen().since >= change + 29s);
-  CHECK(seen().since < v.now());
 }

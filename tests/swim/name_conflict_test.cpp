@@ -1,8 +1,10 @@
 // A life of our own name that counts as newer: who lives stays, and of two the later one.
+#include <lifering/error.hpp>
+
 #include "newcomer.hpp"
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -26,8 +28,8 @@ stage after(base::duration time) {
   return s;
 }
 
-/// The members of a village that see that name at that address.
-std::size_t count_who_see(village& v, const std::string& name, const endpoint& at) {
+/// The members of a test_cluster that see that name at that address.
+std::size_t count_who_see(test_cluster& v, const std::string& name, const endpoint& at) {
   std::size_t count = 0;
   for (std::size_t who = 0; who < v.size(); ++who) {
     view_row row;
@@ -42,7 +44,7 @@ std::size_t count_who_see(village& v, const std::string& name, const endpoint& a
 TEST_CASE("a member stops for a newer life of its name that answers", "[swim][rival]") {
   stage s = after(GENERATE(3s, 600s));
   const record_fields rival = rival_of(s);
-  s.hear(1, news_of(rival));
+  s.hear(1, update_of(rival));
   REQUIRE(pings_for(s, rival).size() == 1);
   CHECK(s.count(event_kind::superseded) == 0);
   answer_ping(s, rival);
@@ -53,7 +55,7 @@ TEST_CASE("a member stops for a newer life of its name that answers", "[swim][ri
 TEST_CASE("a member stops for a newer life of its name that answers others only", "[swim][rival]") {
   stage s = after(600s);
   const record_fields rival = rival_of(s);
-  s.hear(1, news_of(rival));
+  s.hear(1, update_of(rival));
   s.run_for(3s);
   REQUIRE(s.with<ping_request>().size() > 1);
   const stage::sent request = s.with<ping_request>().back();
@@ -71,7 +73,7 @@ TEST_CASE("a member outgrows a newer life of its name that is in doubt or has en
   const record_fields rival = rival_of(s);
   const bool known = GENERATE(true, false);
   if (known) {
-    s.hear(1, news_of(rival));
+    s.hear(1, update_of(rival));
     s.run_for(3s);
   }
   update tombstone = GENERATE_REF(s.failed(0, 1, 3), s.left(0), s.suspect(0, 1));
@@ -90,7 +92,7 @@ TEST_CASE("a member outgrows a newer life of its name that answers nobody, whate
   const record_fields rival = rival_of(s);
   const base::time_point told = s.now();
   while (s.machine.self()->epoch < rival.epoch && s.now() < told + 10min) {
-    s.hear(1, news_of(rival));
+    s.hear(1, update_of(rival));
     s.run_for(100ms);
   }
   CHECK(s.now() - told >= 10s);
@@ -105,7 +107,7 @@ TEST_CASE("who makes up newer lives of a member can't make it ask more often", "
   record_fields rival = rival_of(s);
   for (std::uint64_t i = 0; i < 30; ++i) {
     rival.epoch = make_epoch(generation_of(s.machine.self()->epoch) + 3 + i, i);
-    s.hear(1, news_of(rival));
+    s.hear(1, update_of(rival));
   }
   CHECK(s.with<ping>().size() == 1);
   s.run_for(999ms);
@@ -117,7 +119,7 @@ TEST_CASE("who makes up newer lives of a member can't make it ask more often", "
 TEST_CASE("a newer life of its name doesn't keep a member from leaving", "[swim][rival]") {
   stage s = after(600s);
   const record_fields rival = rival_of(s);
-  s.hear(1, news_of(rival));
+  s.hear(1, update_of(rival));
   s.give(leave_command{command_id{1}, 5s});
   answer_ping(s, rival);
   s.run_for(6s);
@@ -126,9 +128,9 @@ TEST_CASE("a newer life of its name doesn't keep a member from leaving", "[swim]
   CHECK_FALSE(s.done.front().error);
 }
 
-TEST_CASE("a life that wakes while its replacement is cut off stops when that one is back",
+TEST_CASE("an instance that woke while its replacement was failed keeps the name that it serves",
           "[swim][rival]") {
-  village v(8, {}, GENERATE(range<std::uint64_t>(1, 21)));
+  test_cluster v(8, {}, GENERATE(range<std::uint64_t>(1, 21)));
   v.form();
   v.freeze(5);
   const std::size_t later = v.add("m6", "10.0.7.7:7946");
@@ -140,15 +142,15 @@ TEST_CASE("a life that wakes while its replacement is cut off stops when that on
   // Till then it is the one that others can reach.
   REQUIRE(v.run_until([&] { return count_who_see(v, "m6", v.at(5).address) >= 7; }, 30s));
   v.mend();
-  REQUIRE(v.run_until([&] { return v.count(5, event_kind::superseded, "m6") == 1; }, 60s));
+  REQUIRE(v.run_until([&] { return v.count(later, event_kind::superseded, "m6") == 1; }, 60s));
   v.run_for(20s);
-  CHECK(v.count(later, event_kind::superseded, "m6") == 0);
-  CHECK(count_who_see(v, "m6", v.at(later).address) >= 8);
+  CHECK(v.count(5, event_kind::superseded, "m6") == 0);
+  CHECK(count_who_see(v, "m6", v.at(5).address) >= 8);
 }
 
 TEST_CASE("of two with one name, started apart, one stays when they meet", "[swim][rival]") {
-  // Each half of the village has heard of its own only.
-  village v(6, {}, GENERATE(range<std::uint64_t>(1, 9)));
+  // Each half of the test_cluster has heard of its own only.
+  test_cluster v(6, {}, GENERATE(range<std::uint64_t>(1, 9)));
   const std::size_t one = v.add("twin", "10.0.7.1:7946");
   const std::size_t other = v.add("twin", "10.0.7.2:7946");
   for (std::size_t who = 1; who < 3; ++who)
@@ -165,4 +167,32 @@ TEST_CASE("of two with one name, started apart, one stays when they meet", "[swi
         1);
   const std::size_t stays = v.count(one, event_kind::superseded, "twin") == 0 ? one : other;
   CHECK(count_who_see(v, "twin", v.at(stays).address) >= 7);
+}
+
+TEST_CASE("a copied configuration is refused at each restart, until the name's holder is gone",
+          "[swim][rival]") {
+  test_cluster v(4, {}, GENERATE(range<std::uint64_t>(1, 5)));
+  // The seed may be the holder itself, and TCP may be blocked.
+  const auto [seed, tcp_blocked] =
+      GENERATE(table<std::size_t, bool>({{0, false}, {3, false}, {0, true}}));
+  v.form();
+  if (tcp_blocked) v.refuses_stream = [](std::size_t, std::size_t) { return true; };
+  const std::size_t copy = v.add("m4");
+  const std::size_t events = v.count(1, event_kind::updated, "");
+  for (int starts = 0; starts < 5; ++starts) {
+    v.join(copy, seed);
+    v.run_for(2s);
+    REQUIRE(v.at(copy).done.size() == 1);
+    CHECK(v.at(copy).done.front().error == errc::name_in_use);
+    CHECK(v.at(copy).done.front().detail.starts_with(
+        "the name \"m4\" is in use by the member at 10.0.0.4:7946"));
+    CHECK(v.count(copy, event_kind::superseded, "m4") == 1);
+    v.restart(copy);
+    v.at(copy).done.clear();
+  }
+  CHECK(count_who_see(v, "m4", v.at(3).address) == 4);
+  CHECK(v.count(1, event_kind::updated, "") == events);
+  v.vanish(3);
+  v.join(copy, 0);
+  CHECK(v.run_until([&] { return count_who_see(v, "m4", v.at(copy).address) == 4; }, 1500ms));
 }

@@ -6,7 +6,7 @@
 
 #include "stage.hpp"
 #include "support/catch.hpp"
-#include "village.hpp"
+#include "test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
@@ -47,7 +47,7 @@ struct pauses {
 std::vector<pauses> pauses_of(bool is_there, std::size_t tries) {
   std::vector<pauses> found(tries);
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
-    village v(2, with_interval(), seed);
+    test_cluster v(2, with_interval(), seed);
     if (!is_there) v.crash(0);
     std::vector<base::time_point> asked;
     v.resolver = [&](const std::string& text) {
