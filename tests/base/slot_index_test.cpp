@@ -18,7 +18,7 @@ TEST_CASE("An index of slots finds what a map finds, while things come and go", 
   slot_index index;
   std::map<std::uint32_t, std::uint64_t> model;  // By slot, what stands there.
   std::vector<std::uint64_t> content(200);
-  // Of those with one home, some have the same high bits and some have others.
+  // Among hashes with one home bucket, some share their tag and some don't.
   const auto hash_of = [&](std::uint32_t slot) {
     return content[slot] % hashes | content[slot] % 3 << 56U;
   };

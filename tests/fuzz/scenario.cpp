@@ -15,7 +15,7 @@ void run(bytes_view input) {
   }
   if (first.random) return;  // Its faults are drawn later, and have no text of their own.
   LIFERING_CHECK(first.nodes > 0 && first.until > base::duration::zero());
-  // What the simulator prints for the one who is to repeat a run.
+  // The text that the simulator prints for replaying a run.
   const auto text = sim::to_text(first);
   const auto again = sim::parse_scenario(text, "printed");
   LIFERING_CHECK(again.nodes == first.nodes && again.formed == first.formed);

@@ -86,7 +86,7 @@ TEST_CASE("a host that changes its address is failed there and found where its a
   CHECK(process::clock::now() - begin < seconds(5));
   check_agreement_within(all, 5, heal_bound);
   CHECK(all[0]->fingerprint() == whole);
-  let_pass(seconds(6));  // What its old instance and address still cause would show by now.
+  let_pass(seconds(6));  // Late events about the old instance would show by now.
   for (const auto& each : all)
     CHECK(address_of(*each, "n3") == "10.77.0.44:7946");
   check_stories(all, "n3", {"joined", "failed", "joined"});
@@ -176,7 +176,7 @@ TEST_CASE("where only 1280 bytes fit, all data arrives all the same", "[hosts][m
       GENERATE(table<std::string, std::string>({{"10.77.0.", "IPv4"}, {"fd77::", "IPv6"}}));
   INFO(name);
   network net(8, prefix, 1280);
-  // Of the size that rides in gossip, so that datagrams are as long as they may be.
+  // Metadata small enough to be gossiped, so that datagrams are filled to their limit.
   agents all;
   for (std::size_t host = 0; host < net.size(); ++host) {
     all.push_back(start_on(net, host, 'n' + std::to_string(host),

@@ -33,7 +33,7 @@ resources::sample taken_by(agent& of) {
   return resources().measure(of.own().pid());
 }
 
-/// What a flood is at least, in packets or connections, however busy the machine is.
+/// The least number of packets or connections in a flood, however busy the machine is.
 struct least {
   double number;
   double a_second;  ///< Members send each other four packets.
@@ -45,7 +45,7 @@ least least_of(const std::string& kind) {
   return {20'000, 1000};
 }
 
-/// One flood against all of some agents.
+/// A running flood against the given agents.
 class flood {
  public:
   flood(agents& against, const std::string& kind)
@@ -83,13 +83,13 @@ class flood {
       await_handles(*against_[i], before_[i].handles);
   }
 
-  /// The same where most of those who are probed don't exist; the growth.
+  /// Ends a flood that has added invented members, and returns growth().
   double end_among_invented() {
     finish();
     return growth_;
   }
 
-  /// Of the member that grew most, in MiB, while it went on.
+  /// The largest growth of an agent's memory during the flood, in MiB.
   double growth() const { return growth_; }
 
  private:
@@ -109,7 +109,7 @@ class flood {
     CHECK(rate >= least_of(kind_).a_second);
   }
 
-  /// What the flooder said last.
+  /// The flooder's latest report.
   json progress() {
     const auto& lines = flooder_.lines();
     return json::parse(lines.empty() ? R"({"sent":0,"seconds":1})" : lines.back());
@@ -149,7 +149,7 @@ words with_profile(words more = {}) {
   return more;
 }
 
-/// What holds in every flood, whatever it is made of.
+/// Floods a cluster, checks that it keeps working, and returns its growth in MiB.
 double stand(const std::string& kind, const words& more, const std::string& counter) {
   auto all = form_cluster(4, more);
   const auto fingerprint = all[0]->fingerprint();
@@ -168,7 +168,7 @@ double stand(const std::string& kind, const words& more, const std::string& coun
   check_nothing_else(all);
   for (const auto& each : all)
     CHECK(each->member_count() == all.size());
-  // It did arrive, and was taken for what it is. What is counted is shown a moment later.
+  // The flood arrived and was counted for the right reason. Counters lag a moment.
   const auto is_counted = [&](const auto& each) { return each->stat(counter) > 0; };
   CHECK(eventually([&] { return std::any_of(all.begin(), all.end(), is_counted); }));
   return under_way.growth();

@@ -40,7 +40,7 @@ std::string number(std::size_t of) {
   return std::to_string(of);
 }
 
-/// As a user who isn't root: root of a user namespace, who may do the rest.
+/// Makes an unprivileged user root of a new user namespace, in which it may create networks.
 bool become_root_of_our_own() {
   const auto uid = ::getuid();
   const auto gid = ::getgid();

@@ -54,10 +54,10 @@ class network {
   /// Lines of a chain of nftables that sees all that the bridge forwards; they replace the former.
   void filter(std::string_view lines) const;
 
-  /// The same for all that a host receives, from itself and from others.
+  /// As filter(), for the input chain of one host.
   void filter_input(std::size_t host, std::string_view lines) const;
 
-  /// What names lead to on all hosts, as lines of /etc/hosts; they replace the former.
+  /// Replaces /etc/hosts on all hosts by these lines.
   static void name_hosts(std::string_view lines);
 
   /// A whole ruleset of a host.
@@ -89,11 +89,11 @@ class network {
 std::unique_ptr<agent> start_on(const network& net, std::size_t host, const std::string& name,
                                 const agent::words& seeds, const agent::words& more = {});
 
-/// The same, as agents are bound unless told otherwise: to all addresses of the host.
+/// As start_on(), with the default bind 0.0.0.0.
 std::unique_ptr<agent> start_unbound(const network& net, std::size_t host, const std::string& name,
                                      const agent::words& seeds, const agent::words& more = {});
 
-/// Where an agent holds a member to be; "nowhere" if it holds none of that name.
+/// A member's address in that agent's member list; "nowhere" if it is not in the list.
 std::string address_of(agent& by, const std::string& name);
 
 /// Waits until all agents hold a member to be there.

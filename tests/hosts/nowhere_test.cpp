@@ -39,7 +39,7 @@ TEST_CASE("join requests for addresses without a host delay no member", "[hosts]
     if (each != all.back()) CHECK(each->stat("dropped_unanswered") > 0);
   }
   check_nothing_else(all);
-  // What a member sends in a moment is as nothing to what would wait for those.
+  // Usual traffic stays far below this; a send buffer blocked by the flood would exceed it.
   CHECK(waiting < 65536);
   flooder.close_input();
   CHECK(flooder.wait(agent_patience) == 0);

@@ -46,8 +46,8 @@ void add_public_network(const network& net) {
 TEST_CASE("a member that is bound to all addresses is followed when its host gets another one",
           "[hosts][moved]") {
   if (!can_make_hosts()) return;
-  const std::size_t count =
-      GENERATE(std::size_t{2}, std::size_t{5});  // Of two, nobody else can say where the other is.
+  const std::size_t count = GENERATE(
+      std::size_t{2}, std::size_t{5});  // With two, no third member can relay the new address.
   network net(count);
   const key_file key;
   const auto all = populate_unbound(net, count > 2 ? key.required() : words{});
@@ -56,7 +56,7 @@ TEST_CASE("a member that is bound to all addresses is followed when its host get
   const auto next = move_host(net, count - 1);
   await_address(all, last, network::with_port(next));
   CHECK(all[0]->ask("send-reliably " + last + " hello").has("ok"));
-  let_pass(seconds(6));  // What the old address still causes would show by now.
+  let_pass(seconds(6));  // Late events about the old address would show by now.
   CHECK(all[0]->fingerprint() == whole);
   check_stories(all, last, {"joined", "updated"});
   check_nothing_else(all, {last});
@@ -150,7 +150,7 @@ TEST_CASE("of two networks that one is advertised by which the seeds are reached
   check_agreement_within(all, 3, heal_bound);
   for (std::size_t host = 0; host < net.size(); ++host)
     await_address(all, all[host]->name(), net.address(host));
-  check_updates_alone(all);  // Where they are themselves they learned with the first seed.
+  check_updates_alone(all);  // Each updated its own address when its first seed was resolved.
 }
 
 TEST_CASE("a member that joins through loopback advertises an address that other hosts reach",

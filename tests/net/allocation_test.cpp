@@ -76,7 +76,7 @@ class pinger {
     test::run_until(context_, [&] { return count.datagrams_received >= received + pings; });
     const auto cost = allocations.load() - before;
     CHECK(count.datagrams_sent >= sent + pings);
-    // What was answered is of no interest, but must not fill the socket.
+    // Discard the replies, so that they don't fill the socket.
     std::array<std::uint8_t, 1500> answer;
     for (std::size_t i = 0; i < pings; ++i)
       socket_.receive(asio::buffer(answer));

@@ -147,7 +147,7 @@ TEST_CASE("An io_context that goes away takes running members with it") {
   const std::weak_ptr<driver> watched = one;
   one.reset();
   other.reset();
-  CHECK_FALSE(watched.expired());  // What is under way keeps it.
+  CHECK_FALSE(watched.expired());  // Pending operations keep the driver alive.
   context.reset();
   CHECK(watched.expired());
 }

@@ -40,7 +40,7 @@ TEST_CASE("An instance that is not known changes nothing before it has echoed a 
     CHECK(ours.driver().count().dropped_unverified == 1);
     CHECK(ours.present() == 2);  // Now its updates count.
 
-    // What it sent before its handshake is not taken any more.
+    // Packets from before the handshake now count as replays.
     stranger.send(ours, asked);
     CHECK(run_until(all.context, [&] { return ours.driver().count().dropped_repeated == 1; }));
   }
@@ -112,7 +112,7 @@ TEST_CASE("A member answers a challenge at once, with no more bytes than it came
   sealed_group all;
   peer& ours = all.add(seal_mode::require, {1}, std::string(200, 'n'));
   forger stranger(all.context, all.rings[0]);
-  // Its own name is longer than ours, so a short challenge could not be answered within its size.
+  // The member's name is longer than the sender's, so an echo may not fit into a short challenge.
   const auto small = stranger.ping_of("s", 9, ours, {4710, 0});
   stranger.send(ours, small);
   const auto got = stranger.await();
@@ -156,7 +156,7 @@ TEST_CASE(
   const auto sequence = std::get<swim::ping>(got->packet.body).sequence;
   REQUIRE(challenge != 0);
 
-  // It drops the ping and wants a handshake too: the same ping comes with the echo.
+  // The peer drops the ping and challenges in turn: the same ping comes again with the echo.
   stranger.send(ours, stranger.handshake_of("invented", 7, {4710, challenge}));
   got = stranger.await([](const auto& each) { return each.receipt.handshake.echo == 4710; });
   REQUIRE(got);

@@ -45,7 +45,7 @@ class sealed_group {
     return *members.back();
   }
 
-  /// The same, joined through the first.
+  /// Adds a member that joins through the first one.
   peer& add_joined(seal_mode mode) {
     peer& added = add(mode);
     if (members.size() > 1) added.join({members.front()->address()});

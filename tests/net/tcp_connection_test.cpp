@@ -125,7 +125,7 @@ TEST_CASE("A connection that is closed while it is being made makes no further a
 }
 
 TEST_CASE("An io_context that goes away takes all attempts with it") {
-  // What its end does to handlers, while strands, which mustn't outlive it, still refer to it.
+  // Destroys the handlers as the destructor would, while the context stays valid for its strands.
   struct ending_context : asio::io_context {
     void end() { shutdown(); }
   };
@@ -142,7 +142,7 @@ TEST_CASE("An io_context that goes away takes all attempts with it") {
   user->made->connect(user);
   REQUIRE(run_until(on, [&] { return attempts_at(peer.port()) == 3; }));
   const std::weak_ptr<caller> last = user;
-  user.reset();  // Its connection's attempts keep it.
+  user.reset();  // The pending attempts keep the user alive.
   REQUIRE_FALSE(last.expired());
   on.end();
   CHECK(last.expired());

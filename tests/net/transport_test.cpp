@@ -25,7 +25,7 @@ class fake_stream final : public transport_stream {
   void shutdown_send() override {}
   void close() override { ++closed; }
 
-  /// What came in as late as that goes where nobody looks any more, and harms nobody.
+  /// Writes into the buffer of the last read, which must still be valid after a stop.
   void fill() { std::fill(into_.begin(), into_.end(), std::uint8_t{0xff}); }
 
   std::vector<completion> reads;

@@ -19,7 +19,7 @@ namespace swim = lifering::swim;
 
 namespace {
 
-/// What two members say to each other all day.
+/// A ping, the usual packet of an idle cluster.
 std::vector<swim::packet> quiet_day(const std::string& name) {
   std::vector<swim::packet> packets(4);
   for (auto& packet : packets)

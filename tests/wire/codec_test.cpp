@@ -111,7 +111,7 @@ TEST_CASE("No flipped bit does harm, and one in the header is always noticed", "
       // A higher version alone isn't an error: it says that older readers will do.
       if (bit / 8 < header && bit / 8 != 2) REQUIRE(error != decode_error::none);
       if (error == decode_error::none) {
-        // What was accepted can be sent on and means the same there.
+        // An accepted packet survives another round trip unchanged.
         REQUIRE(with.decode(encoded(with, received), again) == decode_error::none);
         REQUIRE((again == received));
       }

@@ -136,7 +136,7 @@ swim::record_ptr record_d() {
   return swim::make_record(made);
 }
 
-/// What travels of large metadata, and what a verdict counts.
+/// A record with a metadata hash, and a failed update with a count of failures.
 swim::packet flapping() {
   auto made = with_body(swim::ack{1});
   swim::update alive;
