@@ -1,4 +1,4 @@
-# The README's first program and the example that is built and run must be the same text.
+# The README's program (its first block marked `cpp`) and the example that is built and run must be the same text.
 #
 #   cmake -D README=<file> -D PROGRAM=<file> -P check_readme.cmake
 cmake_minimum_required(VERSION 3.25)

@@ -46,21 +46,21 @@ std::string request(const std::string& service, const std::string& line) {
 
 }  // namespace
 
-TEST_CASE("hello_cluster tells who comes, who owns a key and who goes", "[examples]") {
+TEST_CASE("hello_cluster names the owner of a key as members join and leave", "[examples]") {
   const auto first_address = next_address();
   process first({HELLO_CLUSTER, "one", first_address});
   CHECK(ask(first, "key") == "one");
   process second({HELLO_CLUSTER, "two", next_address(), first_address});
-  const auto says = [](process& who, const std::string& text) {
-    return who.wait_for_line([&](const std::string& line) { return line == text; }, patience)
-        .has_value();
-  };
-  CHECK(says(first, "two joined"));
-  CHECK(says(second, "one joined"));
-  CHECK(ask(first, "some key") == ask(second, "some key"));
+  std::string key = "k";
+  while (ask(second, key) == "one" && key.size() < 64)
+    key += 'k';
+  CHECK(ask(second, key) == "two");
+  CHECK(eventually([&] { return ask(first, key) == "two"; }));
   second.close_input();
   CHECK(second.wait(patience) == 0);
-  CHECK(says(first, "two left"));
+  CHECK(ask(first, key) == "one");
+  first.close_input();
+  CHECK(first.wait(patience) == 0);
   CHECK(process({HELLO_CLUSTER}).wait(patience) == 2);
 }
 
@@ -90,11 +90,14 @@ TEST_CASE("an example that is given something wrong says so in one sentence and 
 
 TEST_CASE("an example that starts before its seed serves alone and finds it later", "[examples]") {
   const auto seed = next_address();
-  process early({HELLO_CLUSTER, "early", next_address(), seed});
-  CHECK(ask(early, "key") == "early");
-  process late({HELLO_CLUSTER, "late", seed});
-  CHECK(early.wait_for_line([](const std::string& line) { return line == "late joined"; }, patience)
-            .has_value());
+  const auto service = next_address();
+  const auto early = start({SHARD_CACHE, "early", "127.0.0.1:0", service, seed});
+  CHECK(request(service, "PUT key value") == "early stored");
+  const auto late = start({SHARD_CACHE, "late", seed, next_address()});
+  int key = 0;
+  CHECK(eventually([&] {
+    return request(service, "PUT " + std::to_string(++key) + " value") == "late stored";
+  }));
 }
 
 TEST_CASE("shard_cache returns no value that was overwritten at another instance", "[examples]") {
