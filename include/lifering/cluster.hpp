@@ -401,6 +401,15 @@ class LIFERING_API cluster {
   /// The bound address, once start() has succeeded.
   endpoint local_address() const;
 
+  /// Whether start() has succeeded, and neither stop() nor `superseded` has followed.
+  bool running() const;
+
+  /// The options as they were given to the constructor.
+  const lifering::options& settings() const noexcept;
+
+  /// Replaces `options::level` from the next log line on.
+  void set_log_level(log_level level) noexcept;
+
  private:
   using operation_ptr = std::unique_ptr<cluster_detail::operation>;
 

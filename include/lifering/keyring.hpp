@@ -44,7 +44,7 @@ LIFERING_API std::optional<seal_mode> parse_seal_mode(std::string_view text) noe
 /// The keys that a member holds and how it uses them. Given to `options::keys`, and changed at any
 /// time, before the start and while the member runs: a change holds from the next packet on, and no
 /// packet meets half of one. Safe from any thread; changes take a mutex for as long as they last,
-/// which is microseconds, but for add_file(), which reads a file.
+/// which is microseconds, but for add_file() and reload(), which read files.
 ///
 /// To rotate a key, so that no packet is lost: add() the new one on every node, then use() it on
 /// every node, then remove() the old one on every node.
@@ -72,9 +72,17 @@ class LIFERING_API keyring {
   [[nodiscard]] std::optional<problem> add(std::string_view key);
 
   /// The keys of a file that aren't held yet, all or none: one a line, in hexadecimal or base64;
-  /// empty lines and lines that begin with `#` don't count. A file that anybody but its owner can
-  /// read or write is refused, and so is one that belongs neither to this user nor to root.
+  /// empty lines and lines that begin with `#` don't count. The file must belong to this user or to
+  /// root, and be closed to all others. Its group may read it only if root owns it (Kubernetes
+  /// secrets with `fsGroup`, systemd credentials).
   [[nodiscard]] std::optional<problem> add_file(const std::string& path);
+
+  /// Reads all files that add_file() has read again, and holds exactly their keys from then on. The
+  /// first key of the first file seals; the mode stays.
+  [[nodiscard]] std::optional<problem> reload();
+
+  /// The path of the first file that add_file() has read, or empty.
+  std::string file() const;
 
   /// Seals with the key of this id from now on.
   [[nodiscard]] std::optional<problem> use(std::string_view id);

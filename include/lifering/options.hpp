@@ -28,6 +28,7 @@
 
 namespace lifering {
 
+class cluster;    // <lifering/cluster.hpp>
 class keyring;    // <lifering/keyring.hpp>
 class transport;  // <lifering/transport.hpp>
 
@@ -154,6 +155,26 @@ LIFERING_API std::string_view to_string(log_level level) noexcept;
 /// If it throws, the line is lost.
 using log_sink = std::function<void(log_level, std::string_view)>;
 
+/// The value of `options::control`, made from a text. That conversion is defined in the library
+/// lifering::control: if the linker misses `control_address::control_address`, link that library.
+class LIFERING_API control_address {
+ public:
+  control_address() = default;
+  control_address(std::string text);
+  control_address(const char* text) : control_address(std::string(text)) {}
+
+  const std::string& text() const noexcept { return text_; }
+
+  /// For cluster::start(): opens the address, which is served for as long as `server` is held.
+  std::optional<problem> open(cluster& member, std::shared_ptr<void>& server) const {
+    return text_.empty() ? std::nullopt : open_(member, server);
+  }
+
+ private:
+  std::string text_;
+  std::optional<problem> (*open_)(cluster&, std::shared_ptr<void>&) = nullptr;
+};
+
 struct LIFERING_API options {
   // Identity and addresses.
 
@@ -240,6 +261,16 @@ struct LIFERING_API options {
   /// What a member does when no peer answers any more: keep the ring and declare no peer failed
   /// (false), or declare all failed after the longest suspicion and own every key (true).
   bool take_all_when_isolated = false;
+
+  /// Where this member answers HTTP, for the `lifering` program, curl, Prometheus, probes and
+  /// browsers: `IP:PORT`, or the path of a Unix socket, which contains a `/` or ends in `.sock`.
+  /// start() checks and opens it, and the destructor closes it. Needs the library
+  /// lifering::control; lifering/control.hpp says who may ask what. Empty: nowhere.
+  control_address control{};
+
+  /// The secret that opens all of `control` to other hosts: up to 255 visible ASCII characters, of
+  /// which 20 random ones are enough. It travels unencrypted. Empty: they get /ready and /metrics.
+  std::string control_token{};
 
   // Logging.
   log_level level = log_level::info;

@@ -41,7 +41,7 @@ log_sink stderr_sink(const std::string& name) {
     std::call_once(held->once, [&] {
       held->out.emplace(held->name, std::make_shared<spdlog::sinks::stderr_sink_mt>());
       held->out->set_level(spdlog::level::trace);
-      held->out->set_pattern("%Y-%m-%dT%H:%M:%S.%e %^%l%$ %n: %v");
+      held->out->set_pattern("%Y-%m-%dT%H:%M:%S.%eZ %^%l%$ %n: %v", spdlog::pattern_time_type::utc);
     });
     held->out->log(to_spdlog(level), spdlog::string_view_t(line.data(), line.size()));
   };

@@ -1,7 +1,9 @@
 // A logger that is passed down explicitly. swim, wire and ring don't log.
 #pragma once
 
+#include <atomic>
 #include <lifering/options.hpp>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -10,18 +12,24 @@
 
 namespace lifering::base {
 
-/// Writes lines to stderr through spdlog, with time, level and `name`. Every call makes a sink of
-/// its own; nothing is registered globally.
+/// Writes lines to stderr through spdlog, with UTC time, level and `name`. Every call makes a sink
+/// of its own; nothing is registered globally.
 log_sink stderr_sink(const std::string& name);
 
 /// A sink and a threshold. Control bytes are escaped, so each call makes exactly one line. Copies
-/// share the sink, and calls on one sink must not overlap.
+/// share both, and calls on one sink must not overlap.
 class logger {
  public:
   logger() = default;
-  logger(log_sink sink, log_level threshold) : sink_(std::move(sink)), threshold_(threshold) {}
+  logger(log_sink sink, log_level threshold)
+      : sink_(std::move(sink)), threshold_(std::make_shared<std::atomic<log_level>>(threshold)) {}
 
-  bool enabled(log_level level) const noexcept { return sink_ && level >= threshold_; }
+  bool enabled(log_level level) const noexcept { return sink_ && level >= *threshold_; }
+
+  /// Safe from any thread.
+  void set_threshold(log_level level) const noexcept {
+    if (threshold_) *threshold_ = level;
+  }
 
   void operator()(log_level level, std::string_view line) const {
     if (!enabled(level)) return;
@@ -33,7 +41,7 @@ class logger {
 
  private:
   log_sink sink_;
-  log_level threshold_ = log_level::off;
+  std::shared_ptr<std::atomic<log_level>> threshold_;
 };
 
 }  // namespace lifering::base

@@ -4,11 +4,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 #include "base/check.hpp"
 #include "base/text.hpp"
@@ -42,9 +44,20 @@ problem unreadable(const std::string& path) {
   return wrong(path, "can't be read: " + std::generic_category().message(errno));
 }
 
+bool is_our_group(gid_t group) {
+  std::vector<gid_t> ours(static_cast<std::size_t>(::getgroups(0, nullptr)) + 1, ::getegid());
+  return ::getgroups(static_cast<int>(ours.size() - 1), ours.data()) >= 0 &&
+         std::ranges::count(ours, group) > 0;
+}
+
 std::optional<problem> check_access(const std::string& path, const struct stat& about) {
   if (!S_ISREG(about.st_mode)) return wrong(path, "is no regular file");
-  if ((about.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
+  mode_t forbidden = S_IRWXG | S_IRWXO;
+  // Kubernetes hands a secret out as root's with the pod's group. systemd grants a credential by an
+  // ACL on a file of root:root, and the ACL's mask shows as the group's read bit.
+  if (about.st_uid == 0 && (about.st_gid == 0 || is_our_group(about.st_gid)))
+    forbidden &= ~mode_t{S_IRGRP};
+  if ((about.st_mode & forbidden) != 0) {
     char mode[8];
     std::snprintf(mode, sizeof mode, "%04o", static_cast<unsigned>(about.st_mode & 07777));
     return wrong(path, "is open to others than its owner (mode " + std::string(mode) +

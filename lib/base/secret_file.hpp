@@ -32,8 +32,9 @@ class secret_text {
 };
 
 /// Reads a regular file of at most `size_max` bytes. It must belong to us or to root and be closed
-/// to group and others; this is checked after opening, so the file can't be swapped in between. A
-/// problem names the path, never the content.
+/// to group and others, except that our group or root's may read a file of root. This is checked
+/// after opening, so the file can't be swapped in between. A problem names the path, never the
+/// content.
 std::optional<problem> read_secret_file(const std::string& path, std::size_t size_max,
                                         secret_text& out);
 

@@ -159,7 +159,7 @@ void cluster::remove_listener(listener_id id) {
 // --- Starting, joining, leaving and stopping ---
 
 std::optional<problem> cluster::try_start(std::string_view towards) {
-  return engine_->start(towards);
+  return engine_->start(*this, towards);
 }
 
 void cluster::start(std::string_view towards) {
@@ -287,6 +287,18 @@ asio::any_io_executor cluster::executor() const noexcept {
 
 endpoint cluster::local_address() const {
   return engine_->state().local_address;
+}
+
+bool cluster::running() const {
+  return !engine_->unavailable();
+}
+
+const options& cluster::settings() const noexcept {
+  return engine_->options();
+}
+
+void cluster::set_log_level(log_level level) noexcept {
+  engine_->log().set_threshold(level);
 }
 
 // --- Our own record ---

@@ -135,7 +135,7 @@ net::driver_options engine::driver_options(std::string_view towards) const {
   return result;
 }
 
-std::optional<problem> engine::start(std::string_view towards) {
+std::optional<problem> engine::start(cluster& owner, std::string_view towards) {
   if (process_.is_forked_child()) {
     return problem{errc::stopped,
                    "this process was forked from the one that made the cluster object; make "
@@ -152,7 +152,7 @@ std::optional<problem> engine::start(std::string_view towards) {
   // for end_start(); with a given executor it doesn't.
   const auto keep_alive = has_own_threads() ? nullptr : shared_from_this();
   try {
-    auto found = open(towards);
+    auto found = open(owner, towards);
     end_start();
     return found;
   } catch (...) {
@@ -169,7 +169,9 @@ void engine::end_start() {
   lifecycle_changed_.notify_all();
 }
 
-std::optional<problem> engine::open(std::string_view towards) {
+std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
+  std::shared_ptr<void> control_server;  // Opened first, so that it misses no event.
+  if (auto found = options_.control.open(owner, control_server)) return found;
   auto settings = driver_options(towards);
   if (const auto given = net::advertise_text::parse(options_.advertise)) {
     endpoint address;
@@ -190,6 +192,7 @@ std::optional<problem> engine::open(std::string_view towards) {
   if (auto found = driver->open()) return found;
   const std::lock_guard lock(mutex_);
   if (lifecycle_ != lifecycle::starting) return to_problem(errc::stopped);
+  control_server_ = std::move(control_server);
   run(std::move(driver));
   return std::nullopt;
 }
@@ -280,12 +283,21 @@ void engine::abandon() {
   dispatcher_->close();
   if (!has_own_threads()) {
     begin_stop();  // Can't wait: the application may never run its executor again.
+    close_control();
     return publisher_->disconnect();
   }
   stop();
+  close_control();
   if (event_thread_->is_this_thread()) return;  // The engine's last owner ends the threads.
   protocol_thread_->finish();
   event_thread_->finish();
+}
+
+/// Comes after the stop, which cancels the operations that control requests are waiting for.
+void engine::close_control() {
+  std::unique_lock lock(mutex_);
+  const auto server = std::move(control_server_);
+  lock.unlock();  // The server's destructor waits for threads that take the mutex.
 }
 
 void engine::begin_stop() {

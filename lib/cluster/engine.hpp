@@ -56,9 +56,10 @@ class engine : public std::enable_shared_from_this<engine> {
   const lifering::options& options() const noexcept { return options_; }
   cluster_detail::publisher& publisher() const noexcept { return *publisher_; }
   cluster_detail::dispatcher& dispatcher() const noexcept { return *dispatcher_; }
+  const base::logger& log() const noexcept { return log_; }
   bool has_own_threads() const noexcept { return !given_executor_; }
 
-  std::optional<problem> start(std::string_view towards);
+  std::optional<problem> start(cluster& owner, std::string_view towards);
   void stop();
 
   /// For the cluster's destructor: stops, and calls no listener any more.
@@ -132,12 +133,13 @@ class engine : public std::enable_shared_from_this<engine> {
 
   // Starting and stopping (engine.cpp).
   net::driver_options driver_options(std::string_view towards) const;
-  std::optional<problem> open(std::string_view towards);
+  std::optional<problem> open(cluster& owner, std::string_view towards);
   void run(std::shared_ptr<net::driver> driver);
   void end_start();
   void begin_stop();
   void await_stopped();
   void close();
+  void close_control();
   void schedule(net::io::timer& timer, base::time_point when, task work);
 
   // Commands, our role and the health check (engine_commands.cpp).
@@ -183,6 +185,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::condition_variable lifecycle_changed_;
   lifecycle lifecycle_ = lifecycle::created;
   std::thread::id starting_thread_;
+  std::shared_ptr<void> control_server_;
   shared_state state_;
   measurements measurements_;
   std::vector<swim::view_row> tombstones_;

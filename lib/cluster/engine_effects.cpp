@@ -43,6 +43,8 @@ void engine::on_member_changed(const swim::member_changed& effect) {
   if (!is_notice(effect.kind)) {
     change.after = with_own_role(std::move(change.after));
     change.before = roster_.apply(change.after);
+    if (change.before && change.after->present())
+      status_log_.member_updated(*change.before, *change.after);
   }
   if (change.after->name() == options_.name) {
     if (announcing_role_ && effect.kind == event_kind::updated) return;
@@ -91,6 +93,7 @@ void engine::collect_own_record() {
   if (static_cast<bool>(before) != self->present()) {
     batch_.urgent = true;
   } else if (before && role_ != old_role) {
+    status_log_.member_updated(*before, *self);
     batch_.changes.push_back({event_kind::updated, system_clock::now(), before, self});
   }
   const std::lock_guard lock(mutex_);

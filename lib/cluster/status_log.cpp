@@ -41,6 +41,15 @@ void status_log::member_changed(event_kind kind, const swim::record& subject) co
                   std::string(to_string(kind)) + '.');
 }
 
+void status_log::member_updated(const swim::record& before, const swim::record& after) const {
+  const auto log = [&](const std::string& what) {
+    log_(log_level::info, name_and_address(after.name(), after.address) + ": " + what + '.');
+  };
+  if (before.epoch != after.epoch)
+    log("restarted, and replaces the instance at " + before.address.to_string());
+  if (before.phase != after.phase) log(std::string(to_string(after.phase)));
+}
+
 void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_alone) const {
   if (result.error == errc::canceled || result.error == errc::busy) return;
   if (!result.error && result.count > 0) return log_(log_level::info, "Joined.");

@@ -26,6 +26,9 @@ class status_log {
   explicit status_log(const base::logger& log) : log_(log), limited_(log) {}
 
   void member_changed(event_kind kind, const swim::record& subject) const;
+
+  /// Logs a new instance or a new phase of a member that stays present.
+  void member_updated(const swim::record& before, const swim::record& after) const;
   void join_ended(const outcome& result, bool has_seeds, bool serves_alone) const;
   void join_refused(const swim::join_refused& refusal, base::time_point now);
   void callback_threw(const std::string& what, base::time_point now);

@@ -29,6 +29,15 @@ found_problem append(std::vector<key_ptr>& keys, key_ptr key) {
   return std::nullopt;
 }
 
+found_problem append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more) {
+  for (const auto& key : more) {
+    LIFERING_CHECK(key);
+    if (find(keys, key->id()) != keys.end()) continue;
+    if (auto found = append(keys, key)) return found;
+  }
+  return std::nullopt;
+}
+
 found_problem unknown(std::string_view id) {
   return wrong("no key with the id " + base::quoted(id) + " is held");
 }
@@ -60,14 +69,18 @@ std::optional<problem> keyring::add(key_ptr key) {
   });
 }
 
-std::optional<problem> keyring::add_missing(std::vector<key_ptr> keys) {
-  return change([&](key_set& next) -> found_problem {
-    for (auto& key : keys) {
-      LIFERING_CHECK(key);
-      if (find(next.keys, key->id()) != next.keys.end()) continue;
-      if (auto found = append(next.keys, std::move(key))) return found;
-    }
-    return std::nullopt;
+std::optional<problem> keyring::add_missing(std::vector<key_ptr> keys, const std::string& file) {
+  return change([&](key_set& next) {
+    if (!file.empty() && std::ranges::count(next.files, file) == 0) next.files.push_back(file);
+    return append_missing(next.keys, keys);
+  });
+}
+
+std::optional<problem> keyring::replace(std::vector<key_ptr> keys) {
+  LIFERING_CHECK(!keys.empty());
+  return change([&](key_set& next) {
+    next.keys.clear();
+    return append_missing(next.keys, keys);
   });
 }
 

@@ -7,6 +7,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -21,6 +22,7 @@ using lifering::seal_mode;
 struct key_set {
   seal_mode mode = seal_mode::off;
   std::vector<key_ptr> keys;  ///< The first seals, every one opens.
+  std::vector<std::string> files{};  ///< The paths that keys were read from.
 
   bool seals() const noexcept { return mode != seal_mode::off; }
 };
@@ -35,8 +37,10 @@ class keyring {
 
   /// Opens with this key too; it seals only if it is the first.
   std::optional<problem> add(key_ptr key);
-  /// Adds those of the keys that aren't held yet: all of them or none.
-  std::optional<problem> add_missing(std::vector<key_ptr> keys);
+  /// Adds those of the keys that aren't held yet: all of them or none. Remembers their file.
+  std::optional<problem> add_missing(std::vector<key_ptr> keys, const std::string& file = {});
+  /// Holds exactly these keys, of which there must be at least one.
+  std::optional<problem> replace(std::vector<key_ptr> keys);
   /// Seals with this key from now on.
   std::optional<problem> use(std::string_view id);
   /// Forgets a key that doesn't seal, or the last one when nothing is sealed.

@@ -47,7 +47,24 @@ std::optional<problem> keyring::add(std::string_view key) {
 std::optional<problem> keyring::add_file(const std::string& path) {
   std::vector<wire::key_ptr> keys;
   if (auto found = wire::load_keys(path, keys)) return found;
-  return inside_->add_missing(std::move(keys));
+  return inside_->add_missing(std::move(keys), path);
+}
+
+std::optional<problem> keyring::reload() {
+  const auto held = inside_->snapshot();
+  std::vector<wire::key_ptr> all;
+  for (const auto& path : held->files) {
+    std::vector<wire::key_ptr> keys;
+    if (auto found = wire::load_keys(path, keys)) return found;
+    all.insert(all.end(), keys.begin(), keys.end());
+  }
+  if (all.empty()) return problem{errc::invalid_option, "no key file has been given"};
+  return inside_->replace(std::move(all));
+}
+
+std::string keyring::file() const {
+  const auto held = inside_->snapshot();
+  return held->files.empty() ? "" : held->files.front();
 }
 
 std::optional<problem> keyring::use(std::string_view id) {
