@@ -39,6 +39,37 @@ function(lifering_floor name)
   set_property(GLOBAL APPEND PROPERTY LIFERING_FLOOR_LINKS ${arg_LINKS})
 endfunction()
 
+# lifering_companion(<name> [LINKS <target>...])
+#
+# The floor <name> as the library lifering::<name> beside the core, with the header <lifering/<name>.hpp>. Its users get
+# the macro LIFERING_<NAME>.
+function(lifering_companion name)
+  cmake_parse_arguments(PARSE_ARGV 1 arg "" "" LINKS)
+  string(TOUPPER LIFERING_${name} macro)
+  add_library(lifering-${name} $<TARGET_OBJECTS:lifering_${name}>)
+  add_library(lifering::${name} ALIAS lifering-${name})
+  target_sources(lifering-${name} PUBLIC FILE_SET HEADERS
+    BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${PROJECT_SOURCE_DIR}/include/lifering/${name}.hpp)
+  target_compile_definitions(lifering-${name} INTERFACE ${macro})
+  target_link_libraries(lifering-${name} PUBLIC lifering PRIVATE ${arg_LINKS} $<BUILD_INTERFACE:lifering_development>)
+  set_target_properties(lifering-${name} PROPERTIES
+    EXPORT_NAME ${name}
+    LINKER_LANGUAGE CXX
+    CXX_VISIBILITY_PRESET hidden
+    INSTALL_RPATH $ORIGIN
+    VERSION ${PROJECT_VERSION}
+    SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR})
+
+  # A shared lifering hides its helpers, so this library has its own copy of the two that it calls.
+  if(BUILD_SHARED_LIBS)
+    target_sources(lifering-${name} PRIVATE ../base/check.cpp ../base/text.cpp)
+    target_include_directories(lifering-${name} PRIVATE ${PROJECT_SOURCE_DIR}/lib)
+  endif()
+  if(NOT LIFERING_SANITIZE)
+    target_link_options(lifering-${name} PRIVATE LINKER:--no-undefined)
+  endif()
+endfunction()
+
 # lifering_program(<name> SOURCES <file>... [LINKS <target>...])
 #
 # A program on the public interface alone, in <build>/bin.
@@ -49,4 +80,13 @@ function(lifering_program name)
   set_target_properties(${name} PROPERTIES
     CXX_EXTENSIONS OFF
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
+endfunction()
+
+# lifering_install_program(<name>): `cmake --install` copies that program too, if it has been built.
+function(lifering_install_program name)
+  if(LIFERING_INSTALL)
+    file(RELATIVE_PATH libraries ${CMAKE_INSTALL_FULL_BINDIR} ${CMAKE_INSTALL_FULL_LIBDIR})
+    set_target_properties(${name} PROPERTIES INSTALL_RPATH $ORIGIN/${libraries})
+    install(TARGETS ${name} OPTIONAL)
+  endif()
 endfunction()

@@ -8,10 +8,13 @@
 # Where the packages come from elsewhere, LIFERING_DEPS=present makes this script trust that they are there.
 set -euo pipefail
 
-build=(g++ cmake ninja-build libasio-dev libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev libxxhash-dev)
-test=(catch2 ccache pkg-config)
+build=(
+  g++ cmake ninja-build libasio-dev libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev libxxhash-dev
+  libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev pkg-config
+)
+test=(catch2 ccache)
 all=(
-  clang libbenchmark-dev libclang-rt-14-dev libcpp-httplib-dev nlohmann-json3-dev spin
+  clang libbenchmark-dev libclang-rt-14-dev spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables nginx-light qemu-user
 )
 

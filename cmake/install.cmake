@@ -15,6 +15,7 @@ install(FILES
   ${PROJECT_BINARY_DIR}/liferingConfig.cmake
   ${PROJECT_BINARY_DIR}/liferingConfigVersion.cmake
   cmake/FindLiferingAsio.cmake
+  cmake/FindLiferingMicrohttpd.cmake
   cmake/FindLiferingProtobuf.cmake
   cmake/FindLiferingSodium.cmake
   DESTINATION ${package_dir})
@@ -29,9 +30,16 @@ if(BUILD_SHARED_LIBS)
   set(LIFERING_PC_CFLAGS " -DLIFERING_SHARED")
 else()
   set(LIFERING_PC_REQUIRES "libsodium protobuf-lite spdlog")
+  set(LIFERING_PC_CONTROL_LIBS " -lmicrohttpd")
 endif()
 configure_file(cmake/lifering.pc.in lifering.pc @ONLY)
 install(FILES ${PROJECT_BINARY_DIR}/lifering.pc DESTINATION ${pkgconfig_dir})
+
+if(LIFERING_CONTROL)
+  install(TARGETS lifering-control EXPORT liferingTargets FILE_SET HEADERS)
+  configure_file(cmake/lifering-control.pc.in lifering-control.pc @ONLY)
+  install(FILES ${PROJECT_BINARY_DIR}/lifering-control.pc DESTINATION ${pkgconfig_dir})
+endif()
 
 if(LIFERING_COMPAT)
   install(TARGETS lifering-compat EXPORT liferingTargets FILE_SET HEADERS)

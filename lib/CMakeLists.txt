@@ -45,6 +45,9 @@ set_target_properties(lifering PROPERTIES
   VERSION ${PROJECT_VERSION}
   SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR})
 
+if(LIFERING_CONTROL)
+  add_subdirectory(control)
+endif()
 if(LIFERING_COMPAT)
   add_subdirectory(compat)
 endif()

@@ -55,7 +55,8 @@ std::optional<problem> check_access(const std::string& path, const struct stat& 
   mode_t forbidden = S_IRWXG | S_IRWXO;
   // Kubernetes hands a secret out as root's with the pod's group. systemd grants a credential by an
   // ACL on a file of root:root, and the ACL's mask shows as the group's read bit.
-  if (about.st_uid == 0 && (about.st_gid == 0 || is_our_group(about.st_gid)))
+  const bool read_only = ::geteuid() != 0 || (about.st_mode & S_IWUSR) == 0;
+  if (about.st_uid == 0 && read_only && (about.st_gid == 0 || is_our_group(about.st_gid)))
     forbidden &= ~mode_t{S_IRGRP};
   if ((about.st_mode & forbidden) != 0) {
     char mode[8];

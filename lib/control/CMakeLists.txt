@@ -1,0 +1,27 @@
+# lifering::control, the HTTP interface of a member: a library of its own on top of lifering::lifering.
+
+# The files of page/ become one string: each replaces its @name@ in page.html.
+foreach(part page.html)
+  file(READ page/${part} ${part})
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS page/${part})
+endforeach()
+string(CONFIGURE "${page.html}" page @ONLY)
+configure_file(page.cpp.in page.cpp @ONLY)
+
+lifering_floor(control
+  SOURCES
+    access.cpp
+    changes.cpp
+    exchange.cpp
+    handler.cpp
+    history.cpp
+    json.cpp
+    listener.cpp
+    server.cpp
+    views.cpp
+    ${CMAKE_CURRENT_BINARY_DIR}/page.cpp
+  LINKS lifering lifering::microhttpd lifering::sodium nlohmann_json::nlohmann_json)
+# Nothing here is on the path of a lookup, and -O3 takes half as long again to compile.
+target_compile_options(lifering_control PRIVATE $<$<CONFIG:Release>:-O1>)
+
+lifering_companion(control LINKS lifering::microhttpd lifering::sodium)

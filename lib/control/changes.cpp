@@ -1,0 +1,84 @@
+// The routes that change this member.
+#include <algorithm>
+#include <sstream>
+
+#include "base/text.hpp"
+#include "control/routes.hpp"
+
+namespace lifering::control {
+namespace {
+
+response change_phase(cluster& of, const request& asked, void (cluster::*change)()) {
+  accept_only(asked, {"wait", "timeout_ms"});
+  const bool wait = flag_of(asked, "wait");
+  const auto timeout = timeout_of(asked);
+  (of.*change)();
+  const auto lagging = wait ? of.agreed(timeout) : cluster::member_names{};
+  json answer{{"name", of.settings().name}, {"phase", to_string(of.self().phase)}};
+  if (wait) answer["lagging"] = lagging;
+  if (lagging.empty()) return reply(answer);
+  auto who = base::quoted(lagging.front());
+  if (lagging.size() > 1) who += " and " + std::to_string(lagging.size() - 1) + " more";
+  answer["error"] = "the change is made, but " + who + " did not confirm the new ring within " +
+                    std::to_string(timeout.count()) + " ms";
+  return reply(answer, 503);
+}
+
+}  // namespace
+
+response post_drain(context& on, const request& asked) {
+  return change_phase(on.cluster, asked, &cluster::drain);
+}
+
+response post_ready(context& on, const request& asked) {
+  return change_phase(on.cluster, asked, &cluster::ready);
+}
+
+response post_leave(context& on, const request& asked) {
+  accept_only(asked, {"timeout_ms"});
+  std::error_code error;
+  cluster::member_names lagging;
+  const auto acknowledged = on.cluster.leave(error, timeout_of(asked), lagging);
+  // After a timeout the member has left too, so there is nothing to try again.
+  if (error && on.cluster.self().present()) throw std::system_error(error);
+  return reply(
+      {{"name", on.cluster.settings().name}, {"acknowledged", acknowledged}, {"lagging", lagging}});
+}
+
+response post_join(context& on, const request& asked) {
+  accept_only(asked, {"seed", "timeout_ms"});
+  std::istringstream list(parameter(asked, "seed") + ',');
+  std::vector<std::string> seeds;
+  for (std::string seed; std::getline(list, seed, ',');)
+    seeds.push_back(seed);
+  const auto answered = on.cluster.join(std::move(seeds), timeout_of(asked));
+  return reply({{"answered", answered}, {"members", on.cluster.members().size()}});
+}
+
+response post_forget(context& on, const request& asked) {
+  accept_only(asked, {"name"});
+  const auto& name = parameter(asked, "name");
+  std::error_code error;
+  on.cluster.forget(name, error);
+  if (error == errc::unknown_member) {
+    throw http_error(404, "no failed member is called " + base::quoted(name) +
+                              "; lifering members --all lists them");
+  }
+  if (error) throw std::system_error(error);
+  return reply({{"forgotten", name}});
+}
+
+response post_log(context& on, const request& asked) {
+  accept_only(asked, {"level"});
+  const auto& text = parameter(asked, "level");
+  using enum log_level;
+  for (const auto level : {debug, info, warning, error, off}) {
+    if (text != to_string(level)) continue;
+    on.cluster.set_log_level(level);
+    return reply({{"level", text}});
+  }
+  throw http_error(400,
+                   "the level is debug, info, warning, error or off, not " + base::quoted(text));
+}
+
+}  // namespace lifering::control

@@ -1,0 +1,72 @@
+#include "control/exchange.hpp"
+
+#include <strings.h>
+
+#include <memory>
+
+#include "control/listener.hpp"
+
+namespace lifering::control {
+namespace {
+
+const char* header_of(MHD_Connection* from, const char* name) {
+  const char* value = MHD_lookup_connection_value(from, MHD_HEADER_KIND, name);
+  return value != nullptr ? value : "";
+}
+
+std::string token_of(MHD_Connection* from) {
+  constexpr std::string_view bearer = "Bearer ";
+  const char* value = header_of(from, "Authorization");
+  if (::strncasecmp(value, bearer.data(), bearer.size()) == 0) return value + bearer.size();
+  char* password = nullptr;
+  MHD_free(MHD_basic_auth_get_username_password(from, &password));
+  const std::unique_ptr<char, void (*)(void*)> owned(password, MHD_free);
+  return owned ? owned.get() : "";
+}
+
+}  // namespace
+
+request read_request(MHD_Connection* from, const char* method, const char* path) {
+  request result{method, path};
+  const auto add = [](void* to, MHD_ValueKind, const char* name, std::size_t name_size,
+                      const char* value, std::size_t value_size) {
+    static_cast<request*>(to)->query.emplace(std::string_view(name, name_size),
+                                             std::string_view(value, value_size));
+    return MHD_YES;
+  };
+  MHD_get_connection_values_n(from, MHD_GET_ARGUMENT_KIND, add, &result);
+  return result;
+}
+
+caller read_caller(MHD_Connection* from) {
+  const auto has = [from](const char* name) { return *header_of(from, name) != '\0'; };
+  const auto* peer = MHD_get_connection_info(from, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+  return {.loopback = is_loopback(*peer->client_addr),
+          .forwarded = has("Forwarded") || has("X-Forwarded-For") || has("X-Real-IP"),
+          .host = header_of(from, "Host"),
+          .origin = header_of(from, "Origin"),
+          .fetch_site = header_of(from, "Sec-Fetch-Site"),
+          .token = token_of(from)};
+}
+
+MHD_Result send_response(MHD_Connection* to, const response& answer, MHD_Response* content) {
+  if (content == nullptr) return MHD_NO;
+  MHD_add_response_header(content, "Content-Type", answer.content_type.c_str());
+  MHD_add_response_header(content, "Cache-Control", "no-store");
+  MHD_add_response_header(content, "X-Content-Type-Options", "nosniff");
+  MHD_add_response_header(content, "X-Frame-Options", "DENY");
+  // This makes a browser ask for the token.
+  if (answer.status == 401)
+    MHD_add_response_header(content, "WWW-Authenticate", "Basic realm=\"lifering\"");
+  const auto result = MHD_queue_response(to, static_cast<unsigned>(answer.status), content);
+  MHD_destroy_response(content);
+  return result;
+}
+
+MHD_Result send_response(MHD_Connection* to, response answer) {
+  auto& body = answer.body;
+  return send_response(
+      to, answer, MHD_create_response_from_buffer(body.size(), body.data(), MHD_RESPMEM_MUST_COPY));
+}
+
+}  // namespace lifering::control

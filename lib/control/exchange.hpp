@@ -1,0 +1,24 @@
+// Translation between libmicrohttpd's connections and our requests and responses.
+#pragma once
+
+#include <microhttpd.h>
+
+#include <lifering/control.hpp>
+
+#include "control/access.hpp"
+
+namespace lifering::control {
+
+/// The request without its body.
+request read_request(MHD_Connection* from, const char* method, const char* path);
+
+/// The result refers to the connection's buffer, and is valid until the request ends.
+caller read_caller(MHD_Connection* from);
+
+/// Sends the status and headers of `answer` with that content, and releases the content.
+MHD_Result send_response(MHD_Connection* to, const response& answer, MHD_Response* content);
+
+/// Sends a response whose body is complete.
+MHD_Result send_response(MHD_Connection* to, response answer);
+
+}  // namespace lifering::control

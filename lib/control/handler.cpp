@@ -1,0 +1,130 @@
+// The table of routes, their parameters, and the translation of errors into statuses.
+#include <algorithm>
+#include <charconv>
+
+#include "base/text.hpp"
+#include "control/routes.hpp"
+
+namespace lifering::control {
+namespace {
+
+struct route {
+  std::string_view method;
+  std::string_view path;
+  response (*answer)(context&, const request&);
+};
+
+// clang-format off
+constexpr route routes[] = {
+    {"GET", "/", get_page},
+    {"GET", "/members", get_members},
+    {"GET", "/ring", get_ring},
+    {"GET", "/owner", get_owner},
+    {"GET", "/events", get_events},
+    {"GET", "/metrics", get_metrics},
+    {"GET", "/ready", get_ready},
+    {"POST", "/drain", post_drain},
+    {"POST", "/ready", post_ready},
+    {"POST", "/leave", post_leave},
+    {"POST", "/join", post_join},
+    {"POST", "/forget", post_forget},
+    {"POST", "/log", post_log},
+};
+// clang-format on
+
+const route& find_route(const request& asked) {
+  const std::string method = asked.method == "HEAD" ? "GET" : asked.method;
+  for (const auto& each : routes) {
+    if (each.path == asked.path && each.method == method) return each;
+  }
+  std::string all;
+  for (const auto& each : routes) {
+    if (each.path == asked.path) {
+      throw http_error(
+          405, asked.path + " takes " + std::string(each.method) + ", not " + base::quoted(method));
+    }
+    all.append(all.empty() ? "" : ", ").append(each.method).append(" ").append(each.path);
+  }
+  throw http_error(404, "there is no " + base::quoted(asked.path) + "; there are " + all);
+}
+
+int status_of(const std::error_code& error) {
+  if (error.category() != error_category()) return 500;
+  switch (static_cast<errc>(error.value())) {
+    case errc::invalid_seed:
+      return 400;
+    case errc::unknown_member:
+      return 404;
+    case errc::not_started:
+    case errc::busy:
+    case errc::no_seed_answered:
+    case errc::timed_out:
+    case errc::canceled:
+    case errc::unreachable:
+      return 503;
+    default:
+      return 409;
+  }
+}
+
+}  // namespace
+
+handler::handler(cluster& member) : context_(std::make_unique<context>(member)) {}
+handler::~handler() = default;
+
+response handler::operator()(const request& asked) const {
+  try {
+    return find_route(asked).answer(*context_, asked);
+  } catch (const http_error& error) {
+    return error_reply(error.status, error.what());
+  } catch (const std::system_error& error) {
+    return error_reply(status_of(error.code()), error.what());
+  } catch (const std::exception& error) {
+    return error_reply(500, error.what());
+  }
+}
+
+const std::string& parameter(const request& asked, const std::string& name) {
+  const auto found = asked.query.find(name);
+  if (found != asked.query.end()) return found->second;
+  throw http_error(400, "a parameter is missing; write " + asked.path + '?' + name + "=...");
+}
+
+std::uint64_t number_of(const request& asked, const std::string& name, std::uint64_t fallback,
+                        std::uint64_t max) {
+  if (!asked.query.contains(name)) return fallback;
+  const auto& text = parameter(asked, name);
+  std::uint64_t value = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+  if (error == std::errc{} && end == text.data() + text.size() && value <= max) return value;
+  throw http_error(400, name + " takes a whole number up to " + std::to_string(max) + ", not " +
+                            base::quoted(text));
+}
+
+bool flag_of(const request& asked, const std::string& name) {
+  if (!asked.query.contains(name)) return false;
+  const auto& text = parameter(asked, name);
+  if (text.empty() || text == "1" || text == "true") return true;
+  if (text == "0" || text == "false") return false;
+  throw http_error(400, name + " takes true or false, not " + base::quoted(text));
+}
+
+std::chrono::milliseconds timeout_of(const request& asked) {
+  constexpr std::uint64_t timeout_max = 600'000;
+  return std::chrono::milliseconds(
+      number_of(asked, "timeout_ms", cluster::default_timeout.count(), timeout_max));
+}
+
+void accept_only(const request& asked, std::initializer_list<std::string_view> names) {
+  std::string right;
+  for (const auto name : names)
+    right.append(right.empty() ? "; its query may have " : ", ").append(name);
+  if (!asked.body.empty() && asked.body != "{}")
+    throw http_error(400, asked.path + " takes no body" + right);
+  for (const auto& [name, value] : asked.query) {
+    if (std::ranges::find(names, name) == names.end())
+      throw http_error(400, asked.path + " has no parameter " + base::quoted(name) + right);
+  }
+}
+
+}  // namespace lifering::control

@@ -1,0 +1,85 @@
+#include "control/json.hpp"
+
+#include <cinttypes>
+#include <cstdio>
+
+namespace lifering {
+namespace control {
+namespace {
+
+/// Names and keys hold any bytes, for which dump() would throw by default.
+std::string serialize(const json& value) {
+  return value.dump(-1, ' ', false, json::error_handler_t::replace);
+}
+
+void add_fields(json& to, const member_event& change) {
+  to["kind"] = to_string(change.kind);
+  to["name"] = change.subject.name;
+  to["address"] = change.subject.address.to_string();
+  to["phase"] = to_string(change.subject.phase);
+  to["restarted"] = change.restarted;
+}
+
+void add_fields(json& to, const ring_event& change) {
+  to["kind"] = "ring";
+  to["fingerprint"] = fingerprint_text(change.fingerprint);
+  to["members"] = change.members;
+  to["moved"] = change.moved;
+}
+
+void add_fields(json& to, const standing_event& change) {
+  to["kind"] = "standing";
+  to["standing"] = to_string(change.standing);
+}
+
+}  // namespace
+
+json describe(const member& subject) {
+  return {{"name", subject.name},
+          {"state", to_string(subject.state)},
+          {"phase", to_string(subject.phase)},
+          {"zone", subject.zone},
+          {"weight", subject.weight.thousandths() / 1000.0},
+          {"address", subject.address.to_string()},
+          {"service", subject.service},
+          {"services", subject.services},
+          {"meta", subject.metadata},
+          {"epoch", subject.epoch},
+          {"incarnation", subject.incarnation}};
+}
+
+double unix_seconds(std::chrono::system_clock::time_point time) {
+  using namespace std::chrono;
+  return duration<double>(floor<milliseconds>(time.time_since_epoch())).count();
+}
+
+std::string fingerprint_text(std::uint64_t fingerprint) {
+  char digits[17];
+  std::snprintf(digits, sizeof digits, "%016" PRIx64, fingerprint);
+  return digits;
+}
+
+response reply(const json& body, int status) {
+  return {.status = status, .body = serialize(body) + '\n'};
+}
+
+response error_reply(int status, const std::string& sentence) {
+  return reply({{"error", sentence}}, status);
+}
+
+}  // namespace control
+
+std::string to_json(const member& subject) {
+  return control::serialize(control::describe(subject));
+}
+
+std::string to_json(const event& change) {
+  const auto format = [](const auto& each) {
+    control::json object{{"number", each.number}, {"time", control::unix_seconds(each.time)}};
+    control::add_fields(object, each);
+    return control::serialize(object);
+  };
+  return std::visit(format, change);
+}
+
+}  // namespace lifering

@@ -1,0 +1,27 @@
+// The library's values as JSON.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <lifering/control.hpp>
+#include <nlohmann/json.hpp>
+#include <string>
+
+namespace lifering::control {
+
+using json = nlohmann::ordered_json;
+
+json describe(const member& subject);
+
+/// Seconds since 1970, to the millisecond.
+double unix_seconds(std::chrono::system_clock::time_point time);
+
+/// 16 hexadecimal digits.
+std::string fingerprint_text(std::uint64_t fingerprint);
+
+response reply(const json& body, int status = 200);
+
+/// {"error": sentence}
+response error_reply(int status, const std::string& sentence);
+
+}  // namespace lifering::control

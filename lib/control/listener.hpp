@@ -1,0 +1,44 @@
+// The listening socket of a control address.
+#pragma once
+
+#include <sys/socket.h>
+#include <sys/types.h>
+
+#include <string>
+
+namespace lifering::control {
+
+/// Owns a file descriptor.
+class descriptor {
+ public:
+  /// Takes the result of a system call; throws std::system_error with errno if that has failed.
+  explicit descriptor(int result);
+  ~descriptor();
+  descriptor(const descriptor&) = delete;
+  descriptor& operator=(const descriptor&) = delete;
+
+  int get() const noexcept { return value_; }
+
+ private:
+  const int value_;
+};
+
+/// A non-blocking TCP or Unix socket. The file of a Unix socket is removed with it.
+class listener {
+ public:
+  /// Takes the text of `options::control`. Throws std::runtime_error with the reason.
+  explicit listener(const std::string& address);
+  ~listener();
+
+  int socket() const noexcept { return socket_.get(); }
+  bool is_unix() const noexcept { return !path_.empty(); }
+
+ private:
+  const std::string path_;
+  const descriptor socket_;
+  ino_t inode_ = 0;  ///< Tells our socket file from one that has replaced it.
+};
+
+bool is_loopback(const sockaddr& peer);
+
+}  // namespace lifering::control

@@ -1,0 +1,159 @@
+// The routes that only read.
+#include <algorithm>
+
+#include "control/routes.hpp"
+
+namespace lifering::control {
+namespace {
+
+/// How long members that are gone stay in /members and /ring.
+constexpr std::chrono::minutes failed_shown{60};
+constexpr std::chrono::minutes left_shown{1};
+
+/// Present members, ourselves, and recent or all tombstones, sorted by name.
+std::vector<member> listed_members(const context& on, bool all) {
+  const auto present = on.cluster.members();
+  std::vector<member> listed(present.begin(), present.end());
+  if (auto self = on.cluster.self(); !present.find(self.name)) listed.push_back(std::move(self));
+  const auto now = std::chrono::system_clock::now();
+  for (auto& gone : on.cluster.tombstones()) {
+    const auto age = now - on.events.since(gone.name).value_or(on.events.started());
+    const bool recent = age < (gone.state == member_state::failed ? failed_shown : left_shown);
+    if ((all || recent) && !present.find(gone.name)) listed.push_back(std::move(gone));
+  }
+  std::ranges::sort(listed, {}, &member::name);
+  return listed;
+}
+
+void add_contact(json& row, const peer_status& peer) {
+  if (peer.heard_ago) row["heard"] = std::chrono::duration<double>(*peer.heard_ago).count();
+  if (peer.round_trip) row["rtt"] = peer.round_trip->count();
+  if (peer.agrees) row["ring"] = *peer.agrees ? "same" : "other";
+}
+
+std::map<std::string, double> shares_by_name(const ring_table& ring) {
+  std::map<std::string, double> result;
+  const auto shares = ring.shares();
+  for (std::size_t i = 0; i < shares.size(); ++i)
+    result[ring.nodes()[i]->name] = static_cast<double>(shares[i]) / 0x1p32;
+  return result;
+}
+
+/// The ring in which all these nodes serve, or `current` if the placement has no room for them.
+ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_node>& nodes) {
+  const auto serves = [&](const ring_node& node) {
+    const auto* found = current.find(node.name);
+    return node.weight.owns_nothing() || (found != nullptr && found->weight == node.weight);
+  };
+  if (std::ranges::all_of(nodes, serves)) return current;
+  hash_ring full(current.placement());
+  std::error_code error;
+  full.assign(nodes, error);
+  return error ? current : full.snapshot();
+}
+
+/// Why a load balancer should send us nothing, or empty.
+std::string_view reason_not_ready(const cluster& of) {
+  if (!of.running()) return "not running";
+  const auto self = of.self();
+  if (!self.present()) return "out of the cluster";
+  const auto now = of.standing();
+  if (now == standing::refused || (now == standing::isolated && !of.settings().serve_alone))
+    return to_string(now);
+  return self.phase == member_phase::serving ? "" : to_string(self.phase);
+}
+
+}  // namespace
+
+response get_page(context&, const request&) {
+  return {.content_type = "text/html; charset=utf-8", .body = std::string(to_html())};
+}
+
+response get_members(context& on, const request& asked) {
+  const auto& settings = on.cluster.settings();
+  const auto peers = on.cluster.agreement().peers;
+  auto rows = json::array();
+  for (const auto& each : listed_members(on, flag_of(asked, "all"))) {
+    auto row = describe(each);
+    for (const char* unknown : {"since", "heard", "rtt", "ring"})
+      row[unknown] = nullptr;
+    const auto since =
+        each.name == settings.name ? on.events.started() : on.events.since(each.name);
+    if (since) row["since"] = unix_seconds(*since);
+    const auto peer = std::ranges::lower_bound(peers, each.name, {}, &peer_status::name);
+    if (peer != peers.end() && peer->name == each.name) add_contact(row, *peer);
+    rows.push_back(std::move(row));
+  }
+  return reply({{"cluster", settings.cluster},
+                {"self", settings.name},
+                {"standing", to_string(on.cluster.standing())},
+                {"running", on.cluster.running()},
+                {"now", unix_seconds(std::chrono::system_clock::now())},
+                {"members", std::move(rows)}});
+}
+
+response get_ring(context& on, const request&) {
+  auto& cache = on.ring_cache;
+  const std::lock_guard lock(cache.mutex);
+  const auto ring = on.cluster.ring().keep();
+  std::vector<ring_node> nodes;
+  for (const auto& each : listed_members(on, false))
+    nodes.push_back({each.name, each.weight, each.zone});
+  if (cache.fingerprint == ring.fingerprint() && cache.nodes == nodes) return cache.answer;
+
+  auto current = shares_by_name(ring);
+  auto full = shares_by_name(full_ring(ring, nodes));
+  json::object_t shares;
+  for (const auto& node : nodes)
+    shares.emplace_back(node.name, json::array({current[node.name], full[node.name]}));
+  cache.answer = reply({{"fingerprint", fingerprint_text(ring.fingerprint())},
+                        {"placement", ring.placement().text()},
+                        {"shares", std::move(shares)}});
+  cache.fingerprint = ring.fingerprint();
+  cache.nodes = std::move(nodes);
+  return cache.answer;
+}
+
+response get_owner(context& on, const request& asked) {
+  constexpr std::uint64_t owners_max = 1024;
+  const auto& key = parameter(asked, "key");
+  const auto count = static_cast<std::size_t>(number_of(asked, "n", 3, owners_max));
+  json answer{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
+  const auto owners = on.cluster.owners(key, count);
+  for (const auto& each : owners)
+    answer["owners"].push_back(each.name);
+  if (!owners.empty()) {
+    answer["owner"] = owners.front().name;
+    answer["service"] = owners.front().service;
+  }
+  return reply(answer);
+}
+
+response get_events(context& on, const request& asked) {
+  const auto newest = on.events.newest();
+  auto position = newest - std::min(newest, number_of(asked, "last", 200, history::events_max));
+  return {.content_type = "text/event-stream",
+          .body = "retry: 1000\n\n",
+          .more = [&events = on.events, position](std::chrono::milliseconds wait) mutable {
+            return events.read(position, wait);
+          }};
+}
+
+response get_metrics(context& on, const request&) {
+  // The gauge lifering_ring_fingerprint is decimal, and Prometheus rounds it to 53 bits.
+  const auto ring_info =
+      "# HELP lifering_ring_info The ring's fingerprint, as logs and JSON write it.\n"
+      "# TYPE lifering_ring_info gauge\n"
+      "lifering_ring_info{fingerprint=\"" +
+      fingerprint_text(on.cluster.ring().fingerprint()) + "\"} 1\n";
+  return {.content_type = "text/plain; version=0.0.4; charset=utf-8",
+          .body = to_prometheus(on.cluster.stats()) + ring_info};
+}
+
+response get_ready(context& on, const request&) {
+  const auto reason = reason_not_ready(on.cluster);
+  if (reason.empty()) return reply({{"ready", true}});
+  return reply({{"ready", false}, {"error", "this member is " + std::string(reason)}}, 503);
+}
+
+}  // namespace lifering::control
