@@ -1,7 +1,7 @@
 // A peer-to-peer cache. Every instance takes every request; the owner of the key keeps its value,
 // and an instance that is not the owner passes the request on to it, once.
 //
-//     shard_cache NAME GOSSIP_IP:PORT SERVICE_IP:PORT [SEED...]
+//     shard_cache NAME GOSSIP_IP:PORT SERVICE_IP:PORT [SEED...] [--control ADDRESS]
 //
 // On the service port a line is a request: `PUT KEY VALUE` or `GET KEY`. The answer names the
 // instance that handled it: `NAME stored`, `NAME VALUE` or `NAME has nothing`. Ends when stdin
@@ -143,8 +143,7 @@ class router {
   std::atomic<std::uint64_t> agreed_version_{0};
 };
 
-void run(const std::vector<std::string>& words) {
-  auto options = lifering::options::local();
+void run(lifering::options options, const std::vector<std::string>& words) {
   options.name = words[0];
   options.bind = words[1];
   options.service = words[2];  // Peers find it in our record.
@@ -179,13 +178,21 @@ void run(const std::vector<std::string>& words) {
 }  // namespace
 
 int main(int argc, char** argv) {
-  const std::vector<std::string> words(argv + 1, argv + argc);
+  std::vector<std::string> words(argv + 1, argv + argc);
+  auto options = lifering::options::local();
+#if defined(LIFERING_CONTROL)
+  if (const auto flag = std::ranges::find(words, "--control"); words.end() - flag >= 2) {
+    options.control = flag[1];
+    words.erase(flag, flag + 2);
+  }
+#endif
   if (words.size() < 3) {
-    std::cerr << "usage: shard_cache NAME GOSSIP_IP:PORT SERVICE_IP:PORT [SEED...]\n";
+    std::cerr
+        << "usage: shard_cache NAME GOSSIP_IP:PORT SERVICE_IP:PORT [SEED...] [--control ADDRESS]\n";
     return 2;
   }
   try {
-    run(words);
+    run(std::move(options), words);
   } catch (const std::exception& error) {
     std::cerr << "shard_cache: " << error.what() << '\n';
     return 2;

@@ -68,6 +68,7 @@ void print_slots(const lifering::placement_options& placement, const key_list& k
 int run_owner(arguments args);
 int run_slot(arguments args);
 int run_report(arguments args);
+int run_diff(arguments args);
 int run_bench(arguments args);
 
 }  // namespace ring_tool

@@ -87,8 +87,8 @@ done <configs
 [[ $rows -gt 1000 ]] || fail "only $rows rows were compared"
 
 # Errors of a person.
-refuses "a command is missing: owner, slot, report or bench (--help)"
-refuses 'command "own" is unknown; use owner, slot, report or bench (--help)' own
+refuses "a command is missing: owner, slot, report, diff or bench (--help)"
+refuses 'command "own" is unknown; use owner, slot, report, diff or bench (--help)' own
 refuses "no nodes are given; use --nodes a,b,c or --nodes-file FILE" owner key
 refuses "no keys are given; name some, or use --keys-file FILE" owner --nodes a
 refuses 'node "a" is given twice; name each node once' owner --nodes a,b,a key

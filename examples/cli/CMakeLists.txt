@@ -1,0 +1,11 @@
+lifering_program(lifering-cli
+  SOURCES
+    changes.cpp
+    client.cpp
+    main.cpp
+    status.cpp
+    text.cpp
+    views.cpp
+  LINKS lifering_ring_tool PkgConfig::lifering_httplib nlohmann_json::nlohmann_json)
+set_target_properties(lifering-cli PROPERTIES OUTPUT_NAME lifering)
+lifering_install_program(lifering-cli)

@@ -1,0 +1,58 @@
+// The commands that change the member.
+#include "cli.hpp"
+
+namespace cli {
+namespace {
+
+json post_with_timeout(const invocation& call, const std::string& path, client::query with = {}) {
+  with.emplace("timeout_ms", std::to_string(call.timeout.count()));
+  return call.member.post(path, with);
+}
+
+int change_phase(const invocation& call, const std::string& path) {
+  const bool wait = call.switches.contains("--wait");
+  const auto answer = post_with_timeout(call, path, {{"wait", wait ? "1" : "0"}});
+  return print(call, answer,
+               answer.value("name", "") + " is " + answer.value("phase", "") +
+                   (wait ? ", and every member has the new ring." : "."));
+}
+
+}  // namespace
+
+int run_drain(const invocation& call) {
+  return change_phase(call, "/drain");
+}
+
+int run_ready(const invocation& call) {
+  return change_phase(call, "/ready");
+}
+
+int run_leave(const invocation& call) {
+  const auto answer = post_with_timeout(call, "/leave");
+  const auto lagging = joined(answer.at("lagging"));
+  return print(call, answer,
+               answer.value("name", "") + " has left" +
+                   (lagging.empty() ? "." : ", but " + lagging + " did not confirm the new ring."));
+}
+
+int run_join(const invocation& call) {
+  std::string seeds;
+  for (const auto& word : call.words)
+    seeds += (seeds.empty() ? "" : ",") + word;
+  const auto answer = post_with_timeout(call, "/join", {{"seed", seeds}});
+  if (answer.at("answered") == 0) return print(call, answer, "That seed is the member itself.");
+  return print(call, answer, "Joined a cluster of " + answer.at("members").dump() + " members.");
+}
+
+int run_forget(const invocation& call) {
+  const auto& name = call.words[0];
+  return print(call, call.member.post("/forget", {{"name", name}}), name + " now counts as left.");
+}
+
+int run_log(const invocation& call) {
+  const auto& level = call.words[0];
+  return print(call, call.member.post("/log", {{"level", level}}),
+               "The log level is " + level + '.');
+}
+
+}  // namespace cli

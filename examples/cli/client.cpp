@@ -1,0 +1,108 @@
+// Finding a member's control address, and speaking HTTP to it.
+#include <httplib.h>
+#include <unistd.h>
+
+#include <cstdlib>
+#include <filesystem>
+#include <lifering/endpoint.hpp>
+
+#include "cli.hpp"
+
+namespace cli {
+namespace {
+
+httplib::Client connect_to(std::string address) {
+  if (constexpr std::string_view scheme = "http://"; address.starts_with(scheme)) {
+    address.erase(0, scheme.size());
+    if (address.ends_with('/')) address.pop_back();
+  } else if (address.find('/') != address.npos || address.ends_with(".sock")) {
+    if (::access(address.c_str(), W_OK) != 0 && errno == EACCES)
+      throw failure(exit_failed, "you may not open " + address + "; run as the member's user");
+    httplib::Client http(address, 80);
+    http.set_address_family(AF_UNIX);
+    http.set_default_headers({{"Host", "localhost"}});
+    return http;
+  }
+  const auto colon = std::min(address.rfind(':'), address.size());
+  const auto port = lifering::endpoint::parse("0.0.0.0" + address.substr(colon));
+  if (!port || port->port == 0 || colon == 0)
+    throw failure(exit_usage, '"' + address + "\" is neither HOST:PORT nor the path of a socket");
+  const std::size_t bracket = address.starts_with('[') ? 1 : 0;
+  httplib::Client http(address.substr(bracket, colon - 2 * bracket), port->port);
+  http.set_default_headers({{"Host", address}});
+  return http;
+}
+
+json parse_answer(const std::string& body, const std::string& address) {
+  auto answer = json::parse(body, nullptr, false);
+  if (answer.is_object()) return answer;
+  throw failure(exit_failed, "what answers at " + address + " is no control address of a member");
+}
+
+}  // namespace
+
+std::string default_address() {
+  if (const char* set = std::getenv("LIFERING_CONTROL"); set && *set) return set;
+  std::set<std::string> folders{"/run/lifering"};
+  if (const char* own = std::getenv("XDG_RUNTIME_DIR"))
+    folders.insert(own + std::string("/lifering"));
+  std::set<std::string> sockets;
+  std::error_code ignored;
+  for (const auto& folder : folders) {
+    for (const auto& file : std::filesystem::directory_iterator(folder, ignored))
+      if (file.is_socket(ignored)) sockets.insert(file.path());
+  }
+  if (sockets.size() == 1) return *sockets.begin();
+  if (!sockets.empty()) throw failure(exit_usage, "choose a member with --at: " + joined(sockets));
+  throw failure(exit_try_again, "no member has a socket in " + joined(folders) +
+                                    "; give its control address by --at or LIFERING_CONTROL");
+}
+
+std::string client::send(const char* method, const std::string& target,
+                         const std::function<void(std::string&)>& consume) const {
+  auto http = connect_to(address_);
+  http.set_url_encode(false);
+  http.set_connection_timeout(patience_);
+  http.set_read_timeout(patience_);
+  if (!token_.empty()) http.set_bearer_token_auth(token_);
+  std::string body;
+  httplib::Request request;
+  request.method = method;
+  request.path = target;
+  request.content_receiver = [&](const char* data, std::size_t size, auto, auto) {
+    consume(body.append(data, size));
+    return true;
+  };
+  const auto result = http.send(request);
+  if (!result && result.error() == httplib::Error::Read)
+    throw failure(exit_try_again, "the process at " + address_ + " is silent or has hung up");
+  if (!result)
+    throw failure(exit_try_again, "nothing listens at " + address_ + "; is the member running?");
+  if (result->status == 200) return body;
+  if (result->status == 401)
+    throw failure(exit_failed, address_ + " wants its control token in LIFERING_CONTROL_TOKEN");
+  const auto answer = parse_answer(body, address_);
+  throw failure(result->status == 503   ? exit_try_again
+                : result->status == 400 ? exit_usage
+                                        : exit_failed,
+                answer.value("error", "status " + std::to_string(result->status)), answer);
+}
+
+json client::ask(const char* method, const std::string& path, const query& with) const {
+  const auto target = httplib::append_query_params(path, {with.begin(), with.end()});
+  return parse_answer(send(method, target, [](std::string&) {}), address_);
+}
+
+void client::watch(const std::function<void(const json&)>& on_event) const {
+  send("GET", "/events?last=0", [&](std::string& body) {
+    constexpr std::string_view field = "data: ";
+    for (auto end = body.find("\n\n"); end != body.npos; end = body.find("\n\n")) {
+      if (body.starts_with(field))
+        on_event(parse_answer(body.substr(field.size(), end - field.size()), address_));
+      body.erase(0, end + 2);
+    }
+  });
+  throw failure(exit_try_again, "the member at " + address_ + " has stopped");
+}
+
+}  // namespace cli

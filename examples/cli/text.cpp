@@ -1,0 +1,60 @@
+// Output for people.
+#include <algorithm>
+#include <iostream>
+
+#include "cli.hpp"
+
+namespace cli {
+namespace {
+
+std::size_t code_points(std::string_view text) {
+  return static_cast<std::size_t>(
+      std::ranges::count_if(text, [](char c) { return (c & 0xc0) != 0x80; }));
+}
+
+}  // namespace
+
+std::string printable(std::string_view text) {
+  constexpr std::string_view digits = "0123456789abcdef";
+  std::string result;
+  for (const char c : text) {
+    const auto byte = static_cast<unsigned char>(c);
+    const bool is_c1 = result.ends_with('\xc2') && byte >= 0x80 && byte < 0xa0;  // U+0080 to U+009F
+    if (is_c1) result.pop_back();
+    if (is_c1 || byte < 0x20 || byte == 0x7f) {
+      result += {'\\', 'x', digits[byte / 16], digits[byte % 16]};
+    } else {
+      result += c;
+    }
+  }
+  return result;
+}
+
+void print_table(const std::vector<std::vector<std::string>>& rows) {
+  std::vector<std::string> lines(rows.size());
+  for (std::size_t column = 0; column < rows.at(0).size(); ++column) {
+    const auto is_empty = [&](const auto& row) { return row.at(column).empty(); };
+    if (std::all_of(rows.begin() + 1, rows.end(), is_empty)) continue;
+    const auto width = code_points(std::ranges::max(lines, {}, code_points));
+    for (std::size_t i = 0; i < rows.size(); ++i) {
+      if (width > 0) lines[i].append(width + 2 - code_points(lines[i]), ' ');
+      lines[i] += is_empty(rows[i]) ? "-" : printable(rows[i][column]);
+    }
+  }
+  for (const auto& line : lines)
+    std::cout << line << '\n';
+}
+
+int print(const invocation& call, const json& answer, const std::string& sentence) {
+  std::cout << (call.as_json ? answer.dump() : printable(sentence)) << std::endl;
+  return 0;
+}
+
+std::string joined(const json& names) {
+  std::string text;
+  for (const auto& name : names)
+    text += (text.empty() ? "" : ", ") + name.get<std::string>();
+  return text;
+}
+
+}  // namespace cli

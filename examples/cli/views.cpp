@@ -1,0 +1,84 @@
+// The commands that only read: members, owner and watch.
+#include <ctime>
+#include <iomanip>
+#include <iostream>
+#include <sstream>
+
+#include "cli.hpp"
+
+namespace cli {
+namespace {
+
+std::string decimal(double value, int places, std::string_view unit) {
+  std::ostringstream text;
+  text << std::fixed << std::setprecision(places) << value << unit;
+  return text.str();
+}
+
+std::string age_text(double seconds) {
+  if (seconds < 120) return decimal(std::max(0.0, seconds), 0, "s");
+  if (seconds < 7200) return decimal(seconds / 60, 0, "m");
+  return seconds < 172800 ? decimal(seconds / 3600, 0, "h") : decimal(seconds / 86400, 0, "d");
+}
+
+std::string event_text(const json& event) {
+  const auto text = [&](const char* key) { return event.value(key, ""); };
+  const auto time = event.at("time").get<std::time_t>();
+  const auto kind = text("kind");
+  std::ostringstream line;
+  line << std::put_time(std::gmtime(&time), "%FT%TZ  ") << std::left << std::setw(11) << kind;
+  if (kind == "ring") {
+    line << text("fingerprint") << ", " << decimal(100 * event.value("moved", 0.0), 1, "%")
+         << " of the keys moved";
+  } else if (kind == "standing") {
+    line << text("standing");
+  } else {
+    line << text("name") << " at " << text("address");
+    if (event.value("restarted", false)) line << ", restarted";
+    if (kind == "updated") line << ", " << text("phase");
+  }
+  return line.str();
+}
+
+}  // namespace
+
+int run_members(const invocation& call) {
+  const auto view =
+      call.member.get("/members", {{"all", call.switches.contains("--all") ? "1" : "0"}});
+  if (call.as_json) return print(call, view, "");
+  const std::map<std::string, std::vector<double>> shares = call.member.get("/ring").at("shares");
+  std::vector<std::vector<std::string>> rows{
+      {"NAME", "STATE", "PHASE", "KEYS", "ADDRESS", "ZONE", "SERVICE", "SINCE", "RTT", "RING"}};
+  for (const auto& each : view.at("members")) {
+    const auto known = [&](const char* key) { return !each.at(key).is_null(); };
+    const auto text = [&](const char* key) { return known(key) ? each.value(key, "") : ""; };
+    const auto share = shares.find(text("name"));
+    const bool gone = text("state") == "failed" || text("state") == "left";
+    rows.push_back(
+        {text("name"), text("state"), gone ? "" : text("phase"),
+         decimal(share == shares.end() ? 0 : 100 * share->second.at(0), 1, "%"), text("address"),
+         text("zone"), text("service"),
+         known("since") ? age_text(view.value("now", 0.0) - each.value("since", 0.0)) : "",
+         known("rtt") ? decimal(each.value("rtt", 0.0) / 1000, 1, "ms") : "",
+         text("name") == view.value("self", "") ? "self" : text("ring")});
+  }
+  print_table(rows);
+  return 0;
+}
+
+int run_owner(const invocation& call) {
+  if (call.words[0].empty()) throw failure(exit_usage, "an empty key has no owner");
+  const auto answer = call.member.get("/owner", {{"key", call.words[0]}});
+  if (answer.at("owner").is_null())
+    throw failure(exit_try_again, "no member owns keys at the moment", answer);
+  return print(call, answer, answer.at("owner"));
+}
+
+int run_watch(const invocation& call) {
+  call.member.watch([&](const json& event) {
+    print(call, event, event_text(event));
+    if (!std::cout) throw failure(exit_failed, "stdout can't be written");
+  });
+}
+
+}  // namespace cli

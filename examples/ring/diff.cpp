@@ -1,0 +1,46 @@
+// lifering ring diff: how many keys a change of nodes would move, and between which nodes.
+#include <iomanip>
+#include <iostream>
+#include <map>
+
+#include "arguments.hpp"
+#include "nodes.hpp"
+#include "text.hpp"
+
+namespace ring_tool {
+
+int run_diff(arguments args) {
+  auto placement = default_placement();
+  std::optional<node_list> before;
+  std::optional<node_list> after;
+  while (!args.done() && args.next_is_flag()) {
+    const std::string flag = args.flag();
+    if (flag == "--from" || flag == "--to") {
+      (flag == "--from" ? before : after) = split_nodes(args.value());
+    } else if (flag == "--from-file" || flag == "--to-file") {
+      (flag == "--from-file" ? before : after) = read_nodes(args.value());
+    } else if (!take_placement_flag(args, placement)) {
+      unknown_flag(flag, "diff");
+    }
+  }
+  if (!before || !after || !args.done())
+    throw usage_error("diff compares two sets of nodes; use --from a,b --to a,b,c");
+  check(placement);
+
+  const auto ring_of = [&](const node_list& list) {
+    return make_ring(placed(placement, list), list.nodes).snapshot();
+  };
+  const auto name_of = [](const auto* node) { return node ? escape(node->name) : ""; };
+  const auto change = lifering::diff(ring_of(*before), ring_of(*after));
+  std::map<std::string, std::uint64_t> moves;
+  for (const auto& range : change.ranges())
+    moves[name_of(range.old_owner) + '\t' + name_of(range.new_owner)] += range.size();
+  const auto share = [](std::uint64_t size) { return static_cast<double>(size) / 0x1p32; };
+  std::cout << std::fixed << std::setprecision(6);
+  for (const auto& [between, size] : moves)
+    std::cout << share(size) << '\t' << between << '\n';
+  std::cout << share(change.moved()) << "\ttotal\n";
+  return 0;
+}
+
+}  // namespace ring_tool
