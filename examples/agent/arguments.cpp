@@ -2,12 +2,16 @@
 
 #include <algorithm>
 #include <charconv>
+#include <filesystem>
+#include <fstream>
 #include <iterator>
 #include <lifering/cluster.hpp>
 #include <limits>
 #include <memory>
 #include <optional>
 #include <string_view>
+
+#include "service.hpp"
 
 #if defined(LIFERING_COMPAT)
 #include <lifering/compat.hpp>
@@ -21,18 +25,23 @@ constexpr std::string_view usage =
 
 Runs one member of a lifering cluster. Events and answers are JSON objects, one a line, on stdout;
 commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave, then exit, within
-5 s; a second one ends at once, as quit does.
+5 s; a second one ends at once, as quit does. SIGHUP reads the key files again. Under systemd,
+use Type=notify: the agent is ready when it has joined, or has found that it serves alone.
 
   --name N            this member's name; unique in the cluster, kept over restarts
   --bind IP:PORT      where to listen, UDP and TCP (port 7946 if none is given, 0: any free one)
   --cluster ID        the id that all members share
   --join HOST:PORT    a seed to join through; may be repeated
                       HOST, [IPV6]:PORT, an address, or a service: srv:_lifering._udp.DOMAIN
+  --control A         answer the lifering program, curl and browsers there: IP:PORT, or a socket
+                      such as /run/lifering/NAME.sock
+  --control-token-file F
+                      a token that lets other hosts use more than /ready and /metrics
   --advertise A       where others reach us, if not at --bind: IP:PORT or HOST:PORT
   --peers-file F      keep addresses of peers there, to be asked beside the seeds after a restart
   --allow NETWORK     hear only this network, as 10.0.0.0/8; may be repeated
   --name-server IP    ask this name server for names instead of the system's
-  --key-file F        keys to seal with, one a line; readable by its owner alone
+  --key-file F        keys to seal with, one a line; mode 0600, or root's with mode 0440
   --seal MODE         off (default), accept (send sealed, take both) or require
   --profile P         lan (default), wan or local: the protocol's timing
   --weight W          share of the ring: 0, or 0.01 to 1000000 (default 1)
@@ -41,12 +50,13 @@ commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave
   --service ADDRESS   where the application's own traffic goes
   --named-service NAME=ADDRESS
                       a further service address; may be repeated
-  --placement P       slots (default), mixed, classic, or another system's as lifering-ring takes
+  --placement P       slots (default), mixed, classic, or another system's as lifering ring takes
                       them: nginx, haproxy:key=addr-port, kafka:partitions=12, ...
   --vnodes N          classic, mixed: points of a node of weight 1 (default 150)
   --label L           classic, mixed: what is hashed for a point (default {node}#{i})
   --segments K        slots: 2^K segments (default 18)
   --log LEVEL         debug, info (default), warning, error or off
+  --log-format F      text (default) or json
   --not-ready         own no keys until the command ready
   --no-serve-alone    own no keys until another member is joined, unless we are the only seed
   --tolerated-outage MS
@@ -54,10 +64,16 @@ commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave
   --quit-on-eof       quit when stdin ends
   --help, --version
 
-Values follow as the next word or after a `=`. Exit code: 0 after leave, quit or a signal, 2 for
-wrong use, 1 when another process has our name.
+Values follow as the next word or after a `=`.
 
-Commands, of which each is answered by one line, in order:
+Exit codes:
+  0   after leave, quit or a signal
+  2   wrong options: don't restart
+  75  a port or socket is in use, or a key or token file is missing or empty: try again
+  76  another process has our name: stop that one first
+  1   anything else
+
+Commands, of which each is answered by one line, in order. After `@ID COMMAND`, it has "id":"ID".
   members             the present members
   owner KEY           who owns the key, which is the rest of the line
   owners KEY N        the first N of the key's preference order
@@ -165,9 +181,42 @@ problem_text apply_profile(std::string_view text, lifering::options& to) {
   return std::nullopt;
 }
 
-problem_text read_key_file(std::string_view path, lifering::keyring& to) {
-  if (auto found = to.add_file(std::string(path))) return found->text;
+/// Notes a file that is missing or empty. That is no wrong use: it may be there at the next start.
+bool note_if_missing(std::string_view path, arguments& to) {
+  std::error_code error;
+  const auto size = std::filesystem::file_size(path, error);
+  if (path.empty() || (size != 0 && error != std::errc::no_such_file_or_directory)) return false;
+  to.missing_secret = path;
+  return true;
+}
+
+problem_text read_key_file(std::string_view path, arguments& to) {
+  if (note_if_missing(path, to)) return std::nullopt;
+  if (auto found = to.options.keys->add_file(std::string(path))) return found->text;
   return std::nullopt;
+}
+
+problem_text read_token_file(std::string_view path, arguments& to) {
+  if (note_if_missing(path, to)) return std::nullopt;
+  std::ifstream file{std::string(path)};
+  file.width(4096);  // The library refuses a token that is too long.
+  if (char more = 0; file >> to.options.control_token && !(file >> more)) return std::nullopt;
+  return "--control-token-file takes a readable file with one word, not " + in_quotes(path);
+}
+
+problem_text read_control([[maybe_unused]] std::string_view text, [[maybe_unused]] arguments& to) {
+#if defined(LIFERING_CONTROL)
+  to.options.control = std::string(text);
+  return std::nullopt;
+#else
+  return "--control needs lifering::control, without which this program was built";
+#endif
+}
+
+problem_text read_log_format(std::string_view text, arguments& to) {
+  to.logs_json = text == "json";
+  if (to.logs_json || text == "text") return std::nullopt;
+  return "--log-format takes text or json, not " + in_quotes(text);
 }
 
 problem_text read_seal_mode(std::string_view text, std::optional<lifering::seal_mode>& to) {
@@ -218,8 +267,10 @@ constexpr flag flags[] = {
      }},
     {"--name-server", [](std::string_view value,
                          arguments& to) { return read_text(to.options.name_server, value); }},
-    {"--key-file",
-     [](std::string_view value, arguments& to) { return read_key_file(value, *to.options.keys); }},
+    {"--key-file", read_key_file},
+    {"--control", read_control},
+    {"--control-token-file", read_token_file},
+    {"--log-format", read_log_format},
     {"--seal",
      [](std::string_view value, arguments& to) { return read_seal_mode(value, to.seal); }},
     {"--join", [](std::string_view value, arguments& to) { return read_seed(value, to.seeds); }},
@@ -354,7 +405,7 @@ std::variant<arguments, help_text, usage_error> read_arguments(std::span<const c
     if (!wrong) wrong = apply(given, result);
   }
   if (!wrong) wrong = check_required(all);
-  if (!wrong && result.seal) {
+  if (!wrong && result.seal && result.missing_secret.empty()) {
     // After all key files, whichever came first.
     if (const auto found = result.options.keys->set_mode(*result.seal)) {
       wrong = "--seal " + std::string(to_string(*result.seal)) + ": " + found->text;
@@ -364,5 +415,6 @@ std::variant<arguments, help_text, usage_error> read_arguments(std::span<const c
     if (const auto found = result.options.validate()) wrong = found->text;
   }
   if (wrong) return usage_error{*wrong};
+  if (result.logs_json) result.options.log = json_log(result.options.name);
   return result;
 }

@@ -14,6 +14,8 @@ struct arguments {
   lifering::options options;
   std::vector<std::string> seeds;
   bool quit_on_eof = false;
+  bool logs_json = false;
+  std::string missing_secret;  ///< A key or token file that the platform hasn't delivered yet.
   std::optional<lifering::seal_mode> seal;  ///< The value of --seal, already set in the keyring.
 };
 

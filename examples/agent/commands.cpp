@@ -109,7 +109,7 @@ std::string stats_line(const lifering::cluster& cluster) {
   for (const auto& row : cluster.stats()) {
     std::string name(row.name);
     if (!row.reason.empty()) name += '_' + std::string(row.reason);
-    all.number(name, row.value);
+    name == "ring_fingerprint" ? all.text(name, hex(row.value)) : all.number(name, row.value);
   }
   return json_object().raw("stats", all.str()).line();
 }
@@ -210,7 +210,10 @@ next_step run_command(lifering::cluster& cluster, lifering::keyring& keys, std::
     return next_step::go_on;
   }
   if (command == "leave") return next_step::leave;
-  if (command == "quit") return next_step::quit;
+  if (command == "quit") {
+    answers += "{\"quit\":true}\n";
+    return next_step::quit;
+  }
   auto said = answer_about_keys(keys, command, rest);
   if (!said) said = answer_to(cluster, command, rest);
   const std::string what = line.empty() ? "an empty line" : shown(command);

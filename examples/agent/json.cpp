@@ -120,6 +120,11 @@ std::string json_fraction(double value) {
   return {buffer.data(), end};
 }
 
+std::string with_id(std::string_view id, std::string answer) {
+  if (!id.empty()) answer.insert(1, "\"id\":" + json_string(id) + ',');
+  return answer;
+}
+
 std::string hex(std::uint64_t value) {
   std::array<char, 17> buffer{};
   std::snprintf(buffer.data(), buffer.size(), "%016llx", static_cast<unsigned long long>(value));

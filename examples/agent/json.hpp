@@ -47,3 +47,6 @@ std::string to_json(const lifering::member& member);
 /// One line, including the newline.
 std::string to_json(const lifering::event& event);
 std::string to_json(const lifering::message& message);
+
+/// Puts the id of a command, unless it is empty, at the front of the object that answers it.
+std::string with_id(std::string_view id, std::string answer);

@@ -4,10 +4,9 @@
 #include <unistd.h>
 
 #include <array>
-#include <cerrno>
+#include <atomic>
 #include <chrono>
 #include <csignal>
-#include <cstdio>
 #include <latch>
 #include <lifering/cluster.hpp>
 #include <lifering/keyring.hpp>
@@ -16,42 +15,52 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <thread>
 #include <utility>
 #include <variant>
 #include <vector>
 
 #include "arguments.hpp"
-#include "commands.hpp"
+#include "console.hpp"
 #include "json.hpp"
 #include "keys.hpp"
 #include "output.hpp"
 #include "placement_warnings.hpp"
+#include "service.hpp"
 
 namespace {
 
-constexpr int exit_ok = 0;
-constexpr int exit_name_taken = 1;
-constexpr int exit_failed = 1;
-constexpr int exit_usage = 2;
+using lifering::log_level;
+using namespace std::chrono_literals;
 
-/// Container runtimes usually wait ten seconds between SIGTERM and SIGKILL.
-constexpr std::chrono::seconds leave_timeout{5};
+/// The process ends within 5 s; container runtimes usually wait 10 s between SIGTERM and SIGKILL.
+constexpr auto leave_timeout = 4500ms;
+
+/// How often the main loop looks whether the member has left by a request to its control address.
+constexpr auto left_poll_interval = 250ms;
+
+enum class wakeup : char { none, terminate, reload, leave, quit };
 
 /// Wakes the main loop from signal handlers and other threads: a pipe to itself.
 std::array<int, 2> wake_pipe{-1, -1};
 
-void wake(char why) {
-  // A full pipe wakes as well as one byte more would.
+void wake(wakeup why) {
   [[maybe_unused]] const auto written = ::write(wake_pipe[1], &why, 1);
 }
 
-constexpr char wake_signal = 's';
-constexpr char wake_name_taken = 'x';
+/// A negative timeout is none.
+wakeup await_wakeup(std::chrono::milliseconds timeout) {
+  pollfd readable{wake_pipe[0], POLLIN, 0};
+  auto why = wakeup::none;
+  if (poll(&readable, 1, static_cast<int>(timeout.count())) <= 0) return why;
+  return ::read(wake_pipe[0], &why, 1) == 1 ? why : wakeup::none;
+}
 
 extern "C" void on_signal(int signal) {
+  if (signal == SIGHUP) return wake(wakeup::reload);
   std::signal(signal, SIG_DFL);  // A second one ends the process at once.
   output::abandon();
-  wake(wake_signal);
+  wake(wakeup::terminate);
 }
 
 bool prepare_process() {
@@ -61,27 +70,20 @@ bool prepare_process() {
     const int mode = standard == STDERR_FILENO ? O_WRONLY : O_RDONLY;
     if (fcntl(standard, F_GETFD) < 0 && open("/dev/null", mode) < 0) return false;
   }
-  if (pipe(wake_pipe.data()) != 0) return false;
+  if (pipe2(wake_pipe.data(), O_NONBLOCK) != 0) return false;
   std::signal(SIGPIPE, SIG_IGN);
   std::signal(SIGTERM, on_signal);
   std::signal(SIGINT, on_signal);
+  std::signal(SIGHUP, on_signal);
   return true;
 }
 
-/// Prints one line on stderr, with control bytes escaped, and returns the exit code for wrong use.
-int print_error(std::string_view sentence) {
-  std::string line;
-  for (const char c : sentence) {
-    std::array<char, 8> escape{};
-    const auto byte = static_cast<unsigned char>(c);
-    std::snprintf(escape.data(), escape.size(), "\\x%02x", byte);
-    line += byte < 0x20 || byte == 0x7f ? std::string(escape.data()) : std::string(1, c);
-  }
-  std::fprintf(stderr, "lifering-agent: %s\n", line.c_str());
-  return exit_usage;
+int fail(int exit_code, std::string_view sentence) {
+  log_as_text(log_level::error, sentence);
+  return exit_code;
 }
 
-/// One member, driven through stdin and stdout.
+/// One member, driven through stdin, signals and its control address.
 class agent {
  public:
   explicit agent(const arguments& given)
@@ -91,12 +93,13 @@ class agent {
         quit_on_eof_(given.quit_on_eof),
         keys_(given.options.keys),
         warns_(given.options.level <= lifering::log_level::warning),
+        log_(given.options.log ? given.options.log : log_as_text),
         placement_warnings_(given.options.placement),
         cluster_(given.options) {
     if (warns_ && !given.seal && !keys_->ids().empty()) {
-      print_error(
-          "warning: there is a key, and nothing is sealed with it; --seal accept does that, "
-          "and --seal off says that it is meant so");
+      log_(log_level::warning,
+           "there is a key, and nothing is sealed with it; --seal accept does that, "
+           "and --seal off says that it is meant so");
     }
   }
 
@@ -108,43 +111,43 @@ class agent {
   void print_placement_warnings();
   void print_ready();
   void join();
-  int read_commands();
-  /// Reads the available input and runs its complete lines. Returns an exit code if it is time to
-  /// exit.
-  std::optional<int> read_input();
-  std::optional<int> run_lines();
-  std::optional<int> end_of_input();
-  int leave();
+  void serve(console& input);
+  void reload_keys();
+  void leave(std::string_view id);
 
   const std::vector<std::string> seeds_;
   const bool joins_;
   const bool quit_on_eof_;
   const std::shared_ptr<lifering::keyring> keys_;
   const bool warns_;
+  const lifering::log_sink log_;
   placement_warnings placement_warnings_;  ///< Used by event handlers alone.
   output out_;
+  std::atomic<bool> name_taken_ = false;
   std::latch ready_{1};  ///< No event is printed before the line that says `ready`.
-  std::string input_;
-  bool input_open_ = true;
-  bool skipping_ = false;  ///< In a line that is too long to be kept.
   lifering::cluster cluster_;
 };
 
 void agent::on_event(const lifering::event& event) {
+  if (const auto* now = std::get_if<lifering::standing_event>(&event)) {
+    const std::string ready = now->standing == lifering::standing::joined ? "READY=1\n" : "";
+    notify_service_manager(ready + "STATUS=" + std::string(to_string(now->standing)));
+  }
   ready_.wait();
   out_.write(to_json(event));
   if (warns_ && std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
   const auto* change = std::get_if<lifering::member_event>(&event);
   if (change == nullptr || change->kind != lifering::event_kind::superseded) return;
-  print_error("the member at " + change->subject.address.to_string() + " already has the name " +
-              json_string(change->subject.name) +
-              "; stop that process first, or choose another --name");
-  wake(wake_name_taken);
+  log_(log_level::error, "the member at " + change->subject.address.to_string() +
+                             " already has the name " + json_string(change->subject.name) +
+                             "; stop that process first, or choose another --name");
+  name_taken_ = true;
+  wake(wakeup::quit);
 }
 
 void agent::print_placement_warnings() {
   for (const auto& sentence : placement_warnings_.new_for(cluster_.ring()))
-    print_error("warning: " + sentence);
+    log_(log_level::warning, sentence);
 }
 
 void agent::on_message(const lifering::message& message) {
@@ -166,9 +169,14 @@ void agent::print_ready() {
 }
 
 void agent::join() {
-  if (!joins_) return;
+  if (!joins_) return notify_service_manager("READY=1");
   // The library logs why a join failed, and keeps trying.
-  cluster_.async_join(seeds_, [](std::error_code, std::size_t) {});
+  cluster_.async_join(
+      seeds_, [alone = cluster_.settings().serve_alone](std::error_code error, std::size_t) {
+        // The first member of a cluster finds nobody to join, and must start all the same.
+        if (!error || (alone && error == lifering::errc::no_seed_answered))
+          notify_service_manager("READY=1");
+      });
 }
 
 int agent::run() {
@@ -176,109 +184,70 @@ int agent::run() {
   cluster_.on_message([this](const lifering::message& message) { on_message(message); });
   if (const auto wrong = cluster_.try_start(seeds_.empty() ? "" : seeds_.front())) {
     ready_.count_down();
-    return print_error(wrong->text);
+    log_(log_level::error, wrong->text);
+    return wrong->code == lifering::errc::address_in_use ? exit_try_again : exit_usage;
   }
   print_ready();
   join();
-  const int result = read_commands();
-  cluster_.stop();
-  return result;
+  console input(cluster_, out_, quit_on_eof_, [](next_step step) {
+    wake(step == next_step::leave ? wakeup::leave : wakeup::quit);
+  });
+  serve(input);
+  cluster_.stop();  // Delivers the last events.
+  return name_taken_ ? exit_name_taken : exit_ok;
 }
 
-int agent::read_commands() {
+void agent::serve(console& input) {
+  const bool has_control = !cluster_.settings().control.text().empty();
   for (;;) {
-    std::array<pollfd, 2> waits{{{wake_pipe[0], POLLIN, 0}, {STDIN_FILENO, POLLIN, 0}}};
-    if (poll(waits.data(), input_open_ ? 2 : 1, -1) < 0 && errno != EINTR) {
-      return print_error("can't wait for input");
-    }
-    if (waits[0].revents != 0) {
-      char why = 0;
-      if (::read(wake_pipe[0], &why, 1) == 1) {
-        return why == wake_signal ? leave() : exit_name_taken;
-      }
-    }
-    if (waits[1].revents != 0) {
-      if (const auto result = read_input()) return *result;
+    switch (await_wakeup(has_control ? left_poll_interval : -1ms)) {
+      case wakeup::reload:
+        reload_keys();
+        break;
+      case wakeup::none:
+        if (cluster_.self().present() || !cluster_.running()) break;
+        [[fallthrough]];
+      case wakeup::terminate:
+        input.close();
+        return leave({});
+      case wakeup::leave:
+        return leave(input.last_id());
+      case wakeup::quit:
+        return;
     }
   }
 }
 
-constexpr std::size_t line_max = std::size_t{1} << 20;
-
-/// Answers are buffered up to this many bytes, to save system calls.
-constexpr std::size_t answers_max = std::size_t{1} << 16;
-
-std::optional<int> agent::read_input() {
-  std::array<char, 65536> buffer;
-  input_.reserve(line_max + buffer.size());  // So that growing leaves no copy of a key behind.
-  const auto length = ::read(STDIN_FILENO, buffer.data(), buffer.size());
-  if (length < 0 && (errno == EINTR || errno == EAGAIN)) return std::nullopt;
-  if (length <= 0) return end_of_input();
-  const auto arrived = std::span(buffer).first(static_cast<std::size_t>(length));
-  input_.append(arrived.data(), arrived.size());
-  lifering::wipe(arrived);  // There may be a key in it.
-  return run_lines();
+void agent::reload_keys() {
+  if (const auto wrong = keys_->reload())
+    return log_(log_level::warning, "the keys stay as they were: " + wrong->text);
+  log_(log_level::info, "read the keys again: " + json_array(keys_->ids(), json_string));
 }
 
-std::optional<int> agent::run_lines() {
-  std::string answers;
-  std::size_t begin = 0;
-  auto step = next_step::go_on;
-  for (auto end = input_.find('\n'); end != std::string::npos && step == next_step::go_on;
-       end = input_.find('\n', begin)) {
-    if (!std::exchange(skipping_, false)) {
-      step = run_command(cluster_, *keys_, std::string_view(input_).substr(begin, end - begin),
-                         answers);
-    }
-    begin = end + 1;
-    if (answers.size() > answers_max) {
-      out_.write(answers);
-      answers.clear();
-    }
-  }
-  lifering::wipe(std::span(input_).first(begin));
-  input_.erase(0, begin);
-  if (input_.size() > line_max) {
-    if (!skipping_) answers += json_object().text("error", "the line is too long").line();
-    skipping_ = true;
-    lifering::wipe(input_);
-    input_.clear();
-  }
-  out_.write(answers);
-  if (step == next_step::leave) return leave();
-  if (step == next_step::quit) {
-    out_.write("{\"quit\":true}\n");
-    return exit_ok;
-  }
-  return std::nullopt;
-}
-
-std::optional<int> agent::end_of_input() {
-  input_open_ = false;
-  if (!input_.empty()) {  // A last line without an end.
-    input_ += '\n';
-    if (const auto result = run_lines()) return result;
-  }
-  return quit_on_eof_ ? std::optional(exit_ok) : std::nullopt;
-}
-
-int agent::leave() {
+void agent::leave(std::string_view id) {
+  notify_service_manager("STOPPING=1");
   std::error_code error;
   lifering::cluster::member_names lagging;
-  const auto acknowledged = cluster_.leave(error, leave_timeout, lagging);
+  auto acknowledged = cluster_.leave(error, leave_timeout, lagging);
+  // A leave that came through the control address may be under way. Let it finish.
+  const auto deadline = std::chrono::steady_clock::now() + leave_timeout;
+  while (error == lifering::errc::busy && std::chrono::steady_clock::now() < deadline) {
+    std::this_thread::sleep_for(20ms);
+    acknowledged = cluster_.leave(error, 20ms, lagging);
+  }
+  const bool left = !cluster_.self().present();
+  if (left && error == lifering::errc::stopped) error.clear();
   json_object line;
-  const bool left = !error || error == lifering::errc::timed_out;
   line.raw("left", left ? "true" : "false").number("acknowledged", acknowledged);
   if (!lagging.empty()) line.raw("lagging", json_array(lagging, json_string));
   if (error) line.text("error", error.message());
-  out_.write(line.line());
-  return exit_ok;
+  out_.write(with_id(id, line.line()));
 }
 
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (!prepare_process()) return print_error("can't make a pipe");
+  if (!prepare_process()) return fail(exit_failed, "can't make a pipe");
   const auto words = std::span<const char* const>(argv, static_cast<std::size_t>(argc));
   const bool is_keygen = words.size() > 1 && std::string_view(words[1]) == "keygen";
   if (is_keygen && words.size() == 2) {
@@ -286,16 +255,24 @@ int main(int argc, char** argv) {
     return generate_key_to(out) ? exit_ok : exit_failed;
   }
   if (is_keygen && std::string_view(words[2]) != "--help")
-    return print_error("keygen takes no option");
+    return fail(exit_usage, "keygen takes no option");
   const auto given = read_arguments(words.subspan(is_keygen ? 2 : words.empty() ? 0 : 1));
-  if (const auto* wrong = std::get_if<usage_error>(&given)) return print_error(wrong->sentence);
+  if (const auto* wrong = std::get_if<usage_error>(&given))
+    return fail(exit_usage, wrong->sentence);
   if (const auto* text = std::get_if<help_text>(&given)) {
     output().write(text->text);
     return exit_ok;
   }
+  const auto& settings = std::get<arguments>(given);
+  if (!settings.missing_secret.empty()) {
+    (settings.options.log ? settings.options.log : log_as_text)(
+        log_level::error, "the file " + json_string(settings.missing_secret) +
+                              " is missing or empty; try again when it is there");
+    return exit_try_again;
+  }
   try {
-    return agent(std::get<arguments>(given)).run();
+    return agent(settings).run();
   } catch (const std::exception& error) {
-    return print_error(error.what());
+    return fail(exit_failed, error.what());
   }
 }

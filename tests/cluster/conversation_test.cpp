@@ -117,10 +117,10 @@ TEST_CASE("a wrong command line is one sentence that names the value, and exit c
   }
 }
 
-TEST_CASE("a port in use is one sentence that names it, and exit code 2", "[conversation]") {
+TEST_CASE("a port in use is one sentence that names it, and exit code 75", "[conversation]") {
   agent holder("holder");
   const auto result = run(with({"--bind", holder.address()}));
-  CHECK(result.code == 2);
+  CHECK(result.code == 75);
   CHECK(result.out.empty());
   CHECK(result.err.find(holder.address()) != std::string::npos);
   CHECK(result.err.find('\n') == result.err.size() - 1);

@@ -36,7 +36,7 @@ TEST_CASE("a member that is replaced while it sleeps finds that out when it wake
   await_agreement(all, 3);
   check_stories(all, "n2", {"joined", "failed", "joined"});
   sleeper->own().signal(SIGCONT);
-  CHECK(sleeper->exit_code() == 1);
+  CHECK(sleeper->exit_code() == 76);
   CHECK(sleeper->count_events("superseded", "n2") == 1);
   let_pass(std::chrono::seconds(2));  // What its waking does to others would show by now.
   await_agreement(all, 3);

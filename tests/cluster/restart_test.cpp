@@ -287,7 +287,7 @@ TEST_CASE("of two agents with one name the first stays, and the second exits wit
   auto all = form_cluster(3, more);
   for (int restart = 0; restart < 3; ++restart) {
     const auto second = make("n2", {all[0]->address()}, any_port(), more);
-    CHECK(second->exit_code() == 1);
+    CHECK(second->exit_code() == 76);
     CHECK(second->own().errors().find("already has the name \"n2\"") != std::string::npos);
   }
   await_agreement(all, 3);
@@ -322,7 +322,7 @@ TEST_CASE(
   for (auto& each : silent) {
     each->own().signal(SIGCONT);
     each->wait_for_event("superseded", each->name());
-    CHECK(each->exit_code() == 1);
+    CHECK(each->exit_code() == 76);
   }
   await_agreement(all, 6);
 }

@@ -1,0 +1,99 @@
+#include "console.hpp"
+
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include <array>
+#include <cerrno>
+#include <span>
+#include <utility>
+
+#include "json.hpp"
+
+namespace {
+
+constexpr std::size_t line_max = std::size_t{1} << 20;
+
+/// Answers are buffered up to this many bytes, to save system calls.
+constexpr std::size_t answers_max = std::size_t{1} << 16;
+
+/// Removes a leading `@ID ` from the line, and returns the ID.
+std::string_view take_id(std::string_view& line) {
+  if (!line.starts_with('@')) return {};
+  const auto word = line.substr(0, line.find(' '));
+  line.remove_prefix(word.size());
+  return word.substr(1);
+}
+
+}  // namespace
+
+console::console(lifering::cluster& cluster, output& out, bool quit_on_eof,
+                 std::function<void(next_step)> on_end)
+    : cluster_(cluster), out_(out), quit_on_eof_(quit_on_eof), wakeup_(eventfd(0, EFD_CLOEXEC)) {
+  if (wakeup_ < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
+  thread_ = std::thread([this, on_end = std::move(on_end)] {
+    while (!closed_) {
+      if (const auto step = read_input(); step != next_step::go_on) return on_end(step);
+    }
+  });
+}
+
+console::~console() {
+  close();
+  output::abandon();
+  thread_.join();
+  ::close(wakeup_);
+}
+
+void console::close() noexcept {
+  closed_ = true;
+  eventfd_write(wakeup_, 1);
+}
+
+next_step console::read_input() {
+  std::array<pollfd, 2> waits{{{STDIN_FILENO, POLLIN, 0}, {wakeup_, POLLIN, 0}}};
+  if (poll(waits.data(), waits.size(), -1) < 0 || closed_) return next_step::go_on;
+  std::array<char, 65536> buffer;
+  input_.reserve(line_max + buffer.size());  // So that growing leaves no copy of a key behind.
+  const auto length = ::read(STDIN_FILENO, buffer.data(), buffer.size());
+  if (length < 0 && (errno == EINTR || errno == EAGAIN)) return next_step::go_on;
+  if (length <= 0) {
+    if (!input_.empty()) input_ += '\n';  // A last line without an end.
+    const auto step = run_lines();
+    closed_ = true;
+    return step == next_step::go_on && quit_on_eof_ ? next_step::quit : step;
+  }
+  const auto arrived = std::span(buffer).first(static_cast<std::size_t>(length));
+  input_.append(arrived.data(), arrived.size());
+  lifering::wipe(arrived);  // There may be a key in it.
+  return run_lines();
+}
+
+next_step console::run_lines() {
+  std::string answers;
+  std::size_t begin = 0;
+  auto step = next_step::go_on;
+  while (step == next_step::go_on && !closed_) {
+    const auto end = input_.find('\n', begin);
+    if (end == input_.npos) break;
+    auto line = std::string_view(input_).substr(begin, end - begin);
+    begin = end + 1;
+    if (std::exchange(skipping_, false)) continue;
+    id_ = take_id(line);
+    std::string answer;
+    step = run_command(cluster_, *cluster_.settings().keys, line, answer);
+    if (step != next_step::leave) answers += with_id(id_, std::move(answer));
+    if (answers.size() > answers_max) out_.write(std::exchange(answers, {}));
+  }
+  lifering::wipe(std::span(input_).first(begin));
+  input_.erase(0, begin);
+  if (input_.size() > line_max) {
+    if (!skipping_) answers += json_object().text("error", "the line is too long").line();
+    skipping_ = true;
+    lifering::wipe(input_);
+    input_.clear();
+  }
+  out_.write(answers);
+  return step;
+}
