@@ -1,4 +1,4 @@
-// The cluster: this process as a member, the others it knows, and who owns which key.
+// The cluster: this process as a member, the others it knows, and the owner of each key.
 //
 //     lifering::cluster cluster(options);
 //     cluster.on_event([](const lifering::event& event) { ... });
@@ -10,15 +10,13 @@
 //
 // Guarantees:
 //   - The ring is a function of the (name, weight, zone) of the serving members, so equal views
-//   give
-//     equal owners on every machine. It is replaced atomically, and readers never wait.
+//     give equal owners on every machine. It is replaced atomically, and readers never wait.
 //   - A member that comes or goes moves only the keys that it gains or had. A suspicion moves none,
 //     nor does a restart under the same name before the member has been declared failed.
 //   - A crash is reported as `failed`, leave() as `left`. A member comes back by itself after a
 //     pause, a partition, a start before its seeds, or at its host's new address.
 //   - Of two processes with one name, the first stays while it answers and the second is refused.
-//   If
-//     both were admitted, on two sides of a partition, one is `superseded` when the sides meet.
+//     If both were admitted, on two sides of a partition, one is `superseded` when the sides meet.
 //   - There is no consensus. Rings differ while an update travels, for tenths of a second, and each
 //     side of a partition has its own. A service must tolerate requests for keys that have moved.
 //

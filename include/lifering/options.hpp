@@ -1,7 +1,7 @@
 // Everything that can be set before a cluster object starts: a plain struct with defaults.
 //
-// Most programs set `name`, `cluster`, `bind` and `service`, start from a preset and leave the rest
-// alone:
+// Most programs set `name`, `cluster`, `bind` and `service`, start from a preset and
+// leave the rest alone:
 //
 //     auto options = lifering::options::lan();
 //     options.name = "cache-1";
@@ -98,8 +98,8 @@ struct limit_options {
   std::size_t metadata = 16384;
   std::size_t members = 16384;    ///< Present members, 2 to 1,000,000.
   std::size_t tombstones = 4096;  ///< Failed and left members remembered, 16 to 1,000,000.
-  /// Streams open at once, 4 to 10,000. Others may open three quarters of them, those who aren't at
-  /// a member's address five eighths.
+  /// Streams open at once, 4 to 10,000. Others may open three quarters of them, hosts that aren't
+  /// at a member's address five eighths.
   std::size_t streams = 192;
   /// Streams that one source (an IPv4 address or an IPv6 /64) may have open to us, 1 to 10,000.
   /// Members behind one address share the limit. Keep it well below `streams`, so that one host

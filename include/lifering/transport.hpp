@@ -12,7 +12,7 @@
 // not change them: what is damaged is dropped.
 //
 // Addresses are endpoints: sixteen bytes and a port, which need mean nothing to IP. Each member of
-// a cluster has one of its own, the same for all who send to it. They are what seeds, `advertise`,
+// a cluster has one of its own, the same for all senders. They are what seeds, `advertise`,
 // `allow` and `member::address` speak of; unspecified and multicast ones are nobody's.
 //
 // Threads. The library calls a transport from one thread at a time: from start() for open(), and

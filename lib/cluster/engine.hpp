@@ -78,14 +78,14 @@ class engine : public std::enable_shared_from_this<engine> {
   void begin(std::unique_ptr<operation> done, first_step step);
 
   /// The state of the protocol as other threads see it.
-  struct shared_state {
+  struct published_state {
     swim::record_ptr self;
     roster::list members;  ///< May be ahead of the publisher's list.
     endpoint local_address;
     std::size_t direct_payload_max = 0;
     std::size_t broadcast_payload_max = 0;
   };
-  shared_state state() const;
+  published_state state() const;
 
   std::uint64_t evictions() const noexcept { return evictions_; }
   std::vector<member> tombstones() const;
@@ -183,10 +183,10 @@ class engine : public std::enable_shared_from_this<engine> {
   std::condition_variable lifecycle_changed_;
   lifecycle lifecycle_ = lifecycle::created;
   std::thread::id starting_thread_;
-  shared_state state_;
+  published_state state_;
   measurements measurements_;
   std::vector<swim::view_row> tombstones_;
-  std::vector<swim::peer_status> peers_;
+  std::vector<swim::peer_observation> peers_;
   std::uint64_t peers_ring_version_ = 0;  ///< The ring that `peers_` were compared with.
   base::time_point agreed_since_ = base::never;
 

@@ -155,7 +155,7 @@ void engine::refresh_peers() {
   peers_ring_version_ = announced_ring_version_;
 }
 
-engine::shared_state engine::state() const {
+engine::published_state engine::state() const {
   const std::lock_guard lock(mutex_);
   return state_;
 }

@@ -23,8 +23,8 @@ peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
                                                       : peer_agreement::differs;
 }
 
-std::vector<peer_status> agreement_tracker::peers() const {
-  std::vector<peer_status> all;
+std::vector<peer_observation> agreement_tracker::peers() const {
+  std::vector<peer_observation> all;
   all.reserve(shared_.others());
   for (const row_id id : shared_.table.others()) {
     const row& peer = shared_.table.at(id);

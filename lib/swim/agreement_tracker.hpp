@@ -18,7 +18,7 @@ class agreement_tracker {
   explicit agreement_tracker(shared_state& shared) noexcept : shared_(shared) {}
 
   void set_fingerprint(std::uint64_t fingerprint) noexcept;
-  std::vector<peer_status> peers() const;
+  std::vector<peer_observation> peers() const;
 
   /// Allows idle rounds again, after a change of the view that may leave the ring as it is.
   void recheck() noexcept;
@@ -53,8 +53,8 @@ class agreement_tracker {
   base::time_point waiting_since_{};
   base::time_point last_round_{};
   std::uint64_t sequence_ = 0;  ///< Shared by the pings of the last round.
-  std::size_t pings_left_ =
-      0;  ///< For rounds without a waiter; bounded, as a peer may never answer.
+  /// For rounds without a waiter; bounded, as a peer may never answer.
+  std::size_t pings_left_ = 0;
 
   /// Idle rounds cost a ping per pair of members and change, so larger clusters go without them.
   static constexpr std::size_t idle_peers_max = 256;

@@ -99,7 +99,7 @@ class protocol {
   std::span<const seed_report> seed_reports() const noexcept;
 
   /// The other present members, in no particular order. O(members).
-  std::vector<peer_status> peers() const;
+  std::vector<peer_observation> peers() const;
 
   /// Lifeguard's score: 0 is healthy.
   unsigned local_health() const noexcept;

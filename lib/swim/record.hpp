@@ -18,8 +18,8 @@ namespace lifering::swim {
 inline constexpr std::size_t name_max = 255;
 inline constexpr std::size_t zone_max = 64;
 inline constexpr std::size_t service_max = 255;  ///< Also each name and address in `services`.
-inline constexpr std::size_t services_max =
-    512;  ///< All names and addresses, plus 2 for each pair.
+/// All names and addresses, plus 2 for each pair.
+inline constexpr std::size_t services_max = 512;
 inline constexpr std::size_t metadata_max = 16384;
 inline constexpr std::size_t unknown_fields_max = 1024;
 static_assert(services_max < unknown_fields_max, "older members relay it as an unknown field");

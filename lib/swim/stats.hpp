@@ -100,7 +100,7 @@ enum class peer_agreement : std::uint8_t {
 };
 
 /// What the packets of another present member have told us.
-struct peer_status {
+struct peer_observation {
   record_ptr record;
   std::optional<base::time_point> heard;     ///< When its last packet arrived.
   std::optional<base::duration> round_trip;  ///< The last one measured.

@@ -66,8 +66,8 @@ class soak {
     std::string name;
     std::string address = anywhere;
     std::unique_ptr<agent> living;
-    bool has_slept =
-        false;  ///< This instance was stopped once; a second time it would be held down.
+    /// This instance was stopped once; a second time it would be held down.
+    bool has_slept = false;
   };
 
   /// The first of them live from the beginning to the end.

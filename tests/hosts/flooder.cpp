@@ -13,8 +13,8 @@
 //                 the addresses that it had, and to the others too (needs root)
 //     silent      connections from many addresses on which nothing is said
 //     unfinished  the same with the first half of a frame
-//     half-open   the first packet of a connection from many addresses, and never the third (needs
-//                 root)
+//     half-open   the first packet of a connection from many addresses, and never the third
+//                 (needs root)
 //
 // The end of its input ends it early. Prints a JSON object now and then and at the end: what was
 // sent so far, in what time.

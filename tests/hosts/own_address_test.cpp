@@ -46,8 +46,8 @@ void add_public_network(const network& net) {
 TEST_CASE("a member that is bound to all addresses is followed when its host gets another one",
           "[hosts][moved]") {
   if (!can_make_hosts()) return;
-  const std::size_t count = GENERATE(
-      std::size_t{2}, std::size_t{5});  // With two, no third member can relay the new address.
+  // With two, no third member can relay the new address.
+  const std::size_t count = GENERATE(std::size_t{2}, std::size_t{5});
   network net(count);
   const key_file key;
   const auto all = populate_unbound(net, count > 2 ? key.required() : words{});

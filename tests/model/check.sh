@@ -3,7 +3,7 @@
 #
 #   check.sh MODEL holds|fails [-DNAME ...]
 #
-# Exit code 0 if the claim holds, or fails, as expected; 1 if not; 77 if spin or a C compiler is missing.
+# Exit code 0 if the property holds, or fails, as expected; 1 if not; 77 if spin or a C compiler is missing.
 set -euo pipefail
 
 model=$(readlink -f "$1")
@@ -36,4 +36,4 @@ case $expected in
   holds) grep -q 'errors: 0' pan.txt ;;
   fails) grep -q 'assertion violated' pan.txt ;;
   *) echo "expected '$expected'?"; exit 2 ;;
-esac || { echo "expected that the claim $expected; it did not:"; cat pan.txt; exit 1; }
+esac || { echo "expected that the property $expected; it did not:"; cat pan.txt; exit 1; }

@@ -8,7 +8,7 @@
  *
  * READERS readers take and release a view TAKES times each. One writer publishes PUBLICATIONS new states and frees what
  * no hazard pointer protects. States are numbers; the writer takes the lowest free one, so that a freed number comes back at once, as
- * memory does. The claim is the assertion in `use`: a reader never reads a freed state, nor one that was freed and came
+ * memory does. The property is the assertion in `use`: a reader never reads a freed state, nor one that was freed and came
  * back as another.
  *
  * Each of these takes a part out, and the check must then fail:
@@ -86,22 +86,22 @@ end_buffer:
   od
 }
 
-/* A read of the pinned state: it must be alive and the same life of it as when it was pinned. */
-inline use(state, life) {
+/* A read of the pinned state: it must be alive and of the same generation as when it was pinned. */
+inline use(state, expected) {
   atomic {
     assert(alive[state]);
-    assert(generation[state] == life)
+    assert(generation[state] == expected)
   }
 }
 
 proctype reader(byte r) {
-  byte state, again, life, seen, takes;
+  byte state, again, expected, seen, takes;
   do
   :: takes == TAKES -> break
   :: takes < TAKES ->
      takes++;
-     /* A load, and with it, for the claim only, which life of the state was seen. */
-     atomic { state = current; life = generation[state] }       /* acquire */
+     /* A load, and with it, for the assertion only, which generation of the state was seen. */
+     atomic { state = current; expected = generation[state] }       /* acquire */
      do
      :: true ->
 #ifdef NO_READER_FENCE
@@ -120,19 +120,19 @@ proctype reader(byte r) {
 #ifdef NO_REREAD
         break
 #else
-        life = seen;
+        expected = seen;
         if
         :: again == state -> break
         :: else -> state = again
         fi
 #endif
      od;
-     use(state, life);
+     use(state, expected);
 #ifdef NO_RELEASE
      store_hazard(r, NONE);
-     use(state, life)
+     use(state, expected)
 #else
-     use(state, life);
+     use(state, expected);
      store_hazard(r, NONE)                   /* (3) release */
 #endif
   od
@@ -156,7 +156,7 @@ proctype writer() {
       publishing = true                    /* (1) release, into the buffer */
     }
 
-    /* The heavy fence: the writer's own buffer, and by the kernel's hand that of each reader, at some time during it. */
+    /* The heavy fence: the writer's own buffer, and through membarrier that of each reader, at some time during it. */
 #ifndef NO_WRITER_FENCE
     !publishing;
 #ifndef FULL_FENCE

@@ -8,7 +8,7 @@ endforeach()
 
 add_library(lifering_sim OBJECT
   checkers.cpp
-  chronicle.cpp
+  run_history.cpp
   cluster.cpp
   disagreement.cpp
   expectations.cpp
@@ -40,7 +40,7 @@ target_link_libraries(lifering_sim
   PRIVATE lifering_development)
 set_target_properties(lifering_sim PROPERTIES CXX_EXTENSIONS OFF)
 
-# Its floors are objects, which it names all: it uses what isn't exported.
+# Links the object libraries directly, since it uses symbols that aren't exported.
 add_executable(lifering-sim main.cpp)
 target_link_libraries(lifering-sim PRIVATE
   lifering_sim lifering_base lifering_ring lifering_swim lifering_wire lifering_development)
@@ -59,7 +59,7 @@ lifering_test(sim
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
 # What clusters do: each scenario is one test. Those of a thousand members and more, and those of an hour, are left to
-# whoever measures them; README.md has their numbers.
+# manual runs; README.md has their numbers.
 set(scenarios
   alone
   blocked
@@ -137,7 +137,7 @@ set(scenarios
   weight
   zone-restarts)
 if(LIFERING_SANITIZE)
-  # Of these the numbers count, and what runs in them runs in others too.
+  # These check measurements; other scenarios cover the same code.
   list(REMOVE_ITEM scenarios crash-10-of-1000 flip-flop idle-1000 lossy-senders one-change-1000)
 endif()
 set(long_scenarios
@@ -154,17 +154,17 @@ foreach(scenario IN LISTS scenarios)
 endforeach()
 
 if(NOT LIFERING_SANITIZE)
-  # What one seed in ten showed at most.
+  # Regressions that at most one seed in ten showed.
   lifering_add_test(sim.jerky-waking
     COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/jerky-waking.scenario --seeds 1..40 --jobs 1
     LABELS long)
 
-  # What every seed showed before the local profile allowed for it.
+  # A regression that every seed showed before the local profile allowed for it.
   lifering_add_test(sim.jerky-local
     COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/jerky-local.scenario --seeds 1..20 --jobs 1
     LABELS long)
 
-  # Members that remember lives which count as newer than those that there are.
+  # Members that remember instances with higher epochs than the running ones.
   foreach(scenario few-survivors leave-unheard lone-survivor seeds-move-again zone-restarts)
     lifering_add_test(sim.${scenario}.sweep
       COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/${scenario}.scenario --seeds 2..21 --jobs 1

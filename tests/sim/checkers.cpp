@@ -23,12 +23,12 @@ std::string_view broken_record(const std::optional<evidence>& before,
   if (now->epoch > before->epoch) return {};
   if (now->incarnation < before->incarnation) return "the recorded incarnation fell";
   if (before->state == member_state::left && now->state != member_state::left) {
-    return "a life that left came back";
+    return "an instance that left came back";
   }
   if (*now < *before) {
     return is_present(now->state) && !is_present(before->state)
                ? "a gone member was revived without newer evidence"
-               : "a claim was taken back without newer evidence";
+               : "an update was taken back without newer evidence";
   }
   return {};
 }
@@ -48,7 +48,8 @@ std::string_view broken_self(const std::optional<evidence>& own, bool leaving,
 std::string_view broken_limit(const table_sizes& sizes, const swim::config& limits) noexcept {
   if (sizes.present > limits.limits.members) return "more members than the limit";
   if (sizes.tombstones > limits.limits.tombstones) return "more tombstones than the limit";
-  if (sizes.queued > sizes.present + sizes.tombstones + 1) return "more news queued than subjects";
+  if (sizes.queued > sizes.present + sizes.tombstones + 1)
+    return "more updates queued than subjects";
   if (sizes.suspicions > sizes.present) return "more suspicions than members";
   if (sizes.health > limits.local_health_max) return "local health beyond its scale";
   return {};
@@ -81,7 +82,7 @@ void checkers::on_step(node_id at, const swim::packet* heard) {
   state& mine = nodes_[at];
   check_row(at, at);
   if (heard != nullptr) check_rows_heard(at, *heard);
-  // The others in turn, so that each row is looked at every few steps.
+  // In larger clusters the rows take turns, so each is checked every few steps.
   for (node_id i = 0; i < std::min(rows_at_once, cluster_.size()); ++i) {
     check_row(at, mine.next_row);
     mine.next_row = mine.next_row % cluster_.size() + 1;
@@ -148,7 +149,7 @@ void checkers::check_sizes(node_id at) {
 }
 
 void checkers::check_view(node_id at) {
-  // A member that says goodbye counts itself out before it is gone.
+  // A leaving member lists itself as left before its process ends.
   if (cluster_.at(at).stopping()) return;
   const views::sums told{told_.content(at), told_.share(at), told_.present(at)};
   const auto wrong = broken_view(told, told_.sums_of(at));

@@ -20,12 +20,12 @@ namespace lifering::sim {
 
 // The rules. Each returns what is wrong, or nothing.
 
-/// What one member has on record of another never goes back: newer lives, then incarnations, then
-/// alive < suspect < failed, and leaving is final. A present member isn't forgotten.
+/// A member's row about a peer never regresses. The order is epoch, then incarnation, then alive <
+/// suspect < failed; a leave is final. A present member isn't forgotten.
 std::string_view broken_record(const std::optional<swim::evidence>& before,
                                const std::optional<swim::evidence>& now) noexcept;
 
-/// A member that runs lists itself as alive, or as left while it says goodbye.
+/// A running member lists itself as alive, or as left while it is leaving.
 std::string_view broken_self(const std::optional<swim::evidence>& own, bool leaving,
                              bool held_down = false) noexcept;
 
@@ -39,7 +39,7 @@ struct table_sizes {
 };
 std::string_view broken_limit(const table_sizes& sizes, const swim::config& limits) noexcept;
 
-/// The view that events told equals the view that the machine holds, and so does the ring.
+/// The view and the ring derived from events equal those derived from the member table.
 std::string_view broken_view(const views::sums& told, const views::sums& held) noexcept;
 
 class checkers final : public observer {

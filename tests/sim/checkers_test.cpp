@@ -32,7 +32,7 @@ TEST_CASE("a recorded incarnation that falls is found", "[sim][checkers]") {
   CHECK(record_rule({1, 5, failed}, {1, 4, failed}) == "the recorded incarnation fell");
   CHECK(record_rule({1, 5, alive}, {1, 5, alive}).empty());
   CHECK(record_rule({1, 5, alive}, {1, 6, alive}).empty());
-  CHECK(record_rule({1, 5, alive}, {2, 1, alive}).empty());  // A new life counts from 1.
+  CHECK(record_rule({1, 5, alive}, {2, 1, alive}).empty());  // A new instance counts from 1.
 }
 
 TEST_CASE("a recorded epoch that falls is found", "[sim][checkers]") {
@@ -49,7 +49,7 @@ TEST_CASE("a revival without newer evidence is found", "[sim][checkers]") {
   CHECK(record_rule({1, 5, suspect}, {1, 6, alive}).empty());
 }
 
-TEST_CASE("a life that left stays left", "[sim][checkers]") {
+TEST_CASE("an instance that left stays left", "[sim][checkers]") {
   CHECK_FALSE(record_rule({1, 5, left}, {1, 6, alive}).empty());
   CHECK_FALSE(record_rule({1, 5, left}, {1, 6, failed}).empty());
   CHECK(record_rule({1, 5, left}, {2, 1, alive}).empty());
@@ -117,7 +117,7 @@ TEST_CASE("events of a member that don't alternate are found", "[sim][checkers]"
   CHECK_FALSE(misplaced_event(k::left, left, left).empty());
 }
 
-TEST_CASE("a member that stops for a newer life is found, as a scenario has one a name",
+TEST_CASE("a superseded member is a violation, as scenarios run one instance per name",
           "[sim][checkers]") {
   CHECK_FALSE(misplaced_event(event_kind::superseded, alive, alive).empty());
   CHECK(misplaced_event(event_kind::isolated, alive, alive).empty());

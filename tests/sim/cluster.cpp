@@ -37,7 +37,8 @@ cluster::cluster(const cluster_options& options)
       streams(world, hosts, network, *this, options.profile.machine.timing.stream_timeout),
       pool([this](const swim::record& first, const swim::record&) {
         broken.add(node_of(first.name()), "two different records of incarnation " +
-                                              std::to_string(first.incarnation) + " of one life");
+                                              std::to_string(first.incarnation) +
+                                              " of one instance");
       }),
       options_(options),
       random_(derived(options.seed, for_cluster)),
@@ -66,16 +67,16 @@ void cluster::start_formed() {
   }
   for (node_id which = 1; which <= options_.nodes; ++which) {
     nodes_[which]->machine().adopt_view(world.now(), view);
-    for (observer* who : observers_)
-      who->on_started(which);
+    for (observer* watcher : observers_)
+      watcher->on_started(which);
     nodes_[which]->arm();
   }
 }
 
 void cluster::start(node_id which, bool moved) {
   boot(which, moved, 0);
-  for (observer* who : observers_)
-    who->on_started(which);
+  for (observer* watcher : observers_)
+    watcher->on_started(which);
   node& member = *nodes_[which];
   std::vector<std::string> seeds;
   for (const node_id seed : options_.seeds.members(options_.nodes))
@@ -89,7 +90,7 @@ void cluster::boot(node_id which, bool moved, std::uint64_t epoch) {
   swim::record_fields self = record_of(which);
   self.epoch = epoch;
   nodes_[which]->start(settings_of(which), std::move(self), random_of(which));
-  trace.note(which, began, hosts.life(which));
+  trace.note(which, began, hosts.instance(which));
   if (trace.prints()) trace.line(which, "starts at " + hosts.address(which).to_string());
 }
 
@@ -109,20 +110,20 @@ swim::record_fields cluster::record_of(node_id which) const {
 }
 
 base::rng cluster::random_of(node_id which) const {
-  return derived(options_.seed, for_machines, which, hosts.life(which));
+  return derived(options_.seed, for_machines, which, hosts.instance(which));
 }
 
 void cluster::stop(node_id which, presence left_behind) {
   if (!running(which)) return;
-  for (observer* who : observers_)
-    who->on_stopping(which);
+  for (observer* watcher : observers_)
+    watcher->on_stopping(which);
   nodes_[which]->stop();
   hosts.stop(which, left_behind);
   streams.process_ended(which, left_behind);
   trace.note(which, ended, static_cast<std::uint64_t>(left_behind));
   if (trace.prints()) trace.line(which, left_behind == presence::silent ? "vanishes" : "ends");
-  for (observer* who : observers_)
-    who->on_stopped(which);
+  for (observer* watcher : observers_)
+    watcher->on_stopped(which);
 }
 
 void cluster::leave(node_id which) {
@@ -139,9 +140,9 @@ void cluster::pause(node_id which, duration time) {
   if (!running(which)) return;
   hosts.pause(which);
   if (trace.prints()) trace.line(which, "paused");
-  world.after(time, [this, which, life = hosts.life(which)] {
-    if (life != hosts.life(which)) return;
-    hosts.resume(which, life);
+  world.after(time, [this, which, instance = hosts.instance(which)] {
+    if (instance != hosts.instance(which)) return;
+    hosts.resume(which, instance);
     if (trace.prints()) trace.line(which, "resumed");
     if (!hosts.paused(which)) wake_up(which);
   });
@@ -162,8 +163,8 @@ void cluster::wake_up(node_id which) {
 void cluster::jerk(node_id which, duration awake, duration asleep, duration time) {
   if (!running(which) || time <= duration::zero()) return;
   pause(which, std::min(asleep, time));
-  world.after(awake + asleep, [=, this, life = hosts.life(which)] {
-    if (life == hosts.life(which)) jerk(which, awake, asleep, time - awake - asleep);
+  world.after(awake + asleep, [=, this, instance = hosts.instance(which)] {
+    if (instance == hosts.instance(which)) jerk(which, awake, asleep, time - awake - asleep);
   });
 }
 
@@ -171,9 +172,9 @@ void cluster::block(node_id which, duration time) {
   if (!running(which)) return;
   hosts.block(which);
   if (trace.prints()) trace.line(which, "blocked");
-  world.after(time, [this, which, life = hosts.life(which)] {
-    if (life != hosts.life(which)) return;
-    hosts.unblock(which, life);
+  world.after(time, [this, which, instance = hosts.instance(which)] {
+    if (instance != hosts.instance(which)) return;
+    hosts.unblock(which, instance);
     if (trace.prints()) trace.line(which, "unblocked");
     hosts.drain(which);
   });
@@ -192,8 +193,8 @@ void cluster::readdress(node_id which, bool noticed) {
   hosts.readdress(which);
   if (trace.prints()) trace.line(which, "has " + hosts.address(which).to_string() + " now");
   if (!noticed) return faults.hampered(world.now(), which, true);
-  world.after(address_looked_at, [this, which, life = hosts.life(which)] {
-    if (!running(which) || life != hosts.life(which)) return;
+  world.after(address_looked_at, [this, which, instance = hosts.instance(which)] {
+    if (!running(which) || instance != hosts.instance(which)) return;
     swim::update_command change{};
     change.address = hosts.address(which);
     update(which, std::move(change));
@@ -235,8 +236,8 @@ std::span<const std::uint8_t> cluster::encode(node_id from, const swim::packet& 
 void cluster::send(node_id from, const endpoint& to, const swim::packet& what) {
   const auto bytes = encode(from, what, options_.profile.machine.limits.datagram);
   largest_datagram_ = std::max(largest_datagram_, bytes.size());
-  for (observer* who : observers_)
-    who->on_sent(from, what, bytes.size(), false);
+  for (observer* watcher : observers_)
+    watcher->on_sent(from, what, bytes.size(), false);
   if (!hosts.blocked(from)) return network.send(from, to, bytes);
   hosts.emit(from, [this, from, to, kept = encoded_] { network.send(from, to, kept); });
 }
@@ -246,8 +247,8 @@ void cluster::send_frame(node_id from, swim::stream_id stream, const swim::packe
   const bool is_message = std::holds_alternative<swim::user_message>(what.body);
   const std::size_t limit = is_message ? wire::packet_max : options_.profile.machine.frame_budget;
   const auto bytes = encode(from, what, limit);
-  for (observer* who : observers_)
-    who->on_sent(from, what, bytes.size(), true);
+  for (observer* watcher : observers_)
+    watcher->on_sent(from, what, bytes.size(), true);
   hosts.emit(from,
              [this, from, stream, kept = std::vector<std::uint8_t>(bytes.begin(), bytes.end())] {
                streams.send(from, stream, kept);
@@ -263,9 +264,9 @@ void cluster::close_stream(node_id from, swim::stream_id stream) {
 }
 
 void cluster::resolve(node_id from, const std::string& seed) {
-  const auto life = hosts.life(from);
-  world.after(std::chrono::milliseconds{1}, [this, from, seed, life] {
-    if (!hosts.running(from) || hosts.life(from) != life) return;
+  const auto instance = hosts.instance(from);
+  world.after(std::chrono::milliseconds{1}, [this, from, seed, instance] {
+    if (!hosts.running(from) || hosts.instance(from) != instance) return;
     swim::seed_resolved answer{seed, {}, {}};
     if (const node_id found = node_of(seed); found != 0 && found <= size()) {
       answer.addresses.push_back(hosts.address(found));
@@ -313,8 +314,8 @@ void cluster::event(node_id at, const swim::member_changed& what) {
                        " epoch " + std::to_string(what.subject ? what.subject->epoch : 0) +
                        " incarnation " + std::to_string(what.incarnation));
   }
-  for (observer* who : observers_)
-    who->on_event(at, what);
+  for (observer* watcher : observers_)
+    watcher->on_event(at, what);
 }
 
 void cluster::completed(node_id at, const swim::completed& what) {
@@ -327,20 +328,20 @@ void cluster::completed(node_id at, const swim::completed& what) {
                        std::to_string(what.count) + (what.lookups.empty() ? "" : ", ") +
                        what.lookups + (what.detail.empty() ? "" : ", ") + what.detail);
   }
-  for (observer* who : observers_)
-    who->on_completed(at, what);
+  for (observer* watcher : observers_)
+    watcher->on_completed(at, what);
 }
 
 void cluster::user_message(node_id at, const swim::user_received& what) {
   trace.note(at, said, crc32(what.payload));
   if (trace.prints()) trace.line(at, "hears \"" + what.payload + "\" from " + what.from);
-  for (observer* who : observers_)
-    who->on_user_message(at, what);
+  for (observer* watcher : observers_)
+    watcher->on_user_message(at, what);
 }
 
 void cluster::stepped(node_id at, const swim::packet* heard) {
-  for (observer* who : observers_)
-    who->on_step(at, heard);
+  for (observer* watcher : observers_)
+    watcher->on_step(at, heard);
 }
 
 }  // namespace lifering::sim

@@ -28,7 +28,7 @@ struct cluster_options {
   node_id nodes = 1;
   std::uint64_t seed = 1;
   sim::profile profile{};
-  node_set seeds{1};  ///< Whom everybody joins.
+  node_set seeds{1};  ///< The members that every member joins through.
 };
 
 class cluster final : private stream_user {
@@ -53,16 +53,16 @@ class cluster final : private stream_user {
   const node& at(node_id which) const { return *nodes_[which]; }
   bool running(node_id which) const { return nodes_[which]->running(); }
 
-  /// Watches from now on; must outlive the run.
-  void watch(observer& who) { observers_.push_back(&who); }
+  /// Adds an observer, which must outlive the run.
+  void watch(observer& watcher) { observers_.push_back(&watcher); }
 
   // What scenarios do.
 
   /// Every member starts with a full view; nobody joins.
   void start_formed();
-  /// A process starts and joins the seeds. Again after an end: same name, new life.
+  /// Starts a process, which joins the seeds. A restart is a new instance of the same name.
   void start(node_id which, bool moved = false);
-  /// The process ends without a word. `refusing`: its host lives on; `silent`: it is gone too.
+  /// Kills the process. `refusing`: its host refuses packets; `silent`: the host is gone too.
   void stop(node_id which, presence left_behind);
   void leave(node_id which);
   void pause(node_id which, duration time);
@@ -70,12 +70,12 @@ class cluster final : private stream_user {
   void jerk(node_id which, duration awake, duration asleep, duration time);
   void block(node_id which, duration time);
   void update(node_id which, swim::update_command change);
-  /// Its host gets another address, which it notices at its next look, or never.
+  /// Changes the host's address. The member notices at its next address check, or never.
   void readdress(node_id which, bool noticed);
   void broadcast(node_id which, const std::string& payload);
   void forget(node_id which, node_id subject);
 
-  /// What this member says of itself when it starts next; for zones, weights and the like.
+  /// The record that this member starts with next; for zones, weights and the like.
   swim::record_fields& initial(node_id which) { return initial_[which]; }
 
   // For node.

@@ -49,7 +49,7 @@ expectations::expectations(const scenario& from, evidence_of_run run,
     }
     if (item.what == wanted::one_event_everywhere || item.what == wanted::changes_at_most ||
         item.what == wanted::no_failures_of) {
-      for (const node_id subject : item.who.members(run_.world.size()))
+      for (const node_id subject : item.targets.members(run_.world.size()))
         run_.story.note_events_about(subject);
     }
     if (item.what == wanted::health_at_most) worst_health_[i] = 0;
@@ -158,7 +158,7 @@ verdict expectations::judge_absence(const expectation& item) const {
   return {0, {}, count == 0, detail};
 }
 
-/// Among these nothing excuses one; at others what excuses a failure otherwise does.
+/// Among the listed members no failure is excused; at other observers the usual excuses apply.
 verdict expectations::judge_failures(const expectation& item) const {
   const time_point after = moment(item.moment);
   const auto broken = [](node_id subject, node_id by, time_point at) {
@@ -166,13 +166,13 @@ verdict expectations::judge_failures(const expectation& item) const {
     return verdict{0, {}, false, about(by) + " had " + about(subject) + " failed at " + when};
   };
   for (const auto& one : run_.story.noted()) {
-    if (one.kind == event_kind::failed && one.at >= after && item.who.contains(one.subject) &&
-        item.who.contains(one.observer)) {
+    if (one.kind == event_kind::failed && one.at >= after && item.targets.contains(one.subject) &&
+        item.targets.contains(one.observer)) {
       return broken(one.subject, one.observer, one.at);
     }
   }
   for (const auto& one : run_.story.false_failures()) {
-    if (one.at >= after && item.who.contains(one.subject)) {
+    if (one.at >= after && item.targets.contains(one.subject)) {
       return broken(one.subject, one.observer, one.at);
     }
   }
@@ -220,9 +220,9 @@ verdict expectations::judge_events(const expectation& item) const {
     ++events[{one.observer, one.subject}];
   }
   std::uint64_t most = 0;
-  for (const node_id subject : item.who.members(count)) {
+  for (const node_id subject : item.targets.members(count)) {
     for (node_id at = 1; at <= count; ++at) {
-      if (at == subject || item.who.contains(at) || !judges(at, moment(item.moment))) continue;
+      if (at == subject || item.targets.contains(at) || !judges(at, moment(item.moment))) continue;
       const std::uint64_t seen = events[{at, subject}];
       most = std::max(most, seen);
       if (item.what == wanted::one_event_everywhere ? seen != 1 : seen > item.limit) {
@@ -237,7 +237,7 @@ verdict expectations::judge_events(const expectation& item) const {
 }
 
 verdict expectations::judge_isolation(const expectation& item) const {
-  for (const node_id node : item.who.members(run_.world.size())) {
+  for (const node_id node : item.targets.members(run_.world.size())) {
     const auto at = run_.story.isolated_at(node);
     if (!at || *at < moment(item.moment) || *at > moment(item.moment + item.within)) {
       return {0,
@@ -250,7 +250,7 @@ verdict expectations::judge_isolation(const expectation& item) const {
   return {0, {}, true, {}};
 }
 
-/// A member whose word counts: it has run since then, and neither stands still nor says goodbye.
+/// Whether a member's view counts: it has run since then, and is neither stalled nor leaving.
 bool expectations::judges(node_id which, time_point since) const {
   return run_.world.running(which) && !run_.world.hosts.hampered(which) &&
          !run_.world.at(which).stopping() && started_[which] <= since;
@@ -264,7 +264,7 @@ void expectations::look_now(item_id which) {
   }
   verdict result{0, {}, true, {}};
   std::uint64_t missed = 0;
-  for (const node_id subject : item.who.members(run_.world.size())) {
+  for (const node_id subject : item.targets.members(run_.world.size())) {
     for (node_id at = 1; at <= run_.world.size(); ++at) {
       if (at == subject || !judges(at, moment(item.moment))) continue;
       const std::string lack = missing(item, at, subject);
@@ -291,7 +291,7 @@ std::string expectations::missing(const expectation& item, node_id at, node_id s
   if (!run_.world.running(subject)) return "doesn't run";
   const auto& own = run_.world.pool.intern(run_.world.at(subject).machine().self());
   if (!belief || !belief->present()) return "is " + state;
-  if (belief->record->value->epoch != own.value->epoch) return "is known in an older life";
+  if (belief->record->value->epoch != own.value->epoch) return "is known in an older instance";
   if (item.what == wanted::known_everywhere && belief->record->content != own.content) {
     return "is known with older data";
   }
@@ -303,7 +303,7 @@ verdict expectations::judge_deliveries(item_id which) const {
   const auto found = run_.story.deliveries().find(item.text);
   node_set origin;
   for (const auto& what : scenario_.happenings)
-    if (what.what == happening::kind::broadcast && what.text == item.text) origin = what.who;
+    if (what.what == happening::kind::broadcast && what.text == item.text) origin = what.targets;
   for (node_id at = 1; at <= run_.world.size(); ++at) {
     if (origin.contains(at) || !judges(at, moment(item.moment))) continue;
     const std::uint32_t times = found == run_.story.deliveries().end() ? 0 : found->second[at];

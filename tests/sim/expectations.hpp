@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
-#include "sim/chronicle.hpp"
 #include "sim/cluster.hpp"
 #include "sim/disagreement.hpp"
+#include "sim/run_history.hpp"
 #include "sim/scenario.hpp"
 #include "sim/traffic.hpp"
 #include "sim/views.hpp"
@@ -27,15 +27,14 @@ struct verdict {
 struct evidence_of_run {
   cluster& world;
   const views& told;
-  chronicle& story;
+  run_history& story;
   const disagreement& rings;
   const traffic& sent;
 };
 
 class expectations final : public observer {
  public:
-  /// Schedules its looks at the cluster. `disturbances` are the times at which something changes,
-  /// ascending.
+  /// Schedules the checks. `disturbances` are the times at which something changes, ascending.
   expectations(const scenario& from, evidence_of_run run, std::vector<base::duration> disturbances);
 
   /// To be called once, at the end of the run.
@@ -70,7 +69,7 @@ class expectations final : public observer {
   evidence_of_run run_;
   std::vector<base::duration> disturbances_;
   std::map<item_id, verdict> early_;       // Decided at their own time.
-  std::map<item_id, snapshot> baselines_;  // What was so when `after T` came.
+  std::map<item_id, snapshot> baselines_;  // The state at the time of `after T`.
   std::map<item_id, std::uint64_t> worst_health_;
   std::vector<time_point> started_;  // By node_id.
 };

@@ -21,7 +21,7 @@ void faults::mend(base::time_point now, cut_handle which) {
   if (std::erase(active_cuts_, which) != 0) cuts_[which].ended = now;
 }
 
-passage faults::way(node_id from, node_id to, protocol what) const noexcept {
+passage faults::path(node_id from, node_id to, protocol what) const noexcept {
   passage found = passage::open;
   if (from == to) return found;
   for (const cut_handle i : active_cuts_) {

@@ -1,5 +1,5 @@
-// What is wrong with the simulated world at the moment and was lately: cuts, losses, pauses,
-// blocks, stops. The network asks it what passes; the report asks it whether a verdict is excused.
+// Current and recent faults: cuts, losses, pauses, blocks, stops. They decide which packets pass,
+// and whether a declared failure counts as false.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +15,7 @@ namespace lifering::sim {
 using ppm = std::uint32_t;
 inline constexpr ppm certain = 1'000'000;
 
-/// Someone who was disturbed this short a time ago may be judged, or judge, wrongly.
+/// For this long after a fault, failures declared by or about the affected member are excused.
 inline constexpr base::duration excuse_time = std::chrono::seconds{30};
 
 /// What a cut stops, as a firewall does: all, or the packets of one protocol.
@@ -41,7 +41,7 @@ class faults {
 
   /// What happens to a packet of that protocol, in this direction. Of streams only the first packet
   /// can be refused; those that are open go on.
-  passage way(node_id from, node_id to, protocol what) const noexcept;
+  passage path(node_id from, node_id to, protocol what) const noexcept;
   bool any_cut() const noexcept { return !active_cuts_.empty(); }
 
   // Losses of one member's own, in addition to the network's. The last one set holds.
@@ -54,14 +54,14 @@ class faults {
   /// Ends every cut and every loss of a member's own.
   void heal(base::time_point now);
 
-  // What hosts do to their processes; told here for the record.
+  // Records the state of processes; called by `hosts`.
 
   void hampered(base::time_point now, node_id node, bool is);  ///< Paused or blocked.
   void stopped(base::time_point now, node_id node, bool is);   ///< No process there.
 
-  /// Neither a false nor a true failure: within the last 30 s the subject was stopped, hampered or
-  /// under a loss of its own, the observer was hampered or under one, or the way between them was
-  /// cut in either direction for all packets. What one protocol or a refusal does excuses nobody.
+  /// Whether a failure is excused: within the last 30 s the subject was stopped, paused, blocked or
+  /// lossy, the observer was paused, blocked or lossy, or the path between them was cut in either
+  /// direction. Refusals and cuts of one protocol are no excuse.
   bool excuses(base::time_point now, node_id observer, node_id subject) const noexcept;
 
   /// Nothing is cut, lossy or hampered now. (A stopped member is no fault of the network.)
@@ -75,7 +75,7 @@ class faults {
     passage instead;
     std::optional<base::time_point> ended;
   };
-  /// Something that is on or off: how often it is on now, and when it last went off.
+  /// A fault that can nest: how many are active, and when the last one ended.
   struct spell {
     unsigned active = 0;
     std::optional<base::time_point> ended;
@@ -92,7 +92,7 @@ class faults {
 
   void set_loss(base::time_point now, state& of, ppm& slot, ppm loss);
 
-  std::vector<one_way> cuts_;  // All that ever were; a scenario has few.
+  std::vector<one_way> cuts_;  // Ended cuts included; a scenario has few.
   std::vector<cut_handle> active_cuts_;
   std::vector<state> per_node_;  // By node_id; slot 0 is unused.
 };

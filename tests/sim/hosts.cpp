@@ -50,9 +50,9 @@ void hosts::start(node_id node, bool moved) {
     where.left_behind.push_back(where.now);
     ++where.moves;
   }
-  if (where.life > 0) record_.stopped(clock_.now(), node, false);
+  if (where.instance > 0) record_.stopped(clock_.now(), node, false);
   where.now = presence::running;
-  ++where.life;
+  ++where.instance;
 }
 
 void hosts::readdress(node_id node) {
@@ -86,21 +86,21 @@ void hosts::block(node_id node) {
   record_.hampered(clock_.now(), node, true);
 }
 
-void hosts::resume(node_id node, std::uint32_t life) {
-  if (life != table_[node].life || table_[node].pauses == 0) return;
+void hosts::resume(node_id node, std::uint32_t instance) {
+  if (instance != table_[node].instance || table_[node].pauses == 0) return;
   --table_[node].pauses;
   record_.hampered(clock_.now(), node, false);
 }
 
-void hosts::unblock(node_id node, std::uint32_t life) {
-  if (life != table_[node].life || table_[node].blocks == 0) return;
+void hosts::unblock(node_id node, std::uint32_t instance) {
+  if (instance != table_[node].instance || table_[node].blocks == 0) return;
   --table_[node].blocks;
   record_.hampered(clock_.now(), node, false);
 }
 
 void hosts::drain(node_id node, std::size_t at_most) {
   host& where = table_[node];
-  // What the process does on the way may stop, pause or block it again.
+  // A delivery may stop, pause or block the process again.
   for (; at_most > 0 && !hampered(node) && !drained(node); --at_most) {
     auto& queue = where.outbox.empty() ? where.inbox : where.outbox;
     const auto next = std::move(queue.front());

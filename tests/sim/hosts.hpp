@@ -36,7 +36,7 @@ class hosts {
   static endpoint address_of(node_id node, std::uint8_t moves);
   /// The member whose address this is or was; nothing for an address of no member.
   std::optional<node_id> owner(const endpoint& address) const noexcept;
-  /// Who listens there now.
+  /// The member that listens there now.
   presence at(const endpoint& address) const noexcept;
   endpoint address(node_id node) const noexcept { return address_of(node, table_[node].moves); }
 
@@ -50,15 +50,15 @@ class hosts {
   /// Its host gets another address while it runs; nothing answers at the old one.
   void readdress(node_id node);
   /// Counts the processes that ran here, so that what was meant for one doesn't reach the next.
-  std::uint32_t life(node_id node) const noexcept { return table_[node].life; }
+  std::uint32_t instance(node_id node) const noexcept { return table_[node].instance; }
 
   /// Stopped as by SIGSTOP: the kernel goes on receiving. May nest.
   void pause(node_id node);
   /// Lifeguard's gate: before every send and after every receive; timers run.
   void block(node_id node);
   /// Ends one pause or block. What was queued is delivered by drain(), not before.
-  void resume(node_id node, std::uint32_t life);
-  void unblock(node_id node, std::uint32_t life);
+  void resume(node_id node, std::uint32_t instance);
+  void unblock(node_id node, std::uint32_t instance);
   void drain(node_id node, std::size_t at_most = ~std::size_t{0});
   bool drained(node_id node) const noexcept {
     return table_[node].inbox.empty() && table_[node].outbox.empty();
@@ -79,7 +79,7 @@ class hosts {
   struct host {
     presence now = presence::silent;
     std::uint8_t moves = 0;
-    std::uint32_t life = 0;
+    std::uint32_t instance = 0;
     unsigned pauses = 0;
     unsigned blocks = 0;
     std::vector<presence> left_behind;  // What each old address shows, by number of moves.

@@ -41,8 +41,8 @@ void network::send(node_id from, const endpoint& to, std::span<const std::uint8_
     ++counters_.nobody;
     return;
   }
-  const passage way = faults_.way(from, target, protocol::datagrams);
-  if (way == passage::dropped || follows_stale_flow(from, target)) {
+  const passage path = faults_.path(from, target, protocol::datagrams);
+  if (path == passage::dropped || follows_stale_flow(from, target)) {
     ++counters_.cut;
     return;
   }
@@ -50,7 +50,7 @@ void network::send(node_id from, const endpoint& to, std::span<const std::uint8_
     ++counters_.lost;
     return;
   }
-  if (way == passage::refused) return refuse(from, hosts_.address(from), to);
+  if (path == passage::refused) return refuse(from, hosts_.address(from), to);
   if (is_late) {
     ++counters_.held_back;
     first += options_.latency_max * held_back;
@@ -76,7 +76,7 @@ bool network::follows_stale_flow(node_id from, node_id to) {
 }
 
 bool network::lost(node_id from, node_id to) {
-  // One draw against the product of the three ways to survive, in exact integers.
+  // One draw against the product of the three delivery probabilities, in exact integers.
   const auto survives = [](ppm loss) { return std::uint64_t{certain} - loss; };
   const std::uint64_t all = std::uint64_t{certain} * certain * certain;
   const std::uint64_t good =
@@ -86,7 +86,7 @@ bool network::lost(node_id from, node_id to) {
 
 bool network::passes(node_id from, node_id to) {
   const bool is_lost = lost(from, to);
-  return !is_lost && faults_.way(from, to, protocol::streams) != passage::dropped;
+  return !is_lost && faults_.path(from, to, protocol::streams) != passage::dropped;
 }
 
 duration network::draw_latency() {
@@ -160,7 +160,7 @@ void network::refuse(node_id sender, const endpoint& back_to, const endpoint& re
   const node_id by = *hosts_.owner(refused);
   const duration time = draw_latency();
   const bool is_lost = lost(by, sender);
-  if (is_lost || faults_.way(by, sender, protocol::datagrams) == passage::dropped) return;
+  if (is_lost || faults_.path(by, sender, protocol::datagrams) == passage::dropped) return;
   clock_.after(time, [this, sender, refused, back_to] {
     if (hosts_.at(back_to) != presence::running) return;
     ++counters_.refused;

@@ -54,7 +54,7 @@ class network {
 
   network(world& clock, faults& state, hosts& where, network_options options, base::rng random);
 
-  /// Who is told of what arrives, and of what a living host refused. Set once, before any send.
+  /// Callbacks for delivered and for refused datagrams. Set once, before any send.
   void connect(receiver on_receive, refusal on_refusal);
 
   /// Sends from this member's present address. The draws of one datagram don't depend on its fate,
@@ -65,12 +65,12 @@ class network {
 
   /// Draws whether one packet of a stream gets from one member to another, cuts included.
   bool passes(node_id from, node_id to);
-  /// Whether a firewall on the way turns new streams away, and says so.
+  /// Whether a firewall on the path rejects new streams.
   bool refuses_stream(node_id from, node_id to) const noexcept {
-    return faults_.way(from, to, protocol::streams) == passage::refused;
+    return faults_.path(from, to, protocol::streams) == passage::refused;
   }
   duration draw_latency();
-  /// Books bytes on the sender's line and tells when it is through with them, from now.
+  /// Queues bytes on the sender's link; returns the time until they are sent.
   duration occupy(node_id from, std::size_t bytes);
 
   const network_counters& counters() const noexcept { return counters_; }

@@ -60,8 +60,8 @@ void node::arm() {
   const time_point wanted = std::max(machine_->next_deadline(), clock());
   if (wanted >= armed_) return;  // An earlier wake-up will look again.
   armed_ = wanted;
-  cluster_.world.at(wanted, [this, life = cluster_.hosts.life(id_)] {
-    if (!machine_ || life != cluster_.hosts.life(id_)) return;
+  cluster_.world.at(wanted, [this, instance = cluster_.hosts.instance(id_)] {
+    if (!machine_ || instance != cluster_.hosts.instance(id_)) return;
     if (armed_ == clock()) armed_ = base::never;
     if (cluster_.hosts.paused(id_)) return;  // The end of the pause wakes it.
     wake();
@@ -78,7 +78,7 @@ swim::effects& node::effects() const noexcept {
 }
 
 void node::settle(const swim::packet* heard) {
-  // Nothing that is carried out calls a machine before this returns: the network takes its time.
+  // No effect re-enters a machine, since the network delivers asynchronously.
   bool ends = false;
   for (const swim::effect& effect : effects().list())
     ends = carry_out(effect) || ends;

@@ -1,5 +1,5 @@
-// One simulated member: the real machine with the real codec, and the shell's part in small. It
-// carries effects out and decides nothing.
+// One simulated member: the real machine and codec, with a minimal driver that only carries
+// out effects.
 #pragma once
 
 #include <cstdint>
@@ -30,7 +30,7 @@ class node {
   void start(swim::config settings, swim::record_fields self, base::rng random);
   void stop() noexcept;
 
-  /// Hands one input to the machine and carries out what it wants.
+  /// Hands one input to the machine and carries out its effects.
   template <class Input>
   void tell(const Input& input) {
     machine_->handle(clock(), input, effects());

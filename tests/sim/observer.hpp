@@ -1,4 +1,4 @@
-// Who watches a simulated cluster: the view tracker, the checkers, the report, the paper runs.
+// The interface for observers of a simulated cluster: view tracker, checkers, report.
 #pragma once
 
 #include <string_view>
@@ -16,7 +16,7 @@ class observer {
   virtual void on_started(node_id) {}
   /// Its process is about to end: crashed, vanished, left or superseded. The machine is there yet.
   virtual void on_stopping(node_id) {}
-  /// It is gone.
+  /// The process has ended.
   virtual void on_stopped(node_id) {}
 
   /// After each call of a machine: first its events in order, then the step as a whole. `heard` is

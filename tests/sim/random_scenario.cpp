@@ -74,14 +74,14 @@ class drawer {
     happening made;
     made.what = what;
     made.at = draw_time();
-    made.who = draw_some();
+    made.targets = draw_some();
     return made;
   }
   happening draw_of_one(kind what) {
     happening made;
     made.what = what;
     made.at = draw_time();
-    made.who = node_set(draw_node());
+    made.targets = node_set(draw_node());
     return made;
   }
   /// Up to `max`, small numbers more often.
@@ -105,10 +105,10 @@ class drawer {
       stop.at = draw_time();
       const bool vanishes = random_.chance(1, 2);
       stop.what = vanishes ? kind::vanish : kind::crash;
-      stop.who = draw_some();
+      stop.targets = draw_some();
       happening restart;
       restart.what = kind::restart;
-      restart.who = stop.who;
+      restart.targets = stop.targets;
       restart.at = stop.at + draw_length(300);
       restart.flag = random_.chance(1, 4) && !masked("moved");
       add(vanishes ? "vanish" : "crash", stop);
@@ -132,7 +132,7 @@ class drawer {
       happening cut;
       cut.what = kind::cut;
       cut.at = flap_begin + 2 * i * flap_time;
-      cut.who = node_set(flapping);
+      cut.targets = node_set(flapping);
       cut.other = node_set::all();
       cut.length = flap_time;
       if (cut.at + flap_time < part_.length) add("flap", cut);
@@ -186,7 +186,7 @@ class drawer {
     }
   }
 
-  /// Who owns nothing until it is ready, gives its keys away, or is written off by an operator.
+  /// Members that start unready, drain, or are forgotten by an operator.
   void draw_roles() {
     const bool some_join = random_.chance(1, 4);
     const node_set joining = draw_some();
@@ -196,7 +196,7 @@ class drawer {
       const bool drains = random_.chance(1, 2);
       item.what = drains ? kind::drain : kind::ready;
       item.at = draw_time();
-      item.who = draw_some();
+      item.targets = draw_some();
       add(drains ? "drain" : "ready", item);
     }
     for (std::uint64_t left = draw_count(4); left > 0; --left) {
@@ -206,8 +206,8 @@ class drawer {
     }
   }
 
-  /// Heals everything and starts whoever doesn't run. A single restart each, so that retries can't
-  /// hide a member that is stuck.
+  /// Heals all faults and restarts stopped members. Once each, so that retries can't hide a member
+  /// that is stuck.
   void calm_down() {
     base::duration end = part_.length;
     for (auto& item : result_.happenings) {
@@ -221,10 +221,10 @@ class drawer {
     result_.happenings.push_back(heal);
     happening restart;
     restart.what = kind::restart;
-    restart.who = node_set(1, result_.nodes);
+    restart.targets = node_set(1, result_.nodes);
     restart.at = end + 100ms;
     result_.happenings.push_back(restart);
-    // Once more for those who were saying goodbye then: all are to be there, the seed above all.
+    // Again for members that were still leaving then: all must run, above all the seed.
     restart.at += cluster::leave_deadline + 1s;
     result_.happenings.push_back(restart);
     const base::duration bound = agreement_bound(result_.profile.machine, result_.nodes);

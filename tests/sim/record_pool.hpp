@@ -22,7 +22,7 @@ namespace lifering::sim {
 std::string name_of(node_id node);
 node_id node_of(std::string_view name) noexcept;
 
-/// A record with its parts in the sums that stand for whole views.
+/// A record and its contributions to the hashes of a view.
 struct pooled {
   swim::record_ptr value;
   node_id node = 0;

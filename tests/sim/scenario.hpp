@@ -22,7 +22,7 @@ struct happening {
     crash,
     vanish,
     cut,     ///< One way or, with `flag`, both.
-    refuse,  ///< The same, by a firewall that says so.
+    refuse,  ///< Like `cut`, but the sender gets a refusal.
     loss_out,
     loss_in,
     pause,
@@ -31,7 +31,7 @@ struct happening {
     heal,
     start,        ///< Of members that were absent.
     restart,      ///< `flag`: at a new address.
-    readdress,    ///< While it runs; `flag`: without its knowing.
+    readdress,    ///< While running; `flag`: unnoticed by the member.
     stale_flows,  ///< See network::make_flows_stale().
     leave,
     set_weight,
@@ -39,12 +39,12 @@ struct happening {
     ready,
     drain,
     broadcast,
-    forget,  ///< `who` is forgotten, `other` says so.
+    forget,  ///< `other` forgets `targets`.
   };
 
   kind what{};
   base::duration at{};
-  node_set who;
+  node_set targets;
   node_set other;
   std::optional<base::duration> length;
   base::duration awake{};
@@ -85,15 +85,15 @@ struct expectation {
 
   kind what{};
   int line = 0;
-  node_set who;
+  node_set targets;
   base::duration within{};
   base::duration moment{};  ///< `of T` or `after T`.
   std::uint64_t limit = 0;
   std::string text;
 
   friend bool operator==(const expectation& a, const expectation& b) {
-    return a.what == b.what && a.who == b.who && a.within == b.within && a.moment == b.moment &&
-           a.limit == b.limit && a.text == b.text;
+    return a.what == b.what && a.targets == b.targets && a.within == b.within &&
+           a.moment == b.moment && a.limit == b.limit && a.text == b.text;
   }
 };
 
@@ -112,7 +112,7 @@ struct scenario {
   bool formed = false;
   base::duration start_apart{};
   node_set absent;   ///< Don't start by themselves.
-  node_set joining;  ///< Own nothing until they are told `ready`, in each of their lives.
+  node_set joining;  ///< Own nothing until they are told `ready`, in each of their instances.
   node_set seeds{1};
   std::string profile_name = "lan";
   sim::profile profile{};

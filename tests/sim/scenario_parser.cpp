@@ -28,7 +28,7 @@ void read_cut(line_reader& line, happening& to) {
   } else if (line.accept("streams")) {
     to.protocol = protocol::streams;
   }
-  to.who = line.take_nodes();
+  to.targets = line.take_nodes();
   if (line.accept("|")) {
     to.flag = true;
   } else if (!line.accept("->")) {
@@ -39,15 +39,16 @@ void read_cut(line_reader& line, happening& to) {
 }
 
 void read_loss(line_reader& line, happening& to) {
-  to.who = line.take_nodes();
-  const std::string way = line.take_word("in or out");
-  if (way != "in" && way != "out") line.fail("a member loses in or out, not \"" + way + "\"");
-  to.what = way == "in" ? kind::loss_in : kind::loss_out;
+  to.targets = line.take_nodes();
+  const std::string direction = line.take_word("in or out");
+  if (direction != "in" && direction != "out")
+    line.fail("a member loses in or out, not \"" + direction + "\"");
+  to.what = direction == "in" ? kind::loss_in : kind::loss_out;
   to.loss = line.take_probability("probability");
   read_length(line, to, false);
 }
 
-/// The bytes themselves, or so many of some that differ with their number.
+/// Literal bytes, or a given number of filler bytes that depend on that number.
 void read_metadata(line_reader& line, happening& to) {
   if (!line.accept("of")) {
     to.text = line.take_quoted("metadata");
@@ -69,7 +70,7 @@ happening read_happening(line_reader& line) {
   const std::string verb = line.take_word("what happens");
   const auto simple = [&](kind what) {
     result.what = what;
-    result.who = line.take_nodes();
+    result.targets = line.take_nodes();
   };
   if (verb == "crash") {
     simple(kind::crash);
@@ -171,7 +172,7 @@ void read_at_most(line_reader& line, expectation& to) {
   } else if (what == "changes") {
     to.what = wanted::changes_at_most;
     line.expect("of");
-    to.who = line.take_nodes();
+    to.targets = line.take_nodes();
     line.expect("everywhere");
   } else {
     line.fail("\"" + what + "\" can't be bounded");
@@ -190,7 +191,7 @@ void read_none(line_reader& line, expectation& to) {
     line.expect("failures");
     line.expect("of");
     to.what = wanted::no_failures_of;
-    to.who = line.take_nodes();
+    to.targets = line.take_nodes();
   }
   read_after(line, to, false);
 }
@@ -208,7 +209,7 @@ void read_everywhere(line_reader& line, const std::string& word, expectation& to
   } else {
     line.fail("\"" + word + "\" can't be expected");
   }
-  to.who = line.take_nodes();
+  to.targets = line.take_nodes();
   line.expect("everywhere");
   read_window(line, to);
 }
@@ -234,12 +235,12 @@ expectation read_expectation(line_reader& line) {
     result.what = wanted::one_event_everywhere;
     line.expect("event");
     line.expect("about");
-    result.who = line.take_nodes();
+    result.targets = line.take_nodes();
     line.expect("everywhere");
     read_after(line, result, true);
   } else if (word == "isolated") {
     result.what = wanted::isolated;
-    result.who = line.take_nodes();
+    result.targets = line.take_nodes();
     read_window(line, result);
   } else {
     read_everywhere(line, word, result);
@@ -358,7 +359,7 @@ struct lines_seen {
   std::vector<int> happenings;
   std::map<std::string, int> settings;  ///< By their first words.
 
-  /// Of two lines that say one thing, one is a mistake.
+  /// A setting given twice is an error.
   void note(const std::string& word, const line_reader& line) {
     if (word == "set") return;  // each sets another part
     const auto [before, first] = settings.emplace(word, line.number());
@@ -368,7 +369,7 @@ struct lines_seen {
   }
 };
 
-/// What a random scenario draws can't be said as well.
+/// A random scenario must not set what it draws.
 void check_random(const scenario& given, const lines_seen& seen) {
   const auto& masked = given.random->masked;
   for (const auto& [word, fault] : {std::pair{"nodes", ""},
@@ -396,7 +397,7 @@ void check_whole(const scenario& given, const lines_seen& seen) {
   if (given.random) return check_random(given, seen);
   for (std::size_t i = 0; i < given.happenings.size(); ++i) {
     const happening& item = given.happenings[i];
-    if (std::max(item.who.greatest(), item.other.greatest()) > given.nodes) {
+    if (std::max(item.targets.greatest(), item.other.greatest()) > given.nodes) {
       throw scenario_error(given.name, seen.happenings[i],
                            "there are only " + std::to_string(given.nodes) + " members");
     }
@@ -404,16 +405,16 @@ void check_whole(const scenario& given, const lines_seen& seen) {
       throw scenario_error(given.name, seen.happenings[i], "this is after the scenario's end");
     }
   }
-  for (const auto& [word, who] :
+  for (const auto& [word, targets] :
        {std::pair{"absent", &given.absent}, {"seeds", &given.seeds}, {"joining", &given.joining}}) {
     const auto line = seen.settings.find(word);
-    if (line != seen.settings.end() && who->greatest() > given.nodes) {
+    if (line != seen.settings.end() && targets->greatest() > given.nodes) {
       throw scenario_error(given.name, line->second,
                            "there are only " + std::to_string(given.nodes) + " members");
     }
   }
   for (const expectation& item : given.expectations) {
-    if (item.who.greatest() > given.nodes) {
+    if (item.targets.greatest() > given.nodes) {
       throw scenario_error(given.name, item.line,
                            "there are only " + std::to_string(given.nodes) + " members");
     }
@@ -471,7 +472,7 @@ scenario parse_scenario(std::string_view text, std::string_view name) {
 
 scenario load_scenario(const std::string& path) {
   std::ifstream file(path, std::ios::binary);
-  file.peek();  // Of a folder, the first read fails, and the iterators would throw why.
+  file.peek();  // Reading a directory fails, and stream iterators would throw.
   if (!file.is_open() || file.bad()) throw scenario_error(path, 0, "can't be read");
   const std::string text{std::istreambuf_iterator<char>(file), {}};
   if (file.bad()) throw scenario_error(path, 0, "can't be read");

@@ -1,4 +1,4 @@
-// The scenario language: what it says, and what it says of mistakes.
+// The scenario language: parsing, printing and error messages.
 #include "sim/scenario.hpp"
 
 #include <string>

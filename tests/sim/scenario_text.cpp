@@ -57,66 +57,66 @@ std::string settings_text(const scenario& from) {
 std::string to_text(const happening& from) {
   std::string text = "at ";
   text.append(to_string(from.at)).append(" ");
-  const std::string who = from.who.to_string();
+  const std::string targets = from.targets.to_string();
   switch (from.what) {
     case kind::crash:
-      return text.append("crash ").append(who);
+      return text.append("crash ").append(targets);
     case kind::vanish:
-      return text.append("vanish ").append(who);
+      return text.append("vanish ").append(targets);
     case kind::cut:
     case kind::refuse:
       text.append(from.what == kind::cut ? "cut " : "refuse ");
       if (from.protocol == protocol::datagrams) text.append("datagrams ");
       if (from.protocol == protocol::streams) text.append("streams ");
-      text.append(who).append(from.flag ? " | " : " -> ");
+      text.append(targets).append(from.flag ? " | " : " -> ");
       text.append(from.other.to_string());
       break;
     case kind::loss_out:
     case kind::loss_in:
-      text.append("loss ").append(who).append(from.what == kind::loss_in ? " in " : " out ");
+      text.append("loss ").append(targets).append(from.what == kind::loss_in ? " in " : " out ");
       text.append(probability_text(from.loss));
       break;
     case kind::pause:
-      text.append("pause ").append(who);
+      text.append("pause ").append(targets);
       break;
     case kind::jerk:
-      text.append("jerk ").append(who).append(" awake ").append(to_string(from.awake));
+      text.append("jerk ").append(targets).append(" awake ").append(to_string(from.awake));
       text.append(" asleep ").append(to_string(from.asleep));
       break;
     case kind::block:
-      text.append("block ").append(who);
+      text.append("block ").append(targets);
       break;
     case kind::heal:
       return text.append("heal");
     case kind::start:
-      return text.append("start ").append(who);
+      return text.append("start ").append(targets);
     case kind::restart:
-      return text.append("restart ").append(who).append(from.flag ? " moved" : "");
+      return text.append("restart ").append(targets).append(from.flag ? " moved" : "");
     case kind::readdress:
-      return text.append("readdress ").append(who).append(from.flag ? " unnoticed" : "");
+      return text.append("readdress ").append(targets).append(from.flag ? " unnoticed" : "");
     case kind::stale_flows:
-      return text.append("stale-flows ").append(who);
+      return text.append("stale-flows ").append(targets);
     case kind::leave:
-      return text.append("leave ").append(who);
+      return text.append("leave ").append(targets);
     case kind::set_weight:
-      return text.append("weight ").append(who).append(" ").append(to_string(from.weight));
+      return text.append("weight ").append(targets).append(" ").append(to_string(from.weight));
     case kind::metadata:
-      return text.append("metadata ").append(who).append(" ").append(quoted(from.text));
+      return text.append("metadata ").append(targets).append(" ").append(quoted(from.text));
     case kind::ready:
-      return text.append("ready ").append(who);
+      return text.append("ready ").append(targets);
     case kind::drain:
-      return text.append("drain ").append(who);
+      return text.append("drain ").append(targets);
     case kind::broadcast:
-      return text.append("broadcast ").append(who).append(" ").append(quoted(from.text));
+      return text.append("broadcast ").append(targets).append(" ").append(quoted(from.text));
     case kind::forget:
-      return text.append("forget ").append(who).append(" by ").append(from.other.to_string());
+      return text.append("forget ").append(targets).append(" by ").append(from.other.to_string());
   }
   if (from.length) text.append(" for ").append(to_string(*from.length));
   return text;
 }
 
 std::string to_text(const expectation& from) {
-  const std::string who = from.who.to_string();
+  const std::string targets = from.targets.to_string();
   const std::string limit = std::to_string(from.limit);
   std::string text = "expect ";
   switch (from.what) {
@@ -127,23 +127,23 @@ std::string to_text(const expectation& from) {
     case wanted::no_suspicions:
       return text.append("no suspicions").append(after(from));
     case wanted::no_failures_of:
-      return text.append("no failures of ").append(who).append(after(from));
+      return text.append("no failures of ").append(targets).append(after(from));
     case wanted::failed_everywhere:
-      return text.append("failed ").append(who).append(" everywhere").append(window(from));
+      return text.append("failed ").append(targets).append(" everywhere").append(window(from));
     case wanted::left_everywhere:
-      return text.append("left ").append(who).append(" everywhere").append(window(from));
+      return text.append("left ").append(targets).append(" everywhere").append(window(from));
     case wanted::joined_everywhere:
-      return text.append("joined ").append(who).append(" everywhere").append(window(from));
+      return text.append("joined ").append(targets).append(" everywhere").append(window(from));
     case wanted::known_everywhere:
-      return text.append("known ").append(who).append(" everywhere").append(window(from));
+      return text.append("known ").append(targets).append(" everywhere").append(window(from));
     case wanted::delivered_everywhere:
       text.append("delivered ").append(quoted(from.text));
       return text.append(" everywhere").append(window(from));
     case wanted::one_event_everywhere:
-      text.append("one event about ").append(who);
+      text.append("one event about ").append(targets);
       return text.append(" everywhere after ").append(to_string(from.moment));
     case wanted::changes_at_most:
-      text.append("at most ").append(limit).append(" changes of ").append(who);
+      text.append("at most ").append(limit).append(" changes of ").append(targets);
       return text.append(" everywhere").append(after(from));
     case wanted::ring_versions_at_most:
       return text.append("at most ").append(limit).append(" ring versions").append(after(from));
@@ -161,7 +161,7 @@ std::string to_text(const expectation& from) {
     case wanted::health_at_most:
       return text.append("at most ").append(limit).append(" health").append(after(from));
     case wanted::isolated:
-      return text.append("isolated ").append(who).append(window(from));
+      return text.append("isolated ").append(targets).append(window(from));
   }
   return text;
 }

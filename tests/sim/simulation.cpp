@@ -64,17 +64,17 @@ simulation::simulation(const scenario& given, std::uint64_t seed)
       seed_(seed),
       cluster_(options_of(given, seed)),
       views_(cluster_),
-      chronicle_(cluster_, views_),
+      history_(cluster_, views_),
       checkers_(cluster_, views_),
       disagreement_(cluster_, views_),
       traffic_(cluster_),
-      expectations_(given, {cluster_, views_, chronicle_, disagreement_, traffic_}, disturbances()),
+      expectations_(given, {cluster_, views_, history_, disagreement_, traffic_}, disturbances()),
       tally_(cluster_),
       loss_changes_(given.nodes + std::size_t{1}) {
   // The views come first: the others read them.
-  for (observer* who : std::initializer_list<observer*>{
-           &views_, &checkers_, &chronicle_, &disagreement_, &traffic_, &expectations_, &tally_}) {
-    cluster_.watch(*who);
+  for (observer* watcher : std::initializer_list<observer*>{
+           &views_, &checkers_, &history_, &disagreement_, &traffic_, &expectations_, &tally_}) {
+    cluster_.watch(*watcher);
   }
 }
 
@@ -117,15 +117,15 @@ void simulation::happen(const happening& what) {
     tally_.add("heals");
     return cluster_.faults.heal(cluster_.world.now());
   }
-  for (const node_id which : what.who.members(scenario_.nodes))
+  for (const node_id which : what.targets.members(scenario_.nodes))
     happen_to(what, which);
 }
 
 void simulation::happen_to(const happening& what, node_id which) {
-  // Who is forgotten is mostly gone.
+  // The member to forget has usually stopped.
   if (what.what == kind::forget) return forget(what.other, which);
   const bool runs = cluster_.running(which);
-  // A restart of someone who runs, or a crash of someone who doesn't, is nothing.
+  // Restarting a running member or crashing a stopped one has no effect.
   const bool starts = what.what == kind::restart || what.what == kind::start;
   if (runs == starts) return;
   tally_.add(plural_of(what.what));
@@ -133,7 +133,7 @@ void simulation::happen_to(const happening& what, node_id which) {
   switch (what.what) {
     case kind::crash:
     case kind::vanish:
-      chronicle_.crashed(which, cluster_.at(which).machine().self()->epoch);
+      history_.crashed(which, cluster_.at(which).machine().self()->epoch);
       return cluster_.stop(which, what.what == kind::crash ? presence::refusing : presence::silent);
     case kind::loss_in:
     case kind::loss_out:
@@ -189,8 +189,8 @@ void simulation::cut(const happening& what) {
   const auto one_way = [&](const node_set& from, const node_set& to) {
     return faults.cut(cluster_.world.now(), from, to, what.protocol, instead);
   };
-  std::vector<faults::cut_handle> made{one_way(what.who, what.other)};
-  if (what.flag) made.push_back(one_way(what.other, what.who));
+  std::vector<faults::cut_handle> made{one_way(what.targets, what.other)};
+  if (what.flag) made.push_back(one_way(what.other, what.targets));
   if (!what.length) return;
   cluster_.world.after(*what.length, [this, made] {
     for (const auto handle : made)
@@ -235,7 +235,7 @@ void simulation::check_agreement_bound() {
   if (bound > scenario_.until) return;
   cluster_.world.at(world_begin + bound, [this, last] {
     if (!cluster_.faults.calm()) return;  // A fault that nothing ends.
-    const auto& turns = chronicle_.turns();
+    const auto& turns = history_.turns();
     const bool was = views_.agreed() || std::any_of(turns.begin(), turns.end(), [&](auto& turn) {
                        return turn.agreed && turn.at >= world_begin + last;
                      });
@@ -255,26 +255,26 @@ result simulation::report() {
   out.converged = views_.agreed();
   const auto times = disturbances();
   const time_point last = world_begin + (times.empty() ? duration::zero() : times.back());
-  if (const auto since = chronicle_.agreed_since()) {
+  if (const auto since = history_.agreed_since()) {
     out.agree_s = in_seconds(std::max(*since - last, duration::zero()));
   }
-  for (const crash_story& story : chronicle_.crashes()) {
+  for (const crash_story& story : history_.crashes()) {
     result::crash entry{story.node, in_seconds(story.at - world_begin), {}, {}};
     if (story.first) entry.first_s = in_seconds(*story.first);
     if (story.last && story.complete) entry.all_s = in_seconds(*story.last);
     out.crashes.push_back(entry);
   }
   std::set<node_id> observers;
-  for (const false_failure& item : chronicle_.false_failures())
+  for (const false_failure& item : history_.false_failures())
     observers.insert(item.observer);
-  out.false_failures = chronicle_.false_failures().size();
+  out.false_failures = history_.false_failures().size();
   out.false_failure_observers = observers.size();
   for (const auto one : {event_kind::joined, event_kind::updated, event_kind::suspected,
                          event_kind::recovered, event_kind::failed, event_kind::left,
                          event_kind::superseded, event_kind::isolated, event_kind::evicted}) {
-    out.events[std::string(to_string(one))] = chronicle_.events(one);
+    out.events[std::string(to_string(one))] = history_.events(one);
   }
-  out.fingerprints_max = chronicle_.distinct_rings_max();
+  out.fingerprints_max = history_.distinct_rings_max();
   for (node_id which = 1; which <= scenario_.nodes; ++which)
     if (cluster_.running(which)) out.ring_versions.add(views_.versions(which));
   out.packets_per_s = traffic_.packets();

@@ -9,10 +9,10 @@
 #include <vector>
 
 #include "sim/checkers.hpp"
-#include "sim/chronicle.hpp"
 #include "sim/cluster.hpp"
 #include "sim/disagreement.hpp"
 #include "sim/expectations.hpp"
+#include "sim/run_history.hpp"
 #include "sim/scenario.hpp"
 #include "sim/tally.hpp"
 #include "sim/traffic.hpp"
@@ -27,7 +27,7 @@ struct result {
   std::uint64_t seed = 0;
   std::vector<std::string> masked;  ///< Faults that were drawn, but left out.
   double virtual_s = 0;
-  double wall_s = 0;  ///< Filled in by who has a clock.
+  double wall_s = 0;  ///< Set by the caller, which has a real clock.
   bool converged = false;
   std::optional<double> agree_s;
   struct crash {
@@ -84,7 +84,7 @@ class simulation {
   std::uint64_t seed_;
   cluster cluster_;
   views views_;
-  chronicle chronicle_;
+  run_history history_;
   checkers checkers_;
   disagreement disagreement_;
   traffic traffic_;

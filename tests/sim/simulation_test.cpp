@@ -1,4 +1,4 @@
-// Whole runs: what a seed decides, what results say, what a cluster does in small.
+// Whole runs of small clusters: determinism, results and sweeps.
 #include "sim/simulation.hpp"
 
 #include <fstream>
@@ -89,7 +89,7 @@ TEST_CASE("agreement must last until the next disturbance", "[sim][simulation]")
   CHECK_FALSE(run(text + "expect agree within 0.1s of 5s\n").passed());
 }
 
-TEST_CASE("a stale view can't certify a cluster", "[sim][simulation]") {
+TEST_CASE("equal but stale views don't count as agreement", "[sim][simulation]") {
   // All hold the same view, with a member in it that isn't there.
   const auto found =
       run("nodes 10 formed\nset probe_interval 60s\nset probe_timeout 30s\n"
@@ -161,7 +161,7 @@ TEST_CASE("a sweep counts what fails, and sees what happened", "[sim][sweep]") {
   CHECK(run_sweep(read, {1, 3, 2, false}).failed == 3);
 }
 
-TEST_CASE("a sweep in which nothing happened is told so", "[sim][sweep]") {
+TEST_CASE("a sweep reports the faults that never occurred in it", "[sim][sweep]") {
   random_part drawn;
   CHECK(unseen({}, drawn).find("datagrams_lost, datagrams_duplicated") == 0);
   sweep_result all;

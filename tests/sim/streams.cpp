@@ -28,7 +28,7 @@ void streams::open(node_id node, swim::stream_id stream, const endpoint& to, dur
   auto which = std::make_shared<connection>();
   end& opener = which->ends[0];
   opener.node = node;
-  opener.life = hosts_.life(node);
+  opener.instance = hosts_.instance(node);
   opener.id = stream;
   opener.listening = true;
   which->to = to;
@@ -96,7 +96,7 @@ void streams::reach_listener(const link& which, unsigned attempt) {
   }
   end& acceptor = which->ends[1];
   acceptor.node = target;
-  acceptor.life = hosts_.life(target);
+  acceptor.instance = hosts_.instance(target);
   clock_.after(back, [this, which] { establish(which); });
 }
 
@@ -136,9 +136,9 @@ void streams::transmit(const link& which, int side, const std::shared_ptr<item>&
   if (!alive(*which, side)) return;
   const std::size_t bytes = what->kind == item_kind::frame ? what->bytes.size() : 40;
   const duration line = network_.occupy(sender.node, attempt == 0 ? bytes : segment);
-  const bool way_back = network_.passes(receiver.node, sender.node);
+  const bool path_back = network_.passes(receiver.node, sender.node);
   for (std::size_t left = what->segments_left; left > 0; --left)
-    if (network_.passes(sender.node, receiver.node) && way_back) --what->segments_left;
+    if (network_.passes(sender.node, receiver.node) && path_back) --what->segments_left;
   const duration time = line + network_.draw_latency();
   if (what->segments_left > 0 ||
       hosts_.at(side == 0 ? which->to : which->from) == presence::silent) {
@@ -238,7 +238,7 @@ void streams::expire_after(const link& which, int side, duration deadline) {
 
 bool streams::alive(const connection& which, int side) const noexcept {
   const end& at = which.ends[side];
-  return at.node != 0 && hosts_.running(at.node) && hosts_.life(at.node) == at.life;
+  return at.node != 0 && hosts_.running(at.node) && hosts_.instance(at.node) == at.instance;
 }
 
 }  // namespace lifering::sim

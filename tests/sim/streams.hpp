@@ -50,7 +50,7 @@ class streams {
   static constexpr duration handshake_timeout = std::chrono::seconds{1};
   static constexpr duration segment_timeout = std::chrono::milliseconds{200};
 
-  /// `accepted_deadline` bounds the life of a stream at the side that accepted it.
+  /// `accepted_deadline` bounds the lifetime of a stream at the accepting side.
   streams(world& clock, hosts& where, network& packets, stream_user& user,
           duration accepted_deadline);
 
@@ -76,7 +76,7 @@ class streams {
   /// One end, and what travels from it to the other.
   struct end {
     node_id node = 0;
-    std::uint32_t life = 0;
+    std::uint32_t instance = 0;
     swim::stream_id id{};
     bool listening = false;  // The process wants to hear of it.
     std::deque<std::shared_ptr<item>> outgoing;

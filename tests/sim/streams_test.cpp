@@ -35,7 +35,7 @@ struct stream_pair final : stream_user {
     tcp.send(1, first_stream, {reinterpret_cast<const std::uint8_t*>(text.data()), text.size()});
   }
   void run_for(duration time) { clock.run_until(clock.now() + time); }
-  /// Everything that was heard so far; forgotten by asking.
+  /// Returns the log and clears it.
   std::string heard() { return std::exchange(log, {}); }
 
   void on_opened(node_id node, swim::stream_id) override { note(node, "opened"); }
@@ -80,7 +80,7 @@ TEST_CASE("a stream opens in one round trip and carries frames in order", "[sim]
   CHECK(pair.tcp.open_ends() == 0);
 }
 
-TEST_CASE("who closed hears nothing any more", "[sim][streams]") {
+TEST_CASE("the side that closed a stream gets no further events", "[sim][streams]") {
   stream_pair pair;
   pair.open();
   pair.run_for(30ms);
@@ -177,7 +177,7 @@ TEST_CASE("a paused process's kernel accepts, the process hears of it later", "[
   pair.send("a");
   pair.run_for(1s);
   CHECK(pair.heard() == "1 opened\n");
-  pair.where.resume(2, pair.where.life(2));
+  pair.where.resume(2, pair.where.instance(2));
   pair.where.drain(2);
   CHECK(pair.heard() == "2 accepted\n2 a\n");
 }

@@ -86,7 +86,7 @@ class sweeper {
     }
     while (std::any_of(workers_.begin(), workers_.end(),
                        [](const worker& item) { return !item.finished; })) {
-      wait_for_news();
+      wait_for_output();
     }
     return result_;
   }
@@ -113,7 +113,7 @@ class sweeper {
     item.between = true;
   }
 
-  void wait_for_news() {
+  void wait_for_output() {
     std::vector<pollfd> waits;
     for (const worker& item : workers_)
       waits.push_back({item.finished ? -1 : item.pipe, POLLIN, 0});

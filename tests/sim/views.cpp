@@ -36,7 +36,7 @@ std::string_view misplaced_event(event_kind kind, std::optional<member_state> be
       if (after != member_state::left) return "left, though its state is another";
       return {};
     case event_kind::superseded:
-      return "stopped for a newer life of its name, and there is never one here";
+      return "stopped for a newer instance of its name, and there is never one here";
     case event_kind::isolated:
     case event_kind::evicted:
       return {};
@@ -157,7 +157,7 @@ void views::follow_self(node_id at) {
   of_it.self = record.get();
   of_it.held_down = held_down;
   const pooled& known = cluster_.pool.intern(record);
-  // Who is held down belongs to nobody's view, its own included.
+  // A held-down member is in no view, not even its own.
   const std::uint64_t content = held_down ? 0 : known.content;
   truth_ += content - std::exchange(true_content_[at], content);
   const auto mine = of(at, at);
@@ -172,9 +172,9 @@ void views::publish_if_due(node_id at) {
   const time_point now = cluster_.world.now();
   if (now >= of_it.may_publish) return publish(at);
   of_it.publish_due = true;
-  const auto life = cluster_.hosts.life(at);
-  cluster_.world.at(of_it.may_publish, [this, at, life] {
-    if (!cluster_.hosts.running(at) || life != cluster_.hosts.life(at)) return;
+  const auto instance = cluster_.hosts.instance(at);
+  cluster_.world.at(of_it.may_publish, [this, at, instance] {
+    if (!cluster_.hosts.running(at) || instance != cluster_.hosts.instance(at)) return;
     nodes_[at].publish_due = false;
     if (nodes_[at].share != nodes_[at].published) publish(at);
   });

@@ -1,4 +1,4 @@
-// What every member believes, as its events told it: the application's side of the story.
+// Each member's view as its application sees it, reconstructed from events.
 //
 // Views are compared by sums of hashes that each event changes in constant time, so that agreement
 // is known at every step even of 10,000 members.
@@ -18,7 +18,7 @@ inline bool is_present(member_state state) noexcept {
   return state == member_state::alive || state == member_state::suspect;
 }
 
-/// What an event says about order: whether it may follow what was believed before. Empty: it may.
+/// Why an event must not follow the previous state; empty if it may.
 std::string_view misplaced_event(event_kind kind, std::optional<member_state> before,
                                  member_state after) noexcept;
 
@@ -53,7 +53,7 @@ class views final : public observer {
   std::size_t distinct_views() const noexcept { return contents_.size(); }
   std::size_t live() const noexcept { return live_; }
 
-  /// How often a life that had failed was present again: parts that were apart have merged.
+  /// How often an instance that had failed was present again: parts that were apart have merged.
   std::uint64_t revivals() const noexcept { return revivals_; }
 
   /// The same sums taken from the machine's own table; for the checkers.
@@ -99,7 +99,7 @@ class views final : public observer {
   std::vector<state> nodes_;
   census contents_;  // How many running members hold each view, and each published ring.
   census rings_;
-  std::uint64_t truth_ = 0;  // The sum over what running members say of themselves.
+  std::uint64_t truth_ = 0;  // The sum over the running members' own records.
   std::vector<std::uint64_t> true_content_;
   std::size_t live_ = 0;
   std::uint64_t publications_ = 0;

@@ -18,7 +18,7 @@ struct violation {
 
 class violations {
  public:
-  /// More than this aren't kept: the first ones tell.
+  /// Only the first violations are kept.
   static constexpr std::size_t kept = 20;
 
   explicit violations(const world& clock) : clock_(clock) {}

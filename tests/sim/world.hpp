@@ -14,8 +14,7 @@ namespace lifering::sim {
 using base::duration;
 using base::time_point;
 
-/// Virtual time starts here and not at zero, so that whoever confuses a point in time with a
-/// duration is found out.
+/// Virtual time doesn't start at zero, to expose confusion of time points with durations.
 inline constexpr time_point world_begin{std::chrono::seconds{10'000}};
 
 class world {

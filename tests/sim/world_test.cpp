@@ -231,7 +231,7 @@ TEST_CASE("a paused process finds its packets when it wakes, up to its buffer", 
     pair.send(1, 2, 100);
   pair.run_for(1s);
   CHECK(pair.received.empty());
-  pair.where.resume(2, pair.where.life(2));
+  pair.where.resume(2, pair.where.instance(2));
   CHECK(pair.received.empty());
   pair.where.drain(2);
   const std::size_t fits = hosts::default_receive_buffer / (100 + hosts::packet_overhead);
@@ -248,7 +248,7 @@ TEST_CASE("a blocked process neither hears nor is heard until its gate opens", "
   pair.run_for(1s);
   CHECK(said.empty());
   CHECK(pair.received.empty());
-  pair.where.unblock(2, pair.where.life(2));
+  pair.where.unblock(2, pair.where.instance(2));
   pair.where.drain(2);
   CHECK(said == "out");
   CHECK(pair.received.size() == 1);
@@ -265,7 +265,8 @@ TEST_CASE("what was queued for a process doesn't reach the next one", "[sim][hos
   CHECK(pair.received.empty());
 }
 
-TEST_CASE("verdicts are excused for 30 s after a disturbance, and not longer", "[sim][faults]") {
+TEST_CASE("declared failures are excused for 30 s after a disturbance, and not longer",
+          "[sim][faults]") {
   faults state(3);
   const time_point begin = world_begin;
   CHECK_FALSE(state.excuses(begin, 1, 2));

@@ -120,8 +120,8 @@ outcome run(std::uint64_t publications) {
   return result;
 }
 
-/// Lets the writer in between a reader's load and its pin, now and then: the moment that the second
-/// look is for, and otherwise a few instructions long.
+/// Sometimes lets the writer run between a reader's load and its pin. This widens the race that the
+/// reader's second load guards against.
 struct with_delays : publication_rules {
   static void before_pin() noexcept {
     thread_local unsigned count = 0;
@@ -174,11 +174,12 @@ TEST_CASE("no reader sees a freed state with full fences in place of membarrier"
   CHECK(seen.retired_most <= 3);
 }
 
-TEST_CASE("without the reader's second look, one does", "[ring][stress]") {
+TEST_CASE("without the reader's second load, a reader sees a freed state", "[ring][stress]") {
   CHECK(run<without_second_look>(100'000'000).unsound > 0);
 }
 
-TEST_CASE("without the writer's look at the hazard pointers, one does", "[ring][stress]") {
+TEST_CASE("without the writer's scan of hazard pointers, a reader sees a freed state",
+          "[ring][stress]") {
   CHECK(run<without_scan>(100'000'000).unsound > 0);
 }
 

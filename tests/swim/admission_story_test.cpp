@@ -1,5 +1,4 @@
-// What may happen to a newcomer, to its seed and to others while it is asked whether it is where it
-// says that it is.
+// Faults and races while a newcomer's advertised address is being verified.
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
@@ -11,8 +10,8 @@ using namespace lifering::swim::test;
 
 namespace {
 
-bool has_joined(test_cluster& v, std::size_t who) {
-  return !v.at(who).done.empty() && !v.at(who).done.front().error;
+bool has_joined(test_cluster& v, std::size_t member_index) {
+  return !v.at(member_index).done.empty() && !v.at(member_index).done.front().error;
 }
 
 /// Three members that know each other.
@@ -26,7 +25,7 @@ struct formed_cluster : test_cluster {
 
 }  // namespace
 
-TEST_CASE("a newcomer that moves while it is asked is admitted where it has gone", "[swim]") {
+TEST_CASE("a newcomer that moves during admission is admitted at its new address", "[swim]") {
   formed_cluster v;
   const std::size_t late = v.add("late");
   bool reachable = false;
@@ -48,34 +47,34 @@ TEST_CASE("a newcomer that moves while it is asked is admitted where it has gone
   CHECK(v.machine(late).self()->incarnation == 2);
 }
 
-TEST_CASE("those whom nobody reaches keep nobody waiting, however many come at one instant",
-          "[swim][long]") {
+TEST_CASE("a burst of unreachable newcomers delays no other join", "[swim][long]") {
   test_cluster v(1);
   const std::size_t lost = 200;  // More than a seed has streams for.
   for (std::size_t i = 0; i < 200 + lost; ++i)
     v.add("late-" + std::to_string(i));
-  const auto is_lost = [](std::size_t who) { return who % 2 == 1; };
+  const auto is_lost = [](std::size_t member_index) { return member_index % 2 == 1; };
   v.filter = [&](std::size_t, std::size_t to, const packet&) { return !is_lost(to); };
   v.refuses_stream = [&](std::size_t, std::size_t to) { return is_lost(to); };
-  for (std::size_t who = 1; who < v.size(); ++who)
-    v.join(who, 0);
+  for (std::size_t member_index = 1; member_index < v.size(); ++member_index)
+    v.join(member_index, 0);
   const auto each_other_sees = [&](std::size_t count) {
-    for (std::size_t who = 0; who < v.size(); ++who) {
-      if (!is_lost(who) && v.machine(who).present_members() != count) return false;
+    for (std::size_t member_index = 0; member_index < v.size(); ++member_index) {
+      if (!is_lost(member_index) && v.machine(member_index).present_members() != count)
+        return false;
     }
     return true;
   };
   CHECK(v.run_until([&] { return each_other_sees(v.size() - lost); }, 2s));
   v.run_for(11s);
   CHECK(each_other_sees(v.size() - lost));
-  for (std::size_t who = 1; who < v.size(); ++who) {
-    REQUIRE(v.at(who).done.size() == 1);
-    CHECK(has_joined(v, who) == !is_lost(who));
-    CHECK(v.at(who).done.front().detail.empty() == !is_lost(who));
+  for (std::size_t member_index = 1; member_index < v.size(); ++member_index) {
+    REQUIRE(v.at(member_index).done.size() == 1);
+    CHECK(has_joined(v, member_index) == !is_lost(member_index));
+    CHECK(v.at(member_index).done.front().detail.empty() == !is_lost(member_index));
   }
 }
 
-TEST_CASE("of two newcomers with one name at one instant one is let in and the other stops",
+TEST_CASE("of two simultaneous newcomers with one name, one is admitted and the other stops",
           "[swim]") {
   formed_cluster v(GENERATE(range<std::uint64_t>(1, 12)));
   const std::size_t one = v.add("late");
@@ -88,13 +87,13 @@ TEST_CASE("of two newcomers with one name at one instant one is let in and the o
         1);
   CHECK(v.count_members(event_kind::joined, "late") == 3);
   CHECK(v.count_members(event_kind::failed, "late") == 0);
-  for (std::size_t who = 0; who < 3; ++who)
-    CHECK(v.machine(who).present_members() == 4);
+  for (std::size_t member_index = 0; member_index < 3; ++member_index)
+    CHECK(v.machine(member_index).present_members() == 4);
 }
 
-TEST_CASE("a newcomer that stood still while it was asked isn't told that it is nowhere",
-          "[swim]") {
-  const auto pause = GENERATE(6s, 9s);  // Longer than it is asked for; less than the join may take.
+TEST_CASE("a newcomer that stalls during admission isn't refused as unreachable", "[swim]") {
+  const auto pause =
+      GENERATE(6s, 9s);  // Longer than the admission timeout, shorter than the join's.
   formed_cluster v;
   const std::size_t late = v.add("late");
   v.join(late, 0);
@@ -108,7 +107,7 @@ TEST_CASE("a newcomer that stood still while it was asked isn't told that it is 
   CHECK(has_joined(v, late));
 }
 
-TEST_CASE("a seed that goes while it asks a newcomer leaves it to another one", "[swim]") {
+TEST_CASE("if a seed stops during admission, another seed admits the newcomer", "[swim]") {
   const std::string how = GENERATE("leaves", "crashes", "vanishes", "stands still");
   const auto when = GENERATE(500us, 1100us, 1600us, 2100us, 2600us, 3100us, 4100us, 5100us);
   const bool has_another = GENERATE(false, true);
@@ -134,19 +133,18 @@ TEST_CASE("a seed that goes while it asks a newcomer leaves it to another one", 
   const bool is_in = has_joined(v, late);
   if (has_another) CHECK(is_in);
   CHECK(v.at(late).done.front().detail.empty() == is_in);
-  for (const std::size_t who : {std::size_t{1}, std::size_t{2}})
-    CHECK(v.machine(who).present_members() == (is_in ? 3 : 2));
+  for (const std::size_t member_index : {std::size_t{1}, std::size_t{2}})
+    CHECK(v.machine(member_index).present_members() == (is_in ? 3 : 2));
   CHECK(v.machine(late).present_members() == (is_in ? 3 : 1));
 }
 
-TEST_CASE("a newcomer that starts anew again and again while it is asked is let in once",
-          "[swim]") {
+TEST_CASE("a newcomer that restarts repeatedly during admission is admitted once", "[swim]") {
   formed_cluster v(GENERATE(range<std::uint64_t>(1, 20)));
-  const auto life = GENERATE(1100us, 2100us, 3100us);
+  const auto lifetime = GENERATE(1100us, 2100us, 3100us);
   const std::size_t late = v.add("late");
   for (int starts = 0; starts < 4; ++starts) {
     v.join(late, 0);
-    v.run_for(life);
+    v.run_for(lifetime);
     // As if its host had vanished: nobody hears of the end of its streams.
     v.restart(late, starts == 2 ? "10.77.0.1:7946" : "");
     v.at(late).done.clear();

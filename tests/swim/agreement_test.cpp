@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <lifering/error.hpp>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -15,7 +15,7 @@ namespace {
 std::ptrdiff_t count_peers(const protocol& of, peer_agreement wanted) {
   const auto peers = of.peers();
   return std::count_if(peers.begin(), peers.end(),
-                       [wanted](const peer_status& each) { return each.agreement == wanted; });
+                       [wanted](const peer_observation& each) { return each.agreement == wanted; });
 }
 
 }  // namespace
@@ -32,7 +32,7 @@ TEST_CASE("agreement counts only packets that came after our own ring changed", 
     v.machine(peer).set_ring_fingerprint(7);
   v.run_for(2s);
   CHECK(count_peers(v.machine(0), peer_agreement::agrees) == 3);
-  for (const peer_status& each : v.machine(0).peers()) {
+  for (const peer_observation& each : v.machine(0).peers()) {
     CHECK(each.fingerprint == 7);
     CHECK(each.round_trip == 1ms);
     CHECK(each.heard > v.now() - 2s);
@@ -112,7 +112,7 @@ TEST_CASE("a member learns of its eviction once, before any peer takes it back",
 }
 
 TEST_CASE("a suspicion is no eviction, and the application's hint is only a probe", "[swim]") {
-  stage s(5);
+  fixture s(5);
   s.hear(1, s.suspect(0, 1));
   for (const char* name : {"m3", "m3", "m0", "unknown"})
     s.give(probe_command{name});

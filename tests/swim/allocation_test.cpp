@@ -149,15 +149,15 @@ TEST_CASE("a steady state takes nothing from the heap, however long its names ar
   CHECK((cluster.stats().indirect_probes > 0) == lossy);
 }
 
-TEST_CASE("what a storm of news needed is given back, what ordinary news needs is kept", "[swim]") {
+TEST_CASE("memory for a burst of updates is released, that for ordinary load is kept", "[swim]") {
   const auto [pieces, keeps] = GENERATE(table<row_id, bool>({{10, true}, {200, false}}));
   CAPTURE(pieces);
   gossip_queue queue;
-  update news;
-  news.subject = make_record({});
-  const auto queue_all = [&queue, &news, pieces = pieces] {
+  update item;
+  item.subject = make_record({});
+  const auto queue_all = [&queue, &item, pieces = pieces] {
     for (row_id i = 0; i < pieces; ++i)
-      queue.put(i, gossip_class::join, news);
+      queue.put(i, gossip_class::join, item);
   };
   const auto send_all = [&queue](packet& onto) { queue.take(1 << 20, 1, no_row, onto.updates); };
   effects out;
@@ -167,7 +167,7 @@ TEST_CASE("what a storm of news needed is given back, what ordinary news needs i
   REQUIRE(queue.size() == 0);
   out.clear();  // of the storm
   out.datagram({});
-  out.clear();  // of a batch without news
+  out.clear();  // of a batch without updates
 
   const std::size_t before = allocations;
   queue_all();
@@ -178,7 +178,7 @@ TEST_CASE("what a storm of news needed is given back, what ordinary news needs i
   CHECK(out.datagram({}).updates.capacity() == 0);
 }
 
-TEST_CASE("the counter counts", "[swim]") {
+TEST_CASE("the allocation counter sees an allocation", "[swim]") {
   const std::size_t before = allocations;
   { const std::vector<int> one(1); }
   const std::size_t after = allocations;

@@ -4,7 +4,7 @@
 #include <set>
 #include <string>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -30,7 +30,7 @@ record_fields named(const std::string& name, std::uint8_t host) {
 TEST_CASE("streams that others open leave a quarter of the limit to us", "[swim][bounds]") {
   config settings = papers();
   settings.limits.streams = 16;
-  stage s(3, settings);
+  fixture s(3, settings);
   for (std::uint64_t i = 0; i < 40; ++i)
     s.give(stream_accepted{accepted(i), s.part(1)->address});
   CHECK(s.machine.stats().dropped_stream_limit == 40 - 12);
@@ -43,7 +43,7 @@ TEST_CASE("streams that others open leave a quarter of the limit to us", "[swim]
 }
 
 TEST_CASE("a peer of another cluster or version is told so on its stream", "[swim][bounds]") {
-  stage s(3);
+  fixture s(3);
   const bool version = GENERATE(false, true);
   s.give(stream_accepted{accepted(1), s.part(1)->address});
   s.give(stream_ended{accepted(1),
@@ -88,7 +88,7 @@ TEST_CASE("a leave waits for as many peers as live, not for more", "[swim][bound
 }
 
 TEST_CASE("a leave doesn't wait for a peer that has left before, unheard", "[swim][bounds]") {
-  stage s(2);
+  fixture s(2);
   s.run_for(3s);
   s.silent.insert(2);  // It left a moment ago, and answers nobody.
   s.give(leave_command{command_id{7}, 10s});
@@ -124,10 +124,9 @@ TEST_CASE("generators of one seed give two addresses of one name two epochs", "[
   CHECK(generation_of(second.self()->epoch) == 1);
 }
 
-TEST_CASE("a name that starts again and again never begins with an epoch that it had",
-          "[swim][bounds]") {
-  // Members remember the numbers of packets of lives that ended, and would take a life with an old
-  // epoch for that one, its packets for repeated ones.
+TEST_CASE("a member that restarts repeatedly never reuses an epoch", "[swim][bounds]") {
+  // Peers remember the packet numbers of past instances, and would drop packets with a reused epoch
+  // as replays.
   const base::time_point start{std::chrono::hours(1)};
   std::set<std::uint64_t> epochs;
   for (std::uint64_t seed = 0; seed < 10'000; ++seed)
@@ -135,8 +134,8 @@ TEST_CASE("a name that starts again and again never begins with an epoch that it
   CHECK(epochs.size() == 10'000);
 }
 
-TEST_CASE("a comparison in buckets that are no power of two is left alone", "[swim][bounds]") {
-  stage s(9);
+TEST_CASE("a comparison whose bucket count isn't a power of two is ignored", "[swim][bounds]") {
+  fixture s(9);
   s.run_for(3s);
   for (const std::size_t count : {0u, 3u, 127u, 256u}) {
     s.datagrams.clear();
@@ -147,9 +146,8 @@ TEST_CASE("a comparison in buckets that are no power of two is left alone", "[sw
   CHECK(s.with<view_summary>().size() == 1);
 }
 
-TEST_CASE("sends that fail on our own host say something about us, once an interval",
-          "[swim][bounds]") {
-  stage s(3);
+TEST_CASE("local send errors raise the local health score, once per interval", "[swim][bounds]") {
+  fixture s(3);
   s.silence();
   const send_failed failed{s.part(1)->address,
                            std::make_error_code(std::errc::network_unreachable)};

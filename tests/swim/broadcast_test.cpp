@@ -36,7 +36,7 @@ TEST_CASE("a broadcast reaches every other member once, and not its sender", "[s
   CHECK(v.at(7).messages.front().from == "m5");
 }
 
-TEST_CASE("who missed a broadcast pulls it", "[swim]") {
+TEST_CASE("a member that missed a broadcast pulls it", "[swim]") {
   test_cluster v(5);
   v.form();
   // Not one copy reaches the last by gossip; only what answers its pull does.
@@ -69,7 +69,7 @@ TEST_CASE("every broadcast is delivered where half of all packets are lost", "[s
   }
 }
 
-TEST_CASE("a newcomer isn't told what was said before it came", "[swim]") {
+TEST_CASE("a newcomer gets no broadcasts from before its join", "[swim]") {
   test_cluster v(3);
   v.form();
   shout(v, 0, "old", 500);

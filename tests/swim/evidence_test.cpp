@@ -1,4 +1,4 @@
-// Which of two claims about one member wins: the whole order, pair by pair.
+// Which of two updates about one member wins: the whole order, pair by pair.
 #include "swim/evidence.hpp"
 
 #include <algorithm>
@@ -18,8 +18,8 @@ constexpr auto suspect = member_state::suspect;
 constexpr auto failed = member_state::failed;
 constexpr auto left = member_state::left;
 
-/// All claims about two lives with two incarnations each, from the weakest to the strongest. What
-/// stands on one line is equally strong: leaving is final whatever incarnation it names.
+/// All updates about two instances with two incarnations each, from the weakest to the strongest.
+/// What stands on one line is equally strong: leaving is final whatever incarnation it names.
 const std::vector<std::vector<evidence>> ladder{
     {{7, 1, alive}},
     {{7, 1, suspect}},
@@ -39,7 +39,7 @@ const std::vector<std::vector<evidence>> ladder{
 
 }  // namespace
 
-TEST_CASE("of two claims the one higher on the ladder wins, every pair of them", "[swim]") {
+TEST_CASE("of any two updates, the one with higher precedence wins", "[swim]") {
   for (std::size_t a = 0; a < ladder.size(); ++a) {
     for (std::size_t b = 0; b < ladder.size(); ++b) {
       for (const evidence& left_hand : ladder[a]) {
@@ -52,7 +52,7 @@ TEST_CASE("of two claims the one higher on the ladder wins, every pair of them",
   }
 }
 
-TEST_CASE("an alive claim overrides alive and suspect claims of lower incarnations (SWIM 4.2)",
+TEST_CASE("an alive update overrides alive and suspect updates of lower incarnations (SWIM 4.2)",
           "[swim]") {
   CHECK(evidence{1, 5, alive} > evidence{1, 4, alive});
   CHECK(evidence{1, 5, alive} > evidence{1, 4, suspect});
@@ -60,7 +60,7 @@ TEST_CASE("an alive claim overrides alive and suspect claims of lower incarnatio
   CHECK_FALSE(evidence{1, 5, alive} > evidence{1, 5, suspect});
 }
 
-TEST_CASE("a suspicion overrides suspicions of lower and alive claims of no higher incarnations",
+TEST_CASE("a suspicion overrides suspicions of lower and alive updates of no higher incarnations",
           "[swim]") {
   CHECK(evidence{1, 5, suspect} > evidence{1, 4, suspect});
   CHECK(evidence{1, 5, suspect} > evidence{1, 5, alive});
@@ -68,8 +68,9 @@ TEST_CASE("a suspicion overrides suspicions of lower and alive claims of no high
   CHECK_FALSE(evidence{1, 5, suspect} > evidence{1, 6, alive});
 }
 
-TEST_CASE("unlike SWIM's, a failure is overridden by a higher incarnation; a leave by a new life",
-          "[swim]") {
+TEST_CASE(
+    "unlike SWIM's, a failure is overridden by a higher incarnation; a leave by a new instance",
+    "[swim]") {
   CHECK(evidence{1, 5, failed} > evidence{1, 5, suspect});
   CHECK(evidence{1, 6, alive} > evidence{1, 5, failed});
   CHECK_FALSE(evidence{1, 5, alive} > evidence{1, 5, failed});
@@ -77,16 +78,16 @@ TEST_CASE("unlike SWIM's, a failure is overridden by a higher incarnation; a lea
   CHECK(evidence{2, 1, alive} > evidence{1, 900, left});
 }
 
-TEST_CASE("in whatever order claims arrive, the same one is held at the end", "[swim]") {
-  std::vector<evidence> claims;
+TEST_CASE("in whatever order updates arrive, the same one is held at the end", "[swim]") {
+  std::vector<evidence> updates;
   for (const auto& rung : ladder)
-    claims.push_back(rung.front());
+    updates.push_back(rung.front());
   base::rng random(1);
   for (int round = 0; round < 200; ++round) {
-    random.shuffle(std::span(claims));
+    random.shuffle(std::span(updates));
     evidence held;
-    for (const evidence& claim : claims) {
-      if (claim > held) held = claim;
+    for (const evidence& item : updates) {
+      if (item > held) held = item;
     }
     CHECK(held == evidence{8, 1, left});
   }

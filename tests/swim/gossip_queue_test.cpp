@@ -18,9 +18,9 @@ namespace {
 
 constexpr std::size_t plenty = 100'000;
 
-/// News about row `subject`, told apart by its incarnation.
-update news(row_id subject, std::uint64_t number, update_kind kind = update_kind::left,
-            std::size_t name_length = 6) {
+/// An update about row `subject`, identified by its incarnation.
+update make_update(row_id subject, std::uint64_t number, update_kind kind = update_kind::left,
+                   std::size_t name_length = 6) {
   record_fields about;
   about.name = std::to_string(subject);
   about.name.resize(name_length, '-');
@@ -33,7 +33,7 @@ update news(row_id subject, std::uint64_t number, update_kind kind = update_kind
 }
 
 update suspicion_of(row_id subject, const std::string& by) {
-  update made = news(subject, 1, update_kind::suspect);
+  update made = make_update(subject, 1, update_kind::suspect);
   made.accuser = by;
   made.accuser_epoch = 1;
   return made;
@@ -67,10 +67,10 @@ constexpr auto classes = {gossip_class::leave, gossip_class::failure,    gossip_
 
 }  // namespace
 
-TEST_CASE("news is sent exactly as often as the limit says", "[swim]") {
+TEST_CASE("an update is sent exactly as often as the limit says", "[swim]") {
   for (const auto kind : classes) {
     gossip_queue queue;
-    queue.put(3, kind, news(3, 1));
+    queue.put(3, kind, make_update(3, 1));
     for (unsigned i = 0; i < 5; ++i)
       CHECK(take(queue, plenty, 5).size() == 1);
     CHECK(take(queue, plenty, 5).empty());
@@ -78,13 +78,13 @@ TEST_CASE("news is sent exactly as often as the limit says", "[swim]") {
   }
 }
 
-TEST_CASE("a newer piece about a subject replaces the older one and starts afresh", "[swim]") {
+TEST_CASE("a newer update about a subject replaces the older one and starts afresh", "[swim]") {
   gossip_queue queue;
-  queue.put(3, gossip_class::join, news(3, 1));
+  queue.put(3, gossip_class::join, make_update(3, 1));
   take(queue, plenty, 4);
   take(queue, plenty, 4);
   CHECK(queue.fresh() == 0);
-  queue.put(3, gossip_class::leave, news(3, 2));
+  queue.put(3, gossip_class::leave, make_update(3, 2));
   CHECK(queue.size() == 1);
   CHECK(queue.fresh() == 1);
   for (int i = 0; i < 4; ++i) {
@@ -95,8 +95,7 @@ TEST_CASE("a newer piece about a subject replaces the older one and starts afres
   CHECK(queue.size() == 0);
 }
 
-TEST_CASE("every piece of news is sent to its limit, superseded or removed; none is lost",
-          "[swim]") {
+TEST_CASE("every update is sent to its limit, superseded or removed; none is lost", "[swim]") {
   const auto seed = GENERATE(1u, 2u, 3u, 4u, 5u);
   CAPTURE(seed);
   rng random(seed);
@@ -111,11 +110,12 @@ TEST_CASE("every piece of news is sent to its limit, superseded or removed; none
   std::size_t completed = 0;
   for (int step = 0; step < 20'000; ++step) {
     const auto subject = static_cast<row_id>(random.below(30));
-    const std::string name = names({news(subject, 0)}).front();
+    const std::string name = names({make_update(subject, 0)}).front();
     const auto chosen = random.below(10);
     if (chosen < 3) {
       const auto kind = *(classes.begin() + random.below(classes.size()));
-      queue.put(subject, kind, news(subject, ++number, update_kind::left, 6 + random.below(60)));
+      queue.put(subject, kind,
+                make_update(subject, ++number, update_kind::left, 6 + random.below(60)));
       waiting[name] = {number, 0};
     } else if (chosen == 3) {
       queue.remove(subject);
@@ -130,7 +130,7 @@ TEST_CASE("every piece of news is sent to its limit, superseded or removed; none
         REQUIRE((except == no_row || about != name));
         const auto entry = waiting.find(about);
         REQUIRE(entry != waiting.end());
-        REQUIRE(entry->second.number == u.incarnation);  // never superseded news
+        REQUIRE(entry->second.number == u.incarnation);  // never a superseded update
         if (++entry->second.sent == limit) {
           waiting.erase(entry);
           ++completed;
@@ -154,23 +154,23 @@ TEST_CASE("every piece of news is sent to its limit, superseded or removed; none
 
 TEST_CASE("what was sent least often goes first, the freshest first among equals", "[swim]") {
   gossip_queue queue;
-  const std::size_t two = 2 * size_bound(news(1, 1));
-  queue.put(1, gossip_class::join, news(1, 1));
-  queue.put(2, gossip_class::join, news(2, 1));
-  queue.put(3, gossip_class::join, news(3, 1));
+  const std::size_t two = 2 * size_bound(make_update(1, 1));
+  queue.put(1, gossip_class::join, make_update(1, 1));
+  queue.put(2, gossip_class::join, make_update(2, 1));
+  queue.put(3, gossip_class::join, make_update(3, 1));
   CHECK(names(take(queue, two, 9)) == std::vector<std::string>{"3", "2"});
   CHECK(names(take(queue, two, 9)) == std::vector<std::string>{"1", "3"});
   CHECK(names(take(queue, two, 9)) == std::vector<std::string>{"2", "1"});
-  queue.put(4, gossip_class::join, news(4, 1));
+  queue.put(4, gossip_class::join, make_update(4, 1));
   CHECK(names(take(queue, two, 9)).front() == "4");
 }
 
-TEST_CASE("no piece falls behind another of its class by more than one sending", "[swim]") {
+TEST_CASE("no update falls behind another of its class by more than one transmission", "[swim]") {
   gossip_queue queue;
   std::map<std::string, int> sent;
   for (row_id id = 0; id < 50; ++id) {
-    queue.put(id, gossip_class::metadata, news(id, 1));
-    sent[names({news(id, 1)}).front()] = 0;
+    queue.put(id, gossip_class::metadata, make_update(id, 1));
+    sent[names({make_update(id, 1)}).front()] = 0;
   }
   for (int packet = 0; packet < 100; ++packet) {
     for (const auto& name : names(take(queue, 300, 60)))
@@ -183,7 +183,7 @@ TEST_CASE("no piece falls behind another of its class by more than one sending",
 
 TEST_CASE("a flood of one class leaves every other class its share of each packet", "[swim]") {
   constexpr std::size_t budget = 1200;
-  const std::size_t size = size_bound(news(1000, 1));
+  const std::size_t size = size_bound(make_update(1000, 1));
   const std::map<gossip_class, std::size_t> percent{
       {gossip_class::leave, 15},      {gossip_class::failure, 20}, {gossip_class::suspicion, 15},
       {gossip_class::refutation, 15}, {gossip_class::join, 15},    {gossip_class::metadata, 10}};
@@ -192,9 +192,9 @@ TEST_CASE("a flood of one class leaves every other class its share of each packe
       if (flood == victim) continue;
       gossip_queue queue;
       for (row_id id = 1000; id < 2000; ++id)
-        queue.put(id, flood, news(id, 1));
+        queue.put(id, flood, make_update(id, 1));
       for (row_id id = 2000; id < 2100; ++id)
-        queue.put(id, victim, news(id, 1));
+        queue.put(id, victim, make_update(id, 1));
       const auto sent = names(take(queue, budget, 20));
       const auto got = static_cast<std::size_t>(std::count_if(
           sent.begin(), sent.end(), [](const std::string& n) { return n >= "2000"; }));
@@ -208,10 +208,10 @@ TEST_CASE("a flood of one class leaves every other class its share of each packe
 TEST_CASE("a share that its class doesn't use goes to the most urgent others", "[swim]") {
   gossip_queue queue;
   for (row_id id = 0; id < 100; ++id) {
-    queue.put(id, gossip_class::metadata, news(id, 1));
-    queue.put(100 + id, gossip_class::leave, news(100 + id, 1));
+    queue.put(id, gossip_class::metadata, make_update(id, 1));
+    queue.put(100 + id, gossip_class::leave, make_update(100 + id, 1));
   }
-  const std::size_t size = size_bound(news(100, 1));
+  const std::size_t size = size_bound(make_update(100, 1));
   const auto sent = names(take(queue, 20 * size, 20));
   const auto leaves = std::count_if(sent.begin(), sent.end(),
                                     [](const std::string& n) { return std::stoi(n) >= 100; });
@@ -221,16 +221,16 @@ TEST_CASE("a share that its class doesn't use goes to the most urgent others", "
 
 TEST_CASE("a budget too small for anything takes nothing and loses nothing", "[swim]") {
   gossip_queue queue;
-  queue.put(1, gossip_class::leave, news(1, 1));
+  queue.put(1, gossip_class::leave, make_update(1, 1));
   CHECK(take(queue, 0, 5).empty());
-  CHECK(take(queue, size_bound(news(1, 1)) - 1, 5).empty());
+  CHECK(take(queue, size_bound(make_update(1, 1)) - 1, 5).empty());
   CHECK(queue.size() == 1);
-  CHECK(take(queue, size_bound(news(1, 1)), 5).size() == 1);
+  CHECK(take(queue, size_bound(make_update(1, 1)), 5).size() == 1);
 }
 
-TEST_CASE("news about the receiver itself is left out and keeps its place", "[swim]") {
+TEST_CASE("an update about the receiver itself is left out and keeps its place", "[swim]") {
   gossip_queue queue;
-  queue.put(1, gossip_class::leave, news(1, 1));
+  queue.put(1, gossip_class::leave, make_update(1, 1));
   CHECK(take(queue, plenty, 5, 1).empty());
   CHECK(queue.fresh() == 1);
   CHECK(take(queue, plenty, 5, 2).size() == 1);
@@ -283,7 +283,7 @@ TEST_CASE("accusers of longer names stay within the budget", "[swim]") {
   }
 }
 
-TEST_CASE("accusers of a suspicion are bounded, and none is added to other news", "[swim]") {
+TEST_CASE("accusers of a suspicion are bounded, and none is added to other updates", "[swim]") {
   gossip_queue queue;
   queue.put(1, gossip_class::suspicion, suspicion_of(1, "a0"));
   for (int i = 1; i < 100; ++i)
@@ -292,7 +292,7 @@ TEST_CASE("accusers of a suspicion are bounded, and none is added to other news"
   for (int i = 0; i < 50; ++i)
     accusers.insert(take(queue, plenty, 60).front().accuser);
   CHECK(accusers.size() == suspicion::accusers_max);
-  queue.put(2, gossip_class::failure, news(2, 1));
+  queue.put(2, gossip_class::failure, make_update(2, 1));
   queue.add_accuser(2, {"late", 1, false});
   queue.add_accuser(77, {"nobody", 1, false});
   for (int i = 0; i < 5; ++i) {
@@ -301,7 +301,7 @@ TEST_CASE("accusers of a suspicion are bounded, and none is added to other news"
   }
 }
 
-TEST_CASE("slots are reused: a long life needs no more of them than its busiest moment", "[swim]") {
+TEST_CASE("slots are reused, so their number is bounded by the peak load", "[swim]") {
   // Seen through the records: the queue lets go of what it no longer needs.
   gossip_queue queue;
   record_ptr last;
@@ -320,41 +320,41 @@ TEST_CASE("slots are reused: a long life needs no more of them than its busiest 
   CHECK(last->owners() == 1);
 }
 
-TEST_CASE(
-    "what is shown doesn't count as sent, keeps to its budget and begins with the most urgent",
-    "[swim]") {
+TEST_CASE("peek counts no transmission, keeps to its budget and begins with the most urgent",
+          "[swim]") {
   gossip_queue queue;
-  queue.put(1, gossip_class::join, news(1, 1));
-  queue.put(2, gossip_class::leave, news(2, 1));
-  queue.put(3, gossip_class::join, news(3, 1));
-  take(queue, size_bound(news(2, 1)), 12);  // 2 was sent once
+  queue.put(1, gossip_class::join, make_update(1, 1));
+  queue.put(2, gossip_class::leave, make_update(2, 1));
+  queue.put(3, gossip_class::join, make_update(3, 1));
+  take(queue, size_bound(make_update(2, 1)), 12);  // 2 was sent once
   std::vector<update> shown;
   queue.peek(plenty, shown);
   CHECK(names(shown) == std::vector<std::string>{"2", "3", "1"});
   CHECK(queue.fresh() == 2);
   shown.clear();
-  queue.peek(size_bound(news(2, 1)), shown);
+  queue.peek(size_bound(make_update(2, 1)), shown);
   CHECK(names(shown) == std::vector<std::string>{"2"});
   for (int i = 0; i < 11; ++i)
     CHECK(names(take(queue, plenty, 12)).size() == 3);
 }
 
-TEST_CASE("when the limit falls, what was sent that often already goes", "[swim]") {
-  // The cluster shrank past a power of ten. What stayed would be news for ever.
+TEST_CASE("when the retransmit limit falls, updates that have reached it are dropped", "[swim]") {
+  // The cluster shrank past a power of ten. A remaining update would never expire.
   gossip_queue queue;
-  queue.put(1, gossip_class::leave, news(1, 1));
-  queue.put(2, gossip_class::leave, news(2, 1));
+  queue.put(1, gossip_class::leave, make_update(1, 1));
+  queue.put(2, gossip_class::leave, make_update(2, 1));
   for (int i = 0; i < 9; ++i)
     take(queue, plenty, 12, i < 4 ? 2 : no_row);
   CHECK(names(take(queue, plenty, 8)) == std::vector<std::string>{"2"});  // was sent five times
   CHECK(queue.size() == 1);
 }
 
-TEST_CASE("news that fits into no packet isn't queued, nor is what it replaces kept", "[swim]") {
-  gossip_queue queue(size_bound(news(1, 1)));
-  queue.put(1, gossip_class::leave, news(1, 1));
+TEST_CASE("an update that fits into no packet is dropped, with the one that it replaces",
+          "[swim]") {
+  gossip_queue queue(size_bound(make_update(1, 1)));
+  queue.put(1, gossip_class::leave, make_update(1, 1));
   CHECK(queue.size() == 1);
-  queue.put(1, gossip_class::leave, news(1, 2, update_kind::left, 7));
+  queue.put(1, gossip_class::leave, make_update(1, 2, update_kind::left, 7));
   CHECK(queue.size() == 0);
   CHECK(queue.fresh() == 0);
 }

@@ -1,35 +1,36 @@
-// Whom others tell of: a member is believed, a stranger isn't.
+// Updates about third parties are trusted from members, but not from strangers.
 #include <algorithm>
 
+#include "fixture.hpp"
 #include "newcomer.hpp"
-#include "stage.hpp"
 #include "support/catch.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("of whom a stranger tells must answer, and whom a member tells of needn't", "[swim]") {
-  stage s = quiet_stage();
+TEST_CASE("an instance reported by a stranger must answer a ping; one reported by a member needn't",
+          "[swim]") {
+  fixture s = quiet_fixture();
   const record_fields other = newcomer("other", "10.0.0.78:7946");
-  const update news = update_of(other);
+  const update item = update_of(other);
   packet said = said_by(s, newcomer());
-  said.updates = {news};
+  said.updates = {item};
   s.datagrams.clear();
   s.give(packet_received{newcomer().address, said});
   CHECK(s.events.empty());
   CHECK(pings_for(s, other).size() == 1);
   const bool by_member = GENERATE(true, false);
   if (by_member) {
-    s.hear(2, news);
+    s.hear(2, item);
   } else {  // Or it shows that it holds a key.
     s.give(packet_received{newcomer().address, said, true});
   }
   CHECK(s.count(event_kind::joined, "other") == 1);
 }
 
-TEST_CASE("the life after a member's is a stranger until it is admitted", "[swim]") {
-  stage s = quiet_stage();
+TEST_CASE("a member's next instance is a stranger until it is admitted", "[swim]") {
+  fixture s = quiet_fixture();
   record_fields next = newcomer();
   next.name = s.part(2)->name();
   next.epoch = make_epoch(2, 1);
@@ -40,8 +41,8 @@ TEST_CASE("the life after a member's is a stranger until it is admitted", "[swim
   CHECK(s.events.empty());
 }
 
-TEST_CASE("a stranger who invents members has few addresses asked, and none is let in", "[swim]") {
-  stage s = quiet_stage();
+TEST_CASE("a stranger that invents members causes few pings and no admission", "[swim]") {
+  fixture s = quiet_fixture();
   s.datagrams.clear();
   std::size_t asked = 0;
   for (int i = 0; i < 1000; ++i) {
@@ -56,16 +57,16 @@ TEST_CASE("a stranger who invents members has few addresses asked, and none is l
   CHECK(s.events.empty());
 }
 
-TEST_CASE("of whom a stranger tells isn't asked if it can't be a member, or is asked already",
+TEST_CASE("an instance reported by a stranger isn't pinged if it is invalid or already a candidate",
           "[swim]") {
-  stage s = quiet_stage();
+  fixture s = quiet_fixture();
   record_fields other = newcomer("other", "10.0.0.78:7946");
   const bool is_asked = GENERATE(false, true);
   if (is_asked) {
     request_by_stream(s, other);
     REQUIRE(pings_for(s, other).size() == 1);
   } else {
-    other.address = endpoint::v4({224, 0, 0, 1}, 7946);  // A group's.
+    other.address = endpoint::v4({224, 0, 0, 1}, 7946);  // A multicast address.
   }
   packet said = said_by(s, newcomer());
   said.updates.push_back(update_of(other));
@@ -76,7 +77,7 @@ TEST_CASE("of whom a stranger tells isn't asked if it can't be a member, or is a
 }
 
 TEST_CASE("a stranger's gossip on a stream admits no member either", "[swim]") {
-  stage s = quiet_stage();
+  fixture s = quiet_fixture();
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   request_by_stream(s, newcomer());
   s.datagrams.clear();
@@ -87,20 +88,20 @@ TEST_CASE("a stranger's gossip on a stream admits no member either", "[swim]") {
   CHECK(pings_for(s, other).size() == 1);
 }
 
-TEST_CASE("who answers our knock is let in by that, and is believed about others at once",
+TEST_CASE("a peer that answers our join request is admitted, and its updates are trusted at once",
           "[swim]") {
-  stage s = quiet_stage();
+  fixture s = quiet_fixture();
   s.silence();
   const record_fields seed = newcomer("seed", "10.0.0.78:7946");
   const record_fields other = newcomer("other", "10.0.0.79:7946");
   s.give(join_command{command_id{1}, {"seed"}, 60s});
   s.give(seed_resolved{"seed", {seed.address}, {}});
-  const auto has_knocked = [&] {
-    const auto knocks = s.with<view_compare>();
-    return std::any_of(knocks.begin(), knocks.end(),
+  const auto has_requested = [&] {
+    const auto join_requests = s.with<view_compare>();
+    return std::any_of(join_requests.begin(), join_requests.end(),
                        [&](const auto& each) { return each.to == seed.address; });
   };
-  REQUIRE(s.run_until(has_knocked, 20s));
+  REQUIRE(s.run_until(has_requested, 20s));
   packet told = said_by(s, seed);
   told.body = view_summary{};
   told.updates = {update_of(seed), update_of(other)};

@@ -1,10 +1,10 @@
-// Members that flap are held down: all hold them as failed for a growing, bounded time, and all
-// alike, since it is the member itself that obeys the count in the verdict.
+// A flapping member stays failed for a growing, bounded time. All views agree, because the member
+// enforces its own hold-down from the count in the failure update.
 #include "swim/hold_down.hpp"
 
 #include <algorithm>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -14,17 +14,17 @@ using namespace lifering::swim::test;
 
 namespace {
 
-update verdict(const stage& s, std::uint32_t failures, std::uint64_t incarnation) {
-  update news = s.failed(0, 1, 3, incarnation);
-  news.epoch = s.machine.self()->epoch;
-  news.failures = failures;
-  return news;
+update verdict(const fixture& s, std::uint32_t failures, std::uint64_t incarnation) {
+  update item = s.failed(0, 1, 3, incarnation);
+  item.epoch = s.machine.self()->epoch;
+  item.failures = failures;
+  return item;
 }
 
 /// Deaf for so long that it is failed, then well again.
-void fail_once(test_cluster& v, std::size_t who) {
+void fail_once(test_cluster& v, std::size_t member_index) {
   for (std::size_t i = 0; i < v.size(); ++i)
-    if (i != who) v.cut(i, who);
+    if (i != member_index) v.cut(i, member_index);
   v.run_for(15s);
   v.mend();
   v.run_for(5s);
@@ -45,7 +45,8 @@ TEST_CASE("the first failure holds nobody down, each further one for twice as lo
   CHECK(failure_memory(2, 60s) == 360s);
 }
 
-TEST_CASE("failures of a quarter of a cluster and more count for nobody", "[swim][hold]") {
+TEST_CASE("failures of a quarter of the cluster or more don't count towards hold-down",
+          "[swim][hold]") {
   CHECK(is_single_failure(1, 4));
   CHECK_FALSE(is_single_failure(1, 3));
   CHECK_FALSE(is_single_failure(1, 1));
@@ -54,9 +55,9 @@ TEST_CASE("failures of a quarter of a cluster and more count for nobody", "[swim
   CHECK_FALSE(is_single_failure(50, 50));
 }
 
-TEST_CASE("told of a first failure we contradict, told of a second we stay away for the time",
+TEST_CASE("a member refutes its first failure, and holds itself down after the second",
           "[swim][hold]") {
-  stage s(5);
+  fixture s(5);
   s.run_for(3s);
   s.hear(1, verdict(s, 1, 1));
   CHECK(s.machine.self()->incarnation == 2);
@@ -77,8 +78,8 @@ TEST_CASE("told of a first failure we contradict, told of a second we stay away 
   CHECK(s.state(0) == member_state::alive);
 }
 
-TEST_CASE("a verdict that was contradicted already holds nobody down", "[swim][hold]") {
-  stage s(5);
+TEST_CASE("a declared failure that was refuted already holds nobody down", "[swim][hold]") {
+  fixture s(5);
   s.hear(1, s.suspect(0, 1));
   s.hear(1, verdict(s, 1, 1));
   REQUIRE(s.machine.self()->incarnation >= 2);
@@ -86,23 +87,23 @@ TEST_CASE("a verdict that was contradicted already holds nobody down", "[swim][h
   CHECK_FALSE(s.machine.out_of_ring());
 }
 
-TEST_CASE("held down, we tell who still counts on us that we are away", "[swim][hold]") {
-  stage s(5);
+TEST_CASE("a held-down member corrects peers that still list it as present", "[swim][hold]") {
+  fixture s(5);
   s.run_for(3s);
   s.hear(1, verdict(s, 2, 1));
   REQUIRE(s.machine.out_of_ring());
   s.datagrams.clear();
-  update doubt = s.suspect(0, 2);
-  doubt.epoch = s.machine.self()->epoch;
-  s.hear(2, doubt);
+  update accusation = s.suspect(0, 2);
+  accusation.epoch = s.machine.self()->epoch;
+  s.hear(2, accusation);
   REQUIRE(s.datagrams.size() == 1);
   CHECK(s.actor_at(s.datagrams.front().to) == 2);
-  CHECK(stage::mentions(s.datagrams.front().content, "m0", update_kind::failed) == 1);
+  CHECK(fixture::mentions(s.datagrams.front().content, "m0", update_kind::failed) == 1);
   CHECK(s.machine.self()->incarnation == 1);
 }
 
 TEST_CASE("a change of our own while held down is told at the end, not before", "[swim][hold]") {
-  stage s(5);
+  fixture s(5);
   s.run_for(3s);
   s.hear(1, verdict(s, 2, 1));
   s.datagrams.clear();
@@ -117,18 +118,17 @@ TEST_CASE("a change of our own while held down is told at the end, not before", 
   CHECK(s.mentions(0, update_kind::alive) > 0);
 }
 
-TEST_CASE("with hold_down 0 a verdict is contradicted however often it came", "[swim][hold]") {
+TEST_CASE("with hold_down 0 a declared failure is refuted however often it came", "[swim][hold]") {
   config settings = papers();
   settings.timing.hold_down = 0s;
-  stage s(5, settings);
+  fixture s(5, settings);
   s.hear(1, verdict(s, 9, 1));
   CHECK_FALSE(s.machine.out_of_ring());
   CHECK(s.machine.self()->incarnation == 2);
 }
 
-TEST_CASE("a member's own word that it is away is believed of itself, not from others",
-          "[swim][hold]") {
-  stage s(5);
+TEST_CASE("a hold-down announcement is accepted only from the member itself", "[swim][hold]") {
+  fixture s(5);
   update away = s.failed(3, 3, 3);
   s.hear(1, away);
   CHECK(s.state(3) == member_state::alive);
@@ -174,7 +174,7 @@ TEST_CASE("a relapse while held down starts the time anew, and doubles it", "[sw
   REQUIRE(v.run_until([&] { return v.all_see(8); }, 60s));
 }
 
-TEST_CASE("restarts are no flapping: a life starts without a past", "[swim][hold]") {
+TEST_CASE("restarts aren't flapping: a new instance starts with no failures", "[swim][hold]") {
   test_cluster v(8);
   v.form();
   for (int i = 0; i < 4; ++i) {

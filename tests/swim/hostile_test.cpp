@@ -3,7 +3,7 @@
 #include <limits>
 #include <string>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 
 using namespace lifering;
@@ -16,9 +16,9 @@ constexpr std::uint64_t top = std::numeric_limits<std::uint64_t>::max();
 
 }  // namespace
 
-TEST_CASE("an accuser must be a present member, in its present life, and not the subject",
+TEST_CASE("an accuser must be a present member, in its present instance, and not the subject",
           "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   s.hear(8, s.left(8));
   struct row {
     const char* why;
@@ -30,16 +30,16 @@ TEST_CASE("an accuser must be a present member, in its present life, and not the
       {"empty with an epoch", "", s.part(1)->epoch},
       {"unknown", "nobody", 7},
       {"the subject itself", "m9", s.part(9)->epoch},
-      {"an older life", "m1", s.part(1)->epoch - 1},
-      {"a newer life", "m1", s.part(1)->epoch + 1},
+      {"an older instance", "m1", s.part(1)->epoch - 1},
+      {"a newer instance", "m1", s.part(1)->epoch + 1},
       {"one that has left", "m8", s.part(8)->epoch},
   };
   std::uint64_t dropped = 0;
   for (const row& bad : rows) {
-    update claim = s.suspect(9, 1);
-    claim.accuser = bad.accuser;
-    claim.accuser_epoch = bad.epoch;
-    s.hear(2, claim);
+    update item = s.suspect(9, 1);
+    item.accuser = bad.accuser;
+    item.accuser_epoch = bad.epoch;
+    s.hear(2, item);
     CAPTURE(bad.why);
     CHECK(s.state(9) == member_state::alive);
     CHECK(s.machine.stats().dropped_bad_accuser == ++dropped);
@@ -48,8 +48,8 @@ TEST_CASE("an accuser must be a present member, in its present life, and not the
   CHECK(s.state(9) == member_state::suspect);
 }
 
-TEST_CASE("a verdict of fewer than could testify is only their suspicion", "[swim][hostile]") {
-  stage s(9, papers());
+TEST_CASE("a failure with too few witnesses counts only as a suspicion", "[swim][hostile]") {
+  fixture s(9, papers());
   s.hear(1, s.failed(9, 1, 2));
   CHECK(s.state(9) == member_state::suspect);
   CHECK(s.count(event_kind::failed) == 0);
@@ -57,8 +57,8 @@ TEST_CASE("a verdict of fewer than could testify is only their suspicion", "[swi
   CHECK(s.state(8) == member_state::failed);
 }
 
-TEST_CASE("claims beyond the window of incarnations are refused and counted", "[swim][hostile]") {
-  stage s(9, papers());
+TEST_CASE("updates beyond the window of incarnations are refused and counted", "[swim][hostile]") {
+  fixture s(9, papers());
   const std::uint64_t edge = 1 + incarnation_window;
   const std::uint64_t beyond = edge + 1;
   std::uint64_t dropped = 0;
@@ -77,10 +77,10 @@ TEST_CASE("claims beyond the window of incarnations are refused and counted", "[
   CHECK(row.incarnation == edge);
 }
 
-TEST_CASE("a life beyond the window of epochs is refused, the last one within it is not",
+TEST_CASE("an instance beyond the window of epochs is refused, the last one within it is not",
           "[swim][hostile]") {
-  stage s(9, papers());
-  const auto life = [&](std::uint64_t generation) {
+  fixture s(9, papers());
+  const auto instance = [&](std::uint64_t generation) {
     record_fields said = fields_of(*s.part(9));
     said.epoch = make_epoch(generation, 9);
     update made;
@@ -88,17 +88,17 @@ TEST_CASE("a life beyond the window of epochs is refused, the last one within it
     made.incarnation = said.incarnation;
     return made;
   };
-  s.hear(1, life(1 + generation_window + 1));
-  s.hear(1, life(generation_of(top)));
+  s.hear(1, instance(1 + generation_window + 1));
+  s.hear(1, instance(generation_of(top)));
   CHECK(s.machine.stats().dropped_beyond_window == 2);
   CHECK(s.count(event_kind::updated) == 0);
-  s.hear(1, life(1 + generation_window));
+  s.hear(1, instance(1 + generation_window));
   CHECK(s.count(event_kind::updated, "m9") == 1);
 }
 
 TEST_CASE("the top incarnation about ourselves neither evicts us nor burns our incarnations",
           "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   const auto before = s.machine.self();
   s.hear(1, s.suspect(0, 1, top));
   s.hear(1, s.failed(0, 1, 9, top));
@@ -111,9 +111,8 @@ TEST_CASE("the top incarnation about ourselves neither evicts us nor burns our i
   CHECK(s.machine.self()->incarnation == 2);
 }
 
-TEST_CASE("a member forged as left takes a new life at once, and its name with it",
-          "[swim][hostile]") {
-  stage s(9, papers());
+TEST_CASE("a member whose leave was forged rejoins at once as a new instance", "[swim][hostile]") {
+  fixture s(9, papers());
   const auto before = s.machine.self()->epoch;
   update lie;
   lie.kind = update_kind::left;
@@ -130,16 +129,16 @@ TEST_CASE("a member forged as left takes a new life at once, and its name with i
 }
 
 TEST_CASE("packets about ourselves before we know anybody do no harm", "[swim][hostile]") {
-  protocol fresh(papers(), fields_of(*stage(0).part(0)), base::rng(1), curtain);
-  stage others(3);
+  protocol fresh(papers(), fields_of(*fixture(0).part(0)), base::rng(1), curtain);
+  fixture others(3);
   effects out;
   packet first = others.from(1);
   first.updates = {others.suspect(0, 1), others.failed(0, 1, 9), others.alive(0, 1), others.left(0),
                    others.suspect(0, 0)};
-  const auto life = fresh.self()->epoch;
+  const auto instance = fresh.self()->epoch;
   fresh.handle(curtain, packet_received{others.part(1)->address, first}, out);
   CHECK(fresh.present_members() == 1);
-  CHECK(fresh.self()->epoch > life);  // of the tombstone it was told
+  CHECK(fresh.self()->epoch > instance);  // of the tombstone it was told
   view_row row;
   REQUIRE(fresh.find_member("m0", row));
   CHECK(row.state == member_state::alive);
@@ -151,7 +150,7 @@ TEST_CASE("a flood of invented members stops at the limit, and real members stay
           "[swim][hostile]") {
   config settings = papers();
   settings.limits.members = 20;
-  stage s(9, settings);
+  fixture s(9, settings);
   for (std::size_t actor = 1000; actor < 3000; ++actor)
     s.hear(1, s.alive(actor, 1));
   CHECK(s.machine.present_members() == 20);
@@ -166,7 +165,7 @@ TEST_CASE("a flood of invented members stops at the limit, and real members stay
 }
 
 TEST_CASE("a flood of suspicions by one accuser is bounded in each period", "[swim][hostile]") {
-  stage s(30, papers());  // 31 members: 16 suspicions in ten probe intervals
+  fixture s(30, papers());  // 31 members: 16 suspicions in ten probe intervals
   for (std::size_t subject = 2; subject <= 30; ++subject)
     s.hear(1, s.suspect(subject, 1));
   CHECK(s.count(event_kind::suspected) == 16);
@@ -182,7 +181,7 @@ TEST_CASE("a flood of suspicions by one accuser is bounded in each period", "[sw
 }
 
 TEST_CASE("copies of one suspicion count once against its accuser", "[swim][hostile]") {
-  stage s(30, papers());
+  fixture s(30, papers());
   for (int copy = 0; copy < 100; ++copy)
     s.hear(2, s.suspect(9, 1));
   s.hear(2, s.suspect(10, 1));
@@ -190,9 +189,9 @@ TEST_CASE("copies of one suspicion count once against its accuser", "[swim][host
   CHECK(s.machine.stats().dropped_accuser_limit == 0);
 }
 
-TEST_CASE("late copies of contradicted suspicions aren't held against their accuser",
+TEST_CASE("late copies of refuted suspicions aren't held against their accuser",
           "[swim][hostile]") {
-  stage s(30);
+  fixture s(30);
   s.hear(2, s.suspect(9, 1));
   s.hear(9, s.alive(9, 2));
   for (int copy = 0; copy < 100; ++copy)
@@ -202,51 +201,50 @@ TEST_CASE("late copies of contradicted suspicions aren't held against their accu
 }
 
 TEST_CASE("suspicions in our own name that we never raised are dropped", "[swim][hostile]") {
-  stage s(30);
+  fixture s(30);
   for (std::size_t subject = 1; subject <= 30; ++subject)
     s.hear(2, s.suspect(subject, 0));
   CHECK(s.count(event_kind::suspected) == 0);
   CHECK(s.machine.stats().dropped_bad_accuser == 30);
 }
 
-TEST_CASE("a failure needs an accuser that is known and not the subject, whatever it claims",
+TEST_CASE("a failure always needs an accuser that is known and not the subject",
           "[swim][hostile]") {
-  stage s(9);
+  fixture s(9);
   for (const char* accuser : {"nobody", "", "m9"}) {
-    update claim = s.failed(9, 1, 99);
-    claim.accuser = accuser;
-    s.hear(1, claim);
+    update item = s.failed(9, 1, 99);
+    item.accuser = accuser;
+    s.hear(1, item);
     CHECK(s.state(9) == member_state::alive);
   }
   CHECK(s.machine.stats().dropped_bad_accuser == 3);
 }
 
-TEST_CASE("a life with an epoch out of this world isn't admitted under an unknown name either",
-          "[swim][hostile]") {
-  stage s(3);
+TEST_CASE("an out-of-range epoch isn't admitted under an unknown name either", "[swim][hostile]") {
+  fixture s(3);
   record_fields said = fields_of(*s.alive(50, 1).subject);
   for (const std::uint64_t epoch : {top, make_epoch(generation_window + 1, 0)}) {
     said.epoch = epoch;
-    update news;
-    news.subject = make_record(said);
-    news.incarnation = 1;
-    s.hear(1, news);
+    update item;
+    item.subject = make_record(said);
+    item.incarnation = 1;
+    s.hear(1, item);
   }
   CHECK(s.machine.present_members() == 4);
   CHECK(s.machine.stats().dropped_beyond_window == 2);
 }
 
-TEST_CASE("no claim about a member makes it say of itself what others would refuse",
+TEST_CASE("no update makes a member publish a record that its peers would refuse",
           "[swim][hostile]") {
   for (const std::uint64_t beyond : {0u, 1u, 2u}) {
-    stage epochs(3);
+    fixture epochs(3);
     update newer = epochs.suspect(0, 1);
     newer.epoch = make_epoch(generation_window + beyond, 9);
     epochs.hear(1, newer);
     CHECK((generation_of(epochs.machine.self()->epoch) > 1) == (beyond == 0));
     CHECK(generation_of(epochs.machine.self()->epoch) <= 1 + generation_window);
 
-    stage incarnations(3);
+    fixture incarnations(3);
     incarnations.hear(1, incarnations.suspect(0, 1, incarnation_window + beyond));
     CHECK((incarnations.machine.self()->incarnation > 1) == (beyond == 0));
     CHECK(incarnations.machine.self()->incarnation <= 1 + incarnation_window);
@@ -256,7 +254,7 @@ TEST_CASE("no claim about a member makes it say of itself what others would refu
 TEST_CASE("packets of another placement are dropped whole", "[swim][hostile]") {
   config settings = papers();
   settings.placement = 5;
-  stage s(9, settings);
+  fixture s(9, settings);
   packet foreign = s.saying(1, ping{7, "m0", s.machine.self()->epoch});
   foreign.from.placement = 6;
   foreign.updates.push_back(s.left(9));
@@ -271,7 +269,7 @@ TEST_CASE("packets of another placement are dropped whole", "[swim][hostile]") {
 }
 
 TEST_CASE("packets that come back from ourselves are dropped whole", "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   packet mirror = s.saying(1, ping{7, "m0", s.machine.self()->epoch});
   mirror.from.name = "m0";
   mirror.from.epoch = s.machine.self()->epoch;
@@ -281,7 +279,7 @@ TEST_CASE("packets that come back from ourselves are dropped whole", "[swim][hos
   CHECK(s.state(9) == member_state::alive);
   CHECK(s.datagrams.empty());
 
-  // On a stream whoever called is told why.
+  // On a stream the sender is told why.
   const auto stream = stream_id{accepted_stream_bit | 1};
   s.give(stream_accepted{stream, s.part(1)->address});
   s.give(stream_received{stream, mirror});
@@ -294,7 +292,7 @@ TEST_CASE("packets that come back from ourselves are dropped whole", "[swim][hos
 }
 
 TEST_CASE("a packet without a sender is dropped whole", "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   packet nameless = s.saying(1, ping{7, "m0", s.machine.self()->epoch});
   nameless.from.name.clear();
   s.hear(1, nameless);
@@ -305,29 +303,30 @@ TEST_CASE("a packet without a sender is dropped whole", "[swim][hostile]") {
   CHECK(s.datagrams.empty());
 }
 
-TEST_CASE("a ping for another life or another name isn't answered for the dead",
+TEST_CASE("a ping for another instance or name isn't acknowledged on its behalf",
           "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   s.run_for(3s);  // settled
   s.datagrams.clear();
-  const auto life = s.machine.self()->epoch;
+  const auto instance = s.machine.self()->epoch;
   s.hear(1, s.saying(1, ping{7, "m5", s.part(5)->epoch}));
-  s.hear(1, s.saying(1, ping{8, "m0", life + 1}));
-  s.hear(1, s.saying(1, ping{9, "m0", life - 1}));
+  s.hear(1, s.saying(1, ping{8, "m0", instance + 1}));
+  s.hear(1, s.saying(1, ping{9, "m0", instance - 1}));
   CHECK(s.with<ack>().empty());
   CHECK(s.machine.stats().dropped_not_for_us == 3);
-  CHECK(s.mentions(0, update_kind::alive) >= 1);  // who means an older life is told of this one
+  CHECK(s.mentions(0, update_kind::alive) >=
+        1);  // a ping for an older instance gets our current record
 }
 
-TEST_CASE("an older life that still speaks is told of the newer one and not listened to",
+TEST_CASE("an older instance that still speaks is told of the newer one and not listened to",
           "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   record_fields newer = fields_of(*s.part(9));
   newer.epoch = make_epoch(2, 1);
-  update news;
-  news.subject = make_record(newer);
-  news.incarnation = 1;
-  s.hear(1, news);
+  update item;
+  item.subject = make_record(newer);
+  item.incarnation = 1;
+  s.hear(1, item);
   s.datagrams.clear();
   packet old = s.saying(9, ping{7, "m0", s.machine.self()->epoch});
   old.updates.push_back(s.left(8));
@@ -339,9 +338,9 @@ TEST_CASE("an older life that still speaks is told of the newer one and not list
   CHECK(s.datagrams.front().content.updates.front().subject_epoch() == newer.epoch);
 }
 
-TEST_CASE("late copies of old claims change nothing, in whatever order they come",
+TEST_CASE("late copies of old updates change nothing, in whatever order they come",
           "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   s.hear(1, s.failed(9, 1, 9, 1));
   s.hear(1, s.failed(9, 1, 9, 10));  // the recorded incarnation rises with every evidence
   const std::size_t events = s.events.size();
@@ -369,8 +368,8 @@ TEST_CASE("late copies of old claims change nothing, in whatever order they come
   CHECK(s.machine.stats().dropped_beyond_window == 0);  // they are old, not absurd
 }
 
-TEST_CASE("claims about unknown members but alive make no rows", "[swim][hostile]") {
-  stage s(9, papers());
+TEST_CASE("only an alive update creates a row for an unknown member", "[swim][hostile]") {
+  fixture s(9, papers());
   s.hear(1, s.suspect(500, 1));
   s.hear(1, s.failed(500, 1, 9));
   s.hear(1, s.left(500));
@@ -380,8 +379,8 @@ TEST_CASE("claims about unknown members but alive make no rows", "[swim][hostile
   CHECK(s.machine.queued_updates() == 0);
 }
 
-TEST_CASE("what can't be a member is refused", "[swim][hostile]") {
-  stage s(2, papers());
+TEST_CASE("invalid records are refused", "[swim][hostile]") {
+  fixture s(2, papers());
   const record_fields good = fields_of(*s.alive(50, 1).subject);
   std::vector<record_fields> bad(7, good);
   bad[0].name = "";
@@ -392,10 +391,10 @@ TEST_CASE("what can't be a member is refused", "[swim][hostile]") {
   bad[5].address = *endpoint::parse("[::]:1");
   bad[6].address = *endpoint::parse("224.0.0.1:1");
   for (const record_fields& said : bad) {
-    update news;
-    news.subject = make_record(said);
-    news.incarnation = said.incarnation;
-    s.hear(1, news);
+    update item;
+    item.subject = make_record(said);
+    item.incarnation = said.incarnation;
+    s.hear(1, item);
   }
   update nothing;
   s.hear(1, nothing);
@@ -404,7 +403,7 @@ TEST_CASE("what can't be a member is refused", "[swim][hostile]") {
 }
 
 TEST_CASE("probes are relayed for members only, and only so many at once", "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   packet asked = s.saying(1, ping_request{5, "m9", s.part(9)->epoch, s.part(9)->address, 60'000});
   asked.from.name = "stranger";
   s.hear(1, asked);
@@ -416,7 +415,7 @@ TEST_CASE("probes are relayed for members only, and only so many at once", "[swi
 }
 
 TEST_CASE("frames out of their order are dropped and change nothing", "[swim][hostile]") {
-  stage s(9, papers());
+  fixture s(9, papers());
   const stream_id stream{accepted_stream_bit | 1};
   s.give(stream_accepted{stream, s.part(1)->address});
   packet rows = s.from(1);
@@ -437,14 +436,14 @@ TEST_CASE("frames out of their order are dropped and change nothing", "[swim][ho
 TEST_CASE("streams of strangers are bounded", "[swim][hostile]") {
   config settings = papers();
   settings.limits.streams = 8;
-  stage s(9, settings);
+  fixture s(9, settings);
   for (std::uint64_t i = 0; i < 100; ++i)
     s.give(stream_accepted{stream_id{accepted_stream_bit | i}, s.part(1)->address});
   CHECK(s.machine.stats().dropped_stream_limit == 94);
 }
 
-TEST_CASE("views that claim nonsense are compared with nobody's harm", "[swim][hostile]") {
-  stage s(40, papers());
+TEST_CASE("malformed view comparisons do no harm", "[swim][hostile]") {
+  fixture s(40, papers());
   s.run_for(3s);
   s.datagrams.clear();
   for (const std::size_t count : {0u, 1u, 3u, 100u, 128u, 129u, 1000u})

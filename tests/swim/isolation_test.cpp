@@ -1,8 +1,8 @@
-// Who may remove whom: a lone accuser nobody while others could testify, a deaf or isolated member
-// nobody at all; and what two and three members do, who can't be many.
+// The witnesses that a failure needs: one accuser isn't enough while others could confirm, and a
+// deaf or isolated member removes no peer. Clusters of two and three are special cases.
 #include <algorithm>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -17,26 +17,25 @@ constexpr std::size_t nobody = ~std::size_t{0};
 /// Failures that were reported about others than `except`, anywhere.
 std::size_t failures(const test_cluster& v, std::size_t except = nobody) {
   std::size_t sum = 0;
-  for (std::size_t who = 0; who < v.size(); ++who) {
-    sum += v.count(who, event_kind::failed, "");
-    if (except != nobody) sum -= v.count(who, event_kind::failed, v.name(except));
+  for (std::size_t member_index = 0; member_index < v.size(); ++member_index) {
+    sum += v.count(member_index, event_kind::failed, "");
+    if (except != nobody) sum -= v.count(member_index, event_kind::failed, v.name(except));
   }
   return sum;
 }
 
 }  // namespace
 
-TEST_CASE("a verdict that arrives while the lost come back is asked about before it is believed",
-          "[swim]") {
+TEST_CASE("a failure that arrives during a merge is verified before it is applied", "[swim]") {
   const bool merging = GENERATE(true, false);
-  const bool lives = GENERATE(true, false);
-  CAPTURE(merging, lives);
-  stage s(20);
+  const bool is_running = GENERATE(true, false);
+  CAPTURE(merging, is_running);
+  fixture s(20);
   if (merging) {
     s.hear(1, s.failed(8, 1, 3));
     s.hear(1, s.alive(8, 2));
   }
-  if (!lives) s.silent.insert(9);
+  if (!is_running) s.silent.insert(9);
   s.events.clear();
   s.datagrams.clear();
   s.hear(2, s.failed(9, 2, 3));
@@ -46,38 +45,38 @@ TEST_CASE("a verdict that arrives while the lost come back is asked about before
   }
   CHECK(s.state(9) == member_state::suspect);
   CHECK(s.mentions(9, update_kind::suspect) >= 1);  // It is told.
-  if (lives) s.hear(9, s.alive(9, 2));
+  if (is_running) s.hear(9, s.alive(9, 2));
   s.run_for(4s);
-  CHECK(s.state(9) == (lives ? member_state::alive : member_state::failed));
-  CHECK(s.count(event_kind::failed) == (lives ? 0 : 1));
+  CHECK(s.state(9) == (is_running ? member_state::alive : member_state::failed));
+  CHECK(s.count(event_kind::failed) == (is_running ? 0 : 1));
 }
 
-TEST_CASE("the verdict of one who is gone from here has its subject asked and probed, no more",
+TEST_CASE("a failure declared by an absent member only has its subject notified and probed",
           "[swim]") {
-  const bool lives = GENERATE(true, false);
-  const bool is_doubted = GENERATE(true, false);
-  CAPTURE(lives, is_doubted);
-  stage s(20);
+  const bool is_running = GENERATE(true, false);
+  const bool is_suspected = GENERATE(true, false);
+  CAPTURE(is_running, is_suspected);
+  fixture s(20);
   s.hear(1, s.failed(8, 1, 3));
-  if (!lives) s.silent.insert(9);
-  if (is_doubted) s.hear(1, s.suspect(9, 1));
+  if (!is_running) s.silent.insert(9);
+  if (is_suspected) s.hear(1, s.suspect(9, 1));
   s.run_for(100ms);
   s.events.clear();
   s.datagrams.clear();
-  // It was cut off with others, and judged there; its first word here is that one.
+  // The sender declared it during a partition; this is its first update afterwards.
   s.hear(8, s.failed(9, 8, 3));
-  CHECK(s.state(9) == (is_doubted ? member_state::suspect : member_state::alive));
+  CHECK(s.state(9) == (is_suspected ? member_state::suspect : member_state::alive));
   CHECK(s.mentions(9, update_kind::suspect) >= 1);
   CHECK(s.mentions(9, update_kind::failed) == 0);
   s.run_for(1ms);
   const auto asked = s.with<ping>();
   CHECK(std::ranges::any_of(asked, [&](const auto& each) { return s.actor_at(each.to) == 9; }));
-  if (lives) s.hear(9, s.alive(9, 2));
-  s.run_for(lives ? 4s : 60s);
-  CHECK(s.state(9) == (lives ? member_state::alive : member_state::failed));
+  if (is_running) s.hear(9, s.alive(9, 2));
+  s.run_for(is_running ? 4s : 60s);
+  CHECK(s.state(9) == (is_running ? member_state::alive : member_state::failed));
 }
 
-TEST_CASE("one way cut between two members, out of many, removes neither", "[swim][isolation]") {
+TEST_CASE("one cut path between two members of many removes neither", "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{4}, std::size_t{10});
   const bool both_ways = GENERATE(false, true);
   test_cluster v(size);
@@ -115,7 +114,7 @@ TEST_CASE("a member that hears nobody removes nobody and says once that it is is
   CHECK(failures(v, 0) == 0);
 }
 
-TEST_CASE("the others give up one that is cut off, all of them, once", "[swim][isolation]") {
+TEST_CASE("every peer declares a cut-off member failed, once", "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{3}, std::size_t{4}, std::size_t{10});
   test_cluster v(size);
   v.form();
@@ -134,7 +133,7 @@ TEST_CASE("the others give up one that is cut off, all of them, once", "[swim][i
     CHECK(v.count(i, event_kind::failed, "m1") == 1);
 }
 
-TEST_CASE("isolation that ends is told again when it comes again", "[swim][isolation]") {
+TEST_CASE("a second isolation is reported again", "[swim][isolation]") {
   config settings;
   settings.timing.hold_down = 0s;
   test_cluster v(5, settings);
@@ -149,12 +148,12 @@ TEST_CASE("isolation that ends is told again when it comes again", "[swim][isola
   }
 }
 
-TEST_CASE("the first word after an isolation condemns nobody who wasn't heard yet",
+TEST_CASE("the first packet after an isolation fails no peer that is still silent",
           "[swim][isolation]") {
   // Suspicions of isolated members are put off for 30 s at a time; each may be due at this moment.
   for (auto offset = 0s; offset < 30s; ++offset) {
     CAPTURE(offset.count());
-    stage s(5);
+    fixture s(5);
     s.silence();
     REQUIRE(s.run_until([&] { return s.count(event_kind::isolated) == 1; }, 300s));
     s.run_for(10s + offset);
@@ -165,7 +164,7 @@ TEST_CASE("the first word after an isolation condemns nobody who wasn't heard ye
   }
 }
 
-TEST_CASE("who chose to take all when isolated takes all after the longest suspicion",
+TEST_CASE("an isolated member set to take all keys does so after the longest suspicion",
           "[swim][isolation]") {
   config settings;
   settings.take_all_when_isolated = true;
@@ -178,7 +177,7 @@ TEST_CASE("who chose to take all when isolated takes all after the longest suspi
   REQUIRE(v.run_until([&] { return v.all_see(5) && v.same_view(); }, 20s));
 }
 
-TEST_CASE("of two members each gives the other up after its own tries, in double the time",
+TEST_CASE("in a cluster of two, one accuser suffices after twice the suspicion timeout",
           "[swim][isolation]") {
   // N = 2: suspicion 2 * 500 ms doubled, and no stretch, since nobody else can confirm.
   test_cluster v(2);
@@ -204,8 +203,7 @@ TEST_CASE("of two cut apart both serve alone, and come together again", "[swim][
   REQUIRE(v.run_until([&] { return v.all_see(2) && v.same_view(); }, 60s));
 }
 
-TEST_CASE("of three the two that hear each other remove the third, on both words",
-          "[swim][isolation]") {
+TEST_CASE("in a cluster of three, two witnesses remove the third member", "[swim][isolation]") {
   test_cluster v(3);
   v.form();
   v.vanish(2);
@@ -215,7 +213,8 @@ TEST_CASE("of three the two that hear each other remove the third, on both words
   CHECK(failures(v, 2) == 0);
 }
 
-TEST_CASE("of three one whom only one of two can't reach stays", "[swim][isolation]") {
+TEST_CASE("in a cluster of three, a member that one peer can still reach stays",
+          "[swim][isolation]") {
   test_cluster v(3);
   v.form();
   v.cut(0, 2);
@@ -231,7 +230,7 @@ TEST_CASE("fewer witnesses than are asked for wait for the longest suspicion",
   const auto [others, before, after] =
       GENERATE(table<std::size_t, std::chrono::milliseconds, std::chrono::milliseconds>(
           {{0, 29'999ms, 30'000ms}, {1, 29'999ms, 30'000ms}, {2, 10'187ms, 10'189ms}}));
-  stage s(9);
+  fixture s(9);
   s.silent.insert(9);
   for (std::size_t by = 1; by <= others; ++by)
     s.hear(by, s.suspect(9, by));
@@ -245,10 +244,10 @@ TEST_CASE("fewer witnesses than are asked for wait for the longest suspicion",
   CHECK(s.state(9) == member_state::failed);
 }
 
-TEST_CASE("what too few have seen is looked at once more, two intervals before it counts",
+TEST_CASE("a suspect with too few witnesses is probed again two intervals before it fails",
           "[swim][isolation]") {
   // 200 members, so that the suspect's own turn doesn't come meanwhile: 11.505 s to 69.03 s.
-  stage s(199);
+  fixture s(199);
   s.silent.insert(9);
   REQUIRE(s.run_until([&] { return s.state(9) == member_state::suspect; }, 400s));
   const auto start = s.now();
@@ -265,11 +264,11 @@ TEST_CASE("what too few have seen is looked at once more, two intervals before i
   s.run_to(start + 67'031ms);
   CHECK(pings() == 1);
   s.run_to(start + 75s);
-  CHECK(s.state(9) == member_state::suspect);  // It answered; only its contradiction is missing.
+  CHECK(s.state(9) == member_state::suspect);  // It answered; only its refutation is missing.
   CHECK(s.count(event_kind::failed) == 0);
 }
 
-TEST_CASE("two hosts with one address take nobody else along, and settle", "[swim][isolation]") {
+TEST_CASE("two hosts with one address cause no other failure, and settle", "[swim][isolation]") {
   // Packets for the address reach the one or the other, as neighbours' tables have it; each hears
   // what was meant for the other, and both send.
   const auto turn = GENERATE(base::duration(2s), base::duration(20s), base::duration(1h));
@@ -277,24 +276,24 @@ TEST_CASE("two hosts with one address take nobody else along, and settle", "[swi
   test_cluster v(10);
   v.form();
   const endpoint shared = v.at(9).address;
-  const std::size_t twin = v.add("twin", shared.to_string());
+  const std::size_t duplicate = v.add("twin", shared.to_string());
   const base::time_point begin = v.now();
   v.holder = [&](const endpoint& address) {
     if (address != shared) return nobody;
-    return (v.now() - begin) / turn % 2 == 0 ? twin : std::size_t{9};
+    return (v.now() - begin) / turn % 2 == 0 ? duplicate : std::size_t{9};
   };
-  v.join(twin, 0);
+  v.join(duplicate, 0);
   v.run_for(5min);
-  for (std::size_t who = 0; who < 9; ++who) {
-    CAPTURE(who);
+  for (std::size_t member_index = 0; member_index < 9; ++member_index) {
+    CAPTURE(member_index);
     for (std::size_t other = 0; other < 9; ++other)
-      CHECK(v.count(who, event_kind::failed, v.name(other)) == 0);
+      CHECK(v.count(member_index, event_kind::failed, v.name(other)) == 0);
     // Held down for a growing time, though the address changes hands up to 150 times.
-    CHECK(v.count(who, event_kind::failed, v.name(9)) <= 5);
-    CHECK(v.count(who, event_kind::failed, "twin") <= 5);
+    CHECK(v.count(member_index, event_kind::failed, v.name(9)) <= 5);
+    CHECK(v.count(member_index, event_kind::failed, "twin") <= 5);
   }
   // One of them goes, and the other has the address to itself, once it is no longer held down.
   v.crash(9);
-  v.holder = [&](const endpoint& address) { return address == shared ? twin : nobody; };
+  v.holder = [&](const endpoint& address) { return address == shared ? duplicate : nobody; };
   CHECK(v.run_until([&] { return v.everywhere("twin", member_state::alive); }, 20min));
 }

@@ -1,10 +1,9 @@
-// Joining and leaving, as the machine on the other side sees it: who is refused and why, and what
-// counts as an acknowledged leave.
+// Joining and leaving: which joins are refused and why, and what counts as an acknowledged leave.
 #include <lifering/error.hpp>
 #include <set>
 
+#include "fixture.hpp"
 #include "newcomer.hpp"
-#include "stage.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -15,7 +14,7 @@ using namespace lifering::swim::test;
 namespace {
 
 /// A stream on which that actor asks for our view; what the machine answers is in `frames`.
-void ask(stage& s, std::size_t actor, std::uint64_t epoch, sync_request request) {
+void ask(fixture& s, std::size_t actor, std::uint64_t epoch, sync_request request) {
   s.frames.clear();
   packet asked = s.saying(actor, request);
   asked.from.epoch = epoch;
@@ -28,7 +27,7 @@ void ask(stage& s, std::size_t actor, std::uint64_t epoch, sync_request request)
 }
 
 /// Has the machine join through a seed; returns the stream that it opens there.
-stream_id join_through_seed(stage& s) {
+stream_id join_through_seed(fixture& s) {
   const endpoint seed = endpoint::v4({10, 0, 0, 9}, 7946);
   s.streams.clear();
   s.give(join_command{command_id{1}, {seed.to_string()}, 4s});
@@ -39,8 +38,9 @@ stream_id join_through_seed(stage& s) {
 
 }  // namespace
 
-TEST_CASE("an older life that had settled is refused its name, and told where it went", "[swim]") {
-  stage s(3);
+TEST_CASE("an established older instance is refused, and told which instance has its name",
+          "[swim]") {
+  fixture s(3);
   const auto held = s.part(2)->epoch;
   ask(s, 2, held - 1, {true, false});
   REQUIRE(refused(s));
@@ -48,9 +48,10 @@ TEST_CASE("an older life that had settled is refused its name, and told where it
   CHECK(refused(s)->detail.find(s.part(2)->address.to_string()) != std::string::npos);
 }
 
-TEST_CASE("a new process is told which life of its name is remembered, present or gone", "[swim]") {
+TEST_CASE("a new process is told which instance of its name is remembered, present or gone",
+          "[swim]") {
   const bool gone = GENERATE(false, true);
-  stage s(3);
+  fixture s(3);
   if (gone) s.hear(1, s.failed(2, 1, 3));
   const auto held = s.part(2)->epoch;
   ask(s, 2, held - 1, {true, true});
@@ -60,10 +61,10 @@ TEST_CASE("a new process is told which life of its name is remembered, present o
   CHECK(reply->remembered_epoch == held);
 }
 
-TEST_CASE("a join is refused when the cluster is full, and by who is leaving", "[swim]") {
+TEST_CASE("a join is refused when the cluster is full or the seed is leaving", "[swim]") {
   config settings = papers();
   settings.limits.members = 4;
-  stage full(3, settings);
+  fixture full(3, settings);
   full.hear(1, full.alive(1, 2));
   packet asked = full.from(1);
   asked.from.name = "newcomer";
@@ -73,7 +74,7 @@ TEST_CASE("a join is refused when the cluster is full, and by who is leaving", "
   REQUIRE(refused(full));
   CHECK(refused(full)->reason == refusal_reason::too_many_members);
 
-  stage leaving(3);
+  fixture leaving(3);
   leaving.silence();
   leaving.give(leave_command{command_id{1}, 5s});
   ask(leaving, 2, leaving.part(2)->epoch, {false, false});
@@ -81,39 +82,38 @@ TEST_CASE("a join is refused when the cluster is full, and by who is leaving", "
   CHECK(refused(leaving)->reason == refusal_reason::busy);
 }
 
-TEST_CASE("a newcomer whose address leads nowhere from here is refused with a reason, not admitted",
-          "[swim]") {
+TEST_CASE("a newcomer with an unusable address is refused with a reason", "[swim]") {
   const auto [address, why] =
       GENERATE(table<std::string, std::string>({{"0.0.0.0:7946", "unspecified"},
                                                 {"[ff02::1]:7946", "multicast"},
                                                 {"127.0.0.1:7946", "loopback"},
                                                 {"[::1]:7946", "loopback"},
                                                 {"10.0.0.77:0", "no port"}}));
-  stage s(3);
-  record_fields life = fields_of(*s.part(1));
-  life.name = "newcomer";
-  life.address = endpoint::parse(address).value_or(endpoint::v4({10, 0, 0, 77}, 0));
+  fixture s(3);
+  record_fields instance = fields_of(*s.part(1));
+  instance.name = "newcomer";
+  instance.address = endpoint::parse(address).value_or(endpoint::v4({10, 0, 0, 77}, 0));
   packet asked = s.from(1);
-  asked.from.name = life.name;
+  asked.from.name = instance.name;
   asked.body = sync_request{true, true};
   s.give(stream_accepted{accepted_stream, *endpoint::parse("10.0.0.77:50000")});
   s.give(stream_received{accepted_stream, asked});
   view_rows own;
-  own.rows.push_back({make_record(life), life.incarnation, member_state::alive});
+  own.rows.push_back({make_record(instance), instance.incarnation, member_state::alive});
   own.last = true;
-  asked.from.epoch = life.epoch;
+  asked.from.epoch = instance.epoch;
   asked.body = own;
   s.give(stream_received{accepted_stream, asked});
   view_row row;
   CHECK_FALSE(s.machine.find_member("newcomer", row));
   REQUIRE(refused(s));
   CHECK(refused(s)->reason == refusal_reason::invalid_member);
-  CHECK(refused(s)->detail.find(life.address.to_string()) != std::string::npos);
+  CHECK(refused(s)->detail.find(instance.address.to_string()) != std::string::npos);
   CHECK(refused(s)->detail.find(why) != std::string::npos);
 }
 
 TEST_CASE("a join that is refused for our address fails for that reason", "[swim]") {
-  stage s(1);
+  fixture s(1);
   s.streams.clear();
   s.give(join_command{command_id{1}, {"10.0.0.9:7946"}, 4s});
   s.give(seed_resolved{"10.0.0.9:7946", {*endpoint::parse("10.0.0.9:7946")}, {}});
@@ -127,7 +127,7 @@ TEST_CASE("a join that is refused for our address fails for that reason", "[swim
 
 TEST_CASE("a restarted process joins without a refusal, whatever its first guess of an epoch",
           "[swim]") {
-  const auto seed = GENERATE(range(1u, 9u));  // half of the guesses are below the life before
+  const auto seed = GENERATE(range(1u, 9u));  // half of the guesses are below the instance before
   test_cluster v(4, {}, seed);
   v.form();
   v.crash(3);
@@ -140,7 +140,7 @@ TEST_CASE("a restarted process joins without a refusal, whatever its first guess
 }
 
 TEST_CASE("a leave counts each peer once, however often it acknowledges", "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.run_for(2s);
   s.silence();
   s.datagrams.clear();
@@ -166,7 +166,7 @@ TEST_CASE("a leave counts each peer once, however often it acknowledges", "[swim
 }
 
 TEST_CASE("a leave ends at its deadline, not before, when nobody answers", "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.run_for(2s);
   s.silence();
   const auto start = s.now();
@@ -181,7 +181,7 @@ TEST_CASE("a leave ends at its deadline, not before, when nobody answers", "[swi
 }
 
 TEST_CASE("a join without a seed that answers fails at its deadline, with a reason", "[swim]") {
-  stage s(0);
+  fixture s(0);
   const auto start = s.now();
   s.give(join_command{command_id{1}, {"10.0.0.9:7946", "nowhere"}, 4s});
   REQUIRE(s.resolving.size() == 2);
@@ -197,7 +197,7 @@ TEST_CASE("a join without a seed that answers fails at its deadline, with a reas
 }
 
 TEST_CASE("a join whose seeds are still being looked up at its deadline says so", "[swim]") {
-  stage s(0);
+  fixture s(0);
   s.give(join_command{command_id{1}, {"slow.example.com"}, 4s});
   s.run_for(4s);
   REQUIRE(s.done.size() == 1);
@@ -210,7 +210,7 @@ TEST_CASE(
     "[swim]") {
   // Where four packets of ten are lost, a view that only the seed tells is slow to come.
   config settings = papers();
-  stage s(8, settings);
+  fixture s(8, settings);
   s.silence();
   s.give(join_command{command_id{1}, {"10.9.9.9:7946"}, 30s});
   s.give(seed_resolved{"10.9.9.9:7946", {endpoint::v4({10, 9, 9, 9}, 7946)}, {}});
@@ -224,7 +224,7 @@ TEST_CASE(
 }
 
 TEST_CASE("a join can be cancelled, and only one is under way at a time", "[swim]") {
-  stage s(0);
+  fixture s(0);
   s.give(join_command{command_id{1}, {"10.0.0.9:7946"}, 4s});
   s.give(join_command{command_id{2}, {"10.0.0.8:7946"}, 4s});
   REQUIRE(s.done.size() == 1);
@@ -238,8 +238,7 @@ TEST_CASE("a join can be cancelled, and only one is under way at a time", "[swim
   CHECK(s.done.back().error == errc::canceled);
 }
 
-TEST_CASE("a seed that turns out to be ourselves is none, and who has no other begins alone",
-          "[swim]") {
+TEST_CASE("a member whose only seed is itself starts alone", "[swim]") {
   const bool has_another = GENERATE(false, true);
   test_cluster v(2);
   const std::string alias = "192.0.2.7:7946";  // As behind a router that translates addresses.
@@ -257,7 +256,7 @@ TEST_CASE("a seed that turns out to be ourselves is none, and who has no other b
 }
 
 TEST_CASE("only a seed's whole view ends a join, not whatever else it may say", "[swim]") {
-  stage s(1);
+  fixture s(1);
   const stream_id to_seed = join_through_seed(s);
   const auto says = [&](const body& said) { s.give(stream_received{to_seed, s.saying(1, said)}); };
   says(ack{0});
@@ -291,8 +290,8 @@ TEST_CASE("a seed that refuses streams and datagrams keeps nobody waiting", "[sw
   CHECK(v.at(1).done.front().detail == v.at(0).address.to_string() + ": nobody listens there");
 }
 
-TEST_CASE("another's word that it is ourselves is no answer of a seed", "[swim]") {
-  stage s(1);
+TEST_CASE("a peer's claim to be ourselves doesn't count as a seed's answer", "[swim]") {
+  fixture s(1);
   const stream_id to_seed = join_through_seed(s);
   const refusal lie{refusal_reason::ourselves, "you are me"};
   s.give(stream_received{to_seed, s.saying(1, lie)});
@@ -301,7 +300,7 @@ TEST_CASE("another's word that it is ourselves is no answer of a seed", "[swim]"
   CHECK(s.done.front().detail == "10.0.0.9:7946: you are me");
 }
 
-TEST_CASE("a good seed behind more silent ones than are called at once is no wait", "[swim]") {
+TEST_CASE("many silent seeds don't delay a join through a working one", "[swim]") {
   const int silent = GENERATE(31, 32, 40, 100);
   test_cluster v(2);
   join_command asked{command_id{50}, {}, 10s};

@@ -1,5 +1,5 @@
-// The table of members against a dumb twin under random operations, and the promises of its probe
-// order (SWIM 4.3).
+// The member table against a reference model under random operations, and the guarantees of its
+// probe order (SWIM 4.3).
 #include "swim/member_table.hpp"
 
 #include <algorithm>
@@ -30,8 +30,8 @@ bool is_present(member_state state) {
   return state == member_state::alive || state == member_state::suspect;
 }
 
-/// What the table must know, in the simplest form there is.
-struct twin {
+/// A minimal model of the table.
+struct reference_model {
   struct entry {
     row_id id;
     std::uint64_t epoch, record_incarnation, incarnation;
@@ -61,7 +61,7 @@ struct twin {
   }
 };
 
-void compare(member_table& table, const twin& expected) {
+void compare(member_table& table, const reference_model& expected) {
   REQUIRE(table.present() == expected.present());
   REQUIRE(table.tombstones() == expected.members.size() - expected.present());
   REQUIRE(table.digest() == expected.digest());
@@ -107,12 +107,12 @@ TEST_CASE("an empty table knows nobody, has nobody to probe and no tombstone", "
   CHECK(table.digest() == 0);
 }
 
-TEST_CASE("under random operations the table equals its dumb twin", "[swim]") {
+TEST_CASE("under random operations the table equals its reference model", "[swim]") {
   const auto seed = GENERATE(1u, 2u, 3u, 4u);
   CAPTURE(seed);
   base::rng random(seed);
   member_table table;
-  twin expected;
+  reference_model expected;
   base::time_point now = start;
   const auto drawn_state = [&] { return static_cast<member_state>(random.below(4)); };
   for (int step = 0; step < 3'000; ++step) {
@@ -130,17 +130,17 @@ TEST_CASE("under random operations the table equals its dumb twin", "[swim]") {
       table.erase(found->second.id);
       expected.members.erase(found);
       REQUIRE(table.find(name) == no_row);
-    } else if (chosen < 4) {  // a new life or a new record
-      twin::entry& e = found->second;
-      const bool new_life = random.chance(1, 2);
-      e.epoch += new_life;
-      e.record_incarnation = e.incarnation = new_life ? 1 : e.incarnation + 1;
+    } else if (chosen < 4) {  // a new instance or a new record
+      reference_model::entry& e = found->second;
+      const bool new_instance = random.chance(1, 2);
+      e.epoch += new_instance;
+      e.record_incarnation = e.incarnation = new_instance ? 1 : e.incarnation + 1;
       const auto state = drawn_state();
-      if (new_life || state != e.state) e.since = now;
+      if (new_instance || state != e.state) e.since = now;
       e.state = state;
       table.change(e.id, make(name, e.epoch, e.incarnation), e.incarnation, state, now, random);
-    } else if (chosen < 9) {  // a claim about it
-      twin::entry& e = found->second;
+    } else if (chosen < 9) {  // an update about it
+      reference_model::entry& e = found->second;
       e.incarnation += random.below(2);
       const auto state = drawn_state();
       if (state != e.state) e.since = now;
@@ -153,7 +153,7 @@ TEST_CASE("under random operations the table equals its dumb twin", "[swim]") {
   }
 }
 
-TEST_CASE("the digest tells neither order nor states nor tombstones, but lives and incarnations",
+TEST_CASE("the digest depends on instances and incarnations, not on order, states or tombstones",
           "[swim]") {
   base::rng random(1);
   member_table one, two;
@@ -165,7 +165,8 @@ TEST_CASE("the digest tells neither order nor states nor tombstones, but lives a
   two.insert(make("left"), 1, member_state::left, true, start, random);
   CHECK(one.digest() == two.digest());
   const auto before = one.digest();
-  one.change(a, nullptr, 2, member_state::suspect, start, random);  // a claim, not a change of "a"
+  one.change(a, nullptr, 2, member_state::suspect, start,
+             random);  // an update, not a change of "a"
   CHECK(one.digest() == before);
   one.change(a, make("a", 1, 2), 2, member_state::alive, start, random);
   CHECK(one.digest() != before);
@@ -203,7 +204,7 @@ TEST_CASE("rounds are shuffled anew", "[swim]") {
 
 TEST_CASE("no member waits longer than 2n - 1 probes for its turn, though others come and go",
           "[swim]") {
-  // SWIM 4.3. `n` counts everybody who was there while it waited.
+  // SWIM 4.3. `n` counts every member that was there while it waited.
   const auto seed = GENERATE(1u, 2u, 3u);
   const bool churn = GENERATE(false, true);
   CAPTURE(seed, churn);
@@ -243,7 +244,7 @@ TEST_CASE("no member waits longer than 2n - 1 probes for its turn, though others
   CHECK(longest > 12);  // more than one round does happen
 }
 
-TEST_CASE("one that leaves in the middle of a round costs nobody else the turn", "[swim]") {
+TEST_CASE("a member that leaves in the middle of a round costs nobody else the turn", "[swim]") {
   base::rng random(9);
   for (int run = 0; run < 200; ++run) {
     member_table table = with(8, random);
@@ -260,7 +261,8 @@ TEST_CASE("one that leaves in the middle of a round costs nobody else the turn",
   }
 }
 
-TEST_CASE("one that joins in the middle of a round stands at a random place (SWIM 4.3)", "[swim]") {
+TEST_CASE("a member that joins in the middle of a round stands at a random place (SWIM 4.3)",
+          "[swim]") {
   base::rng random(10);
   std::map<std::size_t, int> places;
   for (int run = 0; run < 8'000; ++run) {
@@ -275,7 +277,7 @@ TEST_CASE("one that joins in the middle of a round stands at a random place (SWI
   }
 }
 
-TEST_CASE("ourselves are in the digest but never drawn", "[swim]") {
+TEST_CASE("the local member is in the digest but never drawn", "[swim]") {
   base::rng random(11);
   member_table table;
   const row_id self = table.insert(make("self"), 1, member_state::alive, false, start, random);
@@ -290,7 +292,7 @@ TEST_CASE("ourselves are in the digest but never drawn", "[swim]") {
     CHECK(table.next_in_round(random) == other);
 }
 
-TEST_CASE("the oldest tombstone is the one that fell first; who came back has none", "[swim]") {
+TEST_CASE("tombstones are ordered by age, and a member that returns has none", "[swim]") {
   base::rng random(12);
   member_table table = with(4, random);
   const row_id a = table.find("n0"), b = table.find("n1"), c = table.find("n2");
@@ -329,7 +331,7 @@ TEST_CASE("a failed member is drawn among the newest tombstones, a left one neve
   CHECK(drawn.size() == 6);
 }
 
-TEST_CASE("who was heard is remembered within a life, not beyond it", "[swim]") {
+TEST_CASE("a new instance doesn't inherit that its member was heard", "[swim]") {
   base::rng random(14);
   member_table table = with(1, random);
   const row_id id = table.find("n0");

@@ -1,7 +1,7 @@
-// Joining, failing, contradicting, leaving, restarting: what every member sees of it.
+// Joining, failing, refuting, leaving, restarting: what every member sees of it.
 #include <lifering/error.hpp>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -98,7 +98,7 @@ TEST_CASE("a member alone leaves at once") {
   CHECK_FALSE(v.at(0).done.front().error);
 }
 
-TEST_CASE("after a leave the same object joins again, as a newer life") {
+TEST_CASE("after a leave the same object joins again, as a newer instance") {
   test_cluster v(4);
   v.form();
   const auto before = v.machine(3).self()->epoch;
@@ -115,21 +115,21 @@ TEST_CASE("after a leave the same object joins again, as a newer life") {
   CHECK(v.count(0, event_kind::joined, "m4") == 6);
 }
 
-TEST_CASE("a suspected member that lives contradicts and is alive again") {
+TEST_CASE("a running member refutes a suspicion and is alive again") {
   test_cluster v(6);
   v.form();
   packet lie;
   lie.from.name = "m2";
   lie.from.epoch = v.machine(1).self()->epoch;
   lie.from.incarnation = 1;
-  update claim;
-  claim.kind = update_kind::suspect;
-  claim.name = "m3";
-  claim.epoch = v.machine(2).self()->epoch;
-  claim.incarnation = v.machine(2).self()->incarnation;
-  claim.accuser = "m2";
-  claim.accuser_epoch = lie.from.epoch;
-  lie.updates.push_back(claim);
+  update item;
+  item.kind = update_kind::suspect;
+  item.name = "m3";
+  item.epoch = v.machine(2).self()->epoch;
+  item.incarnation = v.machine(2).self()->incarnation;
+  item.accuser = "m2";
+  item.accuser_epoch = lie.from.epoch;
+  lie.updates.push_back(item);
   v.inject(0, v.at(1).address, lie);
   REQUIRE(v.state(0, "m3") == member_state::suspect);
   REQUIRE(
@@ -139,7 +139,7 @@ TEST_CASE("a suspected member that lives contradicts and is alive again") {
   CHECK(v.count(0, event_kind::recovered, "m3") == 1);
   for (std::size_t i = 0; i < 6; ++i)
     CHECK(v.count(i, event_kind::failed, "") == 0);
-  CHECK(v.machine(2).self()->incarnation == claim.incarnation + 1);
+  CHECK(v.machine(2).self()->incarnation == item.incarnation + 1);
 }
 
 TEST_CASE("a restart is one event everywhere, at the same or at another address") {
@@ -207,7 +207,7 @@ TEST_CASE("a change of one's own record reaches everybody, once") {
   }
 }
 
-TEST_CASE("who leaves while a peer's host refuses doesn't storm it") {
+TEST_CASE("a leaving member doesn't flood a peer whose host refuses packets") {
   test_cluster v(3);
   v.form();
   v.crash(2);
@@ -225,12 +225,12 @@ TEST_CASE("who leaves while a peer's host refuses doesn't storm it") {
   CHECK(sent < 400);  // two notices each 50 ms at the most
 }
 
-TEST_CASE("who speaks of no view says nothing about whether we agree", "[swim]") {
-  stage s(3);
+TEST_CASE("a packet that reports no known members says nothing about agreement", "[swim]") {
+  fixture s(3);
   s.run_for(10s);
   const auto differing = [&] {
     const auto peers = s.machine.peers();
-    return std::count_if(peers.begin(), peers.end(), [](const peer_status& each) {
+    return std::count_if(peers.begin(), peers.end(), [](const peer_observation& each) {
       return each.agreement == peer_agreement::differs;
     });
   };

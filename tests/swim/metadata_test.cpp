@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <memory>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -16,17 +16,18 @@ std::string bytes_of(std::size_t size, char with) {
   return std::string(size, with);
 }
 
-void set_metadata(test_cluster& v, std::size_t who, std::string metadata) {
+void set_metadata(test_cluster& v, std::size_t member_index, std::string metadata) {
   update_command change{};
   change.id = command_id{1000};
   change.metadata = std::move(metadata);
-  v.command(who, change);
+  v.command(member_index, change);
 }
 
-bool all_have(test_cluster& v, std::size_t who, const std::string& metadata) {
+bool all_have(test_cluster& v, std::size_t member_index, const std::string& metadata) {
   for (std::size_t i = 0; i < v.size(); ++i) {
     view_row row;
-    if (!v.machine(i).find_member(v.name(who), row) || row.subject->metadata() != metadata) {
+    if (!v.machine(i).find_member(v.name(member_index), row) ||
+        row.subject->metadata() != metadata) {
       return false;
     }
   }
@@ -100,7 +101,7 @@ TEST_CASE("metadata that hasn't changed isn't pulled again", "[swim][metadata]")
   CHECK(v.machine(0).stats().metadata_pulled == pulled);
 }
 
-TEST_CASE("who can't reach the member itself pulls from another", "[swim][metadata]") {
+TEST_CASE("metadata is pulled from another peer if its owner is unreachable", "[swim][metadata]") {
   test_cluster v(5);
   v.form();
   v.cut(0, 4);
@@ -111,14 +112,14 @@ TEST_CASE("who can't reach the member itself pulls from another", "[swim][metada
 }
 
 TEST_CASE("pulled bytes that don't match the hash are dropped", "[swim][metadata]") {
-  stage s(3);
+  fixture s(3);
   auto changed = fields_of(*s.part(2));
   changed.incarnation = 2;
   changed.metadata_hash = 42;
-  update news;
-  news.subject = make_record(changed);
-  news.incarnation = 2;
-  s.hear(2, news);
+  update item;
+  item.subject = make_record(changed);
+  item.incarnation = 2;
+  s.hear(2, item);
   CHECK(s.count(event_kind::updated, "m2") == 1);
   REQUIRE(s.run_until([&] { return !s.streams.empty(); }, 2s));
   const auto pulls = std::count_if(s.frames.begin(), s.frames.end(), [](const auto& f) {
@@ -134,17 +135,17 @@ TEST_CASE("pulled bytes that don't match the hash are dropped", "[swim][metadata
 
 TEST_CASE("a stream that takes long is overtaken by two others, and not by more",
           "[swim][metadata]") {
-  stage s(30);
+  fixture s(30);
   const auto tell = [&](std::size_t actor) {
     auto changed = fields_of(*s.part(actor));
     changed.incarnation = 2;
     changed.metadata = bytes_of(3000, 'x');
     hash_metadata(changed);
     changed.metadata.clear();
-    update news;
-    news.subject = make_record(changed);
-    news.incarnation = 2;
-    s.hear(actor, news);
+    update item;
+    item.subject = make_record(changed);
+    item.incarnation = 2;
+    s.hear(actor, item);
   };
   const auto pulls = [&] {
     return std::count_if(s.frames.begin(), s.frames.end(), [](const auto& f) {
@@ -178,15 +179,15 @@ TEST_CASE("a stream that takes long is overtaken by two others, and not by more"
 }
 
 TEST_CASE("a member gives the metadata that it holds, of others too", "[swim][metadata]") {
-  stage s(3);
+  fixture s(3);
   auto changed = fields_of(*s.part(2));
   changed.incarnation = 2;
   changed.metadata = bytes_of(3000, 'x');
   hash_metadata(changed);
-  update news;
-  news.subject = make_record(changed);
-  news.incarnation = 2;
-  s.hear(2, news);
+  update item;
+  item.subject = make_record(changed);
+  item.incarnation = 2;
+  s.hear(2, item);
   const auto id = stream_id{accepted_stream_bit | 1};
   s.give(stream_accepted{id, s.part(1)->address});
   s.frames.clear();

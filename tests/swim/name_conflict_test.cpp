@@ -1,8 +1,9 @@
-// A life of our own name that counts as newer: who lives stays, and of two the later one.
+// An instance with our name and a higher epoch: the running instance keeps the name, and if both
+// run, the newer one does.
 #include <lifering/error.hpp>
 
+#include "fixture.hpp"
 #include "newcomer.hpp"
-#include "stage.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -14,35 +15,35 @@ namespace {
 
 /// Of a later generation than ours, as one that has replaced us, or was there before us in a
 /// cluster that we hadn't met.
-record_fields rival_of(const stage& s) {
+record_fields rival_of(const fixture& s) {
   record_fields made = newcomer(std::string(s.machine.self()->name()));
   made.epoch = make_epoch(generation_of(s.machine.self()->epoch) + 3, 9);
   return made;
 }
 
-/// A stage on which the machine has lived for that long.
-stage after(base::duration time) {
-  stage s(5);
+/// A fixture whose machine has run for that long.
+fixture after(base::duration time) {
+  fixture s(5);
   s.run_for(time);
   s.datagrams.clear();
   return s;
 }
 
-/// The members of a test_cluster that see that name at that address.
-std::size_t count_who_see(test_cluster& v, const std::string& name, const endpoint& at) {
+/// The members of a cluster that see that name at that address.
+std::size_t count_members_seeing(test_cluster& v, const std::string& name, const endpoint& at) {
   std::size_t count = 0;
-  for (std::size_t who = 0; who < v.size(); ++who) {
+  for (std::size_t member_index = 0; member_index < v.size(); ++member_index) {
     view_row row;
-    count += v.at(who).running && v.machine(who).find_member(name, row) && row.present() &&
-             row.subject->address == at;
+    count += v.at(member_index).running && v.machine(member_index).find_member(name, row) &&
+             row.present() && row.subject->address == at;
   }
   return count;
 }
 
 }  // namespace
 
-TEST_CASE("a member stops for a newer life of its name that answers", "[swim][rival]") {
-  stage s = after(GENERATE(3s, 600s));
+TEST_CASE("a member stops for a newer instance of its name that answers", "[swim][rival]") {
+  fixture s = after(GENERATE(3s, 600s));
   const record_fields rival = rival_of(s);
   s.hear(1, update_of(rival));
   REQUIRE(pings_for(s, rival).size() == 1);
@@ -52,13 +53,14 @@ TEST_CASE("a member stops for a newer life of its name that answers", "[swim][ri
   CHECK(s.machine.next_deadline() == base::never);
 }
 
-TEST_CASE("a member stops for a newer life of its name that answers others only", "[swim][rival]") {
-  stage s = after(600s);
+TEST_CASE("a member stops for a newer instance of its name that answers others only",
+          "[swim][rival]") {
+  fixture s = after(600s);
   const record_fields rival = rival_of(s);
   s.hear(1, update_of(rival));
   s.run_for(3s);
   REQUIRE(s.with<ping_request>().size() > 1);
-  const stage::sent request = s.with<ping_request>().back();
+  const fixture::sent request = s.with<ping_request>().back();
   const auto& asked = std::get<ping_request>(request.content.body);
   CHECK(asked.target_address == rival.address);
   CHECK(asked.target_epoch == rival.epoch);
@@ -67,9 +69,9 @@ TEST_CASE("a member stops for a newer life of its name that answers others only"
   CHECK(s.count(event_kind::superseded) == 1);
 }
 
-TEST_CASE("a member outgrows a newer life of its name that is in doubt or has ended",
+TEST_CASE("a member raises its epoch above a newer instance of its name that is suspect or gone",
           "[swim][rival]") {
-  stage s = after(GENERATE(3s, 600s));
+  fixture s = after(GENERATE(3s, 600s));
   const record_fields rival = rival_of(s);
   const bool known = GENERATE(true, false);
   if (known) {
@@ -81,14 +83,14 @@ TEST_CASE("a member outgrows a newer life of its name that is in doubt or has en
   s.hear(1, tombstone);
   CHECK(s.count(event_kind::superseded) == 0);
   CHECK(s.machine.self()->epoch > rival.epoch);
-  // An answer that comes after all is that of a life that counts as older now.
+  // An answer that comes after all is that of an instance that counts as older now.
   if (known) answer_ping(s, rival);
   CHECK(s.count(event_kind::superseded) == 0);
 }
 
-TEST_CASE("a member outgrows a newer life of its name that answers nobody, whatever others believe",
+TEST_CASE("a member raises its epoch above a newer instance of its name that answers no peer",
           "[swim][rival]") {
-  stage s = after(600s);
+  fixture s = after(600s);
   const record_fields rival = rival_of(s);
   const base::time_point told = s.now();
   while (s.machine.self()->epoch < rival.epoch && s.now() < told + 10min) {
@@ -102,8 +104,9 @@ TEST_CASE("a member outgrows a newer life of its name that answers nobody, whate
   CHECK(s.count(event_kind::superseded) == 0);
 }
 
-TEST_CASE("who makes up newer lives of a member can't make it ask more often", "[swim][rival]") {
-  stage s = after(600s);
+TEST_CASE("forged newer instances of its name don't make a member ping more often",
+          "[swim][rival]") {
+  fixture s = after(600s);
   record_fields rival = rival_of(s);
   for (std::uint64_t i = 0; i < 30; ++i) {
     rival.epoch = make_epoch(generation_of(s.machine.self()->epoch) + 3 + i, i);
@@ -116,8 +119,8 @@ TEST_CASE("who makes up newer lives of a member can't make it ask more often", "
   CHECK(pings_for(s, rival).size() == 1);  // The newest of all.
 }
 
-TEST_CASE("a newer life of its name doesn't keep a member from leaving", "[swim][rival]") {
-  stage s = after(600s);
+TEST_CASE("a newer instance of its name doesn't keep a member from leaving", "[swim][rival]") {
+  fixture s = after(600s);
   const record_fields rival = rival_of(s);
   s.hear(1, update_of(rival));
   s.give(leave_command{command_id{1}, 5s});
@@ -135,28 +138,28 @@ TEST_CASE("an instance that woke while its replacement was failed keeps the name
   v.freeze(5);
   const std::size_t later = v.add("m6", "10.0.7.7:7946");
   v.join(later, 0);
-  REQUIRE(v.run_until([&] { return count_who_see(v, "m6", v.at(later).address) == 8; }, 5s));
+  REQUIRE(v.run_until([&] { return count_members_seeing(v, "m6", v.at(later).address) == 8; }, 5s));
   v.cut_off(later);
   REQUIRE(v.run_until([&] { return v.state(0, "m6") == member_state::failed; }, 60s));
   v.thaw(5);
   // Till then it is the one that others can reach.
-  REQUIRE(v.run_until([&] { return count_who_see(v, "m6", v.at(5).address) >= 7; }, 30s));
+  REQUIRE(v.run_until([&] { return count_members_seeing(v, "m6", v.at(5).address) >= 7; }, 30s));
   v.mend();
   REQUIRE(v.run_until([&] { return v.count(later, event_kind::superseded, "m6") == 1; }, 60s));
   v.run_for(20s);
   CHECK(v.count(5, event_kind::superseded, "m6") == 0);
-  CHECK(count_who_see(v, "m6", v.at(5).address) >= 8);
+  CHECK(count_members_seeing(v, "m6", v.at(5).address) >= 8);
 }
 
 TEST_CASE("of two with one name, started apart, one stays when they meet", "[swim][rival]") {
-  // Each half of the test_cluster has heard of its own only.
+  // Each half of the cluster has heard of its own only.
   test_cluster v(6, {}, GENERATE(range<std::uint64_t>(1, 9)));
   const std::size_t one = v.add("twin", "10.0.7.1:7946");
   const std::size_t other = v.add("twin", "10.0.7.2:7946");
-  for (std::size_t who = 1; who < 3; ++who)
-    v.join(who, 0);
-  for (std::size_t who = 4; who < 6; ++who)
-    v.join(who, 3);
+  for (std::size_t member_index = 1; member_index < 3; ++member_index)
+    v.join(member_index, 0);
+  for (std::size_t member_index = 4; member_index < 6; ++member_index)
+    v.join(member_index, 3);
   v.join(one, 0);
   v.join(other, 3);
   v.run_for(10s);
@@ -166,7 +169,7 @@ TEST_CASE("of two with one name, started apart, one stays when they meet", "[swi
             v.count(other, event_kind::superseded, "twin") ==
         1);
   const std::size_t stays = v.count(one, event_kind::superseded, "twin") == 0 ? one : other;
-  CHECK(count_who_see(v, "twin", v.at(stays).address) >= 7);
+  CHECK(count_members_seeing(v, "twin", v.at(stays).address) >= 7);
 }
 
 TEST_CASE("a copied configuration is refused at each restart, until the name's holder is gone",
@@ -190,9 +193,10 @@ TEST_CASE("a copied configuration is refused at each restart, until the name's h
     v.restart(copy);
     v.at(copy).done.clear();
   }
-  CHECK(count_who_see(v, "m4", v.at(3).address) == 4);
+  CHECK(count_members_seeing(v, "m4", v.at(3).address) == 4);
   CHECK(v.count(1, event_kind::updated, "") == events);
   v.vanish(3);
   v.join(copy, 0);
-  CHECK(v.run_until([&] { return count_who_see(v, "m4", v.at(copy).address) == 4; }, 1500ms));
+  CHECK(
+      v.run_until([&] { return count_members_seeing(v, "m4", v.at(copy).address) == 4; }, 1500ms));
 }

@@ -4,17 +4,17 @@
 
 using namespace lifering::swim;
 
-TEST_CASE("A packet that is cleared holds no news, and the storage of as much as a datagram has",
+TEST_CASE("A cleared packet holds no updates, and keeps storage for one datagram's worth",
           "[swim]") {
   const bool is_much = GENERATE(false, true);
-  update news;
-  news.subject = make_record({});
+  update item;
+  item.subject = make_record({});
   packet content;
-  content.updates.assign(packet::updates_kept + (is_much ? 1 : 0), news);
+  content.updates.assign(packet::updates_kept + (is_much ? 1 : 0), item);
   content.clear();
   CHECK(content.updates.empty());
   CHECK(content.updates.capacity() == (is_much ? 0 : packet::updates_kept));
-  CHECK(news.subject->owners() == 1);
+  CHECK(item.subject->owners() == 1);
 }
 
 TEST_CASE("A packet that is cleared holds no part of a view", "[swim]") {

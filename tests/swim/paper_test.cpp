@@ -7,7 +7,7 @@
 #include <set>
 #include <string>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 
 using namespace lifering;
@@ -33,7 +33,7 @@ config only_swim() {
 
 /// Runs to `time`. The suspect answers only through a helper, so the machine neither hears it nor
 /// accuses it, and the suspicion rests on the accusers that the test has named.
-void run_suspicion_to(stage& s, std::size_t suspect, base::time_point time) {
+void run_suspicion_to(fixture& s, std::size_t suspect, base::time_point time) {
   s.answers_through_helper.insert(suspect);
   s.run_to(time);
 }
@@ -41,7 +41,7 @@ void run_suspicion_to(stage& s, std::size_t suspect, base::time_point time) {
 }  // namespace
 
 TEST_CASE("SWIM 3.1: in each protocol period a member pings one other member", "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   s.next_ping();
   s.datagrams.clear();
   s.run_for(100s);
@@ -50,7 +50,7 @@ TEST_CASE("SWIM 3.1: in each protocol period a member pings one other member", "
 }
 
 TEST_CASE("SWIM 3.1: a member that is pinged answers with an ack", "[swim][paper]") {
-  stage s(3, only_swim());
+  fixture s(3, only_swim());
   s.ping_machine(2, 77);
   REQUIRE(s.with<ack>().size() == 1);
   CHECK(s.actor_at(s.datagrams.back().to) == 2);
@@ -59,12 +59,12 @@ TEST_CASE("SWIM 3.1: a member that is pinged answers with an ack", "[swim][paper
 
 TEST_CASE("SWIM 3.1: without an ack in time, k others chosen at random are asked to ping",
           "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   std::set<std::size_t> chosen;
   for (int round = 0; round < 30; ++round) {
     s.silence();
     s.datagrams.clear();
-    const stage::sent direct = s.next_ping();
+    const fixture::sent direct = s.next_ping();
     s.run_to(direct.at + 499ms);
     CHECK(s.with<ping_request>().empty());
     s.run_to(direct.at + 500ms);
@@ -86,8 +86,8 @@ TEST_CASE("SWIM 3.1: without an ack in time, k others chosen at random are asked
   CHECK(chosen.size() == 9);
 }
 
-TEST_CASE("SWIM 3.1: who is asked pings the target and passes its ack on", "[swim][paper]") {
-  stage s(4, only_swim());
+TEST_CASE("SWIM 3.1: a helper pings the target and passes its ack on", "[swim][paper]") {
+  fixture s(4, only_swim());
   s.silent.insert(3);
   s.hear(1, s.saying(1, ping_request{55, "m3", s.part(3)->epoch, s.part(3)->address, 400}));
   REQUIRE(s.with<ping>().size() == 1);
@@ -107,9 +107,9 @@ TEST_CASE("SWIM 3.1: who is asked pings the target and passes its ack on", "[swi
 
 TEST_CASE("SWIM 3.1: without any ack by the end of the period the probe has failed",
           "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   const std::size_t target = s.actor_at(direct.to);
   s.run_to(direct.at + 999ms);
   CHECK(s.state(target) == member_state::alive);
@@ -119,9 +119,9 @@ TEST_CASE("SWIM 3.1: without any ack by the end of the period the probe has fail
 }
 
 TEST_CASE("SWIM 3.1: an ack through any helper is as good as a direct one", "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   s.run_to(direct.at + 990ms);
   const auto request = s.with<ping_request>().back();
   s.hear(
@@ -133,7 +133,7 @@ TEST_CASE("SWIM 3.1: an ack through any helper is as good as a direct one", "[sw
 
 TEST_CASE("SWIM 3.1: sequence numbers tell periods apart; an ack of another one counts nothing",
           "[swim][paper]") {
-  stage s(1, only_swim());
+  fixture s(1, only_swim());
   s.silence();
   const auto first = std::get<ping>(s.next_ping().content.body);
   s.hear(1, s.saying(1, ack{first.sequence - 1}));
@@ -143,17 +143,16 @@ TEST_CASE("SWIM 3.1: sequence numbers tell periods apart; an ack of another one 
   CHECK(s.state(1) == member_state::suspect);
 }
 
-TEST_CASE("SWIM 4.1: news rides on pings, ping requests and acks, and needs no packet of its own",
-          "[swim][paper]") {
-  stage s(8, only_swim());
+TEST_CASE("SWIM 4.1: updates are piggybacked on pings, ping requests and acks", "[swim][paper]") {
+  fixture s(8, only_swim());
   s.silence();
   s.hear(1, s.alive(20, 1));
   s.ping_machine(2, 1);
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   s.run_to(direct.at + 500ms);
-  CHECK(stage::mentions(s.with<ack>().front().content, "m20", update_kind::alive) == 1);
-  CHECK(stage::mentions(direct.content, "m20", update_kind::alive) == 1);
-  CHECK(stage::mentions(s.with<ping_request>().front().content, "m20", update_kind::alive) == 1);
+  CHECK(fixture::mentions(s.with<ack>().front().content, "m20", update_kind::alive) == 1);
+  CHECK(fixture::mentions(direct.content, "m20", update_kind::alive) == 1);
+  CHECK(fixture::mentions(s.with<ping_request>().front().content, "m20", update_kind::alive) == 1);
   for (const auto& sent : s.datagrams)
     CHECK_FALSE(std::holds_alternative<std::monostate>(sent.content.body));
 }
@@ -161,7 +160,7 @@ TEST_CASE("SWIM 4.1: news rides on pings, ping requests and acks, and needs no p
 TEST_CASE("SWIM 4.1: each update is piggybacked lambda log n times at most", "[swim][paper]") {
   const auto [others, times] =
       GENERATE(table<std::size_t, std::size_t>({{7, 4}, {8, 8}, {98, 12}}));
-  stage s(others, only_swim());  // and "m20" or "m200" makes it others + 2
+  fixture s(others, only_swim());  // and "m20" or "m200" makes it others + 2
   s.hear(1, s.alive(200, 1));
   for (std::uint64_t i = 0; i < 50; ++i)
     s.ping_machine(2, i + 1);
@@ -172,7 +171,7 @@ TEST_CASE("SWIM 4.1: each update is piggybacked lambda log n times at most", "[s
 TEST_CASE("SWIM 4.1: of two updates the one sent less often goes first", "[swim][paper]") {
   config small = only_swim();
   small.datagram_budget = 200;  // room for the ack and two updates
-  stage s(8, small);
+  fixture s(8, small);
   for (std::size_t actor = 20; actor < 30; ++actor)
     s.hear(1, s.alive(actor, 1));
   std::map<std::string, int> sent;
@@ -191,9 +190,9 @@ TEST_CASE("SWIM 4.1: of two updates the one sent less often goes first", "[swim]
 
 TEST_CASE("SWIM 4.2: a failed probe makes a suspicion, not a failure, and it is spread",
           "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   const std::size_t target = s.actor_at(direct.to);
   s.run_to(direct.at + 999ms);
   CHECK(s.state(target) == member_state::alive);
@@ -208,7 +207,7 @@ TEST_CASE("SWIM 4.2: a failed probe makes a suspicion, not a failure, and it is 
 
 TEST_CASE("SWIM 4.2: one that is suspected elsewhere is suspected here, and passed on",
           "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   s.hear(1, s.suspect(9, 1));
   CHECK(s.state(9) == member_state::suspect);
   s.datagrams.clear();
@@ -219,7 +218,7 @@ TEST_CASE("SWIM 4.2: one that is suspected elsewhere is suspected here, and pass
 
 TEST_CASE("SWIM 4.2: a suspected member is treated as a present one where probes are concerned",
           "[swim][paper]") {
-  stage s(9, piggyback_only());
+  fixture s(9, piggyback_only());
   s.hear(1, s.suspect(9, 1));
   s.datagrams.clear();
   s.run_for(18s);  // One round, on every second turn; the suspicion lasts 30 s.
@@ -231,7 +230,7 @@ TEST_CASE("SWIM 4.2: a suspected member is treated as a present one where probes
 
 TEST_CASE("SWIM 4.2: a suspicion that lasts for its timeout becomes a failure, which is spread",
           "[swim][paper]") {
-  stage s(9, only_swim());  // ten members: 5 * log10(10) * 1 s
+  fixture s(9, only_swim());  // ten members: 5 * log10(10) * 1 s
   s.hear(1, s.suspect(9, 1));
   const auto start = s.now();
   run_suspicion_to(s, 9, start + 4999ms);
@@ -245,7 +244,7 @@ TEST_CASE("SWIM 4.2: a suspicion that lasts for its timeout becomes a failure, w
 
 TEST_CASE("SWIM 4.2: only a member itself raises its incarnation, when it hears itself suspected",
           "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   CHECK(s.machine.self()->incarnation == 1);
   s.hear(1, s.suspect(0, 1, 1));
   CHECK(s.machine.self()->incarnation == 2);
@@ -260,7 +259,7 @@ TEST_CASE("SWIM 4.2: only a member itself raises its incarnation, when it hears 
 }
 
 TEST_CASE("SWIM 4.2: a suspicion of an incarnation that is past raises nothing", "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   s.hear(1, s.suspect(0, 1, 1));
   for (std::size_t by = 1; by < 9; ++by)
     s.hear(by, s.suspect(0, by, 1));
@@ -272,7 +271,7 @@ TEST_CASE("SWIM 4.2: a suspicion of an incarnation that is past raises nothing",
 
 TEST_CASE("SWIM 4.2: alive overrides suspect of lower incarnations, never of its own",
           "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   s.hear(1, s.suspect(9, 1, 4));
   s.hear(1, s.alive(9, 4));
   CHECK(s.state(9) == member_state::suspect);
@@ -285,10 +284,11 @@ TEST_CASE("SWIM 4.2: alive overrides suspect of lower incarnations, never of its
   CHECK(s.state(9) == member_state::suspect);
 }
 
-TEST_CASE("SWIM 4.2, otherwise: an ack alone doesn't lift a suspicion, a contradiction does",
+TEST_CASE("SWIM 4.2, otherwise: an ack alone doesn't lift a suspicion, a refutation does",
           "[swim][paper]") {
-  // The paper lets whoever gets an ack spread "alive"; with incarnations only the subject can.
-  stage s(9, piggyback_only());
+  // The paper lets a member that gets an ack spread "alive"; with incarnations only the
+  // subject can.
+  fixture s(9, piggyback_only());
   s.hear(1, s.suspect(9, 1));
   s.run_for(20s);
   CHECK(s.state(9) == member_state::suspect);
@@ -299,7 +299,7 @@ TEST_CASE("SWIM 4.2, otherwise: an ack alone doesn't lift a suspicion, a contrad
 TEST_CASE("SWIM 4.2, otherwise: a failure overrides its own incarnation, not every one",
           "[swim][paper]") {
   // In the paper a failure is final. Ours must heal after partitions.
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   s.hear(1, s.failed(9, 1, 3, 4));
   s.hear(1, s.alive(9, 4));
   s.hear(1, s.suspect(9, 1, 4));
@@ -312,7 +312,7 @@ TEST_CASE("SWIM 4.2, otherwise: a failure overrides its own incarnation, not eve
 TEST_CASE(
     "SWIM 4.3, otherwise: a shuffled round robin has every second turn, the successor the rest",
     "[swim][paper]") {
-  stage s(9, only_swim());
+  fixture s(9, only_swim());
   std::vector<std::size_t> turns[2];
   for (int i = 0; i < 2 * 5 * 9; ++i)
     turns[i % 2].push_back(s.actor_at(s.next_ping().to));
@@ -329,7 +329,7 @@ TEST_CASE(
 TEST_CASE("SWIM 4.3: each member notices a crash within 2n - 1 turns of its round robin",
           "[swim][paper]") {
   const auto seed = GENERATE(range(1u, 21u));
-  stage s(9, only_swim(), seed);
+  fixture s(9, only_swim(), seed);
   s.run_for(std::chrono::seconds(10 + seed));
   s.silent.insert(4);
   CHECK(s.run_until([&] { return s.state(4) == member_state::suspect; }, 2 * 17s + 1s));
@@ -337,7 +337,7 @@ TEST_CASE("SWIM 4.3: each member notices a crash within 2n - 1 turns of its roun
 
 TEST_CASE("Lifeguard IV-A: a helper that has no ack at 80 % of the timeout says so",
           "[swim][paper]") {
-  stage s(4, piggyback_only());
+  fixture s(4, piggyback_only());
   s.silent.insert(3);
   const auto asked = s.now();
   s.hear(1, s.saying(1, ping_request{55, "m3", s.part(3)->epoch, s.part(3)->address, 500}));
@@ -352,7 +352,7 @@ TEST_CASE("Lifeguard IV-A: a helper that has no ack at 80 % of the timeout says 
 }
 
 TEST_CASE("Lifeguard IV-A: no nack follows an ack", "[swim][paper]") {
-  stage s(4, piggyback_only());
+  fixture s(4, piggyback_only());
   s.hear(1, s.saying(1, ping_request{55, "m3", s.part(3)->epoch, s.part(3)->address, 500}));
   s.run_for(5s);
   CHECK(s.with<ack>().size() == 1);
@@ -363,9 +363,9 @@ TEST_CASE("Lifeguard IV-A: each missed nack adds one to the local health score, 
           "[swim][paper]") {
   const unsigned nacks = GENERATE(0u, 1u, 2u, 3u);
   // Unlike in the paper the failed probe itself adds nothing, so that a crash slows no prober down.
-  stage s(9, piggyback_only());
+  fixture s(9, piggyback_only());
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   s.run_to(direct.at + 600ms);
   const auto requests = s.with<ping_request>();
   REQUIRE(requests.size() == 3);
@@ -385,24 +385,24 @@ TEST_CASE("Lifeguard IV-A: each missed nack adds one to the local health score, 
   }
 }
 
-TEST_CASE("Lifeguard IV-A: to contradict a suspicion adds one to the score", "[swim][paper]") {
-  stage s(9, piggyback_only());
+TEST_CASE("Lifeguard IV-A: to refute a suspicion adds one to the score", "[swim][paper]") {
+  fixture s(9, piggyback_only());
   s.hear(1, s.suspect(0, 1, 1));
   CHECK(s.machine.local_health() == 1);
-  s.hear(2, s.suspect(0, 2, 1));  // contradicted already
+  s.hear(2, s.suspect(0, 2, 1));  // refuted already
   CHECK(s.machine.local_health() == 1);
 }
 
 TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus one, up to nine",
           "[swim][paper]") {
   const unsigned score = GENERATE(0u, 1u, 3u, 8u, 20u);
-  stage s(9, piggyback_only());
+  fixture s(9, piggyback_only());
   s.silence();
   for (unsigned i = 0; i < score; ++i)
-    s.hear(1, s.suspect(0, 1, i + 1));  // each is contradicted
+    s.hear(1, s.suspect(0, 1, i + 1));  // each is refuted
   REQUIRE(s.machine.local_health() == std::min(score, 8u));
   const std::int64_t factor = std::min(score, 8u) + 1;
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   s.run_to(direct.at + 500ms * factor - 1ms);
   CHECK(s.with<ping_request>().empty());
   s.run_to(direct.at + 500ms * factor);
@@ -424,11 +424,11 @@ TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independen
            {2, 10'187ms, 10'189ms},
            {3, 4'999ms, 5'000ms},
            {5, 4'999ms, 5'000ms}}));
-  stage s(9, piggyback_only());
+  fixture s(9, piggyback_only());
   const auto start = s.now();
   s.hear(1, s.suspect(9, 1));
-  run_suspicion_to(
-      s, 9, start + 3s);  // a later confirmation cuts from the start of the suspicion all the same
+  // the timeout still counts from the suspicion's start
+  run_suspicion_to(s, 9, start + 3s);
   for (std::size_t by = 2; by <= 1 + confirmations; ++by)
     s.hear(by, s.suspect(9, by));
   s.run_to(start + before);
@@ -438,7 +438,7 @@ TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independen
 }
 
 TEST_CASE("Lifeguard IV-B: copies of one accusation are no confirmation", "[swim][paper]") {
-  stage s(9, piggyback_only());
+  fixture s(9, piggyback_only());
   const auto start = s.now();
   for (std::size_t by = 1; by <= 8; ++by)  // told by all, raised by one
     s.hear(by, s.suspect(9, 1));
@@ -449,7 +449,7 @@ TEST_CASE("Lifeguard IV-B: copies of one accusation are no confirmation", "[swim
 
 TEST_CASE("Lifeguard IV-B: the first K confirmations are passed on, later ones aren't",
           "[swim][paper]") {
-  stage s(9, piggyback_only());
+  fixture s(9, piggyback_only());
   for (std::size_t by = 1; by <= 6; ++by)
     s.hear(by, s.suspect(9, by));
   s.drain(7);
@@ -464,7 +464,7 @@ TEST_CASE("Lifeguard IV-B: the first K confirmations are passed on, later ones a
 TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta times that",
           "[swim][paper]") {
   const bool confirmed = GENERATE(false, true);
-  stage s(127, piggyback_only());  // 5 * 2.107 * 1 s = 10.535 s
+  fixture s(127, piggyback_only());  // 5 * 2.107 * 1 s = 10.535 s
   const auto start = s.now();
   for (std::size_t by = 1; by <= (confirmed ? 4u : 1u); ++by)
     s.hear(by, s.suspect(9, by));
@@ -477,7 +477,7 @@ TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta ti
 
 TEST_CASE("Lifeguard IV-C: every ping to a suspected member tells it so first, gossiped out or not",
           "[swim][paper]") {
-  stage s(9, piggyback_only());
+  fixture s(9, piggyback_only());
   s.hear(1, s.suspect(9, 1));
   s.drain(2);
   s.datagrams.clear();
@@ -496,7 +496,7 @@ TEST_CASE("Lifeguard IV-C: every ping to a suspected member tells it so first, g
 
 TEST_CASE("Lifeguard IV-C: a ping on behalf of another tells a suspected target as well",
           "[swim][paper]") {
-  stage s(9, piggyback_only());
+  fixture s(9, piggyback_only());
   s.hear(1, s.suspect(9, 1));
   s.drain(2);
   s.datagrams.clear();

@@ -1,4 +1,4 @@
-// Partitions, however long, that heal by themselves; and what is remembered of those who are gone.
+// Partitions of any length heal by themselves; tombstones of failed and left members.
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
@@ -10,7 +10,7 @@ using namespace lifering::swim::test;
 
 namespace {
 
-/// Cuts the test_cluster into `parts` of equal size.
+/// Cuts the cluster into `parts` of equal size.
 void divide(test_cluster& v, std::size_t parts) {
   for (std::size_t a = 0; a < v.size(); ++a) {
     for (std::size_t b = 0; b < v.size(); ++b) {
@@ -67,7 +67,7 @@ TEST_CASE("parts that were apart for ten minutes agree ten seconds after the cut
   }
 }
 
-TEST_CASE("who dies during a partition isn't revived by the merge", "[swim][partition]") {
+TEST_CASE("a member that dies during a partition isn't revived by the merge", "[swim][partition]") {
   test_cluster v(10);
   v.form();
   divide(v, 2);
@@ -83,7 +83,7 @@ TEST_CASE("who dies during a partition isn't revived by the merge", "[swim][part
     CHECK(v.count(i, event_kind::joined, "m10") == 0);
 }
 
-TEST_CASE("who leaves or moves during a partition has done so everywhere after it",
+TEST_CASE("a member that leaves or moves during a partition has done so everywhere after it",
           "[swim][partition]") {
   test_cluster v(10);
   v.form();
@@ -99,8 +99,8 @@ TEST_CASE("who leaves or moves during a partition has done so everywhere after i
   v.run_for(60s);
   v.mend();
   REQUIRE(v.run_until([&] { return v.all_see(9) && v.same_view(); }, 10s));
-  // Views agree on who is present. Who missed the news of a leave asks when it next looks for whom
-  // it takes for lost.
+  // Views agree on the present members. A member that missed a leave learns of it when it next
+  // tries to reconnect to that peer.
   CHECK(v.run_until([&] { return v.everywhere("m10", member_state::left); }, 60s));
   view_row row;
   REQUIRE(v.machine(0).find_member("m8", row));
@@ -158,7 +158,7 @@ TEST_CASE("only failed members can be forgotten", "[swim][forget]") {
   CHECK(v.state(0, "m2") == member_state::alive);
 }
 
-TEST_CASE("who was forgotten and lives comes back as a new life", "[swim][forget]") {
+TEST_CASE("a forgotten member that still runs comes back as a new instance", "[swim][forget]") {
   test_cluster v(5);
   v.form();
   v.cut_off(4);

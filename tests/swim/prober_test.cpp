@@ -1,10 +1,10 @@
 // What a probe does beyond the papers: repeated pings, a stream beside the helpers, refusals as
-// evidence, peers that confirm at once, and lives that must not answer for each other.
+// evidence, peers that confirm at once, and instances that must not answer for each other.
 #include <algorithm>
 #include <lifering/error.hpp>
 #include <set>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -12,18 +12,18 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("a probe of an older life accuses no newer one", "[swim]") {
+TEST_CASE("a probe of an older instance accuses no newer one", "[swim]") {
   const bool refused = GENERATE(false, true);
-  stage s(9);
+  fixture s(9);
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   const std::size_t target = s.actor_at(direct.to);
   record_fields newer = fields_of(*s.part(target));
   newer.epoch = make_epoch(2, target);
-  update news;
-  news.subject = make_record(newer);
-  news.incarnation = 1;
-  s.hear(target == 1 ? 2 : 1, news);
+  update item;
+  item.subject = make_record(newer);
+  item.incarnation = 1;
+  s.hear(target == 1 ? 2 : 1, item);
   s.silent.clear();
   if (refused) s.give(peer_refused{direct.to});
   s.run_to(direct.at + 3s);
@@ -31,22 +31,20 @@ TEST_CASE("a probe of an older life accuses no newer one", "[swim]") {
   CHECK(s.count(event_kind::updated, s.name(target)) == 1);
 }
 
-TEST_CASE(
-    "probes begin on fifths of their interval by the machine's clock, each member's by chance",
-    "[swim]") {
+TEST_CASE("probes begin on a fifth of their interval that each member draws at random", "[swim]") {
   const auto tick = [](base::time_point at) {
     CHECK(at.time_since_epoch() % 200ms == base::duration::zero());
     return at.time_since_epoch() % 1s;
   };
   std::set<base::duration> ticks;
   for (std::uint64_t seed = 1; seed <= 50; ++seed) {
-    stage s(3, papers(), seed);
+    fixture s(3, papers(), seed);
     s.run_for(seed * 7ms);
     const auto first = s.next_ping().at;
     ticks.insert(tick(first));
     const auto second = s.next_ping().at;
     CHECK(second - first == 1s);
-    // Who was held up takes the next tick that is an interval away.
+    // A member that was held up takes the next tick that is an interval away.
     s.skip_to(second + 1s + 321ms);
     const auto late = s.next_ping().at;
     CHECK(late == second + 1s + 321ms);
@@ -59,8 +57,8 @@ TEST_CASE(
   CHECK(ticks.size() == 5);
 }
 
-TEST_CASE("members in doubt aren't asked to help", "[swim]") {
-  stage s(9);
+TEST_CASE("suspects aren't asked to help", "[swim]") {
+  fixture s(9);
   for (std::size_t subject = 1; subject <= 6; ++subject)
     s.hear(9, s.suspect(subject, 9));
   s.silent.insert(8);
@@ -73,9 +71,9 @@ TEST_CASE("members in doubt aren't asked to help", "[swim]") {
 }
 
 TEST_CASE("a direct ping is repeated while its probe lasts", "[swim]") {
-  stage s(1);
+  fixture s(1);
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   s.run_to(direct.at + 999ms);
   std::size_t tries = 0;
   for (const auto& sent : s.with<ping>()) {
@@ -88,9 +86,9 @@ TEST_CASE("a direct ping is repeated while its probe lasts", "[swim]") {
 TEST_CASE("an unanswered ping opens a stream beside the helpers, whose ack saves the target",
           "[swim]") {
   const bool answered = GENERATE(true, false);
-  stage s(9);
+  fixture s(9);
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   s.run_to(direct.at + 499ms);
   CHECK(s.streams.empty());
   s.run_to(direct.at + 500ms);
@@ -106,13 +104,13 @@ TEST_CASE("an unanswered ping opens a stream beside the helpers, whose ack saves
 
 TEST_CASE("a target that refuses datagrams, a stream and every helper is suspected at once",
           "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   const std::size_t target = s.actor_at(direct.to);
   const auto sequence = std::get<ping>(direct.content.body).sequence;
   s.give(peer_refused{direct.to});
-  // One way is closed, which says nothing of others.
+  // One path is blocked; others may be open.
   const auto helpers = s.with<ping_request>();
   REQUIRE(helpers.size() == 8);  // Those of all three rounds, as far as there are any.
   REQUIRE(s.streams.size() == 1);
@@ -129,9 +127,9 @@ TEST_CASE("a target that refuses datagrams, a stream and every helper is suspect
 }
 
 TEST_CASE("a firewall that refuses streams makes no probe shorter", "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.silence();
-  const stage::sent direct = s.next_ping();
+  const fixture::sent direct = s.next_ping();
   const std::size_t target = s.actor_at(direct.to);
   s.run_to(direct.at + 501ms);
   s.give(stream_ended{s.streams.front().stream, errc::unreachable});
@@ -142,7 +140,7 @@ TEST_CASE("a firewall that refuses streams makes no probe shorter", "[swim]") {
 }
 
 TEST_CASE("a host that refuses what helpers send is reported to the asker at once", "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.hear(1, s.saying(1, ping_request{7, s.name(5), s.part(5)->epoch, s.part(5)->address, 1000}));
   s.give(peer_refused{s.part(5)->address});
   const auto answers = s.with<nack>();
@@ -151,8 +149,8 @@ TEST_CASE("a host that refuses what helpers send is reported to the asker at onc
   CHECK(std::get<nack>(answers.front().content.body).sequence == 7);
 }
 
-TEST_CASE("who reached a member for us is asked first the next time", "[swim]") {
-  stage s(9);
+TEST_CASE("a helper that reached the target is asked first the next time", "[swim]") {
+  fixture s(9);
   s.silent.insert(9);
   std::size_t helper = 0;
   for (int round = 0; round < 5; ++round) {
@@ -167,8 +165,8 @@ TEST_CASE("who reached a member for us is asked first the next time", "[swim]") 
   }
 }
 
-TEST_CASE("who had failed is back when it answers at its address, not by its word", "[swim]") {
-  stage s(9);
+TEST_CASE("a failed member returns by answering at its address, not by an update alone", "[swim]") {
+  fixture s(9);
   s.hear(1, s.failed(5, 1, 3));
   REQUIRE(s.state(5) == member_state::failed);
   s.silent.insert(5);
@@ -181,8 +179,8 @@ TEST_CASE("who had failed is back when it answers at its address, not by its wor
   CHECK(s.count(event_kind::joined, s.name(5)) == 1);
 }
 
-TEST_CASE("a refusal outside of a probe makes one, not a suspicion", "[swim]") {
-  stage s(9);
+TEST_CASE("a refusal outside a probe starts a probe, not a suspicion", "[swim]") {
+  fixture s(9);
   s.run_for(2s);
   s.datagrams.clear();
   s.silence();
@@ -194,16 +192,15 @@ TEST_CASE("a refusal outside of a probe makes one, not a suspicion", "[swim]") {
   CHECK(s.with<ping>().size() == 1);
 }
 
-TEST_CASE("a host that refuses three members' packets gives its process up in a quarter",
-          "[swim]") {
+TEST_CASE("refusals seen by three members cut the suspicion timeout to a quarter", "[swim]") {
   // Ten members of the papers' times: a quarter of 5 s.
-  stage s(9);
+  fixture s(9);
   s.silent.insert(9);
   const auto start = s.now();
   for (std::size_t by = 1; by <= 3; ++by) {
-    update claim = s.suspect(9, by);
-    claim.refused = true;
-    s.hear(by, claim);
+    update item = s.suspect(9, by);
+    item.refused = true;
+    s.hear(by, item);
   }
   s.run_to(start + 1249ms);
   CHECK(s.state(9) == member_state::suspect);
@@ -211,19 +208,18 @@ TEST_CASE("a host that refuses three members' packets gives its process up in a 
   CHECK(s.state(9) == member_state::failed);
 }
 
-TEST_CASE("on a suspicion some others look for themselves at once, all of a small cluster",
-          "[swim]") {
-  stage s(8);
+TEST_CASE("in a small cluster every member probes a new suspect at once", "[swim]") {
+  fixture s(8);
   s.hear(1, s.suspect(8, 1));
   const auto pings = s.with<ping>();
   REQUIRE(pings.size() == 1);
   CHECK(s.actor_at(pings.front().to) == 8);
 }
 
-TEST_CASE("in a large cluster about eight of all look at once", "[swim]") {
+TEST_CASE("in a large cluster about eight members probe a new suspect at once", "[swim]") {
   std::size_t looked = 0;
   for (std::uint64_t seed = 1; seed <= 400; ++seed) {
-    stage s(79, papers(), seed);
+    fixture s(79, papers(), seed);
     s.hear(1, s.suspect(8, 1));
     looked += s.with<ping>().size();
   }
@@ -231,8 +227,8 @@ TEST_CASE("in a large cluster about eight of all look at once", "[swim]") {
   CHECK(looked < 40 + 30);
 }
 
-TEST_CASE("news of a failure travels in milliseconds, not at the next gossip round", "[swim]") {
-  stage s(9);
+TEST_CASE("a failure is gossiped within milliseconds, not at the next gossip round", "[swim]") {
+  fixture s(9);
   s.run_for(1500ms);
   s.datagrams.clear();
   s.hear(1, s.failed(9, 1, 3));
@@ -243,7 +239,7 @@ TEST_CASE("news of a failure travels in milliseconds, not at the next gossip rou
 
 TEST_CASE("packets that no key opens count as acks for a minute after the last readable one",
           "[swim]") {
-  stage s(1);
+  fixture s(1);
   s.ping_machine(1, 1);
   s.silence();
   s.run_for(1ms);

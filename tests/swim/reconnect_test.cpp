@@ -4,7 +4,7 @@
 #include <lifering/error.hpp>
 #include <vector>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -42,8 +42,8 @@ struct pauses {
   }
 };
 
-/// The pauses before the tries of who joined the only other member, which runs or doesn't: the
-/// first ones of 40 members, and all that come after those.
+/// The delays between a member's attempts to contact its only peer, running or stopped: the first
+/// delays of 40 members, and all later ones.
 std::vector<pauses> pauses_of(bool is_there, std::size_t tries) {
   std::vector<pauses> found(tries);
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
@@ -75,18 +75,19 @@ void check_healing(bool is_there, const std::vector<base::duration>& full) {
 
 }  // namespace
 
-TEST_CASE("who misses nobody asks a seed after four intervals, then doubles that, up to 64",
+TEST_CASE("with no peer missing, a seed is asked after four intervals, doubling up to 64",
           "[swim]") {
   check_healing(true, {4s, 8s, 16s, 32s, 64s, 64s});
 }
 
-TEST_CASE("who is alone asks its seeds every four to twelve intervals, however long", "[swim]") {
+TEST_CASE("a member that is alone asks its seeds every four to twelve intervals, however long",
+          "[swim]") {
   check_healing(false, {4s, 8s, 8s, 8s, 8s, 8s});
 }
 
 TEST_CASE("a seed that didn't answer in time is asked again, for as long as the join may take",
           "[swim]") {
-  stage s(1, with_interval());
+  fixture s(1, with_interval());
   s.silence();
   const endpoint there = *endpoint::parse("10.9.9.9:7946");
   const auto began = s.now();
@@ -116,13 +117,13 @@ TEST_CASE("a seed that is busy is asked later and later during a join", "[swim]"
   config settings = with_interval();
   settings.timing.probe_timeout = 500ms;
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
-    stage s(1, settings, seed);
+    fixture s(1, settings, seed);
     s.silence();  // Nobody else ends the join by agreeing with us.
     const endpoint there = *endpoint::parse("10.9.9.9:7946");
     s.give(join_command{command_id{1}, {"seed"}, 1h});
     s.give(seed_resolved{"seed", {there}, {}});
     const auto calls = [&] {
-      std::vector<stage::opened> made;
+      std::vector<fixture::opened> made;
       std::copy_if(s.streams.begin(), s.streams.end(), std::back_inserter(made),
                    [&](const auto& each) { return each.to == there; });
       return made;

@@ -48,7 +48,7 @@ TEST_CASE("a record holds every field at each of its limits", "[swim][record]") 
   CHECK(kept->present() == given.present());
 }
 
-TEST_CASE("records are equal if all that they say is", "[swim][record]") {
+TEST_CASE("records are equal if all their fields are", "[swim][record]") {
   const record_fields same = with_texts(3, 3, 3, 3, 3);
   const record_ptr one = make_record(same);
   CHECK(*one == *make_record(same));

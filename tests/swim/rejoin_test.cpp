@@ -8,7 +8,7 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("who was suspected when we left isn't failed by our coming back", "[swim]") {
+TEST_CASE("a peer that was suspect when we left isn't failed by our rejoin", "[swim]") {
   test_cluster v(5);
   v.form();
   v.freeze(3);
@@ -22,11 +22,12 @@ TEST_CASE("who was suspected when we left isn't failed by our coming back", "[sw
   v.join(0, 1);
   v.run_for(60s);
   CHECK(v.state(0, "m4") == member_state::alive);
-  for (std::size_t who = 0; who < 5; ++who)
-    CHECK(v.count(who, event_kind::failed, "m4") == 0);
+  for (std::size_t member_index = 0; member_index < 5; ++member_index)
+    CHECK(v.count(member_index, event_kind::failed, "m4") == 0);
 }
 
-TEST_CASE("who died while we were gone is found dead after we come back, not at once", "[swim]") {
+TEST_CASE("a peer that died while we were gone is failed after our rejoin, but not at once",
+          "[swim]") {
   test_cluster v(4);
   v.form();
   v.leave(0);
@@ -39,7 +40,7 @@ TEST_CASE("who died while we were gone is found dead after we come back, not at 
   CHECK(v.count(0, event_kind::failed, "m2") == 0);
 }
 
-TEST_CASE("what is set after a leave is heard of nobody, and said by the next life", "[swim]") {
+TEST_CASE("changes made after a leave are published only by the next instance", "[swim]") {
   test_cluster v(3);
   v.form();
   v.leave(0);

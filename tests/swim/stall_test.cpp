@@ -1,8 +1,8 @@
-// A process that stood still (SIGSTOP, a long pause, a suspended machine) blames nobody when it
-// wakes, contradicts what was said of it, and comes back by itself.
+// After a stall (SIGSTOP, a long pause, a suspended machine) a member accuses no peer, refutes
+// suspicions of itself, and comes back by itself.
 #include <algorithm>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -27,7 +27,7 @@ TEST_CASE("a member frozen for 20 s is failed meanwhile, and comes back by itsel
   for (std::size_t i = 1; i < size; ++i) {
     CHECK(v.count(i, event_kind::failed, "m1") == 1);
     CHECK(v.count(i, event_kind::failed, "") == 1);
-    CHECK(v.count(i, event_kind::joined, "m1") == 2);  // when the test_cluster formed, and now
+    CHECK(v.count(i, event_kind::joined, "m1") == 2);  // when the cluster formed, and now
     CHECK(v.count(i, event_kind::suspected, "") == 1);
   }
   CHECK(v.count(0, event_kind::suspected, "") == 0);
@@ -82,7 +82,7 @@ TEST_CASE("all frozen together, as on a laptop that slept, blame nobody", "[swim
 
 TEST_CASE("lateness of two probe intervals is a stall, less is not", "[swim][stall]") {
   const bool stalled = GENERATE(false, true);
-  stage s(5);
+  fixture s(5);
   s.next_ping();
   const auto due = s.machine.next_deadline();
   s.skip_to(due + 2s - (stalled ? 0ns : 1ns));
@@ -91,11 +91,10 @@ TEST_CASE("lateness of two probe intervals is a stall, less is not", "[swim][sta
 }
 
 TEST_CASE(
-    "who may have been given up when it stood still contradicts that unasked, others if they are "
-    "doubted",
+    "a member refutes unprompted after a stall long enough to fail it, else only if suspected",
     "[swim][stall]") {
   const bool given_up = GENERATE(false, true);
-  stage s(5);  // Six members: failed after 5 s at the soonest.
+  fixture s(5);  // Six members: failed after 5 s at the soonest.
   s.next_ping();
   s.skip_to(s.machine.next_deadline() + 5s - (given_up ? 0ns : 1ns));
   s.run_for(0s);
@@ -105,8 +104,9 @@ TEST_CASE(
   CHECK(s.machine.self()->incarnation == 2);
 }
 
-TEST_CASE("who woke contradicts first, and accuses nobody for an interval", "[swim][stall]") {
-  stage s(5);
+TEST_CASE("after a stall a member refutes first, and accuses no peer for an interval",
+          "[swim][stall]") {
+  fixture s(5);
   s.run_for(3s);
   s.silence();
   s.next_ping();
@@ -126,10 +126,9 @@ TEST_CASE("who woke contradicts first, and accuses nobody for an interval", "[sw
   CHECK(s.run_until([&] { return s.count(event_kind::suspected) > 0; }, 5s));
 }
 
-TEST_CASE("a suspicion that ran when we stood still goes on for as long as we stood, and longer",
-          "[swim][stall]") {
+TEST_CASE("a stall extends a running suspicion by more than the stall's length", "[swim][stall]") {
   // Six members: 5 s to 30 s; confirmed by three: 5 s.
-  stage s(5);
+  fixture s(5);
   const auto start = s.now();
   s.silent.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
@@ -146,8 +145,8 @@ TEST_CASE("a suspicion that ran when we stood still goes on for as long as we st
   CHECK(s.state(5) == member_state::failed);
 }
 
-TEST_CASE("a refusal while nobody is judged starts no storm of pings", "[swim][stall]") {
-  stage s(5);
+TEST_CASE("a refusal while accusations are suspended starts no storm of pings", "[swim][stall]") {
+  fixture s(5);
   s.run_for(3s);
   s.skip_to(s.now() + 60s);
   s.run_for(1ms);
@@ -167,10 +166,10 @@ TEST_CASE("a refusal while nobody is judged starts no storm of pings", "[swim][s
   CHECK(refused < 20);
 }
 
-TEST_CASE("what fell due while we were late waits until what was said meanwhile is read",
+TEST_CASE("after a late wake-up, expired timers wait until buffered packets are read",
           "[swim][stall]") {
   // Six members: suspicions of 5 s, confirmed by three.
-  stage s(5);
+  fixture s(5);
   const auto start = s.now();
   s.silent.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
@@ -187,8 +186,8 @@ TEST_CASE("what fell due while we were late waits until what was said meanwhile 
   CHECK(s.count(event_kind::failed) == 0);
 }
 
-TEST_CASE("a verdict that we were late for comes as much later", "[swim][stall]") {
-  stage s(5);
+TEST_CASE("a late wake-up postpones a due failure by the same delay", "[swim][stall]") {
+  fixture s(5);
   const auto start = s.now();
   s.silent.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
@@ -202,7 +201,7 @@ TEST_CASE("a verdict that we were late for comes as much later", "[swim][stall]"
 }
 
 TEST_CASE("an answer that waited while we were late still counts", "[swim][stall]") {
-  stage s(5);
+  fixture s(5);
   s.run_for(3s);
   s.silence();
   const auto asked = s.next_ping();
@@ -218,9 +217,9 @@ TEST_CASE("an answer that waited while we were late still counts", "[swim][stall
   CHECK(s.count(event_kind::suspected) == (answered ? 0 : 1));
 }
 
-TEST_CASE("while somebody is judged, a pause of a quarter of the probe timeout is noticed",
+TEST_CASE("during failure detection, a pause of a quarter of the probe timeout is noticed",
           "[swim][stall]") {
-  stage s(5);
+  fixture s(5);
   s.run_for(3s);
   s.silence();
   s.next_ping();
@@ -230,10 +229,9 @@ TEST_CASE("while somebody is judged, a pause of a quarter of the probe timeout i
   }
 }
 
-TEST_CASE(
-    "accusations that may have waited as long as we stood still are looked into, not believed",
-    "[swim][stall]") {
-  stage s(5);
+TEST_CASE("accusations that may have been buffered during a stall are verified first",
+          "[swim][stall]") {
+  fixture s(5);
   s.run_for(3s);
   s.skip_to(s.now() + 20s);
   s.run_for(0s);
@@ -256,11 +254,10 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "who stood still asks somebody what has happened: by datagram, or if it may have been given "
-    "up, by a stream",
+    "after a stall a member syncs with a peer: by datagram, or by stream if it may have failed",
     "[swim][stall]") {
   const bool given_up = GENERATE(false, true);
-  stage s(5);
+  fixture s(5);
   s.run_for(3s);
   s.streams.clear();
   s.datagrams.clear();
@@ -279,14 +276,12 @@ TEST_CASE(
   CHECK(s.machine.stats().stalls == 4);
 }
 
-TEST_CASE(
-    "who runs late compares no views for twice as long as it was late, and who stood still no "
-    "longer for that it was longer",
-    "[swim][stall]") {
+TEST_CASE("a late member suspends view comparisons for twice its delay, up to a bound",
+          "[swim][stall]") {
   const base::duration late =
       GENERATE(base::duration(200ms), base::duration(1500ms), base::duration(10min));
   const base::duration behind = std::min(2 * late, base::duration(4s));  // Of two probe intervals.
-  stage s(5);
+  fixture s(5);
   s.run_for(3s);
   s.skip_to(s.machine.next_deadline() + late);
   s.run_for(0s);

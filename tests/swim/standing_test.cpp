@@ -1,8 +1,8 @@
-// How a member stands with the others, and what it holds while it is none to them.
+// A member's standing (alone, joined, refused, isolated), and its ring while it isn't admitted.
 #include <algorithm>
 #include <lifering/error.hpp>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -10,12 +10,12 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("a member knows whether it is alone, in, or cut off", "[swim][standing]") {
+TEST_CASE("a member knows whether it is alone, joined or isolated", "[swim][standing]") {
   test_cluster v(4);
   CHECK(v.machine(3).standing() == standing::alone);
   v.form();
-  for (std::size_t who = 0; who < 4; ++who)
-    CHECK(v.machine(who).standing() == standing::joined);
+  for (std::size_t member_index = 0; member_index < 4; ++member_index)
+    CHECK(v.machine(member_index).standing() == standing::joined);
   v.cut_off(3);
   CHECK(v.run_until([&] { return v.machine(3).standing() == standing::isolated; }, 30s));
   v.run_for(10s);
@@ -30,7 +30,7 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   v.form();
   v.crash(4);
   REQUIRE(v.run_until([&] { return v.state(0, "m5") == member_state::failed; }, 30s));
-  // It listens where it did, and says that it is elsewhere.
+  // It listens at the same address, but advertises another.
   v.restart(4, "", "10.0.0.5:9999");
   v.at(4).done.clear();
   v.join(4, 0);
@@ -42,7 +42,7 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   const auto agrees = [&] { return v.machine(4).view_digest() == v.machine(0).view_digest(); };
   CHECK(agrees());
   CHECK(v.machine(0).present_members() == 4);
-  // It goes on to learn who comes and goes.
+  // It goes on to learn of joins and leaves.
   v.leave(3);
   v.run_for(5s);
   CHECK(v.machine(0).present_members() == 3);
@@ -60,7 +60,7 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
 }
 
 TEST_CASE("an ack says whether the asker is a member", "[swim][standing]") {
-  stage s(3);
+  fixture s(3);
   s.hear(1, s.failed(3, 1, 3));
   for (const std::size_t by : {std::size_t{2}, std::size_t{3}}) {
     s.datagrams.clear();
@@ -86,7 +86,7 @@ TEST_CASE("a seed that refuses is reported with its reason until it lets us in",
   CHECK(v.machine(1).seed_reports().empty());
 }
 
-TEST_CASE("a member to whom only one way is open is named, and which way is closed",
+TEST_CASE("a peer reachable by only one protocol is reported, with the blocked protocol",
           "[swim][standing]") {
   const bool datagrams = GENERATE(true, false);
   test_cluster v(3);

@@ -1,4 +1,4 @@
-// How long a suspicion lasts, and who counts as its witness (Lifeguard, section IV-B).
+// Suspicion timeouts, and which accusers count as witnesses (Lifeguard, section IV-B).
 #include "swim/suspicion.hpp"
 
 #include <chrono>
@@ -88,7 +88,7 @@ TEST_CASE("an accuser counts once, and up to a limit", "[swim]") {
   suspicion s;
   CHECK(s.add({"a", 1, false}));
   CHECK_FALSE(s.add({"a", 1, false}));
-  CHECK_FALSE(s.add({"a", 2, false}));  // another life of it isn't independent
+  CHECK_FALSE(s.add({"a", 2, false}));  // another instance of it isn't independent
   CHECK(s.accusers.size() == 1);
   for (std::size_t i = 1; i < suspicion::accusers_max; ++i)
     CHECK(s.add({"b" + std::to_string(i), 1, false}));

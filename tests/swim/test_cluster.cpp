@@ -8,7 +8,7 @@
 namespace lifering::swim::test {
 namespace {
 
-constexpr base::duration way = 500us;
+constexpr base::duration latency = 500us;
 constexpr std::size_t nobody = ~std::size_t{0};
 
 }  // namespace
@@ -43,19 +43,19 @@ void test_cluster::run_for(base::duration time) {
   const base::time_point end = now_ + time;
   for (;;) {
     base::time_point next = agenda_.empty() ? base::never : agenda_.begin()->first;
-    std::size_t who = nobody;
+    std::size_t member_index = nobody;
     for (std::size_t i = 0; i < size(); ++i) {
       if (!at(i).running || at(i).frozen) continue;
       const base::time_point due = machine(i).next_deadline();
       if (due < next) {
         next = due;
-        who = i;
+        member_index = i;
       }
     }
     if (next > end) break;
     now_ = std::max(now_, next);
-    if (who != nobody) {
-      call(who, [this](protocol& m, effects& out) { m.advance(now_, out); });
+    if (member_index != nobody) {
+      call(member_index, [this](protocol& m, effects& out) { m.advance(now_, out); });
     } else {
       const auto what = std::move(agenda_.begin()->second);
       agenda_.erase(agenda_.begin());
@@ -74,22 +74,23 @@ bool test_cluster::run_until(const std::function<bool()>& condition, base::durat
   return condition();
 }
 
-void test_cluster::call(std::size_t who, const std::function<void(protocol&, effects&)>& what) {
+void test_cluster::call(std::size_t member_index,
+                        const std::function<void(protocol&, effects&)>& what) {
   effects out;
-  what(machine(who), out);
-  carry_out(who, out);
+  what(machine(member_index), out);
+  carry_out(member_index, out);
 }
 
-void test_cluster::carry_out(std::size_t who, effects& out) {
+void test_cluster::carry_out(std::size_t member_index, effects& out) {
   for (const effect& e : out.list()) {
     if (const auto* d = std::get_if<send_datagram>(&e)) {
-      send(who, d->to, out.packet_at(d->packet));
+      send(member_index, d->to, out.packet_at(d->packet));
     } else if (const auto* o = std::get_if<open_stream>(&e)) {
-      connect(who, *o);
+      connect(member_index, *o);
     } else if (const auto* f = std::get_if<send_frame>(&e)) {
-      push_frame(who, f->stream, out.packet_at(f->packet));
+      push_frame(member_index, f->stream, out.packet_at(f->packet));
     } else if (const auto* c = std::get_if<close_stream>(&e)) {
-      close(who, c->stream);
+      close(member_index, c->stream);
     } else if (const auto* r = std::get_if<resolve_seed>(&e)) {
       seed_resolved answer;
       answer.seed = r->seed;
@@ -97,17 +98,18 @@ void test_cluster::carry_out(std::size_t who, effects& out) {
         answer = resolver(r->seed);
       else if (const auto parsed = endpoint::parse(r->seed))
         answer.addresses.push_back(*parsed);
-      after(way, [this, who, answer] {
-        deliver(who, [this, who, answer] {
-          call(who, [&](protocol& m, effects& made) { m.handle(now_, answer, made); });
+      after(latency, [this, member_index, answer] {
+        deliver(member_index, [this, member_index, answer] {
+          call(member_index, [&](protocol& m, effects& made) { m.handle(now_, answer, made); });
         });
       });
     } else if (const auto* n = std::get_if<member_changed>(&e)) {
-      at(who).events.push_back({now_, n->kind, std::string(n->subject->name()), n->subject->epoch});
+      at(member_index)
+          .events.push_back({now_, n->kind, std::string(n->subject->name()), n->subject->epoch});
     } else if (const auto* done = std::get_if<completed>(&e)) {
-      at(who).done.push_back(*done);
+      at(member_index).done.push_back(*done);
     } else if (const auto* message = std::get_if<user_received>(&e)) {
-      at(who).messages.push_back(*message);
+      at(member_index).messages.push_back(*message);
     }
   }
 }
@@ -132,8 +134,8 @@ packet as_encoded(const packet& whole) {
     lean.metadata.clear();
     of = make_record(lean);
   };
-  for (update& news : made.updates)
-    strip(news.subject);
+  for (update& item : made.updates)
+    strip(item.subject);
   if (auto* view = std::get_if<view_rows>(&made.body)) {
     for (view_row& each : view->rows)
       strip(each.subject);
@@ -152,11 +154,11 @@ void test_cluster::send(std::size_t from, const endpoint& to, const packet& cont
   if (target == nobody || is_cut(from, target)) return;
   if (filter && !filter(from, target, content)) return;
   LIFERING_CHECK(size_bound(content) <= settings_.datagram_budget);
-  after(way, [this, from, target, content = as_encoded(content)] {
+  after(latency, [this, from, target, content = as_encoded(content)] {
     if (!at(target).running) {
       if (!at(target).host_up || is_cut(target, from)) return;
       const endpoint refused = at(target).address;
-      after(way, [this, from, refused] {
+      after(latency, [this, from, refused] {
         deliver(from, [this, from, refused] {
           call(from,
                [&](protocol& m, effects& out) { m.handle(now_, peer_refused{refused}, out); });
@@ -191,7 +193,7 @@ void test_cluster::connect(std::size_t from, const open_stream& asked) {
     return;
   }
   if (!at(target).running || (refuses_stream && refuses_stream(from, target))) {
-    after(2 * way, [this, from, asked] {
+    after(2 * latency, [this, from, asked] {
       deliver(from, [this, from, asked] {
         call(from, [&](protocol& m, effects& out) {
           m.handle(now_, stream_ended{asked.stream, errc::unreachable}, out);
@@ -202,10 +204,10 @@ void test_cluster::connect(std::size_t from, const open_stream& asked) {
   }
   const stream_id server{accepted_stream_bit | ++accepted_};
   pipes_.push_back(std::make_unique<pipe>(pipe{from, asked.stream, target, server}));
-  after(2 * way, [this, from, asked] {
+  after(2 * latency, [this, from, asked] {
     deliver(from, [this, from, asked] { command(from, stream_opened{asked.stream}); });
   });
-  after(way, [this, target, server, from] {
+  after(latency, [this, target, server, from] {
     const endpoint source = at(from).address;
     deliver(target, [this, target, server, source] {
       call(target, [&](protocol& m, effects& out) {
@@ -215,10 +217,10 @@ void test_cluster::connect(std::size_t from, const open_stream& asked) {
   });
 }
 
-test_cluster::pipe* test_cluster::find_pipe(std::size_t who, stream_id stream) {
+test_cluster::pipe* test_cluster::find_pipe(std::size_t member_index, stream_id stream) {
   for (auto& p : pipes_) {
-    if ((p->client == who && p->client_id == stream) ||
-        (p->server == who && p->server_id == stream)) {
+    if ((p->client == member_index && p->client_id == stream) ||
+        (p->server == member_index && p->server_id == stream)) {
       return p.get();
     }
   }
@@ -232,7 +234,7 @@ void test_cluster::push_frame(std::size_t from, stream_id stream, const packet& 
   const std::size_t target = upwards ? p->server : p->client;
   const stream_id theirs = upwards ? p->server_id : p->client_id;
   if (target == nobody || is_cut(from, target)) return;
-  after(2 * way, [this, target, theirs, content = as_encoded(content)] {
+  after(2 * latency, [this, target, theirs, content = as_encoded(content)] {
     deliver(target, [this, target, theirs, content] {
       call(target, [&](protocol& m, effects& out) {
         m.handle(now_, stream_received{theirs, content}, out);
@@ -248,7 +250,7 @@ void test_cluster::close(std::size_t from, stream_id stream) {
   const std::size_t target = upwards ? p->server : p->client;
   const stream_id theirs = upwards ? p->server_id : p->client_id;
   if (target == nobody) return;
-  after(3 * way, [this, target, theirs] {
+  after(3 * latency, [this, target, theirs] {
     deliver(target, [this, target, theirs] {
       call(target, [&](protocol& m, effects& out) {
         m.handle(now_, stream_ended{theirs, {}}, out);
@@ -277,49 +279,50 @@ void test_cluster::form() {
     join(i, 0);
   const bool formed = run_until([this] { return all_see(size()) && same_view(); }, 30s);
   LIFERING_CHECK(formed);
-  run_for(3s);  // let the news run out
+  run_for(3s);  // let the gossip queues drain
 }
 
-void test_cluster::join(std::size_t who, std::size_t seed) {
+void test_cluster::join(std::size_t member_index, std::size_t seed) {
   const join_command asked{command_id{++commands_}, {at(seed).address.to_string()}, 10s};
-  call(who, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
+  call(member_index, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
 }
 
-void test_cluster::leave(std::size_t who) {
+void test_cluster::leave(std::size_t member_index) {
   const leave_command asked{command_id{++commands_}, 5s};
-  call(who, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
+  call(member_index, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
 }
 
-void test_cluster::crash(std::size_t who) {
-  at(who).running = false;
+void test_cluster::crash(std::size_t member_index) {
+  at(member_index).running = false;
   for (auto& p : pipes_) {
-    if (p->client == who) close(who, p->client_id);
-    if (p->server == who) close(who, p->server_id);
+    if (p->client == member_index) close(member_index, p->client_id);
+    if (p->server == member_index) close(member_index, p->server_id);
   }
 }
 
-void test_cluster::vanish(std::size_t who) {
-  at(who).running = false;
-  at(who).host_up = false;
+void test_cluster::vanish(std::size_t member_index) {
+  at(member_index).running = false;
+  at(member_index).host_up = false;
 }
 
-void test_cluster::freeze(std::size_t who) {
-  at(who).frozen = true;
+void test_cluster::freeze(std::size_t member_index) {
+  at(member_index).frozen = true;
 }
 
-void test_cluster::thaw(std::size_t who) {
-  at(who).frozen = false;
-  auto waiting = std::move(at(who).held);
-  at(who).held.clear();
+void test_cluster::thaw(std::size_t member_index) {
+  at(member_index).frozen = false;
+  auto waiting = std::move(at(member_index).held);
+  at(member_index).held.clear();
   for (auto& what : waiting)
     what();
 }
 
-void test_cluster::restart(std::size_t who, const std::string& address, const std::string& told) {
-  test_member& v = at(who);
+void test_cluster::restart(std::size_t member_index, const std::string& address,
+                           const std::string& told) {
+  test_member& v = at(member_index);
   for (auto& p : pipes_) {  // the new process counts its streams anew
-    if (p->client == who) p->client = nobody;
-    if (p->server == who) p->server = nobody;
+    if (p->client == member_index) p->client = nobody;
+    if (p->server == member_index) p->server = nobody;
   }
   record_fields self;
   self.name = v.name;
@@ -336,11 +339,11 @@ void test_cluster::cut(std::size_t from, std::size_t to) {
   cuts_.insert({from, to});
 }
 
-void test_cluster::cut_off(std::size_t who) {
+void test_cluster::cut_off(std::size_t member_index) {
   for (std::size_t i = 0; i < size(); ++i) {
-    if (i == who) continue;
-    cut(i, who);
-    cut(who, i);
+    if (i == member_index) continue;
+    cut(i, member_index);
+    cut(member_index, i);
   }
 }
 
@@ -348,24 +351,25 @@ void test_cluster::mend() {
   cuts_.clear();
 }
 
-std::size_t test_cluster::count(std::size_t who, event_kind kind, const std::string& about) const {
-  const auto& events = members_[who]->events;
+std::size_t test_cluster::count(std::size_t member_index, event_kind kind,
+                                const std::string& about) const {
+  const auto& events = members_[member_index]->events;
   return static_cast<std::size_t>(std::count_if(events.begin(), events.end(), [&](const seen& e) {
     return e.kind == kind && (about.empty() || e.name == about);
   }));
 }
 
-base::time_point test_cluster::last(std::size_t who, event_kind kind) const {
-  const auto& events = members_[who]->events;
+base::time_point test_cluster::last(std::size_t member_index, event_kind kind) const {
+  const auto& events = members_[member_index]->events;
   const auto found = std::find_if(events.rbegin(), events.rend(),
                                   [kind](const seen& e) { return e.kind == kind; });
   LIFERING_CHECK(found != events.rend());
   return found->at;
 }
 
-member_state test_cluster::state(std::size_t who, const std::string& about) const {
+member_state test_cluster::state(std::size_t member_index, const std::string& about) const {
   view_row row;
-  return members_[who]->machine->find_member(about, row) ? row.state : member_state::left;
+  return members_[member_index]->machine->find_member(about, row) ? row.state : member_state::left;
 }
 
 bool test_cluster::everywhere(const std::string& about, member_state wanted) const {

@@ -1,6 +1,5 @@
-// A handful of protocol machines in one place: packets arrive after a fixed time, streams are
-// pipes, and every way can be cut. Enough for the rules of the machine; the simulator in tests/sim
-// has the weather.
+// A small in-memory cluster of protocol machines: latency is fixed, streams are pipes, and every
+// path can be cut. For realistic networks see the simulator in tests/sim.
 #pragma once
 
 #include <chrono>
@@ -63,39 +62,40 @@ class test_cluster {
   void form();
 
   template <class Command>
-  void command(std::size_t who, const Command& asked) {
-    call(who, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
+  void command(std::size_t member_index, const Command& asked) {
+    call(member_index, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
   }
-  void join(std::size_t who, std::size_t seed);
-  void leave(std::size_t who);
-  void crash(std::size_t who);   ///< Its host refuses packets from now on.
-  void vanish(std::size_t who);  ///< Its host is silent.
-  void freeze(std::size_t who);
-  void thaw(std::size_t who);
+  void join(std::size_t member_index, std::size_t seed);
+  void leave(std::size_t member_index);
+  void crash(std::size_t member_index);   ///< Its host refuses packets from now on.
+  void vanish(std::size_t member_index);  ///< Its host is silent.
+  void freeze(std::size_t member_index);
+  void thaw(std::size_t member_index);
   /// A new process under the same name. `told`: the address that it advertises, if that is wrong.
-  void restart(std::size_t who, const std::string& address = "", const std::string& told = "");
+  void restart(std::size_t member_index, const std::string& address = "",
+               const std::string& told = "");
 
   /// No packet and no stream from `from` to `to`.
   void cut(std::size_t from, std::size_t to);
-  void cut_off(std::size_t who);
+  void cut_off(std::size_t member_index);
   void mend();
 
   /// Hands a packet to a machine as if it had come from `from`.
   void inject(std::size_t to, const endpoint& from, const packet& content);
 
-  std::size_t count(std::size_t who, event_kind kind, const std::string& about) const;
+  std::size_t count(std::size_t member_index, event_kind kind, const std::string& about) const;
   /// When it last saw an event of that kind; it must have seen one.
-  base::time_point last(std::size_t who, event_kind kind) const;
+  base::time_point last(std::size_t member_index, event_kind kind) const;
   bool everywhere(const std::string& about, member_state state) const;
   bool all_see(std::size_t present) const;
-  member_state state(std::size_t who, const std::string& about) const;
+  member_state state(std::size_t member_index, const std::string& about) const;
   bool same_view() const;
 
   /// Sees every packet on its way; false drops it.
   std::function<bool(std::size_t from, std::size_t to, const packet&)> filter;
   /// Whether a firewall turns streams away, and says so.
   std::function<bool(std::size_t from, std::size_t to)> refuses_stream;
-  /// Who answers at an address that several have; by default the newest of them.
+  /// Chooses the member that answers at a shared address; by default the newest.
   std::function<std::size_t(const endpoint&)> holder;
   /// Answers resolve_seed; by default texts are endpoints.
   std::function<seed_resolved(const std::string&)> resolver;
@@ -108,8 +108,8 @@ class test_cluster {
     stream_id server_id;
   };
 
-  void call(std::size_t who, const std::function<void(protocol&, effects&)>& what);
-  void carry_out(std::size_t who, effects& out);
+  void call(std::size_t member_index, const std::function<void(protocol&, effects&)>& what);
+  void carry_out(std::size_t member_index, effects& out);
   void send(std::size_t from, const endpoint& to, const packet& content);
   void connect(std::size_t from, const open_stream& asked);
   void push_frame(std::size_t from, stream_id stream, const packet& content);
@@ -118,7 +118,7 @@ class test_cluster {
   void deliver(std::size_t to, std::function<void()> what);
   std::size_t by_address(const endpoint& address) const;
   bool is_cut(std::size_t from, std::size_t to) const;
-  pipe* find_pipe(std::size_t who, stream_id stream);
+  pipe* find_pipe(std::size_t member_index, stream_id stream);
 
   config settings_;
   base::rng random_;

@@ -1,9 +1,9 @@
-// What is remembered of the gone, for how long, and what happens past that: nobody is revived by a
-// late word, and no tombstone goes round for ever.
+// Tombstones and their expiry: a late update revives no member, and no tombstone circulates
+// for ever.
 #include <algorithm>
 #include <memory>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -19,7 +19,7 @@ config with_tombstones_of(std::chrono::milliseconds time) {
   return settings;
 }
 
-view_delta telling(const stage& s, std::size_t actor, member_state state, std::uint32_t age) {
+view_delta telling(const fixture& s, std::size_t actor, member_state state, std::uint32_t age) {
   view_row row;
   row.subject = s.part(actor);
   row.incarnation = 1;
@@ -39,18 +39,18 @@ record_ptr stranger(const std::string& name, std::uint8_t host) {
   return make_record(made);
 }
 
-update alive_update(const record_ptr& life) {
-  update news;
-  news.subject = life;
-  news.incarnation = life->incarnation;
-  return news;
+update alive_update(const record_ptr& instance) {
+  update item;
+  item.subject = instance;
+  item.incarnation = instance->incarnation;
+  return item;
 }
 
 }  // namespace
 
 TEST_CASE("A15 a tombstone that has ended isn't learned again from peers that still remember it",
           "[swim][tombstone]") {
-  stage s(9, with_tombstones_of(20s));
+  fixture s(9, with_tombstones_of(20s));
   s.hear(1, s.left(9));
   s.run_for(25s);
   REQUIRE(s.machine.tombstones() == 0);
@@ -59,7 +59,7 @@ TEST_CASE("A15 a tombstone that has ended isn't learned again from peers that st
 }
 
 TEST_CASE("a tombstone learned from a peer ends when it does there", "[swim][tombstone]") {
-  stage s(9, with_tombstones_of(20s));
+  fixture s(9, with_tombstones_of(20s));
   s.hear(1, s.left(9));
   s.run_for(25s);
   REQUIRE(s.machine.tombstones() == 0);
@@ -73,7 +73,7 @@ TEST_CASE("a tombstone learned from a peer ends when it does there", "[swim][tom
 }
 
 TEST_CASE("rows tell how old a tombstone is", "[swim][tombstone]") {
-  stage s(9, with_tombstones_of(60s));
+  fixture s(9, with_tombstones_of(60s));
   s.hear(1, s.left(9));
   s.run_for(25s);
   view_delta want;
@@ -88,8 +88,9 @@ TEST_CASE("rows tell how old a tombstone is", "[swim][tombstone]") {
   CHECK(rows.front().age_seconds == 25);
 }
 
-TEST_CASE("A17 past the tombstone an old claim revives nobody: an unknown life must answer a probe",
-          "[swim][tombstone]") {
+TEST_CASE(
+    "A17 past the tombstone an old update revives nobody: an unknown instance must answer a probe",
+    "[swim][tombstone]") {
   config settings;
   settings.timing.tombstone_time = 10s;
   test_cluster v(4, settings);
@@ -111,56 +112,57 @@ TEST_CASE("A17 past the tombstone an old claim revives nobody: an unknown life m
   CHECK(v.machine(0).stats().dropped_unanswered == 1);
 }
 
-TEST_CASE("an unknown life past the tombstones is admitted once it has answered, by itself",
+TEST_CASE("an unknown instance past the tombstones is admitted once it has answered, by itself",
           "[swim][tombstone]") {
-  stage s(5, with_tombstones_of(10s));
+  fixture s(5, with_tombstones_of(10s));
   s.run_for(11s);
-  const record_ptr life = stranger("new", 1);
+  const record_ptr instance = stranger("new", 1);
   s.datagrams.clear();
-  s.hear(1, alive_update(life));
+  s.hear(1, alive_update(instance));
   CHECK(s.count(event_kind::joined, "new") == 0);
   const auto pings = s.with<ping>();
   const auto asked = std::find_if(pings.begin(), pings.end(),
-                                  [&](const auto& p) { return p.to == life->address; });
+                                  [&](const auto& p) { return p.to == instance->address; });
   REQUIRE(asked != pings.end());
   const auto& question = std::get<ping>(asked->content.body);
   CHECK(question.target == "new");
-  CHECK(question.target_epoch == life->epoch);
-  s.hear(1, s.saying(1, ack{question.sequence}));  // somebody else's word
+  CHECK(question.target_epoch == instance->epoch);
+  s.hear(1, s.saying(1, ack{question.sequence}));  // an answer from another member
   CHECK(s.count(event_kind::joined, "new") == 0);
   packet answer;
   answer.from.name = "new";
-  answer.from.epoch = life->epoch;
+  answer.from.epoch = instance->epoch;
   answer.from.incarnation = 1;
   answer.body = ack{question.sequence};
-  s.give(packet_received{life->address, answer});
+  s.give(packet_received{instance->address, answer});
   CHECK(s.count(event_kind::joined, "new") == 1);
 }
 
-TEST_CASE("a lost ping to an unknown life is repeated, and silence ends it", "[swim][tombstone]") {
-  stage s(5, with_tombstones_of(10s));
+TEST_CASE("a lost ping to an unknown instance is repeated, and silence ends it",
+          "[swim][tombstone]") {
+  fixture s(5, with_tombstones_of(10s));
   s.run_for(11s);
-  const record_ptr life = stranger("new", 1);
+  const record_ptr instance = stranger("new", 1);
   s.datagrams.clear();
-  s.hear(1, alive_update(life));
+  s.hear(1, alive_update(instance));
   s.run_for(20s);
   const auto pings = s.with<ping>();
   const auto times = std::count_if(pings.begin(), pings.end(),
-                                   [&](const auto& p) { return p.to == life->address; });
+                                   [&](const auto& p) { return p.to == instance->address; });
   CHECK(times == 6);
   CHECK(s.machine.stats().dropped_unanswered == 1);
 }
 
-TEST_CASE("before any tombstone can have ended an unknown life joins at once",
+TEST_CASE("before any tombstone can have ended an unknown instance joins at once",
           "[swim][tombstone]") {
-  stage s(5, with_tombstones_of(10s));
+  fixture s(5, with_tombstones_of(10s));
   s.run_for(9s);
   s.hear(1, alive_update(stranger("new", 1)));
   CHECK(s.count(event_kind::joined, "new") == 1);
 }
 
-TEST_CASE("the unknown that must prove themselves are bounded", "[swim][tombstone]") {
-  stage s(5, with_tombstones_of(10s));
+TEST_CASE("the number of candidates for admission is bounded", "[swim][tombstone]") {
+  fixture s(5, with_tombstones_of(10s));
   s.run_for(11s);
   for (int i = 0; i < 1100; ++i)
     s.hear(1, alive_update(stranger("n" + std::to_string(i), static_cast<std::uint8_t>(i % 250))));
@@ -193,10 +195,9 @@ TEST_CASE("members of an old cluster join, restart and find each other again",
   REQUIRE(v.run_until([&] { return v.all_see(6) && v.same_view(); }, 120s));
 }
 
-TEST_CASE(
-    "who stood still for longer than tombstones last tells nothing of others before it has asked",
-    "[swim][tombstone]") {
-  stage s(5, with_tombstones_of(30s));
+TEST_CASE("after a stall longer than tombstones last, a member shares no view until it has synced",
+          "[swim][tombstone]") {
+  fixture s(5, with_tombstones_of(30s));
   s.run_for(3s);
   s.skip_to(s.now() + 60s);
   s.datagrams.clear();

@@ -1,7 +1,7 @@
-// How news is taken in, from gossip and from views, and how long it keeps a machine busy.
+// How updates from gossip and from views are applied, and how long they are retransmitted.
 #include <algorithm>
 
-#include "stage.hpp"
+#include "fixture.hpp"
 #include "support/catch.hpp"
 #include "test_cluster.hpp"
 
@@ -12,7 +12,7 @@ using namespace lifering::swim::test;
 namespace {
 
 /// A row of a peer's view: that actor's record at an incarnation, in a state.
-packet view(const stage& s, std::size_t actor, std::uint64_t incarnation, member_state state) {
+packet view(const fixture& s, std::size_t actor, std::uint64_t incarnation, member_state state) {
   record_fields said = fields_of(*s.part(actor));
   said.incarnation = incarnation;
   view_delta rows;
@@ -23,7 +23,7 @@ packet view(const stage& s, std::size_t actor, std::uint64_t incarnation, member
 }  // namespace
 
 TEST_CASE("a view that says failed at a higher incarnation revives no failed member", "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.hear(1, s.failed(9, 1, 9));
   s.events.clear();
   s.hear(1, view(s, 9, 2, member_state::failed));
@@ -32,7 +32,7 @@ TEST_CASE("a view that says failed at a higher incarnation revives no failed mem
 }
 
 TEST_CASE("a view that says left makes no detour through joined", "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.hear(1, s.failed(9, 1, 9));
   s.events.clear();
   s.hear(1, view(s, 9, 2, member_state::left));
@@ -40,9 +40,9 @@ TEST_CASE("a view that says left makes no detour through joined", "[swim]") {
   CHECK(s.events.empty());
 }
 
-TEST_CASE("a failure in a view is asked about, not believed, of one that is present", "[swim]") {
+TEST_CASE("a view that lists a present member as failed is verified, not believed", "[swim]") {
   const bool is_gone = GENERATE(false, true);
-  stage s(30);  // Its turn to be probed is far away.
+  fixture s(30);  // Its turn to be probed is far away.
   if (is_gone) s.silent.insert(9);
   s.datagrams.clear();
   s.hear(1, view(s, 9, 1, member_state::failed));
@@ -56,8 +56,8 @@ TEST_CASE("a failure in a view is asked about, not believed, of one that is pres
   CHECK(s.state(9) == (is_gone ? member_state::suspect : member_state::alive));
 }
 
-TEST_CASE("a view that lives longer than ours brings what we lack, once", "[swim]") {
-  stage s(9);
+TEST_CASE("a newer view brings what we lack, once", "[swim]") {
+  fixture s(9);
   s.hear(1, view(s, 9, 7, member_state::alive));
   s.hear(1, view(s, 9, 7, member_state::alive));
   CHECK(s.count(event_kind::updated) == 0);  // nothing of its content changed
@@ -66,9 +66,10 @@ TEST_CASE("a view that lives longer than ours brings what we lack, once", "[swim
   CHECK(row.incarnation == 7);
 }
 
-TEST_CASE("what a suspicion has overtaken is an update only if it brings something", "[swim]") {
+TEST_CASE("a record overtaken by a suspicion causes an event only if its content changed",
+          "[swim]") {
   const std::string metadata = GENERATE("", "new");
-  stage s(9);
+  fixture s(9);
   s.hear(1, s.suspect(9, 1, 8));
   REQUIRE(s.state(9) == member_state::suspect);
   s.events.clear();
@@ -76,10 +77,10 @@ TEST_CASE("what a suspicion has overtaken is an update only if it brings somethi
   record_fields said = fields_of(*s.part(9));
   said.incarnation += 1;
   said.metadata = metadata;
-  update contradiction;
-  contradiction.subject = make_record(said);
-  contradiction.incarnation = said.incarnation;
-  s.hear(2, contradiction);
+  update refutation;
+  refutation.subject = make_record(said);
+  refutation.incarnation = said.incarnation;
+  s.hear(2, refutation);
   CHECK(s.state(9) == member_state::suspect);
   CHECK(s.events.size() == (metadata.empty() ? 0 : 1));
   CHECK(s.count(event_kind::updated) == s.events.size());
@@ -92,7 +93,7 @@ TEST_CASE("what a suspicion has overtaken is an update only if it brings somethi
 
 TEST_CASE("a confirmation that comes when the suspicion was gossiped out is gossiped too",
           "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.hear(1, s.suspect(9, 1));
   s.drain(2);
   s.datagrams.clear();
@@ -103,7 +104,7 @@ TEST_CASE("a confirmation that comes when the suspicion was gossiped out is goss
 }
 
 TEST_CASE("a suspicion that was only heard of is never passed on in our name", "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.hear(1, s.suspect(9, 1));
   s.silent.insert(9);
   REQUIRE(s.run_until([&] { return !s.with<ping_request>().empty(); }, 20s));
@@ -115,7 +116,8 @@ TEST_CASE("a suspicion that was only heard of is never passed on in our name", "
   }
 }
 
-TEST_CASE("who still suspects a failed member is told, and needn't wait alone", "[swim]") {
+TEST_CASE("a member that still suspects a failed member is told, and needn't wait alone",
+          "[swim]") {
   // One member misses both suspicion and failure of another.
   test_cluster v(10);
   v.form();
@@ -140,33 +142,33 @@ TEST_CASE("who still suspects a failed member is told, and needn't wait alone", 
   CHECK(v.run_until([&] { return v.state(0, "m10") == member_state::failed; }, 7s));
 }
 
-/// The second actor repeats an accusation that was contradicted: at once, then after `pause`.
-void repeat(stage& s, std::size_t subject, const update& accusation, base::duration pause) {
+/// The second actor repeats an accusation that was refuted: at once, then after `pause`.
+void repeat(fixture& s, std::size_t subject, const update& accusation, base::duration pause) {
   s.drain(3);
   s.datagrams.clear();
-  s.hear(2, accusation);  // it crossed the contradiction
+  s.hear(2, accusation);  // it crossed the refutation
   CHECK(s.datagrams.empty());
   s.run_for(pause);
   s.drain(3);
   s.datagrams.clear();
-  s.hear(2, accusation);  // the contradiction never got there
+  s.hear(2, accusation);  // the refutation never got there
   REQUIRE(s.datagrams.size() == 1);
   CHECK(s.actor_at(s.datagrams.front().to) == 2);
   const auto& told = s.datagrams.front().content;
-  CHECK(stage::mentions(told, stage::name(subject), update_kind::alive) == 1);
+  CHECK(fixture::mentions(told, fixture::name(subject), update_kind::alive) == 1);
 }
 
-TEST_CASE("who repeats an accusation that we contradicted is told again, after a moment",
+TEST_CASE("a member that repeats an accusation that we refuted is told again, after a moment",
           "[swim]") {
-  stage s(9);
+  fixture s(9);
   s.hear(1, s.suspect(0, 1));
   REQUIRE(s.machine.stats().refutations == 1);
   repeat(s, 0, s.suspect(0, 1), 2s);
   CHECK(s.machine.self()->incarnation == 2);
 }
 
-TEST_CASE("who still suspects a member that contradicted is told by others too", "[swim]") {
-  stage s(9);
+TEST_CASE("a member that still suspects a member that refuted is told by others too", "[swim]") {
+  fixture s(9);
   s.hear(1, s.suspect(9, 1));
   s.hear(9, s.alive(9, 2));
   REQUIRE(s.state(9) == member_state::alive);
@@ -174,7 +176,7 @@ TEST_CASE("who still suspects a member that contradicted is told by others too",
   CHECK(s.state(9) == member_state::alive);
 }
 
-TEST_CASE("a machine alone keeps its news for the first who comes, and sleeps", "[swim]") {
+TEST_CASE("a lone machine keeps its updates for its first peer, and sleeps", "[swim]") {
   test_cluster v(2);
   v.command(
       0, update_command{command_id{1}, std::nullopt, std::nullopt, std::string("x"), std::nullopt});
@@ -187,7 +189,7 @@ TEST_CASE("a machine alone keeps its news for the first who comes, and sleeps", 
   CHECK(v.machine(0).queued_updates() == 0);
 }
 
-TEST_CASE("a record too large for a datagram wakes nobody for ever, and travels in views",
+TEST_CASE("a record too large for a datagram causes no endless wake-ups, and travels in views",
           "[swim]") {
   test_cluster v(4);
   v.form();
@@ -210,7 +212,7 @@ TEST_CASE("a record too large for a datagram wakes nobody for ever, and travels 
 }
 
 TEST_CASE("a suspicion of the only other member isn't sent to it without a pause", "[swim]") {
-  stage s(1);
+  fixture s(1);
   s.silent.insert(1);
   REQUIRE(s.run_until([&] { return s.state(1) == member_state::suspect; }, 5s));
   s.datagrams.clear();
@@ -219,7 +221,7 @@ TEST_CASE("a suspicion of the only other member isn't sent to it without a pause
   CHECK(s.mentions(1, update_kind::suspect) > 0);
   CHECK(s.datagrams.size() < 30);  // a gossip round each 200 ms, and probes
 
-  // Once it is told, the next news is as urgent as any.
+  // Once the suspect is told, the next update is as urgent as any.
   s.silent.erase(1);
   s.hear(1, s.alive(1, 2));
   REQUIRE(s.state(1) == member_state::alive);
@@ -233,12 +235,12 @@ TEST_CASE("a suspicion of the only other member isn't sent to it without a pause
   CHECK(s.mentions(0, update_kind::alive) > 0);
 }
 
-TEST_CASE("news in place of what a round could tell nobody is as urgent as any", "[swim]") {
-  // One member a round: with some seeds it is the suspect, who isn't told of itself.
+TEST_CASE("an update that replaces one without recipients is as urgent as any", "[swim]") {
+  // One member a round: with some seeds it is the suspect, which isn't told of itself.
   config settings = papers();
   settings.timing.gossip_peers = 1;
   const auto seed = GENERATE(range(1u, 9u));
-  stage s(2, settings, seed);
+  fixture s(2, settings, seed);
   s.run_for(3s);
   s.hear(2, s.suspect(1, 2));
   s.run_for(12ms);
@@ -248,9 +250,8 @@ TEST_CASE("news in place of what a round could tell nobody is as urgent as any",
   CHECK(s.mentions(1, update_kind::left) > 0);
 }
 
-TEST_CASE("a life that is told of the tombstone of a later one outgrows it, however old it is",
-          "[swim]") {
-  stage s(9);
+TEST_CASE("an instance raises its epoch above a later instance's tombstone of any age", "[swim]") {
+  fixture s(9);
   s.run_for(GENERATE(3s, 600s));
   update tombstone = s.failed(0, 1, 3);
   tombstone.epoch = make_epoch(2, 9);
@@ -259,11 +260,10 @@ TEST_CASE("a life that is told of the tombstone of a later one outgrows it, howe
   CHECK(s.machine.self()->epoch > tombstone.epoch);
 }
 
-TEST_CASE("of more news than a packet holds, each piece goes round as fast as one alone",
-          "[swim]") {
+TEST_CASE("updates that overflow a packet each spread as fast as a single one", "[swim]") {
   // A hundred joins at once: sent in turn, the last ones would be known only seconds later.
   const auto time_to_go_round = [](std::size_t pieces) {
-    stage s(50);
+    fixture s(50);
     for (std::size_t i = 0; i < pieces; ++i)
       s.hear(1, s.alive(51 + i, 1));
     const base::time_point heard = s.now();

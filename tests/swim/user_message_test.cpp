@@ -86,13 +86,13 @@ TEST_CASE("a message for another is dropped, by datagram and by stream", "[swim]
   // Recorded on its way and shown to us, or sent to an address that was another's.
   test_cluster v(3);
   v.form();
-  const auto deliver = [&](std::uint64_t for_whom) {
+  const auto deliver = [&](std::uint64_t recipient) {
     packet content;
     content.from.name = "m2";
     content.from.epoch = v.machine(1).self()->epoch;
-    content.body = user_message{for_whom, "psst"};
+    content.body = user_message{recipient, "psst"};
     v.inject(0, v.at(1).address, content);
-    const stream_id stream{accepted_stream_bit | for_whom};
+    const stream_id stream{accepted_stream_bit | recipient};
     v.command(0, stream_accepted{stream, v.at(1).address});
     v.command(0, stream_received{stream, content});
   };
@@ -131,13 +131,13 @@ TEST_CASE("more reliable messages at once than there are streams are refused as 
   std::size_t busy = 0;
   for (const auto& done : v.at(0).done)
     busy += done.error == errc::busy;
-  // Four of the other's five streams are for those who come to it.
+  // Four of the receiver's five streams are for incoming connections.
   CHECK(busy == 4);
   CHECK(v.at(0).done.size() == 8);
   CHECK(v.at(1).messages.size() == 4);
 }
 
-TEST_CASE("a message says which way it came", "[swim]") {
+TEST_CASE("a message reports whether it came by datagram or by stream", "[swim]") {
   test_cluster v(2);
   v.form();
   send(v, 0, "m2", false, "direct");

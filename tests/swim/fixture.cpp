@@ -1,4 +1,4 @@
-#include "stage.hpp"
+#include "fixture.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>
@@ -17,7 +17,7 @@ endpoint address_of(std::size_t actor) {
 
 record_fields describe(std::size_t actor) {
   record_fields made;
-  made.name = stage::name(actor);
+  made.name = fixture::name(actor);
   made.epoch = make_epoch(1, actor);
   made.incarnation = 1;
   made.address = address_of(actor);
@@ -36,14 +36,14 @@ config papers() {
   return made;
 }
 
-stage::stage(std::size_t actors, config settings, std::uint64_t seed)
+fixture::fixture(std::size_t actors, config settings, std::uint64_t seed)
     : machine(std::move(settings), describe(0), base::rng(seed), curtain) {
   for (std::size_t actor = 0; actor <= actors; ++actor)
     parts_.push_back(make_record(describe(actor)));
   machine.adopt_view(now_, parts_);
 }
 
-void stage::run_for(base::duration time) {
+void fixture::run_for(base::duration time) {
   const base::time_point end = now_ + time;
   for (;;) {
     const base::time_point heard = agenda_.empty() ? base::never : agenda_.begin()->first;
@@ -63,35 +63,35 @@ void stage::run_for(base::duration time) {
   now_ = end;
 }
 
-void stage::skip_to(base::time_point time) {
+void fixture::skip_to(base::time_point time) {
   agenda_.clear();
   now_ = time;
 }
 
-void stage::after(base::duration delay, std::function<void()> what) {
+void fixture::after(base::duration delay, std::function<void()> what) {
   agenda_.emplace(now_ + delay, std::move(what));
 }
 
-bool stage::run_until(const std::function<bool()>& condition, base::duration limit) {
+bool fixture::run_until(const std::function<bool()>& condition, base::duration limit) {
   const base::time_point end = now_ + limit;
   while (now_ < end && !condition())
     run_for(1ms);
   return condition();
 }
 
-void stage::silence() {
+void fixture::silence() {
   for (std::size_t actor = 1; actor < parts_.size(); ++actor)
     silent.insert(actor);
 }
 
-std::size_t stage::actor_at(const endpoint& address) const {
+std::size_t fixture::actor_at(const endpoint& address) const {
   for (std::size_t actor = 0; actor < parts_.size(); ++actor) {
     if (parts_[actor]->address == address) return actor;
   }
   return parts_.size();
 }
 
-packet stage::from(std::size_t actor) const {
+packet fixture::from(std::size_t actor) const {
   packet made;
   made.from.name = name(actor);
   made.from.epoch = make_epoch(1, actor);
@@ -101,42 +101,42 @@ packet stage::from(std::size_t actor) const {
   return made;
 }
 
-void stage::hear(std::size_t actor, const packet& content) {
+void fixture::hear(std::size_t actor, const packet& content) {
   give(packet_received{address_of(actor), content});
 }
 
-void stage::hear(std::size_t actor, update news) {
+void fixture::hear(std::size_t actor, update item) {
   packet made = from(actor);
-  made.updates.push_back(std::move(news));
+  made.updates.push_back(std::move(item));
   hear(actor, made);
 }
 
-void stage::ping_machine(std::size_t actor, std::uint64_t sequence) {
+void fixture::ping_machine(std::size_t actor, std::uint64_t sequence) {
   packet made = from(actor);
   made.body = ping{sequence, name(0), machine.self()->epoch};
   hear(actor, made);
 }
 
-void stage::answer_last_ping() {
+void fixture::answer_last_ping() {
   const sent last = with<ping>().back();
   const auto sequence = std::get<ping>(last.content.body).sequence;
   hear(actor_at(last.to), saying(actor_at(last.to), ack{sequence}));
 }
 
-stage::sent stage::next_ping() {
+fixture::sent fixture::next_ping() {
   const std::size_t before = with<ping>().size();
   LIFERING_CHECK(run_until([&] { return with<ping>().size() > before; }, 30s));
   return with<ping>().back();
 }
 
-void stage::drain(std::size_t actor) {
+void fixture::drain(std::size_t actor) {
   for (std::uint64_t i = 0; machine.queued_updates() > 0; ++i) {
     LIFERING_CHECK(i < 1000);
     ping_machine(actor, 1'000'000 + i);
   }
 }
 
-void stage::answer(std::size_t actor, std::uint64_t sequence) {
+void fixture::answer(std::size_t actor, std::uint64_t sequence) {
   if (silent.count(actor) != 0) return;
   if (answers_through_helper.contains(actor)) actor = 1;
   packet made = from(actor);
@@ -144,7 +144,7 @@ void stage::answer(std::size_t actor, std::uint64_t sequence) {
   hear(actor, made);
 }
 
-void stage::keep(const effects& out) {
+void fixture::keep(const effects& out) {
   for (const effect& e : out.list()) {
     if (const auto* d = std::get_if<send_datagram>(&e)) {
       datagrams.push_back({now_, d->to, out.packet_at(d->packet)});
@@ -180,7 +180,7 @@ void stage::keep(const effects& out) {
   }
 }
 
-update stage::alive(std::size_t actor, std::uint64_t incarnation) const {
+update fixture::alive(std::size_t actor, std::uint64_t incarnation) const {
   record_fields said = describe(actor);
   said.incarnation = incarnation;
   update made;
@@ -190,7 +190,7 @@ update stage::alive(std::size_t actor, std::uint64_t incarnation) const {
   return made;
 }
 
-update stage::suspect(std::size_t actor, std::size_t by, std::uint64_t incarnation) const {
+update fixture::suspect(std::size_t actor, std::size_t by, std::uint64_t incarnation) const {
   update made;
   made.kind = update_kind::suspect;
   made.name = name(actor);
@@ -201,15 +201,15 @@ update stage::suspect(std::size_t actor, std::size_t by, std::uint64_t incarnati
   return made;
 }
 
-update stage::failed(std::size_t actor, std::size_t by, std::uint32_t witnesses,
-                     std::uint64_t incarnation) const {
+update fixture::failed(std::size_t actor, std::size_t by, std::uint32_t witnesses,
+                       std::uint64_t incarnation) const {
   update made = suspect(actor, by, incarnation);
   made.kind = update_kind::failed;
   made.witnesses = witnesses;
   return made;
 }
 
-update stage::left(std::size_t actor, std::uint64_t incarnation) const {
+update fixture::left(std::size_t actor, std::uint64_t incarnation) const {
   update made = suspect(actor, actor, incarnation);
   made.kind = update_kind::left;
   made.accuser.clear();
@@ -217,25 +217,25 @@ update stage::left(std::size_t actor, std::uint64_t incarnation) const {
   return made;
 }
 
-member_state stage::state(std::size_t actor) const {
+member_state fixture::state(std::size_t actor) const {
   view_row row;
   LIFERING_CHECK(machine.find_member(name(actor), row));
   return row.state;
 }
 
-std::size_t stage::count(event_kind kind, const std::string& about) const {
+std::size_t fixture::count(event_kind kind, const std::string& about) const {
   return static_cast<std::size_t>(std::count_if(events.begin(), events.end(), [&](const auto& e) {
     return e.kind == kind && (about.empty() || e.subject->name() == about);
   }));
 }
 
-std::size_t stage::mentions(const packet& content, const std::string& about, update_kind kind) {
+std::size_t fixture::mentions(const packet& content, const std::string& about, update_kind kind) {
   return static_cast<std::size_t>(
       std::count_if(content.updates.begin(), content.updates.end(),
                     [&](const update& u) { return u.kind == kind && u.subject_name() == about; }));
 }
 
-std::size_t stage::mentions(std::size_t about, update_kind kind) const {
+std::size_t fixture::mentions(std::size_t about, update_kind kind) const {
   return static_cast<std::size_t>(
       std::count_if(datagrams.begin(), datagrams.end(),
                     [&](const sent& s) { return mentions(s.content, name(about), kind) != 0; }));

@@ -1,5 +1,5 @@
-// One protocol machine on a stage; every other member is a part played by the test. What the
-// machine sends is kept to be looked at, and what it hears is exactly what the test says.
+// A fixture with one protocol machine, whose peers ("actors") are scripted by the test. The
+// machine's output is recorded, and it receives only what the test sends.
 #pragma once
 
 #include <chrono>
@@ -17,16 +17,16 @@ namespace lifering::swim::test {
 
 using namespace std::chrono_literals;
 
-/// The clock of all stages starts here: far from zero, so that nothing rests on an epoch.
+/// The fixture's start time: far from zero, so that nothing depends on the clock's origin.
 inline constexpr base::time_point curtain{std::chrono::hours(1)};
 
 /// The parameters of the papers: one second, half a second, three helpers, alpha 5, beta 6.
 config papers();
 
-class stage {
+class fixture {
  public:
   /// The machine is "m0" and already knows `actors` others, "m1" and so on, as alive.
-  explicit stage(std::size_t actors, config settings = papers(), std::uint64_t seed = 1);
+  explicit fixture(std::size_t actors, config settings = papers(), std::uint64_t seed = 1);
 
   struct sent {
     base::time_point at;
@@ -48,7 +48,7 @@ class stage {
   /// machine opens time out unless the test does something with them.
   void run_for(base::duration time);
   void run_to(base::time_point time) { run_for(time - now_); }
-  /// The machine stands still until then: it isn't called, and nothing reaches it.
+  /// The machine stalls until then: it isn't called, and nothing reaches it.
   void skip_to(base::time_point time);
   /// Until the condition holds; false if it didn't within `limit`.
   bool run_until(const std::function<bool()>& condition, base::duration limit);
@@ -64,7 +64,7 @@ class stage {
 
   /// Runs to the machine's next probe.
   sent next_ping();
-  /// Lets an actor ping the machine until all news has ridden on acks.
+  /// Lets an actor ping the machine until its acks have drained the gossip queue.
   void drain(std::size_t actor);
 
   static std::string name(std::size_t actor) { return "m" + std::to_string(actor); }
@@ -82,9 +82,9 @@ class stage {
     return made;
   }
 
-  /// The machine receives something of an actor.
+  /// Delivers input from an actor to the machine.
   void hear(std::size_t actor, const packet& content);
-  void hear(std::size_t actor, update news);
+  void hear(std::size_t actor, update item);
   void ping_machine(std::size_t actor, std::uint64_t sequence);
   template <class Input>
   void give(const Input& input) {
@@ -93,7 +93,7 @@ class stage {
     keep(out);
   }
 
-  // Claims.
+  // Updates.
   update alive(std::size_t actor, std::uint64_t incarnation) const;
   update suspect(std::size_t actor, std::size_t by, std::uint64_t incarnation = 1) const;
   update failed(std::size_t actor, std::size_t by, std::uint32_t witnesses,
@@ -125,7 +125,7 @@ class stage {
 
   /// Updates of that kind about an actor in a packet.
   static std::size_t mentions(const packet& content, const std::string& about, update_kind kind);
-  /// Datagrams since the last clearing that say so.
+  /// The recorded datagrams that carry such an update.
   std::size_t mentions(std::size_t about, update_kind kind) const;
 
  private:

@@ -1,5 +1,5 @@
-// What happened in a run, as far as reports and expectations ask: verdicts and whether they were
-// right, how long news took, when the cluster agreed.
+// The history of a run, for reports and expectations: true and false failures, dissemination times,
+// and periods of agreement.
 #pragma once
 
 #include <array>
@@ -22,8 +22,8 @@ struct crash_story {
   std::uint64_t epoch = 0;
   std::optional<duration> first;  ///< The first `failed` event anywhere.
   std::optional<duration> last;   ///< The latest so far.
-  bool complete = false;          ///< In the end no running member holds that life present.
-  bool closed = false;  ///< The member started again; what comes later is about another life.
+  bool complete = false;          ///< In the end no running member holds that instance present.
+  bool closed = false;  ///< The member started again; what comes later is about another instance.
 };
 
 struct false_failure {
@@ -40,11 +40,11 @@ struct noted_event {
   event_kind kind;
 };
 
-class chronicle final : public observer {
+class run_history final : public observer {
  public:
-  chronicle(cluster& of, const views& told);
+  run_history(cluster& of, const views& told);
 
-  // Told by the scenario.
+  // Called by the scenario.
 
   void crashed(node_id which, std::uint64_t epoch);
   /// Keep the events about this member, one by one.

@@ -1,27 +1,27 @@
-#include "sim/chronicle.hpp"
+#include "sim/run_history.hpp"
 
 #include <algorithm>
 
 namespace lifering::sim {
 
-chronicle::chronicle(cluster& of, const views& told)
+run_history::run_history(cluster& of, const views& told)
     : cluster_(of),
       told_(told),
       noted_subjects_(of.size() + std::size_t{1}),
       turns_{{world_begin, false}},
       isolated_(of.size() + std::size_t{1}) {}
 
-void chronicle::crashed(node_id which, std::uint64_t epoch) {
+void run_history::crashed(node_id which, std::uint64_t epoch) {
   crashes_.push_back({which, cluster_.world.now(), epoch, {}, {}, false, false});
 }
 
-const std::vector<crash_story>& chronicle::crashes() {
+const std::vector<crash_story>& run_history::crashes() {
   for (auto& story : crashes_)
     if (!story.closed) settle(story);
   return crashes_;
 }
 
-void chronicle::settle(crash_story& story) const {
+void run_history::settle(crash_story& story) const {
   story.complete = story.last.has_value();
   for (node_id which = 1; which <= cluster_.size() && story.complete; ++which) {
     if (!cluster_.running(which)) continue;
@@ -32,7 +32,7 @@ void chronicle::settle(crash_story& story) const {
   }
 }
 
-bool chronicle::agreed_at(time_point when) const {
+bool run_history::agreed_at(time_point when) const {
   bool agreed = false;
   for (const turn& item : turns_) {
     if (item.at > when) break;
@@ -41,18 +41,18 @@ bool chronicle::agreed_at(time_point when) const {
   return agreed;
 }
 
-bool chronicle::agreed_throughout(time_point from, time_point to) const {
+bool run_history::agreed_throughout(time_point from, time_point to) const {
   return agreed_at(from) && std::none_of(turns_.begin(), turns_.end(), [&](const turn& item) {
            return !item.agreed && item.at > from && item.at < to;
          });
 }
 
-std::optional<time_point> chronicle::agreed_since() const {
+std::optional<time_point> run_history::agreed_since() const {
   if (!turns_.back().agreed) return std::nullopt;
   return turns_.back().at;
 }
 
-void chronicle::on_started(node_id which) {
+void run_history::on_started(node_id which) {
   for (auto& story : crashes_) {
     if (story.node != which || story.closed) continue;
     settle(story);
@@ -61,11 +61,11 @@ void chronicle::on_started(node_id which) {
   look();
 }
 
-void chronicle::on_stopped(node_id) {
+void run_history::on_stopped(node_id) {
   look();
 }
 
-void chronicle::on_event(node_id at, const swim::member_changed& what) {
+void run_history::on_event(node_id at, const swim::member_changed& what) {
   ++events_[static_cast<std::size_t>(what.kind)];
   if (what.kind == event_kind::evicted) return;
   if (what.kind == event_kind::isolated) {
@@ -82,20 +82,20 @@ void chronicle::on_event(node_id at, const swim::member_changed& what) {
   }
 }
 
-void chronicle::failed(node_id at, node_id subject, std::uint64_t epoch) {
+void run_history::failed(node_id at, node_id subject, std::uint64_t epoch) {
   const time_point now = cluster_.world.now();
   for (auto& story : crashes_) {
     if (story.closed || story.node != subject || story.epoch != epoch) continue;
     story.last = now - story.at;
     if (!story.first) story.first = story.last;
   }
-  // Who doesn't run has failed, and an older life is gone, whoever says so.
+  // The failure of a stopped member or of an older instance is never false.
   if (!cluster_.running(subject)) return;
   if (cluster_.at(subject).machine().self()->epoch != epoch) return;
   if (!cluster_.faults.excuses(now, at, subject)) false_failures_.push_back({now, at, subject});
 }
 
-void chronicle::on_step(node_id at, const swim::packet*) {
+void run_history::on_step(node_id at, const swim::packet*) {
   if (cluster_.running(at)) {
     const auto& machine = cluster_.at(at).machine();
     rows_max_ = std::max(rows_max_, machine.present_members() + machine.tombstones());
@@ -103,7 +103,7 @@ void chronicle::on_step(node_id at, const swim::packet*) {
   look();
 }
 
-void chronicle::look() {
+void run_history::look() {
   rings_max_ = std::max(rings_max_, told_.distinct_rings());
   const bool agreed = told_.agreed();
   if (agreed == turns_.back().agreed) return;
@@ -115,7 +115,7 @@ void chronicle::look() {
   }
 }
 
-void chronicle::on_user_message(node_id at, const swim::user_received& what) {
+void run_history::on_user_message(node_id at, const swim::user_received& what) {
   auto& heard = deliveries_[what.payload];
   heard.resize(cluster_.size() + std::size_t{1});
   ++heard[at];
