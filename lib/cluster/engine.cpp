@@ -220,6 +220,8 @@ void engine::run(std::shared_ptr<net::driver> driver) {
   first.standings.push_back({0, std::chrono::system_clock::now(), standing::alone});
   first.urgent = true;
   publisher_->publish_now(std::move(first));
+  driver_->protocol().set_ring_fingerprint(
+      publisher_->ring().fingerprint());  // Even if it is empty.
   asio::post(driver_->get_strand(), [self = shared_from_this()] {
     if (self->unavailable()) return;
     self->driver_->start();

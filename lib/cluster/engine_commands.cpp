@@ -75,9 +75,10 @@ void engine::join(swim::command_id id, std::vector<std::string> seeds, base::dur
   const bool has_seeds = !seeds.empty();
   issue(swim::join_command{id, std::move(seeds), timeout}, [=, this](const swim::completed& done) {
     if (!done.error) has_joined_ = true;
-    auto result = to_outcome(done);
-    status_log_.join_ended(result, has_seeds, has_joined_ || options_.serve_alone);
-    finish(id, std::move(result));
+    // The driver has logged the failed lookups.
+    status_log_.join_ended({done.error, done.detail, done.count}, has_seeds,
+                           has_joined_ || options_.serve_alone);
+    finish(id, to_outcome(done));
   });
 }
 
@@ -85,6 +86,7 @@ void engine::agree(swim::command_id id, base::duration timeout) {
   if (state_.self->state == member_state::left)
     return finish(id, {errc::stopped, "this member has left"});
   post_when_published([this, id, deadline = steady_now() + timeout](engine&) {
+    if (!operations_.contains(id)) return;  // Canceled meanwhile.
     issue(swim::agree_command{id, time_until(deadline)}, [this, id](const swim::completed& done) {
       refresh_peers();
       finish(id, to_outcome(done));

@@ -50,8 +50,9 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
     return log_(log_level::info, why + ". Serving alone.");
   }
   const auto why = result.reason.empty() ? result.error.message() : result.reason;
-  auto line = result.error == errc::no_seed_answered ? "No seed has answered yet (" + why + ')'
-                                                     : "Could not join: " + why;
+  auto line = result.error == errc::no_seed_answered
+                  ? "No seed has answered yet" + (result.reason.empty() ? "" : " (" + why + ')')
+                  : "Could not join: " + why;
   if (result.error == errc::name_in_use) return log_(log_level::error, line + '.');
   line += serves_alone ? ". Serving alone and retrying." : ". Owning no keys and retrying.";
   log_(log_level::warning, line);

@@ -243,9 +243,10 @@ void driver::seed_resolved(const std::string& seed, std::vector<endpoint> found,
     options_.log(log_level::warning,
                  "seed " + seed + " has no address that we can use: " + error.message());
   }
-  own_address_->note_seed(found, now());
+  const bool is_remembered = seed == remembered_peers;
+  own_address_->note_seed(found, now(), is_remembered);
   refresh_address();
-  apply(swim::seed_resolved{seed, std::move(found), error});
+  apply(swim::seed_resolved{seed, std::move(found), error, is_remembered});
   batch_ended();
 }
 

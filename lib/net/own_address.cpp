@@ -114,12 +114,13 @@ void own_address::guess() {
   take(found, basis::guess, "the first interface");
 }
 
-void own_address::note_seed(std::span<const endpoint> addresses, base::time_point now) {
-  if (basis_ == basis::fixed || now < next_seed_) return;
+void own_address::note_seed(std::span<const endpoint> addresses, base::time_point now,
+                            bool is_remembered) {
+  if (basis_ == basis::fixed || now < next_seed_ || (is_remembered && seed_)) return;
   for (const endpoint& each : addresses) {
     if (!source_towards(each)) continue;
     seed_ = each;
-    next_seed_ = now + refresh_interval;
+    if (!is_remembered) next_seed_ = now + refresh_interval;
     next_refresh_ = now;
     return;
   }

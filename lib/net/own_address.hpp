@@ -28,8 +28,10 @@ class own_address {
   std::string_view origin() const noexcept { return origin_; }
 
   /// Notes the addresses of a seed that is about to be contacted; the next refresh() considers
-  /// them. Of the seeds that come within a second, the first with a route counts.
-  void note_seed(std::span<const endpoint> addresses, base::time_point now);
+  /// them. Of the seeds that come within a second, the first with a route counts. Remembered
+  /// peers count only until there is a seed.
+  void note_seed(std::span<const endpoint> addresses, base::time_point now,
+                 bool is_remembered = false);
 
   /// Reconsiders the address, once a second or after a new seed, and returns whether it has
   /// changed. `machine` is null before the start.

@@ -40,7 +40,7 @@ struct resolver::request {
 
 /// Shared with the lookup threads. The mutex guards everything but `look_up`. `owner` and
 /// `executor` are cleared by close(), after which nothing is posted.
-struct resolver::shared_state {
+struct resolver::lookup_state {
   std::mutex mutex;
   resolver* owner = nullptr;
   std::optional<io::executor> executor;
@@ -79,7 +79,7 @@ resolver::resolver(io::executor executor, address_families families, operations&
       families_(families),
       pending_(pending),
       resolved_(std::move(resolved)),
-      shared_(std::make_shared<shared_state>()) {
+      shared_(std::make_shared<lookup_state>()) {
   shared_->owner = this;
   shared_->executor = executor_;
   shared_->look_up = std::move(look_up);
@@ -149,7 +149,7 @@ void resolver::ask_thread(lookup_job asked) {
   }
 }
 
-void resolver::work(const std::shared_ptr<shared_state>& shared) {
+void resolver::work(const std::shared_ptr<lookup_state>& shared) {
   std::unique_lock lock(shared->mutex);
   while (!shared->waiting.empty()) {
     const lookup_job asked = std::move(shared->waiting.front());

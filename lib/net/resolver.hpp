@@ -67,7 +67,7 @@ class resolver {
  private:
   struct lookup_job;
   struct request;
-  struct shared_state;
+  struct lookup_state;
 
   void answer_later(const std::string& seed_text, std::vector<endpoint> addresses,
                     std::error_code error);
@@ -79,7 +79,7 @@ class resolver {
   void answer(std::uint64_t id, std::error_code error);
   void timed_out(std::uint64_t id);
   bool is_reachable(const endpoint& address) const noexcept;
-  static void work(const std::shared_ptr<shared_state>& shared);
+  static void work(const std::shared_ptr<lookup_state>& shared);
 
   io::executor executor_;
   const address_families families_;
@@ -87,7 +87,7 @@ class resolver {
   handler resolved_;
   std::map<std::uint64_t, request> requests_;
   std::uint64_t next_id_ = 0;
-  std::shared_ptr<shared_state> shared_;
+  std::shared_ptr<lookup_state> shared_;
 };
 
 }  // namespace lifering::net

@@ -20,7 +20,7 @@ admission::admission(shared_state& shared, membership& members, local_member& lo
 
 judged_sender admission::judge(const sender& from, bool holds_key) const noexcept {
   const auto as = [&from](sender_state state, row_id id = no_row) {
-    return judged_sender{from.name, state, rights_of(state), id};
+    return judged_sender{from.name, from.epoch, state, rights_of(state), id};
   };
   if (from.placement != shared_.settings.placement || from.name.empty() || from.epoch == 0) {
     return as(sender_state::invalid);
@@ -37,15 +37,15 @@ judged_sender admission::judge(const sender& from, bool holds_key) const noexcep
 judged_sender admission::receive(const packet_received& datagram, bool is_reply) {
   const auto& [source, content, holds_key] = datagram;
   if (!holds_key && !is_member_at(content.from.name, source)) unverified_source_ = source;
-  return receive(content, holds_key, is_reply ? &source : nullptr);
+  return receive(content, holds_key, is_reply, source);
 }
 
-judged_sender admission::receive(const packet& frame) {
-  return receive(frame, false, nullptr);
+judged_sender admission::receive(const stream_received& frame) {
+  return receive(frame.content, false, !is_accepted(frame.stream), {});
 }
 
-judged_sender admission::receive(const packet& content, bool holds_key,
-                                 const endpoint* answered_at) {
+judged_sender admission::receive(const packet& content, bool holds_key, bool is_reply,
+                                 const endpoint& source) {
   const sender& from = content.from;
   judged_sender by = judge(from, holds_key);
   if (by.state == sender_state::invalid) {
@@ -57,6 +57,8 @@ judged_sender admission::receive(const packet& content, bool holds_key,
   if (by.row != no_row) {
     const std::uint64_t last = shared_.table.at(by.row).fingerprint;
     shared_.table.mark_heard(by.row, shared_.now, from.has_view() ? from.ring_fingerprint : last);
+    if (const auto* answer = std::get_if<ack>(&content.body))
+      shared_.table.mark_denial(by.row, answer->not_a_member);
     if (by.state == sender_state::member) detector_.on_heard(by.row);
   }
   const auto* refused = std::get_if<refusal>(&content.body);
@@ -64,13 +66,18 @@ judged_sender admission::receive(const packet& content, bool holds_key,
     ++shared_.counters.updates_received;
     const bool is_alive = item.kind == update_kind::alive;
     if (is_alive && !item.subject) continue;
+    const bool is_about_us = shared_.is_self(item.subject_name());
     if (is_alive && refused && refused->reason == refusal_reason::name_in_use) {
-      if (shared_.is_self(item.subject->name())) local_.on_name_in_use(item.subject);
+      if (is_about_us && (is_reply || by.rights.vouches)) local_.on_name_in_use(item.subject);
+    } else if (by.state == sender_state::replaced && is_about_us &&
+               item.subject_epoch() > shared_.self->epoch) {
+      local_.on_update(
+          item, no_row);  // Two instances that count each other as replaced must get out of it.
     } else if (!by.rights.gossips || !shared_.active()) {
       break;
-    } else if (is_alive && answered_at && item.subject->name() == from.name &&
-               item.subject->address == *answered_at && is_new(*item.subject)) {
-      if (is_valid(*item.subject)) nominate(item.subject, false, true);
+    } else if (is_alive && is_reply && by.is(*item.subject) && item.subject->address == source &&
+               is_new(*item.subject)) {
+      if (is_valid(*item.subject)) nominate(item.subject, by, true);
       by = judge(from, holds_key);
     } else if (!is_alive || passes(item.subject, by)) {
       members_.apply(item, by.row);
@@ -121,8 +128,8 @@ bool admission::presumes_alive(row_id id) noexcept {
 bool admission::passes(const record_ptr& instance, const judged_sender& by) {
   if (!is_valid(*instance)) return false;
   if (!is_new(*instance)) return true;
-  if (instance->name() == by.name) {  // Many a process is wrong about its own address.
-    nominate(instance, false);
+  if (by.is(*instance)) {  // Many a process is wrong about its own address.
+    nominate(instance, by);
     return false;
   }
   // Once tombstones have expired here, an unknown name may be that of a long dead member.
@@ -133,7 +140,7 @@ bool admission::passes(const record_ptr& instance, const judged_sender& by) {
     return true;
   // While a cluster forms, most strangers are about to be members: their hearsay speeds that up.
   if (by.rights.vouches || candidates_.size() < hearsay_max) {
-    nominate(instance, true);
+    nominate(instance, by);
   } else {
     ++shared_.counters.dropped_bad_sender;
   }
@@ -216,6 +223,11 @@ bool admission::take(const view_row& theirs, const judged_sender& by) {
     ++shared_.counters.dropped_bad_record;
     return false;
   }
+  const row_id id = shared_.table.find(theirs.subject->name());
+  // A tombstone of an unknown name takes room, and no ping can verify it.
+  const bool has_right =
+      by.rights.vouches || (by.rights.gossips && (theirs.present() || id != no_row));
+  if (!has_right && id != shared_.self_row) return false;
   const bool is_accepted =
       theirs.present() ? passes(theirs.subject, by) : is_valid(*theirs.subject);
   return is_accepted && members_.merge(theirs, by.row);
@@ -244,11 +256,10 @@ std::optional<refusal> admission::check_request(const sender& from,
 
 void admission::take(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
                      const view_rows& view) {
-  const auto is_own = [&from](const view_row& theirs) {
-    return theirs.subject && theirs.subject->epoch == from.epoch &&
-           theirs.subject->name() == from.name;
-  };
   judged_sender by = judge(from, false);
+  const auto is_own = [&by](const view_row& theirs) {
+    return theirs.subject && by.is(*theirs.subject);
+  };
   if (const auto own = std::find_if(view.rows.begin(), view.rows.end(), is_own);
       own != view.rows.end()) {
     const bool is_provisional = fresh && by.state == sender_state::replaced;

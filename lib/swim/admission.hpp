@@ -58,9 +58,14 @@ constexpr sender_rights rights_of(sender_state state) noexcept {
 /// The sender of the packet that is being handled.
 struct judged_sender {
   std::string_view name;
+  std::uint64_t epoch = 0;
   sender_state state = sender_state::invalid;
   sender_rights rights{};
   row_id row = no_row;  ///< Set for `tombstone` and `member`.
+
+  bool is(const record& instance) const noexcept {
+    return instance.epoch == epoch && instance.name() == name;
+  }
 };
 
 /// An instance that waits to be admitted.
@@ -75,6 +80,7 @@ struct candidate {
   record_ptr instance;
   std::optional<stream_id> stream{};  ///< The view exchange that waits for the decision.
   bool is_hearsay = false;            ///< A third party has named it: it gets fewer pings.
+  record_ptr voucher{};  ///< The member that last named it, which is asked for an indirect probe.
   /// Its epoch is below the one in our table. It is stored when it comes again with a higher one.
   bool is_provisional = false;
   bool tried_stream = false;
@@ -102,7 +108,7 @@ class admission {
   /// `is_reply`: the datagram answers one that we have sent to its source address.
   judged_sender receive(const packet_received& datagram, bool is_reply);
   /// The same for a stream frame.
-  judged_sender receive(const packet& frame);
+  judged_sender receive(const stream_received& frame);
 
   /// Merges a row of the sender's view. True if our row is newer, so that the sender should get it.
   bool take(const view_row& theirs, const judged_sender& by);
@@ -160,7 +166,8 @@ class admission {
 
  private:
   judged_sender judge(const sender& from, bool holds_key) const noexcept;
-  judged_sender receive(const packet& content, bool holds_key, const endpoint* answered_at);
+  judged_sender receive(const packet& content, bool holds_key, bool is_reply,
+                        const endpoint& source);
   bool passes(const record_ptr& instance, const judged_sender& by);
   bool is_valid(const record& instance);
   bool is_new(const record& instance) const noexcept;
@@ -169,7 +176,7 @@ class admission {
                     bool is_provisional);
 
   // In admission_candidates.cpp.
-  void nominate(const record_ptr& instance, bool is_hearsay, bool has_answered = false);
+  void nominate(const record_ptr& instance, const judged_sender& by, bool has_answered = false);
   void start_pinging(candidate& waiting);
   void send_ping(candidate& waiting);
   void on_verified(candidate& waiting);

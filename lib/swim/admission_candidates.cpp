@@ -15,7 +15,8 @@ std::string name_in_use_sentence(const record& holder) {
 }
 
 /// Makes a candidate of an instance that no stream waits for.
-void admission::nominate(const record_ptr& instance, bool is_hearsay, bool has_answered) {
+void admission::nominate(const record_ptr& instance, const judged_sender& by, bool has_answered) {
+  const bool is_hearsay = !by.is(*instance);
   // Instances of one name are separate candidates: a dead one must not delay a running one.
   auto known = std::find_if(candidates_.begin(), candidates_.end(), [&](const candidate& each) {
     return each.instance->epoch == instance->epoch && each.instance->name() == instance->name() &&
@@ -28,11 +29,14 @@ void admission::nominate(const record_ptr& instance, bool is_hearsay, bool has_a
       return;
     }
     known = candidates_.insert(known, {.instance = instance, .is_hearsay = is_hearsay});
-  } else if (instance->incarnation > known->instance->incarnation) {
+  } else if (instance->incarnation > known->instance->incarnation &&
+             !(is_hearsay && known->stream)) {
     needs_ping = instance->address != known->instance->address;
     known->instance = instance;
   }
   if (!is_hearsay) known->is_hearsay = false;
+  if (is_hearsay && by.state == sender_state::member)
+    known->voucher = shared_.table.at(by.row).subject;
   if (has_answered && known->instance->address == instance->address) return on_verified(*known);
   if (needs_ping) start_pinging(*known);
 }
@@ -61,8 +65,14 @@ void admission::send_ping(candidate& waiting) {
   // A returning member learns that it was declared failed before it gets its keys back.
   const row_id id = shared_.find_instance(target.name(), target.epoch);
   if (id != no_row && !shared_.table.at(id).present()) shared_.attach(sent, shared_.update_of(id));
-  // Only a candidate that came by stream is connected to, since datagrams can be forged.
-  if (waiting.stream && waiting.tries > tries_before_stream && !waiting.tried_stream) {
+  const bool asks_voucher = waiting.voucher && waiting.tries > 1;
+  if (asks_voucher) {
+    const auto timeout = static_cast<std::uint32_t>(shared_.settings.timing.probe_timeout.count());
+    shared_.datagram(waiting.voucher->address).set_ping_request(waiting.sequence, target, timeout);
+  }
+  // A stranger's datagram causes no connection, since it can be forged.
+  if (!waiting.tried_stream &&
+      (asks_voucher || (waiting.stream && waiting.tries > tries_before_stream))) {
     waiting.tried_stream = ping_by_stream_(target, waiting.sequence);
   }
 }
@@ -70,7 +80,8 @@ void admission::send_ping(candidate& waiting) {
 const candidate* admission::on_ack(std::uint64_t sequence, const sender& from) {
   for (candidate& each : candidates_) {
     if (each.at != candidate::step::pinging || each.sequence != sequence) continue;
-    if (each.instance->name() != from.name || each.instance->epoch != from.epoch) break;
+    const bool is_direct = each.instance->name() == from.name && each.instance->epoch == from.epoch;
+    if (!is_direct && !(each.voucher && each.voucher->name() == from.name)) break;
     on_verified(each);
     return &each;
   }

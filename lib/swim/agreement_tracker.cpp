@@ -19,8 +19,11 @@ void agreement_tracker::recheck() noexcept {
 peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
   const row& peer = shared_.table.at(id);
   if (!peer.ever_heard || peer.heard <= ring_changed_) return peer_agreement::unknown;
-  return peer.fingerprint == shared_.ring_fingerprint ? peer_agreement::agrees
-                                                      : peer_agreement::differs;
+  if (peer.fingerprint != shared_.ring_fingerprint) return peer_agreement::differs;
+  // The fingerprint is the same with an earlier instance of our name, which may have another
+  // address.
+  return peer.denies_us && !shared_.out_of_ring() ? peer_agreement::unknown
+                                                  : peer_agreement::agrees;
 }
 
 std::vector<peer_observation> agreement_tracker::peers() const {

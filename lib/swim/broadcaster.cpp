@@ -52,9 +52,9 @@ void broadcaster::on_record(row_id id, bool unknown) {
   // A member that has just started does not pull broadcasts from before its time.
   const base::duration recent = 20 * shared_.probe_interval();
   const bool newcomer = unknown && shared_.now - shared_.started < recent;
-  if (newcomer) of.delivered = std::max(of.delivered, subject.broadcasts);
+  if (newcomer) of.skip_to(subject.broadcasts);
   of.sent = std::max(of.sent, subject.broadcasts);
-  if (of.sent > window && of.delivered < of.sent - window) of.delivered = of.sent - window;
+  if (of.sent > window) of.skip_to(of.sent - window);
   schedule_pull(of);
 }
 
@@ -79,10 +79,17 @@ bool broadcaster::mark_delivered(progress& of, std::uint64_t sequence) {
   const std::uint64_t bit = std::uint64_t{1} << (sequence - of.delivered - 1);
   if ((of.later & bit) != 0) return false;
   of.later |= bit;
-  const auto run = static_cast<unsigned>(std::countr_one(of.later));
-  of.delivered += run;
-  of.later = run == window ? 0 : of.later >> run;
+  of.skip_to(of.delivered);
   return true;
+}
+
+void broadcaster::progress::skip_to(std::uint64_t sequence) noexcept {
+  const auto advance_by = [this](std::uint64_t count) {
+    delivered += count;
+    later = count < window ? later >> count : 0;
+  };
+  if (sequence > delivered) advance_by(sequence - delivered);
+  advance_by(static_cast<std::uint64_t>(std::countr_one(later)));
 }
 
 void broadcaster::schedule_pull(progress& of) {
@@ -111,9 +118,8 @@ void broadcaster::pull(row_id id, progress& of) {
   const bool stale = !stored.subject || stored.subject->epoch != of.epoch;
   if (stale || of.pulls >= pulls_max) {
     if (!stale) ++shared_.counters.broadcasts_missed;
-    of.delivered = of.sent;
-    of.pull_at = base::never;
-    return;
+    of.skip_to(of.sent);
+    return schedule_pull(of);
   }
   // The origin and a random member are asked in turns, since the origin may be unreachable.
   const bool from_origin = of.pulls++ % 2 == 0 && stored.present();

@@ -41,6 +41,9 @@ class broadcaster {
     std::uint64_t sent = 0;       ///< The last number that the origin is known to have sent.
     unsigned pulls = 0;
     base::time_point pull_at = base::never;
+
+    /// Counts all broadcasts up to this number as delivered.
+    void skip_to(std::uint64_t sequence) noexcept;
   };
 
   progress& progress_of(row_id id);

@@ -172,6 +172,7 @@ suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation, const
   suspicions_.push_back({.subject = id, .started = shared_.now, .accusers = {by}});
   set_deadline(suspicions_.back());
   if (was_alive) shared_.notify(event_kind::suspected, id);
+  shared_.gossip.remove(id);  // A queued suspicion is of an older incarnation.
   gossip_suspicion(id, by);
   // About eight members of the cluster probe a new suspect at once, to confirm or clear it.
   if (!shared_.is_self(by.name) &&

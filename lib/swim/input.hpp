@@ -85,6 +85,7 @@ struct seed_resolved {
   std::string seed;
   std::vector<endpoint> addresses;
   std::error_code error;
+  bool is_remembered = false;  ///< The addresses are those of earlier peers, not of a given seed.
 };
 
 // Commands of the application. Each that has an id is completed by one `completed` effect.

@@ -22,6 +22,10 @@ std::size_t further_introductions(std::size_t others) noexcept {
   return others <= many ? 4 : 2;
 }
 
+bool contains(const std::vector<endpoint>& all, const endpoint& address) noexcept {
+  return std::find(all.begin(), all.end(), address) != all.end();
+}
+
 }  // namespace
 
 joiner::joiner(shared_state& shared, local_member& local, stream_sessions& streams,
@@ -45,7 +49,8 @@ void joiner::join(const join_command& asked) {
   join_attempt& made = joining_.emplace();
   made.id = asked.id;
   made.deadline = shared_.now + asked.deadline;
-  made.resolving = asked.seeds.size();
+  made.resolving = asked.seeds;
+  made.was_member = shared_.standing == standing::joined;
   for (const std::string& seed : asked.seeds)
     shared_.out->push(resolve_seed{seed});
   try_more();
@@ -66,10 +71,11 @@ void joiner::on_resolved(const seed_resolved& answer) {
   report(answer.seed, why.empty() ? why : "seed" + why);
   if (joining_) {
     join_attempt& at = *joining_;
-    if (at.resolving > 0) --at.resolving;
+    if (std::erase(at.resolving, answer.seed) == 0) return;  // Looked up before this join.
+    if (!answer.is_remembered) at.given.insert(at.given.end(), addresses.begin(), addresses.end());
     if (!why.empty()) append(at.lookups, "seed " + answer.seed + why);
     for (const endpoint& address : addresses) {
-      if (std::find(at.untried.begin(), at.untried.end(), address) == at.untried.end()) {
+      if (!contains(at.untried, address)) {
         at.untried.push_back(address);
       }
     }
@@ -119,12 +125,15 @@ void joiner::try_more() {
     if (!joining_) return;
   }
   const join_attempt& at = *joining_;
-  if (at.resolving == 0 && at.trying.empty() && at.untried.empty() && at.busy.empty()) {
-    if (at.refused) return finish(at.refused, 0);
-    // Every seed was ourselves: the first member of its cluster.
-    const bool is_alone = at.lookups.empty() && at.answers.empty();
-    finish(is_alone ? std::error_code() : std::error_code(errc::no_seed_answered), 0);
-  }
+  if (at.resolving.empty() && at.trying.empty() && at.untried.empty() && at.busy.empty()) give_up();
+}
+
+/// No address has admitted us. If every seed was ourselves, that founds a cluster.
+void joiner::give_up() {
+  const join_attempt& at = *joining_;
+  if (at.refused) return finish(at.refused, 0);
+  const bool is_founder = at.resolving.empty() && at.lookups.empty() && at.given.empty();
+  finish(is_founder ? std::error_code() : errc::no_seed_answered, 0);
 }
 
 void joiner::try_address(const endpoint& address) {
@@ -146,15 +155,20 @@ void joiner::on_tried(const endpoint& address, const stream_outcome& how) {
   const std::error_code error = how.error;
   report(address, how);
   if (!error) return finish({}, 1);
-  if (how.met_ourselves) return try_more();
+  if (how.met_ourselves) {
+    std::erase(at.given, address);
+    return try_more();
+  }
   // If our process stalled, that is why the seed's pings went unanswered.
   const bool missed = error == errc::invalid_address && shared_.now < shared_.stale_until;
   if (error == errc::busy || error == errc::timed_out || missed) return retry_later(address);
   if (error == errc::unreachable && how.detail.empty() && fall_back_to_datagrams(address)) return;
   append(at.answers, address.to_string() + ": " + how.why());
-  const bool refusal = error == errc::wrong_cluster || error == errc::wrong_version ||
-                       error == errc::wrong_placement || error == errc::wrong_key ||
-                       error == errc::name_in_use || error == errc::too_many_members ||
+  // An earlier peer's address may have passed to another cluster.
+  const bool refusal = (error == errc::wrong_cluster && contains(at.given, address)) ||
+                       error == errc::wrong_version || error == errc::wrong_placement ||
+                       error == errc::wrong_key || error == errc::name_in_use ||
+                       error == errc::too_many_members ||
                        (error == errc::invalid_address && !how.detail.empty());
   if (refusal) at.refused = error;
   try_more();
@@ -178,8 +192,7 @@ bool joiner::fall_back_to_datagrams(const endpoint& address) {
 void joiner::on_port_closed(const endpoint& address) {
   if (!joining_) return;
   join_attempt& at = *joining_;
-  const auto& refused = at.refused_streams;
-  if (std::find(refused.begin(), refused.end(), address) == refused.end()) return;
+  if (!contains(at.refused_streams, address)) return;
   if (std::erase(at.busy, address) == 0) return;  // Another stream is being tried.
   append(at.answers, address.to_string() + ": nobody listens there");
   try_more();
@@ -207,11 +220,10 @@ void joiner::introduce() {
 
 bool joiner::awaits_answer_from(const endpoint& address) const noexcept {
   if (!joining_ || !joining_->introduced) return false;
-  const auto is_among = [&address](const std::vector<endpoint>& all) {
-    return std::find(all.begin(), all.end(), address) != all.end();
-  };
+
   const join_attempt& at = *joining_;
-  return is_among(at.trying) || is_among(at.busy) || is_among(at.untried);
+  return contains(at.trying, address) || contains(at.busy, address) ||
+         contains(at.untried, address);
 }
 
 /// When the pending join next sends datagrams to the addresses that have not answered.
@@ -220,8 +232,8 @@ base::time_point joiner::next_introduction() const noexcept {
   return waits ? joining_->introduce_at : base::never;
 }
 
-void joiner::on_agreement() {
-  if (!joining_ || shared_.others() == 0) return;
+void joiner::on_agreement(const endpoint& with) {
+  if (!joining_ || (joining_->was_member && !contains(joining_->given, with))) return;
   shared_.epoch_confirmed = true;
   finish({}, 1);
 }
@@ -247,7 +259,7 @@ void joiner::advance_join() {
     if (at.lookups.empty() && at.answers.empty()) {
       append(at.answers, "their addresses are not known yet");
     }
-    return finish(at.refused ? at.refused : std::error_code(errc::no_seed_answered), 0);
+    return give_up();
   }
   if (!at.busy.empty() && at.retry_at <= shared_.now) {
     at.untried.insert(at.untried.end(), at.busy.begin(), at.busy.end());

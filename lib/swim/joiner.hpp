@@ -23,7 +23,10 @@ struct join_attempt {
   std::vector<endpoint> refused_streams;  ///< One entry per refused connection.
   base::time_point retry_at{};
   unsigned retries = 0;
-  std::size_t resolving = 0;
+  std::vector<std::string> resolving;  ///< Seeds whose addresses are not known yet.
+  std::vector<endpoint> given;  ///< Addresses of the given seeds, without those that are ourselves.
+  bool was_member =
+      false;  ///< We had peers before, so their agreement does not complete this join.
   std::vector<endpoint> trying;
   base::time_point introduce_at{};
   bool introduced = false;
@@ -40,8 +43,8 @@ class joiner {
   void cancel(command_id target);
   void on_resolved(const seed_resolved& answer);
 
-  /// A member's view equals ours: a pending join is complete.
-  void on_agreement();
+  /// The view of the member at this address equals ours, which may complete a pending join.
+  void on_agreement(const endpoint& with);
 
   /// The seeds whose last attempt failed.
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
@@ -64,6 +67,7 @@ class joiner {
  private:
   void try_more();
   void advance_join();
+  void give_up();
   base::time_point next_introduction() const noexcept;
   void retry_later(const endpoint& address);
   bool fall_back_to_datagrams(const endpoint& address);

@@ -138,9 +138,12 @@ void local_member::on_answer(bool is_member) noexcept {
 
 void local_member::update_standing() {
   const standing before = shared_.standing;
-  // Our join takes time to spread, so only lasting denials count.
+  // Our join takes time to spread, so only lasting denials count; longer while many members join.
+  const base::duration patience = 4 * shared_.probe_interval();
+  const base::time_point from =
+      std::clamp(shared_.view_changed, denied_since_, denied_since_ + 4 * patience);
   const bool is_denied =
-      denials_ >= denials_needed && shared_.now - denied_since_ >= 4 * shared_.probe_interval();
+      denials_ >= denials_needed && (shared_.is_refused() || shared_.now - from >= patience);
   if (shared_.others() == 0 || !shared_.running()) {
     admitted_ = false;
     denials_ = 0;
@@ -237,7 +240,7 @@ void local_member::raise_epoch(std::uint64_t remembered) {
   if (!shared_.running() || remembered < shared_.self->epoch || exceeds_window(remembered)) return;
   record_fields next = fields_of(*shared_.self);
   next.epoch = make_epoch(generation_of(remembered) + 1, salt_of(shared_.self->epoch));
-  next.incarnation = 0;
+  next.incarnation = next.broadcasts = 0;
   const bool was_held_down = std::exchange(shared_.held_down, false);
   publish(std::move(next), gossip_class::refutation);
   if (was_held_down && !shared_.out_of_ring()) shared_.notify(event_kind::joined, shared_.self_row);

@@ -56,7 +56,6 @@ void machine::stop_parts() {
     joiner_.stop(errc::name_in_use, name_in_use_sentence(local_.name_holder()));
   }
   prober_.abandon();
-  metadata_.stop();
   admission_.stop();
   streams_.stop();
   agreement_.stop();
@@ -138,8 +137,9 @@ void machine::restart_detection(base::duration paused_for) {
 void machine::handle(const packet_received& input) {
   if (!shared_.active()) return;
   const packet& content = input.content;
-  const bool is_reply =
-      std::holds_alternative<view_summary>(content.body) && joiner_.awaits_answer_from(input.from);
+  const bool is_reply = (std::holds_alternative<view_summary>(content.body) ||
+                         std::holds_alternative<refusal>(content.body)) &&
+                        joiner_.awaits_answer_from(input.from);
   const judged_sender by = admission_.receive(input, is_reply);
   if (by.state == sender_state::replaced) return answer_replaced(input, by);
   if (!by.rights.answered || !shared_.active()) return;
@@ -210,13 +210,13 @@ void machine::compare_digests(const sender& from, const judged_sender& by) {
   if (!shared_.running() || !from.has_view()) return;
   if (from.view_digest != shared_.table.digest())
     return anti_entropy_.digest_differs(by.row, from.known_members);
-  if (!shared_.is_refused()) joiner_.on_agreement();
+  if (!shared_.is_refused()) joiner_.on_agreement(shared_.address_of(by.row));
   anti_entropy_.digest_agrees();
 }
 
 void machine::handle(const stream_received& input) {
   if (!streams_.is_open(input.stream)) return;
-  const judged_sender by = admission_.receive(input.content);
+  const judged_sender by = admission_.receive(input);
   if (!shared_.active()) return;
   const bool is_probe = streams_.is_probe(input.stream);
   streams_.on_frame(input.stream, input.content, by);

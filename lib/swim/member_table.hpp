@@ -36,6 +36,7 @@ struct row {
   member_state state = member_state::alive;
   bool probed = false;        ///< Belongs into the probe order while present.
   bool ever_heard = false;    ///< `heard` is valid.
+  bool denies_us = false;     ///< Its last ack said that we are not a member.
   std::uint8_t failures = 0;  ///< Recent failures of this instance (hold_down.hpp).
 
   bool present() const noexcept {
@@ -74,6 +75,7 @@ class member_table {
   void complete(row_id id, record_ptr subject) noexcept { rows_[id].subject = std::move(subject); }
 
   void mark_heard(row_id id, base::time_point now, std::uint64_t fingerprint) noexcept;
+  void mark_denial(row_id id, bool denies_us) noexcept { rows_[id].denies_us = denies_us; }
   void mark_round_trip(row_id id, base::duration measured) noexcept;
 
   std::size_t present() const noexcept { return present_; }

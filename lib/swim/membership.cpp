@@ -54,6 +54,9 @@ void membership::replace(row_id id, const record_ptr& theirs) {
   const row before = shared_.table.at(id);
   if (!before.present() && !has_room()) return;
   const bool new_instance = theirs->epoch != before.subject->epoch;
+  // A failed member may return through gossip, without having heard that it had lost its keys.
+  if (!before.present() && !new_instance)
+    shared_.attach(shared_.datagram(theirs->address), shared_.update_of(id));
   detector_.dismiss(id);
   shared_.set_row(id, with_known_metadata(theirs, *before.subject), theirs->incarnation,
                   member_state::alive);

@@ -21,7 +21,6 @@ class metadata_puller {
 
   void advance();
   base::time_point next_deadline() const noexcept;
-  void stop() noexcept { wanted_.clear(); }
 
  private:
   struct request {
@@ -49,7 +48,7 @@ class metadata_puller {
   static constexpr std::size_t pulls_max = 4;
 
   /// Under loss TCP backs off, so a second stream often overtakes the first. These are the limits
-  /// of streams per record, and of such spare_pulls_max streams in all.
+  /// of streams per record, and of such spare streams in all.
   static constexpr unsigned pulls_per_record_max = 3;
   static constexpr std::size_t spare_pulls_max = 4;
 };

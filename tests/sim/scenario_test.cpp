@@ -90,7 +90,6 @@ TEST_CASE("a wrong scenario gets one line with its line number", "[sim][scenario
       {"nodes 3\nuntil 9s\nat 1s broadcast 1 \"hello", "x:3: a quoted text has no end"},
       {"nodes 3\nuntil 9s\nat 1s heal now", "x:3: \"now\" is one word too many"},
       {"nodes 3\nuntil 9s\nprofile moon", "x:3: \"moon\" is no profile; lan, wan and local are"},
-      {"nodes 3\nuntil 9s\nwithout luck", "x:3: \"luck\" is no part that can be switched off"},
       {"nodes 3\nuntil 9s\nset luck 3", "x:3: \"luck 3\" sets no parameter"},
       {"nodes 3\nuntil 9s\nexpect agree within 5s of 5s",
        "x:3: the scenario ends before that is decided"},

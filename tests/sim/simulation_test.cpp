@@ -93,7 +93,6 @@ TEST_CASE("equal but stale views don't count as agreement", "[sim][simulation]")
   // All hold the same view, with a member in it that isn't there.
   const auto found =
       run("nodes 10 formed\nset probe_interval 60s\nset probe_timeout 30s\n"
-          "without transport_evidence push_pull heal digest_sync\n"
           "at 5s vanish 3\nuntil 20s\n");
   CHECK_FALSE(found.converged);
   CHECK_FALSE(found.agree_s);

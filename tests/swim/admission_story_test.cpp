@@ -191,3 +191,60 @@ TEST_CASE("members on other hosts never hear of a member on loopback, whichever 
   REQUIRE_FALSE(v.machine(local).seed_reports().empty());
   CHECK(v.machine(local).seed_reports().front().why.find("loopback") != std::string::npos);
 }
+
+TEST_CASE("a cluster that is older than its tombstones admits a partly reachable newcomer",
+          "[swim]") {
+  config settings;
+  settings.timing.tombstone_time = 10s;
+  test_cluster v(8, settings, GENERATE(range<std::uint64_t>(1, 5)));
+  v.form();
+  v.run_for(11s);
+  const std::size_t late = v.add("late");
+  SECTION("that only its seed reaches") {
+    for (std::size_t other = 1; other < late; ++other) {
+      v.cut(other, late);
+      v.cut(late, other);
+    }
+  }
+  SECTION("that only TCP reaches") {
+    v.filter = [late](std::size_t, std::size_t to, const packet&) { return to != late; };
+  }
+  v.join(late, 0);
+  CHECK(v.run_until([&] { return v.all_see(9); }, 10s));
+}
+
+TEST_CASE("a stranger's datagram does not stop a member by saying that its name is in use",
+          "[swim]") {
+  test_cluster v(1);
+  const record_ptr holder = v.machine(v.add(v.name(0))).self();
+  packet forged;
+  forged.from.name = "stranger";
+  forged.from.epoch = 1;
+  forged.body = refusal{refusal_reason::name_in_use, ""};
+  forged.updates.emplace_back().subject = holder;
+  v.inject(0, holder->address, forged);
+  v.run_for(1s);
+  CHECK(v.count(0, event_kind::superseded, v.name(0)) == 0);
+}
+
+TEST_CASE("a member that has peers learns that a further seed is silent", "[swim]") {
+  formed_cluster v;
+  const std::size_t gone = v.add("gone");
+  v.vanish(gone);
+  v.at(1).done.clear();
+  v.join(1, gone);
+  REQUIRE(v.run_until([&] { return !v.at(1).done.empty(); }, 60s));
+  CHECK(v.at(1).done.front().error == errc::no_seed_answered);
+}
+
+TEST_CASE("remembered peers that are gone do not keep a member from founding a cluster", "[swim]") {
+  test_cluster v(2);
+  const bool is_remembered = GENERATE(true, false);
+  GENERATE(true, false) ? v.crash(1) : v.vanish(1);
+  v.resolver = [&](const std::string& text) {
+    return seed_resolved{text, {v.at(1).address}, {}, is_remembered};
+  };
+  v.join(0, 1);
+  REQUIRE(v.run_until([&] { return !v.at(0).done.empty(); }, 60s));
+  CHECK(has_joined(v, 0) == is_remembered);
+}

@@ -225,3 +225,20 @@ TEST_CASE("a tombstone that turns from failed to left still ends", "[swim][forge
   for (std::size_t i = 0; i < 3; ++i)
     CHECK(v.machine(i).tombstones() == 0);
 }
+
+TEST_CASE("when a partition heals, every member learns that the other side had evicted it",
+          "[swim]") {
+  test_cluster v(10, {}, GENERATE(range<std::uint64_t>(1, 6)));
+  v.form();
+  for (std::size_t from = 0; from < v.size(); ++from) {
+    for (std::size_t to = 0; to < v.size(); ++to)
+      if (from % 2 != to % 2) v.cut(from, to);
+  }
+  REQUIRE(v.run_until([&] { return v.all_see(5); }, 60s));
+  v.run_for(10s);
+  v.mend();
+  REQUIRE(v.run_until([&] { return v.all_see(10); }, 60s));
+  v.run_for(10ms);
+  for (std::size_t i = 0; i < v.size(); ++i)
+    CHECK(v.count(i, event_kind::evicted, v.name(i)) == 1);
+}

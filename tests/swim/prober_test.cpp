@@ -26,7 +26,7 @@ TEST_CASE("a probe of an older instance accuses no newer one", "[swim]") {
   s.hear(target == 1 ? 2 : 1, item);
   s.silent.clear();
   if (refused) s.give(peer_refused{direct.to});
-  s.run_to(direct.at + 3s);
+  s.run_to(direct.at + 1900ms);  // The probe ends after a second, and no later one has yet.
   CHECK(s.count(event_kind::suspected) == 0);
   CHECK(s.count(event_kind::updated, s.name(target)) == 1);
 }

@@ -62,3 +62,18 @@ TEST_CASE("changes made after a leave are published only by the next instance", 
   CHECK(row.subject->metadata() == "next");
   CHECK(row.subject->phase == member_phase::draining);
 }
+
+TEST_CASE("no broadcast is lost or repeated after its sender has left and rejoined", "[swim]") {
+  test_cluster v(3);
+  v.form();
+  for (std::uint64_t sent = 1; sent <= 5; ++sent) {
+    v.command(1, send_command{command_id{100 + sent}, "", false, "hello"});
+    v.run_for(30s);
+    CHECK(v.at(2).messages.size() == sent);
+    if (sent > 1) continue;
+    v.leave(1);
+    v.run_for(2s);
+    v.join(1, 0);
+    v.run_for(2s);
+  }
+}

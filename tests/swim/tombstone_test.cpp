@@ -127,7 +127,7 @@ TEST_CASE("an unknown instance past the tombstones is admitted once it has answe
   const auto& question = std::get<ping>(asked->content.body);
   CHECK(question.target == "new");
   CHECK(question.target_epoch == instance->epoch);
-  s.hear(1, s.saying(1, ack{question.sequence}));  // an answer from another member
+  s.hear(2, s.saying(2, ack{question.sequence}));  // from a member that was not asked to relay
   CHECK(s.count(event_kind::joined, "new") == 0);
   packet answer;
   answer.from.name = "new";
