@@ -69,8 +69,9 @@ TEST_CASE("the throwing overload throws the code and the sentence, and nothing f
 TEST_CASE("states, phases, events and levels have their names as words", "[base]") {
   CHECK(words<member_state>(4) == std::set<std::string>{"alive", "suspect", "failed", "left"});
   CHECK(words<member_phase>(3) == std::set<std::string>{"serving", "joining", "draining"});
-  CHECK(words<event_kind>(8) == std::set<std::string>{"joined", "updated", "suspected", "recovered",
-                                                      "failed", "left", "superseded", "isolated"});
+  CHECK(words<event_kind>(9) == std::set<std::string>{"joined", "updated", "suspected", "recovered",
+                                                      "failed", "left", "superseded", "isolated",
+                                                      "evicted"});
   CHECK(words<log_level>(5) == std::set<std::string>{"debug", "info", "warning", "error", "off"});
   CHECK(to_string(member_state::suspect) == "suspect");
   CHECK(to_string(member_phase::draining) == "draining");

@@ -177,7 +177,15 @@ void await_agreement(const agents& all, std::size_t count) {
       views.insert(each->epochs());
     return views.size() == 1 && views.begin()->size() == count;
   };
-  if (!eventually(agree)) throw std::runtime_error("the agents do not agree");
+  if (eventually(agree)) return;
+  std::string report = "the agents do not agree on " + std::to_string(count) + " members";
+  for (const auto& each : all) {
+    report += '\n' + each->name() + " has the ring " + each->fingerprint() + " and knows";
+    for (const auto& [name, epoch] : each->epochs())
+      report += ' ' + name + '@' + std::to_string(static_cast<std::uint64_t>(epoch));
+    report += '\n' + each->own().errors();
+  }
+  throw std::runtime_error(report);
 }
 
 }  // namespace lifering_test

@@ -117,6 +117,6 @@ TEST_CASE("a clock that jumps during handshakes keeps nobody out", "[clock]") {
     await_agreement(all, 3);
   }
   for (const auto& name : guests)
-    check_stories(all, name, {"joined", "left"});
+    check_stories(all, name, {"joined", "updated", "left"});
   check_nothing_else(all, guests);
 }

@@ -22,7 +22,7 @@ TEST_CASE("a member that slept for 20 s is failed and comes back, and nobody els
   await_agreement(all, 4);
   check_stories(all, "n1", {"joined", "failed", "joined"});
   check_nothing_else(all, {"n1"});
-  CHECK(sleeper.changes_of("n1") == agent::words{});
+  CHECK(sleeper.changes_of("n1") == agent::words{"evicted"});
 }
 
 TEST_CASE("a member that is replaced while it sleeps finds that out when it wakes, and stops",

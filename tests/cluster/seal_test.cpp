@@ -76,7 +76,7 @@ TEST_CASE("off, accept, require and back, rolled node by node under load, lose n
       for (const auto& each : all)
         late->wait_for_event("joined", each->name());
       late->own().write("leave\n");
-      check_stories(all, "late", {"joined", "left"});
+      check_stories(all, "late", {"joined", "updated", "left"});
       await_agreement(all, 4);
     }
   }
@@ -85,7 +85,7 @@ TEST_CASE("off, accept, require and back, rolled node by node under load, lose n
     CHECK(each->stat("dropped_not_sealed") == 0);
     CHECK(each->stat("dropped_cannot_open") == 0);
   }
-  check_stories(all, "late", {"joined", "left"});
+  check_stories(all, "late", {"joined", "updated", "left"});
   check_updates_alone(all, {"late"});
 }
 
@@ -117,8 +117,8 @@ TEST_CASE("an agent whom nobody reaches where it says is refused in words, seale
   const auto said = [&] { return lost.own().errors(); };
   eventually([&] { return said().find("we can't reach") != std::string::npos; });
   CHECK_THAT(said(), Catch::Matchers::ContainsSubstring("we can't reach " + address + ": nobody "));
-  CHECK_THAT(said(), Catch::Matchers::ContainsSubstring(
-                         "advertise the address that members reach this process at"));
+  CHECK_THAT(said(),
+             Catch::Matchers::ContainsSubstring("advertise an address that members can reach"));
   CHECK(lost.member_count() == 1);
   agent right("right", {all[1]->address()}, sealed(its_mode, {}));
   for (const auto& each : all) {

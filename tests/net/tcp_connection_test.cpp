@@ -1,12 +1,10 @@
 // How a connection is made when the network loses what makes it.
 #include "net/tcp_connection.hpp"
 
+#include <netinet/tcp.h>
 #include <algorithm>
 #include <asio/steady_timer.hpp>
 #include <chrono>
-#include <fstream>
-#include <iomanip>
-#include <sstream>
 #include <string>
 #include <thread>
 #include <vector>
@@ -21,18 +19,16 @@ namespace {
 
 using test::run_until;
 
-/// How many sockets of this network namespace wait for an answer to their SYN from that port.
-std::size_t attempts_at(std::uint16_t port) {
-  constexpr std::string_view syn_sent = "02";
-  std::ostringstream wanted;
-  wanted << "0100007F:" << std::hex << std::uppercase << std::setw(4) << std::setfill('0') << port;
-  std::ifstream table("/proc/net/tcp");
+/// How many sockets of this process wait for an answer to their SYN. Reading /proc/net/tcp instead
+/// would hold the event loop up for too long on a busy machine.
+std::size_t open_attempts() {
   std::size_t found = 0;
-  for (std::string line; std::getline(table, line);) {
-    std::istringstream words(line);
-    std::string number, local, remote, state;
-    words >> number >> local >> remote >> state;
-    if (remote == wanted.str() && state == syn_sent) ++found;
+  for (int descriptor = 0; descriptor < 256; ++descriptor) {
+    tcp_info info{};
+    socklen_t size = sizeof(info);
+    if (::getsockopt(descriptor, IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
+        info.tcpi_state == TCP_SYN_SENT)
+      ++found;
   }
   return found;
 }
@@ -91,7 +87,7 @@ TEST_CASE("While nothing is heard, further attempts are made, and no more of the
   on.connect(peer.port());
   std::size_t most = 0;
   const auto attempts = [&] {
-    most = std::max(most, attempts_at(peer.port()));
+    most = std::max(most, open_attempts());
     return most;
   };
   REQUIRE(attempts() == 1);
@@ -108,7 +104,7 @@ TEST_CASE("While nothing is heard, further attempts are made, and no more of the
   REQUIRE(run_until(on.context, [&] {
     accept();
     attempts();
-    return !on.user->results.empty() && attempts_at(peer.port()) == 0;
+    return !on.user->results.empty() && open_attempts() == 0;
   }));
   CHECK(on.user->results == std::vector<std::error_code>{{}});
   CHECK(most == tcp_connection::attempts_max);
@@ -118,10 +114,10 @@ TEST_CASE("A connection that is closed while it is being made makes no further a
   bench on;
   deaf_listener peer(on.context);
   on.connect(peer.port());
-  REQUIRE(run_until(on.context, [&] { return attempts_at(peer.port()) == 2; }));
+  REQUIRE(run_until(on.context, [&] { return open_attempts() == 2; }));
   on.user->made->close();
   REQUIRE(run_until(on.context, [&] { return on.pending.count() == 0; }));
-  CHECK(attempts_at(peer.port()) == 0);
+  CHECK(open_attempts() == 0);
 }
 
 TEST_CASE("An io_context that goes away takes all attempts with it") {
@@ -140,13 +136,13 @@ TEST_CASE("An io_context that goes away takes all attempts with it") {
   user->made = connector.make_connection(endpoint::v4({127, 0, 0, 1}, peer.port()), error);
   REQUIRE_FALSE(error);
   user->made->connect(user);
-  REQUIRE(run_until(on, [&] { return attempts_at(peer.port()) == 3; }));
+  REQUIRE(run_until(on, [&] { return open_attempts() == 3; }));
   const std::weak_ptr<caller> last = user;
   user.reset();  // The pending attempts keep the user alive.
   REQUIRE_FALSE(last.expired());
   on.end();
   CHECK(last.expired());
-  CHECK(attempts_at(peer.port()) == 0);
+  CHECK(open_attempts() == 0);
 }
 
 TEST_CASE("A loop that stood still attempts nothing again that has come through meanwhile") {
@@ -189,7 +185,7 @@ TEST_CASE("A refusal ends all attempts at once") {
   {
     deaf_listener peer(on.context);
     on.connect(peer.port());
-    REQUIRE(run_until(on.context, [&] { return attempts_at(peer.port()) == 2; }));
+    REQUIRE(run_until(on.context, [&] { return open_attempts() == 2; }));
     port = peer.port();
   }
   // Nobody listens any more: the next SYN is refused.
