@@ -98,6 +98,11 @@ class LIFERING_API keyring {
   /// The ids of the keys that are held; the first one's key seals.
   std::vector<std::string> ids() const;
 
+  /// Derives a key for another protocol from the key of this id, by keyed BLAKE2b. Equal keys and
+  /// purposes give equal results, which reveal nothing about the key or about other purposes.
+  [[nodiscard]] std::optional<problem> derive(std::string_view id, std::string_view purpose,
+                                              std::span<std::uint8_t, 32> derived) const;
+
  private:
   friend struct keyring_access;
   const std::shared_ptr<wire::keyring> inside_;

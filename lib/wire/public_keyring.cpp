@@ -91,6 +91,20 @@ std::vector<std::string> keyring::ids() const {
   return result;
 }
 
+std::optional<problem> keyring::derive(std::string_view id, std::string_view purpose,
+                                       std::span<std::uint8_t, 32> derived) const {
+  const auto held = inside_->snapshot();
+  const auto key = std::ranges::find(held->keys, id, &wire::secret_key::id);
+  if (key == held->keys.end()) {
+    return problem{errc::invalid_option, "no key has this id; ids() lists those that are held"};
+  }
+  const std::string input = std::string("lifering derived key: ").append(purpose);
+  crypto_generichash(derived.data(), derived.size(),
+                     reinterpret_cast<const std::uint8_t*>(input.data()), input.size(),
+                     (*key)->data(), wire::secret_key::size);
+  return std::nullopt;
+}
+
 void generate_key(std::span<char, key_text_size> text) {
   const auto made = wire::secret_key::generate()->to_text();
   LIFERING_CHECK(made.view().size() == text.size());
