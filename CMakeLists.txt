@@ -17,6 +17,7 @@ option(LIFERING_BUILD_SIMULATOR "Build lifering-sim; the tests build it too" OFF
 option(LIFERING_BUILD_BENCHMARKS "Build the benchmarks (needs Google Benchmark)" OFF)
 option(LIFERING_COMPAT "Build the placements of other systems, <lifering/compat.hpp> (needs xxhash.h)" ON)
 option(LIFERING_CONTROL "Build the HTTP interface, if libmicrohttpd and nlohmann-json are found" ON)
+option(LIFERING_SHARDS "Build sharded services and the cache, <lifering/shards.hpp>" ON)
 option(LIFERING_INSTALL "Generate the install rules" ${PROJECT_IS_TOP_LEVEL})
 option(LIFERING_WERROR "Turn warnings into errors; for lifering's own developers" OFF)
 set(LIFERING_SANITIZE "" CACHE STRING "Sanitizers for all of lifering, as -fsanitize takes them")

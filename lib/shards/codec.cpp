@@ -1,0 +1,149 @@
+#include "shards/codec.hpp"
+
+#include <algorithm>
+#include <concepts>
+#include <lifering/weight.hpp>
+#include <limits>
+#include <type_traits>
+
+namespace lifering::shards::detail {
+namespace {
+
+constexpr std::size_t list_size_max = 1 << 16;
+
+struct writer {
+  std::string& out;
+
+  void put_varint(std::uint64_t value) {
+    for (; value >= 0x80; value >>= 7)
+      out.push_back(static_cast<char>(value | 0x80));
+    out.push_back(static_cast<char>(value));
+  }
+  void put(const std::string& text) {
+    put_varint(text.size());
+    out += text;
+  }
+  void put(const std::optional<std::string>& text) {
+    put(text.has_value());
+    if (text) put(*text);
+  }
+  void put(const payload& body) {
+    put_varint(body.index());
+    std::visit([this](const auto& each) { this->put(each); }, body);
+  }
+  template <class T>
+  void put(const std::vector<T>& list) {
+    put_varint(list.size());
+    for (const T& each : list)
+      put(each);
+  }
+  template <class T>
+  void put(const T& value) {
+    if constexpr (std::is_class_v<T>) {
+      std::apply([this](const auto&... field) { (this->put(field), ...); }, T::fields(value));
+    } else {
+      put_varint(static_cast<std::uint64_t>(value));
+    }
+  }
+};
+
+struct reader {
+  std::string_view& in;
+  const options& settings;
+  bool good = true;
+
+  std::uint64_t get_varint(std::uint64_t max) {
+    std::uint64_t value = 0;
+    for (unsigned shift = 0; shift < 64 && !in.empty(); shift += 7) {
+      const auto byte = static_cast<std::uint8_t>(in.front());
+      in.remove_prefix(1);
+      value |= std::uint64_t{byte & 0x7fU} << shift;
+      if (value > max) break;
+      if (byte < 0x80) return value;
+    }
+    good = false;
+    return 0;
+  }
+  void get(std::string& text) {
+    const auto size = static_cast<std::size_t>(get_varint(saved_size_max));
+    text = in.substr(0, size);
+    in.remove_prefix(text.size());
+    good = good && text.size() == size;
+  }
+  void get(std::optional<std::string>& text) {
+    if (get_varint(1) == 1) get(text.emplace());
+  }
+  template <class... Types>
+  void get(std::variant<Types...>& body) {
+    std::uint64_t index = get_varint(sizeof...(Types) - 1);
+    ((index-- == 0 ? get(body.template emplace<Types>()) : void()), ...);
+  }
+  template <class T>
+  void get(std::vector<T>& list) {
+    for (auto left = get_varint(list_size_max); left > 0 && good; --left)
+      get(list.emplace_back());
+  }
+  template <class T>
+  void get(T& value) {
+    if constexpr (std::is_class_v<T>) {
+      std::apply([this](auto&... field) { (this->get(field), ...); }, T::fields(value));
+      if constexpr (requires { value.shard; }) {
+        good = good && value.shard >> settings.shard_bits == 0;
+      }
+      good = good && valid(value);
+    } else if constexpr (std::is_enum_v<T>) {
+      value = static_cast<T>(get_varint(static_cast<std::uint64_t>(T::last)));
+    } else {
+      value = static_cast<T>(get_varint(std::numeric_limits<T>::max()));
+    }
+  }
+
+  static bool valid(const auto&) { return true; }
+  static bool valid(const participant& m) {
+    return m.id != 0 && !m.name.empty() && m.name.size() <= 255 && m.zone.size() <= 64 &&
+           m.address.size() <= 255 && weight::from_thousandths(m.weight);
+  }
+  static bool valid(const view& m) {
+    const auto unordered = [](auto& left, auto& right) { return left.id >= right.id; };
+    return !m.members.empty() && m.members.size() <= nodes_max && m.round < INT32_MAX &&
+           std::ranges::adjacent_find(m.members, unordered) == m.members.end();
+  }
+  static bool valid(const report& m) { return m.tombstones.size() <= tombstones_max; }
+  static bool valid(const assignment& m) {
+    return m.holders.size() <= nodes_max && m.term < INT64_MAX;
+  }
+  static bool valid(const pong& m) { return m.sent_at < INT64_MAX; }
+  static bool valid(const request& m) {
+    return m.key.size() <= key_size_max && m.key.empty() == (m.kind == operation::clear);
+  }
+};
+
+}  // namespace
+
+void encode(const message& what, std::string& out) {
+  writer{out}.put(what);
+}
+
+std::optional<message> decode(std::string_view& bytes, const options& settings) {
+  reader source{bytes, settings};
+  message result;
+  source.get(result);
+  if (!source.good) return std::nullopt;
+  return result;
+}
+
+void append_number(std::string& out, std::uint64_t value) {
+  for (int shift = 0; shift < 64; shift += 8)
+    out.push_back(static_cast<char>(value >> shift));
+}
+
+std::uint64_t take_number(std::string_view& bytes) {
+  std::uint64_t value = 0;
+  for (int shift = 0; shift < 64 && !bytes.empty(); shift += 8) {
+    value |= std::uint64_t{static_cast<std::uint8_t>(bytes.front())} << shift;
+    bytes.remove_prefix(1);
+  }
+  return value;
+}
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,362 @@
+#include "shards/engine.hpp"
+
+#include <algorithm>
+#include <asio/post.hpp>
+#include <cstdio>
+
+#include "base/text.hpp"
+#include "shards/threads.hpp"
+
+namespace lifering::shards::detail {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr duration maintenance_interval = 100ms;
+constexpr duration fault_log_interval = 10s;
+/// How long a founder waits for members that have not published a node, and may be about to.
+constexpr duration founding_delay = 2s;
+
+endpoint bind_address(const cluster& members, const options& settings) {
+  throw_if(settings.validate());
+  if (!members.running()) throw std::system_error(errc::not_started);
+  if (!settings.bind.empty()) return *endpoint::parse(settings.bind);
+  endpoint at = members.local_address();
+  at.port = 0;
+  return at;
+}
+
+std::error_code error_of(outcome result) {
+  switch (result) {
+    case outcome::done:
+      return {};
+    case outcome::moved:
+    case outcome::unavailable:
+      return errc::unreachable;
+    case outcome::busy:
+      return errc::busy;
+    case outcome::threw:
+      return std::make_error_code(std::errc::io_error);
+    case outcome::too_large:
+      return std::make_error_code(std::errc::value_too_large);
+    case outcome::unknown:
+      break;
+  }
+  return errc::timed_out;
+}
+
+session_id new_session_id() {
+  const auto seconds = std::chrono::system_clock::now().time_since_epoch() / 1s;
+  return static_cast<session_id>(seconds) << 32 | random_number() >> 32 | 1;
+}
+
+}  // namespace
+
+engine::engine(cluster& members, store& entries, options given)
+    : cluster_(members),
+      store_(entries),
+      ours_{members.settings().cluster, std::move(given), members.settings().keys},
+      bound_(bind_address(members, ours_.settings)),
+      network_(io_, bound_, members.settings().allow, ours_, *this) {
+  bound_.port = network_.port();
+  address_ = own_address();
+  cluster_.set_service(settings().name, address_);
+  start_session();
+  schedule_turn(std::unique_lock(mutex_));
+  thread_ = run_on_thread(io_, "lifering-shards");
+  listener_ = cluster_.on_event([this](const event&) {
+    std::unique_lock lock(mutex_);
+    cluster_changed_ = true;
+    schedule_turn(std::move(lock));
+  });
+}
+
+engine::~engine() {
+  cluster_.remove_listener(listener_);
+  stop();
+}
+
+void engine::stop() {
+  std::call_once(stopped_, [this] {
+    std::unique_lock lock(mutex_);
+    stopping_ = true;
+    schedule_turn(std::move(lock));
+    thread_.join();
+    std::error_code ignored;  // The cluster may have stopped.
+    cluster_.set_service(settings().name, "", ignored);
+  });
+}
+
+std::string engine::own_address() const {
+  if (!settings().advertise.empty()) return endpoint::parse(settings().advertise)->to_string();
+  endpoint at = bound_.is_unspecified() ? cluster_.self().address : bound_;
+  at.port = bound_.port;
+  return at.to_string();
+}
+
+// Requires the lock once the thread runs.
+void engine::start_session() {
+  if (machine_) {
+    // The group that ousted us lives on, whatever gossip says at the moment.
+    no_founding_until_ = clock_now() + settings().partition_timeout;
+    machine_->end();
+    network_.close_connections();
+    for (shard_id id = 0; id >> settings().shard_bits == 0; ++id)
+      store_.clear(id);
+    ++counters_.resets;
+  }
+  ours_.session = new_session_id();
+  const auto& member = cluster_.settings();
+  machine_.emplace(context{settings(), store_, *this, counters_, clock_now()},
+                   participant{ours_.session, member.name, member.zone, address_});
+  machine_->members().discover(discovered_);
+  next_maintenance_ = {};
+}
+
+void engine::note_use() {
+  if (first_used_) return;
+  first_used_ = clock_now();
+  cluster_changed_ = true;  // Founding must not overlook a join that has just returned.
+}
+
+void engine::submit(request asked, std::chrono::milliseconds timeout, callback done) {
+  if (asked.kind != operation::clear) {
+    if (asked.key.empty()) return done(errc::empty_key, {});
+    asked.shard = shard_of(asked.key, settings());
+  }
+  if (asked.key.size() > key_size_max || asked.body.size() > value_size_max) {
+    return done(errc::message_too_large, {});
+  }
+  if (timeout == 0ms) timeout = settings().request_timeout;
+  asked.timeout_ms = static_cast<std::uint32_t>(std::clamp(timeout, 1ms, 3'600'000ms).count());
+
+  std::unique_lock lock(mutex_);
+  if (closed_ || inbox_.size() >= settings().requests_max) {
+    const errc reason = closed_ ? errc::stopped : errc::busy;
+    ++counters_.failed;
+    lock.unlock();
+    return done(reason, {});
+  }
+  note_use();
+  inbox_.emplace_back(std::move(asked), std::move(done));
+  schedule_turn(std::move(lock));
+}
+
+std::optional<std::string> engine::try_read(std::string_view key, std::string_view body) {
+  if (key.empty() || key.size() > key_size_max || body.size() > value_size_max) return std::nullopt;
+  const shard_id shard = shard_of(key, settings());
+  const std::lock_guard lock(mutex_);
+  if (closed_) return std::nullopt;
+  machine_->set_time(clock_now());
+  auto answer = machine_->try_read(shard, key, body);
+  if (!answer || answer->result != outcome::done) return std::nullopt;
+  return std::move(answer->body);
+}
+
+bool engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
+  constexpr std::chrono::milliseconds forever = std::chrono::years{100};
+  std::error_code error;
+  wait_for_callback(error, [&](callback done) {
+    std::unique_lock lock(mutex_);
+    if (!machine_) return done(errc::stopped, {});
+    waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done)});
+    note_use();
+    leaving_ = leaving_ || wanted == goal::left;
+    cluster_changed_ = true;  // The caller may have changed our weight just now.
+    schedule_turn(std::move(lock));
+  });
+  return !error;
+}
+
+std::optional<std::string> engine::owner(std::string_view key) {
+  const std::lock_guard lock(mutex_);
+  if (!machine_ || key.empty()) return std::nullopt;
+  const session_id id = machine_->table()[shard_of(key, settings())].owner();
+  for (const participant& each : machine_->members().current().members) {
+    if (each.id == id) return each.name;
+  }
+  return std::nullopt;
+}
+
+status engine::stats() {
+  const std::lock_guard lock(mutex_);
+  return machine_ ? machine_->describe() : counters_;
+}
+
+void engine::complete(call_id id, outcome result, std::string body) {
+  if (result != outcome::done) ++counters_.failed;
+  auto pending = callbacks_.extract(id);
+  completions_.push_back({std::move(pending.mapped()), error_of(result), std::move(body)});
+}
+
+void engine::feed(auto input) {
+  std::unique_lock lock(mutex_);
+  if (!machine_) return;
+  machine_->set_time(clock_now());
+  input();
+  schedule_turn(std::move(lock));
+}
+
+void engine::on_connected(session_id to) {
+  feed([&] { machine_->members().connected(to); });
+}
+
+void engine::on_disconnected(session_id to) {
+  feed([&] { machine_->members().disconnected(to); });
+}
+
+void engine::on_refused(const std::string& address, instant dialed) {
+  feed([&] { machine_->members().refused(address, dialed); });
+}
+
+void engine::on_messages(session_id from, std::vector<message>& messages) {
+  feed([&] {
+    for (message& each : messages)
+      machine_->receive(from, std::move(each));
+  });
+}
+
+void engine::on_fault(const std::string& sentence) {
+  if (clock_now() < next_fault_log_) return;
+  next_fault_log_ = clock_now() + fault_log_interval;
+  warn(sentence);
+}
+
+void engine::warn(const std::string& sentence) const try {
+  const std::string line = base::in_one_line(settings().name + ": " + sentence);
+  if (settings().log) {
+    settings().log(log_level::warning, line);
+  } else if (cluster_.settings().level <= log_level::warning) {
+    std::fprintf(stderr, "%s\n", line.c_str());
+  }
+} catch (...) {  // A sink that throws loses its line.
+}
+
+// All inputs that arrive before the turn runs share it, and so share packets.
+void engine::schedule_turn(std::unique_lock<std::mutex> lock) {
+  if (std::exchange(turn_scheduled_, true)) return;
+  lock.unlock();
+  asio::post(io_, [this] { turn(); });
+}
+
+void engine::turn() {
+  std::unique_lock lock(mutex_);
+  if (!machine_) return;
+  bool maintain = clock_now() >= next_maintenance_;
+  for (cluster_changed_ |= maintain; std::exchange(cluster_changed_, false); maintain = true) {
+    lock.unlock();
+    observe_cluster();
+    lock.lock();
+  }
+  turn_scheduled_ = false;
+  const bool ousted = machine_->members().ousted();
+  if (ousted) start_session();
+  const instant now = clock_now();
+  advance_machine(now);
+  check_waiters(now);
+
+  std::optional<std::set<std::string>> addresses;
+  const bool stops = stopping_;
+  if (stops) {
+    shut_down();
+  } else {
+    const std::uint32_t round = machine_->members().current().round;
+    if (std::exchange(maintained_round_, round) != round || maintain) {
+      addresses = machine_->members().addresses();
+      next_maintenance_ = now + maintenance_interval;
+    }
+    set_timer(
+        std::min(machine_->next_deadline(), waiters_.empty() ? next_maintenance_ : now + tick));
+  }
+  lock.unlock();
+
+  network_.flush();
+  if (addresses) network_.maintain(std::move(*addresses));
+  if (stops) network_.stop();
+  if (ousted) warn("other nodes have served without us, so we dropped our entries and join anew");
+  for (auto& [done, error, body] : completions_)
+    done(error, std::move(body));
+  completions_.clear();
+}
+
+void engine::observe_cluster() {
+  const member self = cluster_.self();
+  const bool running = cluster_.running();
+  weight_ = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
+  const std::string previous = std::exchange(address_, own_address());
+  const bool moved = address_ != previous;
+  if (std::error_code ignored; moved) cluster_.set_service(settings().name, address_, ignored);
+
+  discovered_.clear();
+  all_advertise_ = true;
+  for (const member& each : cluster_.members()) {
+    if (each.name == self.name) continue;
+    const auto service = each.services.find(settings().name);
+    if (service == each.services.end()) {
+      all_advertise_ = false;
+    } else if (service->second != address_) {
+      discovered_.insert(service->second);
+    }
+  }
+
+  const std::lock_guard lock(mutex_);
+  machine_->members().discover(discovered_);
+  stopping_ = stopping_ || !running;
+}
+
+void engine::advance_machine(instant now) {
+  machine_->set_time(now);
+  group& members = machine_->members();
+  members.update_self(address_, weight_, leaving_);
+  if (first_used_ && now >= no_founding_until_ &&
+      (all_advertise_ || now >= *first_used_ + founding_delay)) {
+    members.allow_founding();
+  }
+  for (auto& [asked, done] : inbox_) {
+    asked.id = ++last_call_;
+    callbacks_.emplace(asked.id, std::move(done));
+    machine_->submit(std::move(asked));
+  }
+  inbox_.clear();
+  if (closed_) {  // Pings bring the acknowledgements that a leave waits for.
+    for (const participant& each : members.current().members)
+      members.watch(each.id);
+  }
+  machine_->advance();
+}
+
+void engine::check_waiters(instant now) {
+  if (waiters_.empty()) return;
+  const status state = machine_->describe();
+  closed_ = closed_ || (leaving_ && state.balanced);
+  const bool balanced = state.balanced && state.serving && machine_->members().knows_all();
+  const bool left = leaving_ && machine_->can_end();
+  stopping_ = stopping_ || left;
+  std::erase_if(waiters_, [&](const waiter& each) {
+    const bool reached = each.wanted == goal::left ? left : balanced;
+    if (!reached && now < each.deadline && !stopping_) return false;
+    completions_.push_back({each.done, reached ? std::error_code() : errc::timed_out, {}});
+    return true;
+  });
+}
+
+// The thread ends when the network has stopped too, since the context then has no work.
+void engine::shut_down() {
+  closed_ = true;
+  machine_->end();
+  machine_.reset();
+  timer_.cancel();
+}
+
+void engine::set_timer(instant at) {
+  if (timer_at_ && *timer_at_ <= at) return;
+  timer_at_ = at;
+  timer_.expires_after(at - clock_now());
+  timer_.async_wait([this](std::error_code error) {
+    if (error) return;
+    timer_at_.reset();
+    schedule_turn(std::unique_lock(mutex_));
+  });
+}
+
+}  // namespace lifering::shards::detail

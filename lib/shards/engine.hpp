@@ -1,0 +1,109 @@
+// Runs the machine on a thread, between the cluster, the network and the application's threads.
+#pragma once
+
+#include <asio/io_context.hpp>
+#include <asio/steady_timer.hpp>
+#include <lifering/shards.hpp>
+#include <mutex>
+#include <optional>
+#include <thread>
+#include <unordered_map>
+#include <vector>
+
+#include "shards/machine.hpp"
+#include "shards/network.hpp"
+
+namespace lifering::shards::detail {
+
+class engine final : effects, network::listener {
+ public:
+  enum class goal : std::uint8_t { balanced, left };
+
+  engine(cluster& members, store& entries, options given);
+  ~engine();
+
+  // These functions are safe from any thread. Callbacks run without the lock, on our thread or
+  // within the call.
+
+  void submit(request asked, std::chrono::milliseconds timeout, callback done);
+  std::optional<std::string> try_read(std::string_view key, std::string_view body);
+  bool wait_until(goal wanted, std::chrono::milliseconds timeout);
+  void stop();
+  std::optional<std::string> owner(std::string_view key);
+  status stats();
+  const options& settings() const { return ours_.settings; }
+
+ private:
+  struct waiter {
+    goal wanted;
+    instant deadline;
+    callback done;
+  };
+  struct completion {
+    callback done;
+    std::error_code error;
+    std::string body;
+  };
+
+  void send(session_id to, const message& what) override { network_.send(to, what); }
+  void complete(call_id id, outcome result, std::string body) override;
+  void on_connected(session_id to) override;
+  void on_disconnected(session_id to) override;
+  void on_refused(const std::string& address, instant dialed) override;
+  void on_messages(session_id from, std::vector<message>& messages) override;
+  void on_fault(const std::string& sentence) override;
+
+  void feed(auto input);
+  void schedule_turn(std::unique_lock<std::mutex> lock);
+  void note_use();
+  void turn();
+  void observe_cluster();
+  void advance_machine(instant now);
+  void check_waiters(instant now);
+  void start_session();
+  void shut_down();
+  void set_timer(instant at);
+  std::string own_address() const;
+  void warn(const std::string& sentence) const;
+
+  cluster& cluster_;
+  store& store_;
+  credentials ours_;
+  endpoint bound_;
+  listener_id listener_{};
+
+  // Used on our thread only.
+  asio::io_context io_{1};
+  network network_;
+  asio::steady_timer timer_{io_};
+  std::optional<instant> timer_at_;
+  std::string address_;
+  std::set<std::string> discovered_;
+  std::uint32_t weight_ = 0;
+  bool all_advertise_ = false;  ///< Every member of the cluster has published a node.
+  instant no_founding_until_{};
+  instant next_maintenance_{};
+  std::uint32_t maintained_round_ = 0;
+  instant next_fault_log_{};
+  std::unordered_map<call_id, callback> callbacks_;
+  call_id last_call_ = 0;
+  std::vector<completion> completions_;
+
+  // Guards the store and the members below. Only our thread makes the machine cause effects.
+  std::mutex mutex_;
+  status counters_;
+  std::optional<machine> machine_;  ///< Empty once stopped.
+  std::vector<std::pair<request, callback>> inbox_;
+  std::vector<waiter> waiters_;
+  std::optional<instant> first_used_;
+  bool turn_scheduled_ = false;
+  bool cluster_changed_ = true;
+  bool leaving_ = false;
+  bool closed_ = false;  ///< To new requests.
+  bool stopping_ = false;
+
+  std::once_flag stopped_;
+  std::jthread thread_;
+};
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,177 @@
+#include "shards/framing.hpp"
+
+#include <sodium.h>
+
+#include <algorithm>
+
+#include "base/check.hpp"
+#include "shards/codec.hpp"
+
+namespace lifering::shards::detail {
+namespace {
+
+constexpr std::string_view protocol_name = "lifering shards 1";
+constexpr std::size_t nonce_size = 16;
+constexpr std::size_t length_size = 8;
+constexpr std::size_t tag_size = crypto_aead_chacha20poly1305_ietf_ABYTES;
+constexpr std::size_t handshake_frame_max = 512;
+constexpr std::size_t frame_target = 64 << 10;
+constexpr std::size_t frame_max = value_size_max + (1 << 20);
+
+}  // namespace
+
+std::uint64_t random_number() {
+  LIFERING_CHECK(sodium_init() >= 0);
+  std::uint64_t value = 0;
+  randombytes_buf(&value, sizeof value);
+  return value;
+}
+
+std::array<std::uint8_t, 12> framing::direction::next_nonce() {
+  std::array<std::uint8_t, 12> nonce{};
+  for (std::size_t i = 0; i < sizeof frames; ++i)
+    nonce[i] = static_cast<std::uint8_t>(frames >> (8 * i));
+  ++frames;
+  return nonce;
+}
+
+framing::framing(const credentials& ours, bool dials) : ours_(ours), dials_(dials) {
+  if (!dials) return;
+  key_id_ = sealing_key();
+  send_greeting();
+}
+
+framing::~framing() {
+  for (direction* each : {&sending_, &receiving_})
+    sodium_memzero(each->key.data(), each->key.size());
+}
+
+std::string framing::sealing_key() const {
+  if (!ours_.keys || ours_.keys->mode() == seal_mode::off) return {};
+  const auto ids = ours_.keys->ids();
+  return ids.empty() ? std::string() : ids.front();
+}
+
+bool framing::key_is_current() const {
+  if (dials_) return key_id_ == sealing_key();
+  if (!ours_.keys || !greeted_) return key_id_.empty();
+  if (key_id_.empty()) return ours_.keys->mode() != seal_mode::require;
+  return std::ranges::count(ours_.keys->ids(), key_id_) != 0;
+}
+
+std::string framing::compatibility() const {
+  const options& set = ours_.settings;
+  return ours_.cluster + "/" + set.name + " with shard_bits " + std::to_string(set.shard_bits) +
+         ", replicas " + std::to_string(set.replicas) + ", lease " +
+         std::to_string(set.lease.count()) + " ms";
+}
+
+void framing::send_greeting() {
+  greeting_ = protocol_name;
+  while (greeting_.size() < protocol_name.size() + nonce_size)
+    append_number(greeting_, random_number());
+  greeting_ += key_id_;
+  send_frame(greeting_);
+}
+
+void framing::on_greeting(std::string_view theirs) {
+  if (!theirs.starts_with(protocol_name) || theirs.size() < protocol_name.size() + nonce_size) {
+    fault_ = "it speaks another protocol";
+    return;
+  }
+  greeted_ = true;
+  if (!dials_) {
+    key_id_ = theirs.substr(protocol_name.size() + nonce_size);
+    send_greeting();
+  }
+  const auto derive = [&](std::string_view sender, std::string_view receiver, bool from_dialer,
+                          direction& into) {
+    const auto purpose = std::string(sender).append(receiver).append(from_dialer ? ">" : "<");
+    return !ours_.keys->derive(key_id_, purpose, into.key);
+  };
+  sealed_ = !key_id_.empty();
+  if (!key_is_current() || (sealed_ && !(derive(greeting_, theirs, dials_, sending_) &&
+                                         derive(theirs, greeting_, !dials_, receiving_)))) {
+    fault_ = sealed_ ? "it seals with a key that we don't hold" : "it doesn't seal, as we require";
+    return;
+  }
+  std::string hello;
+  append_number(hello, ours_.session);
+  send_frame(hello + compatibility());
+}
+
+void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
+  std::string_view body(frame.data(), frame.size());
+  if (!greeted_) return on_greeting(body);
+  if (sealed_) {
+    auto* bytes = reinterpret_cast<std::uint8_t*>(frame.data());
+    if (crypto_aead_chacha20poly1305_ietf_decrypt(bytes, nullptr, nullptr, bytes, frame.size(),
+                                                  nullptr, 0, receiving_.next_nonce().data(),
+                                                  receiving_.key.data()) != 0) {
+      fault_ = "a frame failed authentication";
+      return;
+    }
+    body.remove_suffix(tag_size);
+  }
+  if (peer_ == 0) {
+    const session_id id = take_number(body);
+    if (body != compatibility()) {
+      fault_ = "it runs " + std::string(body) + ", but we run " + compatibility();
+    } else if (id == 0 || id == ours_.session) {
+      fault_ = "it is this very node";
+    } else {
+      peer_ = id;
+    }
+    return;
+  }
+  for (const std::size_t size = body.size(); !body.empty();) {
+    const bool overlong = size - body.size() >= frame_target;  // Bounds the messages of a frame.
+    auto next = decode(body, ours_.settings);
+    if (!next || overlong) {
+      fault_ = "it sent a malformed frame";
+      return;
+    }
+    messages.push_back(std::move(*next));
+  }
+}
+
+std::size_t framing::consume(std::span<char> input, std::vector<message>& messages) {
+  std::size_t used = 0;
+  while (fault_.empty() && input.size() - used >= length_size) {
+    std::string_view rest(input.data() + used, input.size() - used);
+    const std::uint64_t length = take_number(rest);
+    if (length > (peer_ == 0 ? handshake_frame_max : frame_max)) {
+      fault_ = "it speaks another protocol";
+    }
+    if (!fault_.empty() || length > rest.size()) break;
+    const auto frame = input.subspan(used + length_size, static_cast<std::size_t>(length));
+    on_frame(frame, messages);
+    used += length_size + frame.size();
+  }
+  return used;
+}
+
+void framing::send_frame(std::string_view body) {
+  append_number(output_, body.size() + (sealed_ ? tag_size : 0));
+  const std::size_t start = output_.size();
+  output_ += body;
+  if (!sealed_) return;
+  output_.append(tag_size, '\0');
+  auto* bytes = reinterpret_cast<std::uint8_t*>(output_.data() + start);
+  crypto_aead_chacha20poly1305_ietf_encrypt(bytes, nullptr, bytes, body.size(), nullptr, 0, nullptr,
+                                            sending_.next_nonce().data(), sending_.key.data());
+}
+
+void framing::send(const message& what) {
+  LIFERING_CHECK(peer_ != 0);
+  encode(what, batch_);
+  if (batch_.size() >= frame_target) output();
+}
+
+std::string& framing::output() {
+  if (!batch_.empty()) send_frame(batch_);
+  batch_.clear();
+  return output_;
+}
+
+}  // namespace lifering::shards::detail

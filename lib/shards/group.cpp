@@ -1,0 +1,465 @@
+#include "shards/group.hpp"
+
+#include <algorithm>
+
+namespace lifering::shards::detail {
+namespace {
+
+constexpr int pings_per_lease = 4;
+
+auto position_in(auto& members, session_id id) {
+  return std::partition_point(members.begin(), members.end(),
+                              [id](const participant& each) { return each.id < id; });
+}
+
+bool lists(const view& where, session_id id) {
+  const auto found = position_in(where.members, id);
+  return found != where.members.end() && found->id == id;
+}
+
+bool expels(const report& theirs, session_id id) {
+  return std::ranges::any_of(theirs.tombstones, [id](const auto& each) { return each.id == id; });
+}
+
+}  // namespace
+
+group::group(context& shared, participant self)
+    : shared_(shared), self_(std::move(self)), view_{.members = {self_}} {}
+
+// Fenced sessions have no vote. Exactly half is a majority if it has the smallest id. One that has
+// ended counts against us, since it may have voted for another side first; but if it ended while we
+// had a lease, and all others support us, there can be no other side.
+template <class Supports>
+bool group::has_majority(Supports supports) const {
+  const auto wins = [&](const session_list& electorate) {
+    int lead = 0;
+    bool unopposed = true;
+    std::optional<bool> casting_vote;
+    for (const session_id id : electorate) {
+      if (is_fenced(id)) continue;
+      const auto other = peers_.find(id);
+      const bool vote = id == self() || (other != peers_.end() && supports(other->second));
+      unopposed = unopposed && (vote || ended_during_lease_.contains(id));
+      lead += vote ? 1 : -1;
+      if (!casting_vote) casting_vote = vote;
+    }
+    return unopposed || lead > 0 || (lead == 0 && casting_vote.value_or(false));
+  };
+  return !electorates_.empty() && std::ranges::all_of(electorates_, wins);
+}
+
+void group::update_self(const std::string& address, std::uint32_t weight, bool leaving) {
+  if (leaving) weight = 0;
+  auto ours = std::tie(self_.address, self_.weight, self_.leaving);
+  if (ours == std::tie(address, weight, leaving)) return;
+  ours = std::tie(address, weight, leaving);
+  ++self_.version;
+  admit(self_);
+  view_changed();
+}
+
+void group::connected(session_id to) {
+  disconnected(to);
+  connections_.insert(to);
+  reports_due_.insert(to);
+}
+
+void group::disconnected(session_id to) {
+  connections_.erase(to);
+  if (const auto found = peers_.find(to); found != peers_.end()) {
+    found->second.link.close();
+    found->second.has_table = false;
+  }
+}
+
+void group::refused(const std::string& address, instant dialed) {
+  for (auto& [id, other] : peers_) {
+    if (other.address == address && other.added < dialed && !other.refused_at) {
+      other.refused_at = shared_.now;
+    }
+  }
+}
+
+// Whether the sender belongs to a group that has served independently of ours.
+bool group::is_rival(session_id from, const report& theirs) const {
+  if (tombstones_.contains(from) && expels(theirs, self())) return true;
+  if (view_.origin == 0 || theirs.current.origin == 0) return false;
+  if (view_.origin != theirs.current.origin) return true;
+  return view_.branch != theirs.current.branch &&
+         !(contains(from) && lists(theirs.current, self()));
+}
+
+// Of two parts of one group, the one that has kept the majority wins, or one that has taken over from
+// a part that doesn't serve. Otherwise the larger group wins, then the older.
+bool group::outranks(session_id from, const report& theirs) const {
+  const view& other = theirs.current;
+  if (view_.origin == other.origin && view_.branch == other.branch && has_lease() != theirs.serving) {
+return has_lease();
+}
+  const bool we_fenced =
+      !theirs.serving &&
+      std::ranges::any_of(other.members, [&](const auto& each) { return is_fenced(each.id); });
+  const bool they_fenced =
+      !has_lease() && std::ranges::any_of(theirs.tombstones, [&](const auto& each) {
+        return each.fenced() && contains(each.id);
+      });
+  if (view_.origin == other.origin && we_fenced != they_fenced) return we_fenced;
+  if (view_.members.size() != other.members.size()) {
+    return view_.members.size() > other.members.size();
+  }
+  return std::tuple(view_.origin, view_.branch, view_.members.front().id, self()) <
+         std::tuple(other.origin, other.branch, other.members.front().id, from);
+}
+
+bool group::merge(session_id from, const report& theirs) {
+  if (is_rival(from, theirs)) {
+    if (const auto found = peers_.find(from); found != peers_.end()) found->second.rival = true;
+    ousted_ = !outranks(from, theirs);
+    reports_due_.insert(from);
+    return false;
+  }
+  if (tombstones_.contains(from)) return false;
+  // A newcomer that we can't reach would only cost us our majority. It reports again when it has
+  // had our report.
+  if (view_.origin != 0 && theirs.current.origin == 0 && !connections_.contains(from)) return false;
+  ousted_ = expels(theirs, self());
+  if (ousted_) return false;
+
+  const view before = view_;
+  if (view_.origin == 0) {
+    view_.origin = theirs.current.origin;
+    view_.branch = theirs.current.branch;
+  } else if (theirs.current.origin != 0) {
+    view_.branch = std::max(view_.branch, theirs.current.branch);
+  }
+  for (const tombstone& each : theirs.tombstones)
+    expel(each);
+  for (const participant& each : theirs.current.members) {
+    if (each.id == self()) continue;
+    // We hold the port, so an earlier session at our address has ended.
+    if (each.address == self_.address) expel({each.id, theirs.current.round, fate::ended});
+    admit(each);
+  }
+  if (view_ != before || theirs.current.round > view_.round) view_changed(theirs.current.round);
+
+  if (const auto found = peers_.find(from); found != peers_.end()) {
+    peer& sender = found->second;
+    if (theirs.current.round >= sender.reported.round) sender.reported = theirs.current;
+    sender.rival = false;
+    sender.awaited_since.reset();
+  }
+  agreed_ = std::ranges::all_of(peers_, [&](auto& each) { return each.second.reported == view_; });
+  update_lease();
+  return true;
+}
+
+void group::admit(const participant& newcomer) {
+  if (tombstones_.contains(newcomer.id)) return;
+  const auto position = position_in(view_.members, newcomer.id);
+  if (contains(newcomer.id)) {
+    if (newcomer.version <= position->version) return;
+    *position = newcomer;
+    if (newcomer.id != self()) peers_.at(newcomer.id).address = newcomer.address;
+  } else if (view_.members.size() < nodes_max) {
+    view_.members.insert(position, newcomer);
+    peers_.emplace(newcomer.id,
+                   peer{{shared_.out, newcomer.id}, newcomer.address, shared_.now, shared_.now});
+  }
+}
+
+void group::expel(tombstone gone) {
+  instant ended_at = shared_.now;
+  if (const auto member = peers_.extract(gone.id)) {
+    view_.members.erase(position_in(view_.members, gone.id));
+    ended_at = member.mapped().refused_at.value_or(ended_at);
+  }
+  if (gone.state == fate::ended && ended_at < unchallenged_until_) {
+    ended_during_lease_.insert(gone.id);
+  }
+  const auto [known, is_new] = tombstones_.emplace(gone.id, gone);
+  if (is_new && !gone.fenced()) {
+    ++unfenced_;
+    fence_at_.reset();
+  } else if (gone.state > known->second.state) {
+    known->second.state = gone.state;
+    if (gone.fenced()) --unfenced_;
+    reports_due_ = connections_;
+  }
+  if (tombstones_.size() > tombstones_max) {
+    const auto oldest =
+        std::ranges::min_element(tombstones_, {}, [](auto& each) { return each.second.round; });
+    if (!oldest->second.fenced()) --unfenced_;
+    tombstones_.erase(oldest);
+  }
+}
+
+void group::view_changed(std::uint32_t round_min) {
+  view_.round = std::max(view_.round + 1, round_min);
+  if (!electorates_.empty()) electorates_.insert(member_ids());
+  agreed_ = peers_.empty();
+  fence_at_.reset();
+  reports_due_ = connections_;
+  update_lease();
+}
+
+bool group::accept(session_id from, const message& incoming) {
+  const auto found = peers_.find(from);
+  if (found == peers_.end() || found->second.rival) return false;
+  peer& sender = found->second;
+  sender.heard = shared_.now;
+  sender.refused_at.reset();
+  if (const auto* asked = std::get_if<ping>(&incoming.body)) {
+    // A ping doesn't end the sender's silence: it doesn't show that our messages arrive there.
+    sender.last_pong = pong{asked->sent_at};
+    if (sender.link.is_open()) shared_.out.send(from, {0, *sender.last_pong});
+    sender.link.send_ack();
+    return false;
+  }
+  sender.awaited_since.reset();
+  if (const auto* answer = std::get_if<pong>(&incoming.body)) {
+    const instant sent = std::min(instant(answer->sent_at), shared_.now);
+    sender.lease_until = std::max(sender.lease_until, sent + shared_.settings.lease);
+    update_lease();
+  } else if (const auto* receipt = std::get_if<ack>(&incoming.body)) {
+    sender.link.on_ack(receipt->sequence);
+  } else {
+    return sender.link.accept(incoming);
+  }
+  return false;
+}
+
+// The latest time until which a majority has granted a lease.
+void group::update_lease() {
+  std::vector<instant> ends{instant::max()};
+  for (const auto& [id, other] : peers_)
+    ends.push_back(other.lease_until);
+  std::ranges::sort(ends);
+  const auto beyond = std::partition_point(ends.begin(), ends.end(), [&](instant end) {
+    return has_majority([end](const peer& other) { return other.lease_until >= end; });
+  });
+  lease_until_ = beyond == ends.begin() ? instant{} : *std::prev(beyond);
+}
+
+void group::forgive_stall(duration stall) {
+  for (auto& [id, other] : peers_) {
+    if (auto& since = other.awaited_since) since = std::min(*since + stall, shared_.now);
+  }
+  if (stuck_since_) *stuck_since_ += stall;
+}
+
+bool group::advance() {
+  unchallenged_until_ =
+      std::max(unchallenged_until_, std::min(lease_until_, shared_.now + shared_.settings.lease));
+  for (auto& [id, other] : peers_) {
+    if (!other.pinged || shared_.now >= *other.pinged + shared_.settings.lease / pings_per_lease) {
+      send_ping(id, other);
+    }
+  }
+  expel_failed();
+  secede_if_stuck();
+  found();
+  fence();
+  if (settled() || !agreed_ || !all_fenced() || view_.origin == 0) return false;
+  settled_round_ = view_.round;
+  electorates_ = {member_ids()};
+  ended_during_lease_.clear();
+  update_lease();
+  return true;
+}
+
+void group::expel_failed() {
+  std::vector<tombstone> failed;
+  for (const auto& [id, other] : peers_) {
+    if (!other.refused_at && !other.awaited_since) continue;
+    const bool absent = !discovered_.contains(other.address);
+    const auto patience = absent ? shared_.settings.lease : shared_.settings.partition_timeout;
+    if (absent && other.refused_at) {
+      failed.push_back({id, view_.round, fate::ended});
+    } else if (silent_for(other, patience) && has_lease() && !cut_off()) {
+      failed.push_back({id, view_.round, fate::silent});
+    }
+  }
+  for (const tombstone& each : failed)
+    expel(each);
+  if (!failed.empty()) view_changed();
+}
+
+// After `partition_timeout` without a majority, goes on without those that gossip has given up.
+void group::secede_if_stuck() {
+  if (has_lease() || (agreed_ && view_.origin == 0)) return stuck_since_.reset();
+  if (!stuck_since_) stuck_since_ = shared_.now;
+  if (shared_.now < *stuck_since_ + shared_.settings.partition_timeout) return;
+
+  session_list lost;
+  for (const auto& [id, other] : peers_) {
+    if (!silent_for(other, shared_.settings.lease)) continue;
+    if (discovered_.contains(other.address)) return;
+    lost.push_back(id);
+  }
+  for (const auto& [id, gone] : tombstones_) {
+    if (!gone.fenced()) lost.push_back(id);
+  }
+  if (lost.empty()) return;
+  for (const session_id id : lost)
+    expel({id, view_.round, fate::fenced});
+  view_.branch += 1 + (self() & 0xffff'ffff);  // Differs from the other side's, should it secede.
+  stuck_since_.reset();
+  view_changed();
+}
+
+// Members that have reported this view grant no more leases to those outside it.
+void group::fence() {
+  if (all_fenced() || !agreed_ || !has_majority([](const peer&) { return true; })) return;
+  const duration drift = shared_.settings.lease / 16;
+  if (!fence_at_) fence_at_ = shared_.now + shared_.settings.lease + drift;
+  if (shared_.now < *fence_at_ && expelled_may_serve()) return;
+  for (auto& [id, gone] : tombstones_)
+    gone.state = fate::fenced;
+  unfenced_ = 0;
+  reports_due_ = connections_;
+}
+
+bool group::knows_all() const {
+  return std::ranges::all_of(discovered_, [&](const std::string& address) {
+    return std::ranges::count(view_.members, address, &participant::address) != 0;
+  });
+}
+
+void group::found() {
+  if (view_.origin != 0 || !may_found_ || !agreed_ || !knows_all()) return;
+  view_.origin = view_.members.front().id;
+  electorates_ = {member_ids()};
+  view_changed();
+}
+
+void group::flush(const std::vector<assignment>& table) {
+  for (const session_id to : std::exchange(reports_due_, {})) {
+    if (connections_.contains(to)) send_report(to, table);
+  }
+  for (auto& [id, other] : peers_) {
+    // Until a peer lists us, it ignores everything but reports.
+    if (!other.link.is_open() && connections_.contains(id) && lists(other.reported, self())) {
+      other.link.open();
+      if (other.last_pong) shared_.out.send(id, {0, *other.last_pong});
+      send_ping(id, other);
+    }
+    other.link.ack_if_due();
+  }
+}
+
+// Whoever makes an assignment is among its holders and sends it to all. So a peer that has had the
+// table can only lack assignments with an expelled holder.
+void group::send_report(session_id to, const std::vector<assignment>& table) {
+  report ours{.current = view_, .serving = has_lease()};
+  for (const auto& [id, gone] : tombstones_)
+    ours.tombstones.push_back(gone);
+  if (const auto found = peers_.find(to); found != peers_.end()) {
+    const bool has_table = std::exchange(found->second.has_table, found->second.link.is_open());
+    for (const assignment& each : table) {
+      const bool intact = std::ranges::all_of(each.holders, [&](auto id) { return contains(id); });
+      if (each.term != 0 && !(has_table && intact)) ours.assignments.push_back(each);
+    }
+  }
+  shared_.out.send(to, {0, std::move(ours)});
+}
+
+void group::say_goodbye(const std::vector<assignment>& table) {
+  expel({self(), view_.round, fate::fenced});
+  lease_until_ = {};
+  for (auto& [id, other] : peers_) {
+    other.has_table = false;
+    if (connections_.contains(id)) send_report(id, table);
+  }
+}
+
+void group::send_ping(session_id id, peer& other) {
+  other.pinged = shared_.now;
+  if (!other.awaited_since) other.awaited_since = shared_.now;
+  if (other.link.is_open()) {
+    shared_.out.send(id, {0, ping{static_cast<std::uint64_t>(shared_.now.count())}});
+  }
+}
+
+void group::watch(session_id id) {
+  const auto found = peers_.find(id);
+  if (found == peers_.end()) return;
+  peer& other = found->second;
+  if (!other.awaited_since && shared_.now >= other.heard + tick) send_ping(id, other);
+}
+
+std::uint64_t group::send(session_id to, payload body) {
+  const auto found = peers_.find(to);
+  return found == peers_.end() ? UINT64_MAX : found->second.link.send(std::move(body));
+}
+
+const channel* group::channel_to(session_id id) const {
+  const auto found = peers_.find(id);
+  return found == peers_.end() ? nullptr : &found->second.link;
+}
+
+bool group::cut_off() const {
+  const auto answers = [&](const peer& other) {
+    return !silent_for(other, shared_.settings.peer_timeout);
+  };
+  return !electorates_.empty() && !has_majority(answers);
+}
+
+bool group::silent(session_id id) const {
+  const duration timeout = shared_.settings.peer_timeout;
+  if (id == self()) return false;
+  if (const auto found = peers_.find(id); found != peers_.end()) {
+    return silent_for(found->second, timeout);
+  }
+  // An expelled session is replaced when the view settles, which is worth waiting for if it takes
+  // only a round trip.
+  return expelled_may_serve() || cut_off() ||
+         std::ranges::any_of(peers_, [&](auto& each) { return silent_for(each.second, timeout); });
+}
+
+bool group::silent_for(const peer& other, duration time) const {
+  return other.awaited_since && shared_.now >= *other.awaited_since + time;
+}
+
+bool group::congested(session_id id) const {
+  const channel* link = channel_to(id);
+  return link != nullptr && link->backlog() >= channel::backlog_max;
+}
+
+bool group::all_acknowledged() const {
+  return std::ranges::all_of(peers_, [](auto& each) { return each.second.link.backlog() == 0; });
+}
+
+bool group::expelled_may_serve() const {
+  return !all_fenced() && std::ranges::any_of(tombstones_, [](auto& each) {
+    return each.second.state == fate::silent;
+  });
+}
+
+bool group::is_fenced(session_id id) const {
+  const auto found = tombstones_.find(id);
+  return found != tombstones_.end() && found->second.fenced();
+}
+
+session_list group::member_ids() const {
+  session_list ids;
+  for (const participant& each : view_.members)
+    ids.push_back(each.id);
+  return ids;
+}
+
+std::set<std::string> group::addresses() const {
+  std::set<std::string> all = discovered_;
+  for (const auto& [id, other] : peers_)
+    all.insert(other.address);
+  return all;
+}
+
+instant group::next_deadline() const {
+  const duration interval = shared_.settings.lease / pings_per_lease;
+  instant next = shared_.now + interval;
+  for (const auto& [id, other] : peers_)
+    next = std::min(next, other.pinged.value_or(shared_.now) + interval);
+  return fence_at_ && *fence_at_ > shared_.now ? std::min(next, *fence_at_) : next;
+}
+
+}  // namespace lifering::shards::detail

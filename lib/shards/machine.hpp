@@ -1,0 +1,53 @@
+// One session of a node as a pure machine: it knows no socket, clock or thread.
+//
+// The caller sets the time, feeds any number of inputs, and then calls advance(); it also calls
+// advance() at next_deadline(). Once members().ousted(), it calls end() and makes a new machine.
+#pragma once
+
+#include <lifering/hash.hpp>
+
+#include "shards/router.hpp"
+
+namespace lifering::shards::detail {
+
+/// The leading bits of the key's place in a ring with the placement `slots`.
+inline shard_id shard_of(std::string_view key, const options& settings) noexcept {
+  return mix32(crc32(key)) >> (32 - settings.shard_bits);
+}
+
+class machine {
+ public:
+  machine(context shared, participant self) : shared_(shared), group_(shared_, std::move(self)) {}
+  machine(const machine&) = delete;
+  machine& operator=(const machine&) = delete;
+
+  void set_time(instant now) { shared_.now = now; }
+  /// Takes the inputs about gossip and connections.
+  group& members() { return group_; }
+  /// The message must have passed decode().
+  void receive(session_id from, message incoming);
+  void submit(request asked) { router_.submit(std::move(asked)); }
+  /// Needs no advance() afterwards.
+  std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
+
+  void advance();
+  instant next_deadline() const { return deadline_; }
+
+  /// Whether ending now would cost no request and, if our weight is 0, no entry.
+  bool can_end() const;
+  /// Fails all requests, and says goodbye unless we were ousted. No input may follow.
+  void end();
+
+  status describe() const;
+  const std::vector<assignment>& table() const { return shards_.table(); }
+
+ private:
+  context shared_;
+  group group_;
+  replicator shards_{shared_, group_};
+  server server_{shared_, group_, shards_};
+  router router_{shared_, group_, shards_, server_};
+  instant deadline_{};
+};
+
+}  // namespace lifering::shards::detail

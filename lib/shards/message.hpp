@@ -1,0 +1,206 @@
+// The messages between nodes. `fields` lists the members of each in their order on the wire.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <lifering/store.hpp>
+#include <optional>
+#include <string>
+#include <tuple>
+#include <variant>
+#include <vector>
+
+namespace lifering::shards::detail {
+
+using duration = std::chrono::microseconds;
+using instant = duration;  ///< Since an arbitrary origin, on this host's monotonic clock.
+
+/// Identifies a node from the moment it starts empty until it stops or is expelled. Never 0, and
+/// never reused. Older sessions tend to have smaller ids, which only breaks ties.
+using session_id = std::uint64_t;
+using session_list = std::vector<session_id>;
+using call_id = std::uint64_t;
+
+inline constexpr std::size_t nodes_max = 1024;
+inline constexpr std::size_t tombstones_max = 1024;
+/// Of the requests that wait in the router, and likewise in the server.
+inline constexpr std::size_t waiting_bytes_max = std::size_t{256} << 20;
+
+struct participant {
+  session_id id = 0;
+  std::string name{};
+  std::string zone{};
+  std::string address{};
+  std::uint32_t weight = 0;   ///< In thousandths.
+  std::uint64_t version = 0;  ///< Raised by the participant with each change.
+  bool leaving = false;
+
+  static auto fields(auto& m) {
+    return std::tie(m.id, m.name, m.zone, m.address, m.weight, m.version, m.leaving);
+  }
+  friend bool operator==(const participant&, const participant&) = default;
+};
+
+/// Who takes part, as one node sees it.
+struct view {
+  std::uint64_t origin = 0;  ///< Tells apart groups that were founded separately; 0 before that.
+  std::uint64_t branch = 0;  ///< Raised by a minority that carries on by itself.
+  std::uint32_t round = 0;   ///< A Lamport clock, which grows with every change of the view.
+  std::vector<participant> members{};  ///< Sorted by id.
+
+  static auto fields(auto& m) { return std::tie(m.origin, m.branch, m.round, m.members); }
+  friend bool operator==(const view&, const view&) = default;
+};
+
+/// What is known about an expelled session. It only moves down this list.
+enum class fate : std::uint8_t {
+  silent,  ///< It may still run, and serve until its lease ends.
+  ended,   ///< Its process is gone.
+  fenced,  ///< It has said goodbye, or a majority has decided to go on without it.
+  last = fenced
+};
+
+struct tombstone {
+  session_id id = 0;
+  std::uint32_t round = 0;
+  fate state = fate::silent;
+
+  bool fenced() const { return state == fate::fenced; }
+  static auto fields(auto& m) { return std::tie(m.id, m.round, m.state); }
+};
+
+/// Who holds a shard. Of two assignments, the one with the greater term is valid.
+struct assignment {
+  shard_id shard = 0;
+  std::uint64_t term = 0;
+  session_list holders{};  ///< The owner, then its backups. Each has every acknowledged write.
+
+  session_id owner() const { return holders.empty() ? 0 : holders[0]; }
+  session_id first_backup() const { return holders.size() < 2 ? 0 : holders[1]; }
+  static auto fields(auto& m) { return std::tie(m.shard, m.term, m.holders); }
+};
+
+/// Sent first on each connection, and whenever the view changes.
+struct report {
+  view current{};
+  std::vector<tombstone> tombstones{};
+  std::vector<assignment> assignments{};
+  bool serving = false;
+
+  static auto fields(auto& m) {
+    return std::tie(m.current, m.tombstones, m.assignments, m.serving);
+  }
+};
+
+struct ping {
+  std::uint64_t sent_at = 0;
+  static auto fields(auto& m) { return std::tie(m.sent_at); }
+};
+
+/// Grants a lease, counted from when the ping was sent.
+struct pong {
+  std::uint64_t sent_at = 0;
+  static auto fields(auto& m) { return std::tie(m.sent_at); }
+};
+
+/// All messages up to this sequence number have been applied.
+struct ack {
+  std::uint64_t sequence = 0;
+  static auto fields(auto& m) { return std::tie(m.sequence); }
+};
+
+/// The owner starts to copy a shard to the receiver.
+struct begin_copy {
+  assignment current{};
+  static auto fields(auto& m) { return std::tie(m.current); }
+};
+
+struct saved_entry {
+  std::string key{};
+  std::optional<std::string> value{};
+  static auto fields(auto& m) { return std::tie(m.key, m.value); }
+};
+
+/// Changes to a shard, from its owner: a part of a copy, or the result of a write.
+struct update {
+  shard_id shard = 0;
+  std::uint64_t term = 0;
+  bool clear = false;
+  std::vector<saved_entry> entries{};
+  /// For the first of several backups: this many more writes have reached all of them.
+  std::uint32_t committed = 0;
+
+  static auto fields(auto& m) { return std::tie(m.shard, m.term, m.clear, m.entries, m.committed); }
+};
+
+enum class operation : std::uint8_t { read, write, clear, last = clear };
+
+struct request {
+  call_id id = 0;
+  operation kind = operation::read;
+  shard_id shard = 0;
+  std::uint64_t term = 0;  ///< Of the assignment by which the sender chose the receiver.
+  std::uint32_t timeout_ms = 0;
+  std::string key{};
+  std::string body{};
+
+  std::size_t size() const { return key.size() + body.size(); }
+  static auto fields(auto& m) {
+    return std::tie(m.id, m.kind, m.shard, m.term, m.timeout_ms, m.key, m.body);
+  }
+};
+
+enum class outcome : std::uint8_t {
+  done,
+  moved,        ///< Not executed. The newer assignment was sent ahead of the response.
+  unavailable,  ///< Not executed.
+  busy,         ///< Not executed.
+  unknown,      ///< May have been executed, or may still be.
+  threw,
+  too_large,
+  last = too_large
+};
+
+struct response {
+  call_id id = 0;
+  outcome result = outcome::done;
+  std::string body{};
+
+  static auto fields(auto& m) { return std::tie(m.id, m.result, m.body); }
+};
+
+using payload =
+    std::variant<report, ping, pong, ack, assignment, begin_copy, update, request, response>;
+
+struct message {
+  /// Counts from 1 for each pair of sessions. 0 for reports, pings, pongs and acks, which are not
+  /// retransmitted because later ones replace them.
+  std::uint64_t sequence = 0;
+  payload body{};
+
+  static auto fields(auto& m) { return std::tie(m.sequence, m.body); }
+};
+
+/// Receives what the machine decides. No function may call back into the machine.
+class effects {
+ public:
+  /// Appends to our connection to that session. If that breaks, any suffix may be lost.
+  virtual void send(session_id to, const message& what) = 0;
+  virtual void complete(call_id id, outcome result, std::string body) = 0;
+
+ protected:
+  ~effects() = default;
+};
+
+/// What all parts of one machine share.
+struct context {
+  const options& settings;
+  store& entries;
+  effects& out;
+  status& counters;
+  instant now{};
+
+  shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
+};
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,75 @@
+// TCP connections between nodes. A node sends on the connections that it dials and receives on
+// those that it accepts, so two nodes that dial at once have nothing to resolve. Runs on one
+// thread.
+#pragma once
+
+#include <asio/io_context.hpp>
+#include <asio/ip/tcp.hpp>
+#include <lifering/endpoint.hpp>
+#include <list>
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "shards/framing.hpp"
+
+namespace lifering::shards::detail {
+
+/// Counts time in which the host was suspended too, as a lease must.
+instant clock_now() noexcept;
+
+class network {
+ public:
+  /// Never called from within send().
+  class listener {
+   public:
+    virtual void on_connected(session_id to) = 0;
+    virtual void on_disconnected(session_id to) = 0;
+    virtual void on_refused(const std::string& address, instant dialed) = 0;
+    virtual void on_messages(session_id from, std::vector<message>& messages) = 0;
+    virtual void on_fault(const std::string& sentence) = 0;
+
+   protected:
+    ~listener() = default;
+  };
+
+  /// Throws std::system_error if it can't listen there.
+  network(asio::io_context& io, const endpoint& bind, std::vector<std::string> allow,
+          const credentials& ours, listener& events);
+
+  std::uint16_t port() const { return acceptor_.local_endpoint().port(); }
+
+  /// Keeps connections to exactly these addresses, and closes those that are overdue or whose key
+  /// is out of use. To be called regularly.
+  void maintain(std::set<std::string> addresses);
+  void send(session_id to, const message& what);
+  void flush();
+  void close_connections();
+  void stop();
+
+ private:
+  struct connection;
+  using connection_ptr = std::shared_ptr<connection>;
+
+  void accept();
+  void dial_missing();
+  void read(const connection_ptr& link);
+  void on_read(const connection_ptr& link, std::size_t size);
+  void write(const connection_ptr& link);
+  void close(connection_ptr link);
+
+  asio::io_context& io_;
+  const std::vector<std::string> allow_;
+  const credentials& ours_;
+  listener& events_;
+  asio::ip::tcp::acceptor acceptor_;
+  bool accepting_ = false;
+  std::set<std::string> wanted_;
+  std::list<connection_ptr> connections_;          ///< The oldest first.
+  std::map<session_id, connection_ptr> outgoing_;  ///< Dialed, and past the handshake.
+  std::vector<message> received_;
+};
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,353 @@
+#include "shards/replicator.hpp"
+
+#include <algorithm>
+#include <map>
+
+#include "base/check.hpp"
+
+namespace lifering::shards::detail {
+namespace {
+
+constexpr std::size_t copies_max = 32;
+constexpr std::size_t batch_bytes = 64 << 10;
+/// Copying pauses at this backlog, so that requests on the same connection aren't held up.
+constexpr std::size_t copy_window = 1 << 20;
+
+bool has(const session_list& ids, session_id id) {
+  return std::ranges::find(ids, id) != ids.end();
+}
+
+placement_options placement_of(const options& settings) {
+  auto placement = placement_options::slots();
+  placement.segments = std::max(settings.shard_bits, 10U);
+  return placement;
+}
+
+}  // namespace
+
+void rate_limit::refill(duration elapsed, std::uint64_t per_second, std::size_t sharers) {
+  const auto earned = [&](duration time) {
+    return time.count() * static_cast<std::int64_t>(per_second) /
+           static_cast<std::int64_t>(sharers);
+  };
+  constexpr duration burst = 2 * tick;
+  unlimited_ = per_second == 0;
+  millionths_ = std::min(millionths_ + earned(std::min(elapsed, burst)), earned(burst));
+}
+
+void rate_limit::spend(std::size_t units) {
+  if (!unlimited_) millionths_ -= static_cast<std::int64_t>(units) * 1'000'000;
+}
+
+replicator::replicator(context& shared, group& members)
+    : shared_(shared),
+      group_(members),
+      ring_(placement_of(shared.settings)),
+      shards_(shared.shard_count()) {
+  for (shard_id id = 0; id < shared.shard_count(); ++id)
+    table_.push_back({.shard = id});
+}
+
+void replicator::learn(const assignment& news) {
+  if (news.term <= table_[news.shard].term) return;
+  install(news);
+  if (news.owner() != group_.self()) return;
+  for (const session_id holder : news.holders) {
+    if (holder == group_.self()) continue;
+    shards_[news.shard].announcement.push_back({holder, group_.send(holder, news)});
+  }
+}
+
+void replicator::install(const assignment& next) {
+  const shard_id id = next.shard;
+  shard& state = shards_[id];
+  const bool has_entries = state.receiving || has(table_[id].holders, group_.self());
+  if (has_entries && !has(next.holders, group_.self())) shared_.entries.clear(id);
+  table_[id] = next;
+  end_copy(id);
+  state.receiving = state.paused = false;
+  state.announcement.clear();
+  state.writes.clear();
+  if (next.owner() == group_.self()) active_.insert(id);
+}
+
+void replicator::publish(const assignment& next) {
+  LIFERING_CHECK(next.term > table_[next.shard].term && has(next.holders, group_.self()));
+  const session_list before = table_[next.shard].holders;
+  install(next);
+  for (const participant& each : group_.current().members) {
+    if (each.id == group_.self()) continue;
+    const mark sent{each.id, group_.send(each.id, next)};
+    if (has(before, each.id) || has(next.holders, each.id)) {
+      shards_[next.shard].announcement.push_back(sent);
+    }
+  }
+}
+
+void replicator::on_begin_copy(const begin_copy& begin) {
+  learn(begin.current);
+  const shard_id id = begin.current.shard;
+  if (begin.current.term == table_[id].term) shards_[id].receiving = true;
+}
+
+void replicator::on_update(const update& change) {
+  if (change.term != table_[change.shard].term) return;  // From a copy that was abandoned.
+  if (change.clear) shared_.entries.clear(change.shard);
+  for (const auto& [key, value] : change.entries)
+    shared_.entries.restore(change.shard, key, value);
+  shared_.counters.entries_received += change.entries.size();
+
+  // We answer reads for a silent owner, but must not show a write that other backups may lack. This
+  // is the dirty state of CRAQ (Terrace and Freedman 2009).
+  const assignment& current = table_[change.shard];
+  if (current.first_backup() != group_.self() || current.holders.size() == 2) return;
+  auto& writes = shards_[change.shard].writes;
+  writes.erase(writes.begin(), std::ranges::next(writes.begin(), change.committed, writes.end()));
+  if (change.clear) writes.push_back({});
+  for (const saved_entry& each : change.entries)
+    writes.push_back({each.key, {}});
+}
+
+void replicator::commit_writes(shard_id id) {
+  auto& writes = shards_[id].writes;
+  const auto pending = std::ranges::find_if(
+      writes, [&](auto& each) { return check(each.marks) != progress::ready; });
+  const auto count = static_cast<std::uint32_t>(pending - writes.begin());
+  writes.erase(writes.begin(), pending);
+  if (const assignment& current = table_[id]; count != 0 && current.holders.size() > 2) {
+    group_.send(current.first_backup(),
+                update{.shard = id, .term = current.term, .committed = count});
+  }
+}
+
+void replicator::place() {
+  // If nobody wants the shards of a node that leaves, those that stay take them anyway.
+  const auto& members = group_.current().members;
+  const bool unwanted = std::ranges::any_of(members, &participant::leaving) &&
+                        std::ranges::none_of(members, &participant::weight);
+  std::map<std::string_view, ring_node> by_name;  // Of two sessions with one name, the later.
+  for (const participant& each : members) {
+    const weight share =
+        unwanted && !each.leaving ? weight{} : *weight::from_thousandths(each.weight);
+    by_name[each.name] = {each.name, share, each.zone, each.id};
+  }
+  std::vector<ring_node> nodes;
+  for (auto& [name, node] : by_name)
+    nodes.push_back(std::move(node));
+  ring_.assign(std::move(nodes));
+
+  const ring_snapshot ring = ring_.snapshot();
+  for (shard_id id = 0; id < shards_.size(); ++id) {
+    shards_[id].targets.clear();
+    const std::uint32_t start = id << (32 - shared_.settings.shard_bits);
+    for (const ring_node* holder : ring.owners_at(start, shared_.settings.replicas))
+      shards_[id].targets.push_back(holder->epoch);
+  }
+}
+
+// In a settled view, all nodes have the same assignment for a shard without a live owner, so they
+// name the same heir. Its term exceeds any that the expelled owner may have made.
+void replicator::on_settled() {
+  place();
+  std::set<session_id> senders;
+  for (shard_id id = 0; id < shards_.size(); ++id) {
+    const session_list& targets = shards_[id].targets;
+    const session_list alive = survivors(table_[id].holders);
+    const session_id heir = !alive.empty() ? alive[0] : !targets.empty() ? targets[0] : 0;
+    if (!std::ranges::all_of(targets, [&](auto each) { return has(alive, each); })) {
+      senders.insert(heir);
+    }
+    if (heir != group_.self()) continue;
+    active_.insert(id);
+    if (table_[id].owner() == heir) continue;
+    if (alive.empty() && table_[id].term != 0) {
+      shared_.entries.clear(id);  // An incomplete copy may lack acknowledged writes.
+      ++shared_.counters.shards_lost;
+    }
+    // Other backups may differ from us in unacknowledged writes, so they get a new copy. Reads
+    // wait until they have dropped the old one.
+    const std::uint64_t term = std::uint64_t{group_.current().round} << 32;
+    publish({id, std::max(term, table_[id].term + 1), {heir}});
+    if (alive.size() > 1) shards_[id].writes.push_back({{}, shards_[id].announcement});
+  }
+  senders_ = std::max<std::size_t>(senders.size(), 1);
+}
+
+void replicator::advance() {
+  const duration elapsed = shared_.now - std::exchange(refilled_, shared_.now);
+  keys_.refill(elapsed, shared_.settings.move_keys_per_second, senders_);
+  bytes_.refill(elapsed, shared_.settings.move_bytes_per_second, senders_);
+  for (auto each = active_.begin(); each != active_.end();)
+    each = step(*each) ? std::next(each) : active_.erase(each);
+}
+
+// Returns whether anything is left to do for the shard.
+bool replicator::step(shard_id id) {
+  if (table_[id].owner() != group_.self()) return false;
+  shard& state = shards_[id];
+  state.paused = false;
+  commit_writes(id);
+  if (check(state.announcement) != progress::ready) return true;
+  state.announcement.clear();
+
+  if (const auto& job = state.outgoing;
+      job && (!has(state.targets, job->to) || group_.silent(job->to))) {
+    cancel_copy(id);
+  }
+  if (!group_.settled()) return !state.writes.empty() || state.outgoing;
+  const auto next = next_holders(id);
+  if (!next) return true;
+  if (*next == table_[id].holders) return !state.writes.empty();
+  if (std::ranges::any_of(*next, [&](auto holder) { return group_.silent(holder); })) return true;
+
+  state.paused = true;
+  const auto& job = state.outgoing;
+  if (state.writes.empty() && (!job || check(mark{job->to, job->last_update}) == progress::ready)) {
+    publish({id, table_[id].term + 1, *next});
+  }
+  return true;
+}
+
+// The holders after the next step towards the targets, or nothing while a copy is under way.
+std::optional<session_list> replicator::next_holders(shard_id id) {
+  const session_list& targets = shards_[id].targets;
+  session_list next = survivors(table_[id].holders);
+  if (targets.empty() || next != table_[id].holders) return next;
+
+  const auto missing = std::ranges::find_if(targets, [&](auto each) { return !has(next, each); });
+  if (missing != targets.end()) {
+    const session_id to = shards_[id].outgoing ? shards_[id].outgoing->to : *missing;
+    if (!copy_to(id, to)) return std::nullopt;
+    next.push_back(to);
+    return next;
+  }
+  if (targets[0] == group_.self()) return targets;
+  const auto successor = std::ranges::find(next, targets[0]);
+  std::rotate(next.begin(), successor, std::next(successor));
+  return next;
+}
+
+// Sends as much as the limits allow. True when all of it has arrived.
+bool replicator::copy_to(shard_id id, session_id to) {
+  const auto may_send = [&] {
+    return keys_.allows() && bytes_.allows() && group_.channel_to(to)->backlog() < copy_window;
+  };
+  auto& job = shards_[id].outgoing;
+  if (!job) {
+    if (copies_ == copies_max || group_.silent(to) || !may_send()) return false;
+    job = copy{to, shared_.entries.keys(id), group_.send(to, begin_copy{table_[id]})};
+    ++copies_;
+  }
+  while (!job->keys.empty() && may_send())
+    send_batch(id, *job);
+  return check(mark{to, job->last_batch}) == progress::ready && job->keys.empty();
+}
+
+// Entries are read now, and travel in order with later writes, so deletions need no tombstones.
+void replicator::send_batch(shard_id id, copy& job) {
+  update batch{id, table_[id].term};
+  std::size_t size = 0;
+  while (!job.keys.empty() && size < batch_bytes && keys_.allows() && bytes_.allows()) {
+    const auto& [key, value] = batch.entries.emplace_back(save(id, std::move(job.keys.back())));
+    job.keys.pop_back();
+    const std::size_t bytes = key.size() + (value ? value->size() : 0);
+    size += bytes;
+    keys_.spend(1);
+    bytes_.spend(bytes);
+  }
+  shared_.counters.entries_sent += batch.entries.size();
+  job.last_batch = group_.send(job.to, std::move(batch));
+}
+
+void replicator::end_copy(shard_id id) {
+  if (shards_[id].outgoing) --copies_;
+  shards_[id].outgoing.reset();
+}
+
+void replicator::cancel_copy(shard_id id) {
+  group_.send(shards_[id].outgoing->to, update{id, table_[id].term, true});
+  end_copy(id);
+}
+
+saved_entry replicator::save(shard_id id, std::string key) {
+  auto value = shared_.entries.save(id, key);
+  if (value && value->size() > saved_size_max) value.reset();
+  return {std::move(key), std::move(value)};
+}
+
+progress replicator::writable(shard_id id) {
+  const shard& state = shards_[id];
+  progress result = check(state.announcement);
+  bool waits = state.paused || (state.outgoing && group_.congested(state.outgoing->to));
+  for (const session_id holder : table_[id].holders) {
+    if (group_.silent(holder)) return progress::stalled;
+    waits = waits || group_.congested(holder);
+  }
+  return std::max(result, waits ? progress::waiting : progress::ready);
+}
+
+barrier replicator::replicate(shard_id id, const std::string& key) {
+  const assignment& current = table_[id];
+  shard& state = shards_[id];
+  LIFERING_CHECK(current.owner() == group_.self() && !state.paused);
+  if (current.holders.size() == 1 && !state.outgoing) return {};
+
+  update change{id, current.term, key.empty()};
+  if (!key.empty()) change.entries.push_back(save(id, key));
+  if (state.outgoing) state.outgoing->last_update = group_.send(state.outgoing->to, change);
+  barrier marks;
+  for (const session_id holder : current.holders) {
+    if (holder != group_.self()) marks.push_back({holder, group_.send(holder, change)});
+  }
+  if (!marks.empty()) {
+    state.writes.push_back({key, marks});
+    active_.insert(id);
+  }
+  return marks;
+}
+
+const barrier* replicator::unreplicated(shard_id id, std::string_view key) const {
+  const auto& writes = shards_[id].writes;
+  const auto latest = std::find_if(writes.rbegin(), writes.rend(), [key](const auto& write) {
+    return write.key == key || write.key.empty();
+  });
+  return latest == writes.rend() ? nullptr : &latest->marks;
+}
+
+// An expelled backup may answer reads until it is fenced, so it is waited for until then.
+progress replicator::check(const mark& sent) {
+  const channel* link = group_.channel_to(sent.peer);
+  if (link != nullptr ? link->acknowledged(sent.sequence) : group_.settled()) {
+    return progress::ready;
+  }
+  group_.watch(sent.peer);
+  return group_.silent(sent.peer) ? progress::stalled : progress::waiting;
+}
+
+progress replicator::check(const barrier& marks) {
+  progress worst = progress::ready;
+  for (const mark& each : marks)
+    worst = std::max(worst, check(each));
+  return worst;
+}
+
+session_list replicator::survivors(session_list holders) const {
+  std::erase_if(holders, [&](session_id id) { return !group_.contains(id); });
+  return holders;
+}
+
+void replicator::describe(status& out) const {
+  out.shards_owned = out.shards_held = out.shards_moving = 0;
+  for (const assignment& each : table_) {
+    const session_list& targets = shards_[each.shard].targets;
+    const bool held = has(each.holders, group_.self());
+    if (held) ++out.shards_held;
+    if (each.owner() == group_.self()) ++out.shards_owned;
+    if ((held || has(targets, group_.self())) && !targets.empty() && each.holders != targets) {
+      ++out.shards_moving;
+    }
+  }
+  out.balanced = group_.settled() && out.shards_moving == 0;
+}
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,137 @@
+#include "shards/router.hpp"
+
+#include "base/check.hpp"
+
+namespace lifering::shards::detail {
+
+void router::submit(request asked) {
+  const call_id id = asked.id;
+  if (calls_.size() >= shared_.settings.requests_max || bytes_ > waiting_bytes_max) {
+    return shared_.out.complete(id, outcome::busy, {});
+  }
+  const instant deadline = shared_.now + std::chrono::milliseconds{asked.timeout_ms};
+  bytes_ += asked.size();
+  const auto [made, is_new] = calls_.emplace(id, call{std::move(asked), deadline});
+  LIFERING_CHECK(is_new);
+  start(made->second);
+}
+
+void router::start(call& next) {
+  if (next.asked.kind == operation::read) {
+    call& leader = *leaders_.emplace(next.asked.key, &next).first->second;
+    next.leads = &leader == &next;
+    if (!next.leads && leader.asked.body == next.asked.body) {
+      return (leader.hops == 0 ? leader.sharers : leader.latecomers).push_back(next.asked.id);
+    }
+  }
+  unsent_.push_back(next.asked.id);
+}
+
+// A write reaches the first backup before any read shows it, so that backup can answer reads.
+session_id router::destination(const request& asked) const {
+  const auto reachable = [&](session_id id) {
+    const channel* link = group_.channel_to(id);
+    return id == group_.self() || (link != nullptr && link->is_open() && !group_.silent(id));
+  };
+  const assignment& current = shards_.table()[asked.shard];
+  if (reachable(current.owner())) return current.owner();
+  const bool by_backup = asked.kind == operation::read && reachable(current.first_backup());
+  return by_backup ? current.first_backup() : 0;
+}
+
+void router::dispatch(call& next) {
+  const assignment& current = shards_.table()[next.asked.shard];
+  const session_id to = destination(next.asked);
+  if (next.hops == hops_max || shared_.now >= next.deadline ||
+      (to == 0 && group_.silent(current.owner()))) {
+    return finish(next, outcome::unavailable);
+  }
+  if (to == 0 || group_.congested(to)) {
+    group_.watch(current.owner());
+    return unsent_.push_back(next.asked.id);
+  }
+  ++next.hops;
+  next.sent_to = to;
+  next.asked.term = current.term;
+  const auto left = std::chrono::ceil<std::chrono::milliseconds>(next.deadline - shared_.now);
+  next.asked.timeout_ms = static_cast<std::uint32_t>(left.count());
+  if (to == group_.self()) return local_.on_request(to, next.asked);
+  ++shared_.counters.forwarded;
+  group_.send(to, next.asked);
+}
+
+void router::on_response(session_id from, response answer) {
+  call* pending = find(answer.id);
+  if (pending == nullptr || pending->sent_to != from) return;
+  if (answer.result != outcome::moved) {
+    return finish(*pending, answer.result, std::move(answer.body));
+  }
+  ++shared_.counters.redirected;
+  pending->sent_to = 0;
+  unsent_.push_back(answer.id);
+}
+
+void router::advance() {
+  if (shared_.now >= supervised_ + tick / 2) {
+    supervised_ = shared_.now;
+    for (auto each = calls_.begin(); each != calls_.end();) {
+      const call_id id = each->first;
+      supervise(each->second);
+      each = calls_.upper_bound(id);
+    }
+  }
+  for (const call_id id : std::exchange(unsent_, {})) {
+    if (call* next = find(id)) dispatch(*next);
+  }
+}
+
+void router::supervise(call& pending) {
+  const session_id at = pending.sent_to;
+  if (shared_.now >= pending.deadline) {
+    return finish(pending, at == 0 ? outcome::unavailable : outcome::unknown);
+  }
+  if (at == 0 || at == group_.self()) return;
+  group_.watch(at);
+  const bool given_up = !group_.contains(at) || group_.silent(at);
+  if (pending.asked.kind != operation::read) {
+    if (given_up) finish(pending, outcome::unknown);
+  } else if (given_up || (!group_.channel_to(at)->is_open() && destination(pending.asked) != 0)) {
+    pending.sent_to = 0;
+    unsent_.push_back(pending.asked.id);
+  }
+}
+
+void router::finish(call& done, outcome result, std::string body) {
+  const call_id id = done.asked.id;
+  if (done.leads) leaders_.erase(done.asked.key);
+  std::vector<call_id> again = std::move(done.latecomers);
+  for (const call_id sharer : done.sharers) {
+    if (result != outcome::done && shared_.now >= done.deadline) {
+      again.push_back(sharer);  // Its own deadline may be later.
+    } else if (calls_.erase(sharer) != 0) {
+      bytes_ -= done.asked.size();
+      ++shared_.counters.shared_reads;
+      shared_.out.complete(sharer, result, body);
+    }
+  }
+  bytes_ -= done.asked.size();
+  calls_.erase(id);
+  shared_.out.complete(id, result, std::move(body));
+  for (const call_id each : again) {
+    if (call* next = find(each)) start(*next);
+  }
+}
+
+void router::abort() {
+  leaders_.clear();
+  unsent_.clear();
+  for (const auto& [id, each] : std::exchange(calls_, {}))
+    shared_.out.complete(id, each.sent_to == 0 ? outcome::unavailable : outcome::unknown, {});
+}
+
+router::call* router::find(call_id id) {
+  const auto found = calls_.find(id);
+  return found == calls_.end() ? nullptr : &found->second;
+}
+
+}  // namespace lifering::shards::detail
