@@ -3,10 +3,11 @@
 add_subdirectory(agent)
 add_subdirectory(ring)
 
-foreach(program hello_cluster shard_cache)
-  lifering_program(${program} SOURCES ${program}.cpp)
-endforeach()
-target_link_libraries(shard_cache PRIVATE $<TARGET_NAME_IF_EXISTS:lifering::control>)
+lifering_program(hello_cluster SOURCES hello_cluster.cpp)
+
+if(LIFERING_SHARDS)
+  add_subdirectory(cache)
+endif()
 
 if(LIFERING_COMPAT)
   lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat)

@@ -62,7 +62,7 @@ lifering_test(process
   LINKS lifering_stories
   LABELS process
   WAITS)
-runs_programs(process_test hello_cluster shard_cache)
+runs_programs(process_test hello_cluster)
 
 if(TARGET tenant_router)
   lifering_test(tenant_router SOURCES tenant_router_test.cpp LINKS lifering_agents PkgConfig::lifering_httplib LABELS process long WAITS)
