@@ -1,0 +1,25 @@
+# lifering::shards: its machine in a simulator, nodes on loopback, and lifering-cache with real clients.
+
+if(NOT LIFERING_SHARDS)
+  return()
+endif()
+
+if(NOT LIFERING_SANITIZE MATCHES thread)
+  lifering_test(shards_machine
+    SOURCES framing_test.cpp memory_store_test.cpp simulation_test.cpp simulator.cpp
+    FLOORS base ring swim wire shards_machine)
+endif()
+
+lifering_test(shards SOURCES cache_test.cpp node_test.cpp LINKS lifering::shards LABELS long WAITS)
+
+# Debian's python3-pymemcache is installed for /usr/bin/python3.
+find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
+if(LIFERING_PYTHON AND TARGET lifering-cache)
+  foreach(case protocol memccapable pymemcache memcaslap rolling_restart failures)
+    lifering_add_test(cache.${case}
+      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache> ${case}
+      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  endforeach()
+else()
+  message(STATUS "The tests of lifering-cache are left out: they need the examples and python3")
+endif()

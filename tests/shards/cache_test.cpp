@@ -1,0 +1,130 @@
+// shards::cache with real threads and sockets.
+#include <asio/co_spawn.hpp>
+#include <asio/use_awaitable.hpp>
+#include <asio/use_future.hpp>
+#include <atomic>
+#include <future>
+
+#include "loopback.hpp"
+#include "support/catch.hpp"
+#include "support/eventually.hpp"
+
+namespace lifering_test {
+namespace {
+
+/// Two members whose loader returns how often it has been called, and waits while `held`.
+struct two_caches {
+  explicit two_caches(shards::cache_options settings = {}) {
+    settings.node = patient();
+    settings.load_timeout = patience;
+    settings.loaders = 2;
+    const auto load = [this](const std::string& key) {
+      const int number = ++loads;
+      eventually([&] { return !held; });
+      if (key == "missing") throw std::system_error(ENOENT, std::generic_category());
+      return std::to_string(number);
+    };
+    a.emplace(first, load, settings);
+    b.emplace(second, load, settings);
+    REQUIRE(eventually([&] { return a->node().stats().nodes + b->node().stats().nodes == 4; }));
+  }
+
+  std::atomic<int> loads = 0;
+  std::atomic<bool> held = false;
+  joined_member first{"a", nullptr};
+  joined_member second{"b", &first};
+  std::optional<shards::cache> a;
+  std::optional<shards::cache> b;
+};
+
+TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
+  two_caches both;
+  both.held = true;
+  std::vector<std::future<std::string>> values;
+  for (int i = 0; i < 100; ++i)
+    values.push_back((i % 2 == 0 ? both.a : both.b)->async_get("key", asio::use_future));
+  REQUIRE(eventually([&] { return both.loads > 0 && both.a->node().owner("key"); }));
+  const auto owner = both.a->node().owner("key");
+  (owner == "a" ? both.first : both.second).drain();
+  REQUIRE(eventually([&] { return both.a->node().owner("key") != owner; }));
+  both.held = false;
+  for (auto& each : values)
+    CHECK(each.get() == "1");
+  CHECK(both.loads == 1);
+}
+
+TEST_CASE("after remove() no member returns a value that was near or still loading") {
+  two_caches both;
+  both.held = true;
+  auto early = both.a->async_get("key", asio::use_future);
+  REQUIRE(eventually([&] { return both.loads == 1; }));
+  both.b->remove("key");
+  auto late = both.a->async_get("key", asio::use_future);
+  both.held = false;
+  CHECK(early.get() == "1");
+  CHECK(late.get() == "2");
+  CHECK(both.b->get("key") == "2");
+
+  both.a->async_remove("key", asio::use_future).get();
+  CHECK(both.a->get("key") == "3");
+  CHECK(both.b->get("key") == "3");
+}
+
+TEST_CASE("a hot key is answered without asking its owner") {
+  two_caches both({.near_time = patience});
+  both.a->get("key");
+  auto& far = both.a->node().owner("key") == "a" ? *both.b : *both.a;
+  far.get("key");
+  const auto forwarded = far.node().stats().forwarded;
+  CHECK(far.get("key") == "1");
+  CHECK(far.node().stats().forwarded == forwarded);
+}
+
+TEST_CASE("values expire, and errors of the loader are not cached") {
+  two_caches both({.expiry = std::chrono::milliseconds{1}, .near_time = {}});
+  CHECK(eventually([&] { return both.a->get("key") == "2"; }));
+  std::error_code error;
+  both.a->get("missing", error);
+  CHECK(error == std::errc::no_such_file_or_directory);
+  CHECK_THROWS_AS(both.b->get("missing"), std::system_error);
+  CHECK(both.loads == 4);
+}
+
+TEST_CASE("a cache that leaves hands over the value that it was loading") {
+  two_caches both;
+  both.held = true;
+  auto loading = both.a->async_get("key", asio::use_future);
+  REQUIRE(eventually([&] { return both.loads == 1; }));
+  both.held = false;
+  CHECK(both.a->leave(patience));
+  CHECK(both.b->get("key") == "1");
+}
+
+TEST_CASE("destroying a cache fails the calls that wait") {
+  two_caches both;
+  both.held = true;
+  auto loading = both.a->async_get("key", asio::use_future);
+  REQUIRE(eventually([&] { return both.loads == 1; }));
+  std::promise<std::error_code> result;
+  both.b->async_get("key", [&](std::error_code error, auto) { result.set_value(error); });
+  both.b.reset();
+  CHECK(result.get_future().get() == lifering::errc::stopped);
+  both.held = false;
+  CHECK(loading.get() == "1");
+}
+
+#if defined(ASIO_HAS_CO_AWAIT)
+TEST_CASE("a coroutine awaits a value") {
+  two_caches both;
+  asio::io_context io;
+  const auto get = [&]() -> asio::awaitable<std::string> {
+    co_return co_await both.a->async_get("key", asio::use_awaitable);
+  };
+  auto value = asio::co_spawn(io, get(), asio::use_future);
+  io.run();
+  CHECK(value.get() == "1");
+}
+#endif
+
+}  // namespace
+}  // namespace lifering_test

@@ -1,0 +1,164 @@
+// shards::node with real threads and sockets.
+#include <asio/ip/tcp.hpp>
+#include <asio/use_future.hpp>
+#include <atomic>
+#include <lifering/keyring.hpp>
+#include <map>
+#include <mutex>
+#include <thread>
+
+#include "history.hpp"
+#include "loopback.hpp"
+#include "register_store.hpp"
+#include "support/catch.hpp"
+#include "support/eventually.hpp"
+
+namespace lifering_test {
+namespace {
+
+using lifering::errc;
+
+struct service {
+  service(std::string name, const service* seed, shards::options settings = patient(),
+          std::shared_ptr<lifering::keyring> keys = {})
+      : member(std::move(name), seed != nullptr ? &seed->member : nullptr, std::move(keys)),
+        node(member, entries, std::move(settings)) {
+    REQUIRE(node.wait_balanced(patience));
+  }
+
+  joined_member member;
+  register_store entries;
+  shards::node node;
+};
+
+/// Threads that read and write the same keys, and record what they see.
+struct recorder {
+  void add_client(shards::node& node) {
+    clients.emplace_back([this, &node](std::stop_token stop) {
+      while (!stop.stop_requested()) {
+        recorded_operation done{.began = ++clock};
+        const std::string key = std::to_string(done.began / 16 % 256);
+        if (done.began % 3 == 0) done.wrote = std::to_string(done.began);
+        std::error_code error;
+        done.saw = done.wrote ? node.write(key, *done.wrote, error) : node.read(key, "", error);
+        done.ended = ++clock;
+        if (error) ++errors;
+        const std::lock_guard lock(mutex);
+        histories[key].push_back(done);
+      }
+    });
+  }
+
+  std::atomic<std::uint64_t> clock = 0;
+  std::atomic<int> errors = 0;
+  std::mutex mutex;
+  std::map<std::string, std::vector<recorded_operation>> histories;
+  std::vector<std::jthread> clients;
+};
+
+TEST_CASE("requests are linearizable while members join, drain, leave and rotate their key") {
+  const auto settings = patient(GENERATE(1U, 2U));
+  const auto keys = std::make_shared<lifering::keyring>();
+  throw_if(keys->add(std::string(64, 'a')));
+  throw_if(keys->add(std::string(64, 'b')));
+  throw_if(keys->set_mode(lifering::seal_mode::require));
+  service a("a", nullptr, settings, keys);
+  service b("b", &a, settings, keys);
+  recorder record;
+  for (service* through : {&a, &b, &b})
+    record.add_client(through->node);
+  REQUIRE(eventually([&] { return record.clock > 4096; }));
+
+  service c("c", &a, settings, keys);
+  throw_if(keys->use(keys->ids()[1]));
+  throw_if(keys->remove(keys->ids()[1]));
+  a.member.drain();
+  REQUIRE(a.node.wait_balanced(patience));
+  CHECK(a.entries.used().entries == 0);
+  a.member.ready();
+  CHECK(c.node.leave(patience));
+  REQUIRE(eventually([&, before = record.clock.load()] { return record.clock > before + 4096; }));
+
+  record.clients.clear();
+  CHECK(record.errors == 0);
+  for (const auto& [key, history] : record.histories)
+    CHECK(history_checker(history, loss::forbidden).linearizable());
+}
+
+TEST_CASE("a backup takes over from a member that stops, even the largest entry") {
+  service a("a", nullptr, patient(2));
+  service b("b", &a, patient(2));
+  std::string key = "k";
+  while (b.node.owner(key) != "b")
+    key += 'k';
+  const std::string value(shards::value_size_max, 'v');
+  a.node.async_write(key, value, asio::use_future).get();
+
+  b.member.stop();
+  REQUIRE(eventually([&] { return a.node.owner(key) == "a"; }));
+  CHECK((a.node.async_read(key, "", asio::use_future).get() == value));
+  std::error_code error;
+  b.node.read(key, "", error);
+  CHECK(error == errc::stopped);
+  a.node.clear();
+  CHECK(a.entries.used().entries == 0);
+}
+
+TEST_CASE("with as many shards as segments, the cluster's ring names the same owners") {
+  auto settings = patient();
+  settings.shard_bits = 10;
+  service a("a", nullptr, settings);
+  service b("b", &a, settings);
+  for (std::string key = "k"; key.size() < 100; key += 'k')
+    CHECK(b.node.owner(key) == b.member.owner(key).value().name);
+}
+
+TEST_CASE("when two groups meet, the smaller drops its entries") {
+  service alone("alone", nullptr);
+  service a("a", nullptr);
+  service b("b", &a);
+  alone.node.write("key", "smaller");
+  a.node.write("key", "larger");
+  alone.member.join({a.member.local_address().to_string()}, patience);
+  REQUIRE(eventually([&] { return alone.node.stats().resets == 1; }));
+  CHECK(alone.node.read("key", "") == "larger");
+}
+
+TEST_CASE("a node closes connections from networks that the cluster doesn't allow") {
+  service a("a", nullptr);
+  const auto port = lifering::endpoint::parse(a.member.self().services["shards"]).value().port;
+  const auto is_greeted = [port](const char* source) {
+    asio::io_context io;
+    asio::ip::tcp::socket socket(io, {asio::ip::make_address(source), 0});
+    socket.connect({asio::ip::address_v4::loopback(), port});
+    std::string greeting =
+        '\x21' + std::string(7, '\0') + "lifering shards 1" + std::string(16, 'n');
+    std::error_code ignored;
+    socket.write_some(asio::buffer(greeting), ignored);
+    return socket.read_some(asio::buffer(greeting), ignored) > 0;
+  };
+  CHECK(is_greeted("127.0.0.1"));
+  CHECK(!is_greeted("127.0.0.2"));
+}
+
+TEST_CASE("a node reports what is wrong with options and requests") {
+  service a("a", nullptr);
+  CHECK_THROWS_WITH(shards::node(a.member, a.entries, {.replicas = 0}),
+                    "replicas is 0; give 1 to 8");
+  CHECK_THROWS_WITH(shards::node(a.member, a.entries, {.bind = a.member.self().services["shards"]}),
+                    Catch::Matchers::ContainsSubstring("can't listen for other nodes on 127."));
+  const auto error_of = [&](std::string key, std::string request) {
+    std::error_code error;
+    a.node.write(std::move(key), std::move(request), error);
+    return error;
+  };
+  CHECK(error_of("", "") == errc::empty_key);
+  CHECK(error_of(std::string(shards::key_size_max + 1, 'k'), "") == errc::message_too_large);
+  CHECK(error_of("key", "throw") == std::errc::io_error);
+  CHECK(a.node.leave(patience));
+  CHECK(error_of("key", "") == errc::stopped);
+  CHECK(!a.node.wait_balanced(patience));
+}
+
+}  // namespace
+}  // namespace lifering_test

@@ -1,0 +1,275 @@
+#include "simulator.hpp"
+
+#include <map>
+#include <stdexcept>
+
+#include "shards/codec.hpp"
+
+namespace lifering_test {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr detail::duration step_time = 5ms;
+constexpr std::uint64_t workload_keys = 12;
+
+void ensure(bool holds, const char* broken) {
+  if (!holds) throw std::logic_error(broken);
+}
+
+bool runs(const shard_simulator::host& at) {
+  return at.node && !at.frozen;
+}
+
+}  // namespace
+
+void shard_simulator::host::send(detail::session_id to, const detail::message& what) {
+  for (connection& link : world->connections_) {
+    if (link.open && link.sender == session_of(*this) && link.receiver == to) {
+      return encode(what, link.in_flight.emplace_back());
+    }
+  }
+  ensure(false, "a message was sent without a connection");
+}
+
+void shard_simulator::host::complete(detail::call_id id, detail::outcome result, std::string body) {
+  call& done = world->calls.at(id);
+  ensure(!done.result, "a request was completed twice");
+  done.result = result;
+  done.seen.ended = ++world->events_;
+  if (result == detail::outcome::done) {
+    done.seen.saw = std::move(body);
+  } else if (result != detail::outcome::unknown) {
+    done.seen.wrote.reset();  // So the checker objects if its value is ever read.
+  }
+}
+
+shard_simulator::shard_simulator(std::uint64_t seed, shards::options given, std::size_t running)
+    : settings(std::move(given)), random(seed) {
+  for (std::size_t i = 0; i < host_count; ++i) {
+    hosts[i].world = this;
+    hosts[i].index = i;
+    if (i < running) start(i);
+  }
+  hosts[0].node->members().allow_founding();
+  run_until_balanced();
+}
+
+void shard_simulator::start(std::size_t index) {
+  host& at = hosts[index];
+  at.leaving = at.frozen = false;
+  at.weight = 1000;
+  at.discovered.clear();
+  new_session(at);
+}
+
+void shard_simulator::new_session(host& at) {
+  for (shards::shard_id id = 0; id >> settings.shard_bits == 0; ++id)
+    at.entries.clear(id);
+  const std::string name = std::to_string(at.index);
+  at.node.emplace(detail::context{settings, at.entries, at, at.counters, now},
+                  detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name});
+  at.node->members().discover(at.discovered);
+}
+
+void shard_simulator::crash(std::size_t index) {
+  hosts[index].node.reset();
+  for (connection& link : connections_) {
+    if (link.from == index) link.in_flight.resize(random.below(link.in_flight.size() + 1));
+  }
+}
+
+void shard_simulator::partition(std::uint64_t side) {
+  for (host& from : hosts) {
+    for (std::size_t to = 0; to < host_count; ++to)
+      from.cut_towards[to] = (side >> from.index & 1) != (side >> to & 1);
+  }
+}
+
+void shard_simulator::heal() {
+  partition(0);
+  for (host& each : hosts)
+    each.frozen = false;
+}
+
+const shard_simulator::call& shard_simulator::submit(std::size_t index, std::string key,
+                                                     std::optional<std::string> value) {
+  host& at = hosts[index];
+  const detail::call_id id = calls.size();
+  calls.push_back({key, {.began = ++events_, .wrote = value}});
+  const auto shard = detail::shard_of(key, settings);
+  at.node->set_time(now);
+  if (auto answer = value ? std::nullopt : at.node->try_read(shard, key, {})) {
+    at.complete(id, answer->result, answer->body);
+  } else {
+    const auto timeout = static_cast<std::uint32_t>(settings.request_timeout.count());
+    at.node->submit({id, value ? detail::operation::write : detail::operation::read, shard, 0,
+                     timeout, std::move(key), value.value_or("")});
+    at.has_input = true;
+  }
+  return calls.back();
+}
+
+void shard_simulator::submit_random() {
+  host& at = hosts[random.below(host_count)];
+  if (!runs(at) || at.leaving) return;
+  std::optional<std::string> value;
+  if (random.chance(1, 3)) value = random.chance(1, 8) ? "" : std::to_string(calls.size());
+  submit(at.index, std::to_string(random.below(1 + random.below(workload_keys))), value);
+}
+
+std::size_t shard_simulator::owner_of(std::string_view key) {
+  for (host& each : hosts) {
+    if (each.node && each.node->try_read(detail::shard_of(key, settings), key, {}))
+      return each.index;
+  }
+  return host_count;
+}
+
+void shard_simulator::carry(connection& link) {
+  host& from = hosts[link.from];
+  host& to = hosts[link.to];
+  const bool passes = !from.cut_towards[link.to];
+  const bool receiver_gone = session_of(to) != link.receiver;
+  if (session_of(from) != link.sender) link.open = false;
+  if (link.open && runs(from) &&
+      random.chance(receiver_gone && passes ? 500 : breaks_per_thousand, 1000)) {
+    link.open = false;
+    link.in_flight.resize(random.below(link.in_flight.size() + 1));
+    from.node->members().disconnected(link.receiver);
+    from.has_input = true;
+  }
+  if (receiver_gone) link.in_flight.clear();
+  // What is left of a broken connection may arrive after its successor's messages.
+  if (!passes || to.frozen || !random.chance(link.open ? 7 : 2, 10)) return;
+  const std::size_t keep = random.chance(1, 4) ? random.below(link.in_flight.size() + 1) : 0;
+  for (; link.in_flight.size() > keep; link.in_flight.pop_front()) {
+    std::string_view bytes = link.in_flight.front();
+    to.node->receive(link.sender, detail::decode(bytes, settings).value());
+    to.has_input = true;
+  }
+}
+
+void shard_simulator::gossip_and_dial(host& from, host& to) {
+  if (!random.chance(1, 3)) return;
+  detail::group& members = from.node->members();
+  const std::string address = std::to_string(to.index);
+  const bool passes = !from.cut_towards[to.index] && !to.cut_towards[from.index];
+  const bool present = passes && runs(to);
+  if (gossip_works && present != from.discovered.contains(address) && random.chance(1, 6)) {
+    from.discovered.erase(address);
+    if (present) from.discovered.insert(address);
+    members.discover(from.discovered);
+  }
+  const bool connected = std::ranges::any_of(connections_, [&](const connection& link) {
+    return link.open && link.from == from.index && link.to == to.index;
+  });
+  if (connected || !passes) return;
+  if (!to.node) members.refused(address, now);
+  if (present && members.addresses().contains(address)) {
+    connections_.push_back({from.index, to.index, session_of(from), session_of(to)});
+    members.connected(session_of(to));
+    from.has_input = true;
+  }
+}
+
+void shard_simulator::run_node(host& at) {
+  if (at.node->members().ousted()) {
+    at.node->end();
+    ++at.counters.resets;
+    return new_session(at);
+  }
+  for (host& other : hosts) {
+    if (&other != &at) gossip_and_dial(at, other);
+  }
+  at.node->members().update_self(std::to_string(at.index), at.weight, at.leaving);
+  if (!std::exchange(at.has_input, false) && now < at.node->next_deadline()) return;
+  at.node->advance();
+  if (at.leaving && at.node->can_end()) {
+    at.node->end();
+    at.node.reset();
+  }
+}
+
+// Frozen hosts count too: they could wake up and answer before they read any message.
+void shard_simulator::check_single_owner() {
+  std::vector<bool> served(std::size_t{1} << settings.shard_bits);
+  for (host& each : hosts) {
+    if (!each.node || !each.node->members().has_lease()) continue;
+    for (const detail::assignment& shard : each.node->table()) {
+      if (shard.owner() != session_of(each)) continue;
+      ensure(!served[shard.shard], "two nodes serve one shard");
+      served[shard.shard] = true;
+    }
+  }
+}
+
+void shard_simulator::step() {
+  now += step_time;
+  for (host& each : hosts) {
+    if (each.node) each.node->set_time(now);
+  }
+  while (workload && random.chance(3, 5))
+    submit_random();
+  for (connection& link : connections_)
+    carry(link);
+  connections_.remove_if([](auto& link) { return !link.open && link.in_flight.empty(); });
+  for (host& each : hosts) {
+    if (runs(each)) run_node(each);
+  }
+  if (!allow_two_owners) check_single_owner();
+}
+
+void shard_simulator::run_for(detail::duration time) {
+  for (const auto end = now + time; now < end;)
+    step();
+}
+
+bool shard_simulator::balanced() {
+  const auto running = static_cast<std::size_t>(std::ranges::count_if(hosts, runs));
+  const detail::view* common = nullptr;
+  return std::ranges::all_of(hosts, [&](host& each) {
+    if (!runs(each)) return true;
+    if (common == nullptr) common = &each.node->members().current();
+    const shards::status state = each.node->describe();
+    return state.balanced && state.serving && state.nodes == running && !each.leaving &&
+           each.node->members().current() == *common;
+  });
+}
+
+void shard_simulator::run_until_balanced() {
+  const auto end = now + 30s;
+  do {
+    ensure(now < end, "the nodes don't become balanced");
+    run_for(20ms);
+  } while (!balanced());
+}
+
+void shard_simulator::verify(loss rule) {
+  workload = false;
+  run_for(settings.lease);
+  run_until_balanced();
+  std::map<std::string, const call*> last_reads;
+  for (const call& each : calls)
+    last_reads[each.key] = nullptr;
+  for (auto& [key, last] : last_reads)
+    last = &submit(std::ranges::find_if(hosts, runs)->index, key);
+  run_for(settings.lease);
+
+  std::map<std::string, std::vector<recorded_operation>> histories;
+  for (const call& each : calls)
+    histories[each.key].push_back(each.seen);
+  for (const auto& [key, last] : last_reads) {
+    ensure(last->seen.saw.has_value(), "a key can't be read in the end");
+    ensure(history_checker(histories[key], rule).linearizable(), "a history isn't linearizable");
+    const auto shard = detail::shard_of(key, settings);
+    for (host& each : hosts) {
+      if (!runs(each)) continue;
+      const bool holds = std::ranges::count(each.node->table()[shard].holders, session_of(each));
+      ensure(each.entries.read(shard, key, {}) == (holds ? *last->seen.saw : ""),
+             "a store differs from what its node should hold");
+    }
+  }
+}
+
+}  // namespace lifering_test

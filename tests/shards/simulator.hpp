@@ -1,0 +1,107 @@
+// Runs the machine of lib/shards and its codec on virtual hosts. A seed replays a run exactly.
+//
+// Connections delay messages, and lose a suffix when they break. Gossip is modelled by its result:
+// each host learns of each other's presence after a random delay.
+#pragma once
+
+#include <array>
+#include <deque>
+#include <list>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "base/rng.hpp"
+#include "history.hpp"
+#include "register_store.hpp"
+#include "shards/machine.hpp"
+
+namespace lifering_test {
+
+namespace shards = lifering::shards;
+namespace detail = shards::detail;
+
+class shard_simulator {
+ public:
+  static constexpr std::size_t host_count = 6;
+
+  struct host final : detail::effects {
+    void send(detail::session_id to, const detail::message& what) override;
+    void complete(detail::call_id id, detail::outcome result, std::string body) override;
+
+    shard_simulator* world = nullptr;
+    std::size_t index = 0;
+    register_store entries;
+    shards::status counters;
+    std::optional<detail::machine> node;
+    std::uint32_t weight = 1000;
+    bool leaving = false;
+    bool frozen = false;
+    bool has_input = false;
+    std::array<bool, host_count> cut_towards{};
+    std::set<std::string> discovered;
+  };
+
+  struct call {
+    std::string key;
+    recorded_operation seen;
+    std::optional<detail::outcome> result{};
+  };
+
+  /// Starts that many hosts, and runs until they are balanced.
+  shard_simulator(std::uint64_t seed, shards::options given, std::size_t running);
+
+  void start(std::size_t index);
+  void crash(std::size_t index);
+  /// Cuts the hosts whose bits are set off from the others.
+  void partition(std::uint64_t side);
+  /// Ends all cuts and freezes.
+  void heal();
+  /// A read, or with a value an exchange.
+  const call& submit(std::size_t index, std::string key, std::optional<std::string> value = {});
+  std::size_t owner_of(std::string_view key);
+
+  // These throw std::logic_error if an invariant is broken.
+
+  void run_for(detail::duration time);
+  void run_until_balanced();
+  /// Reads all keys a last time. Then the history of each must be linearizable, and exactly its
+  /// holders must have its entry.
+  void verify(loss rule);
+
+  const shards::options settings;
+  lifering::base::rng random;
+  std::array<host, host_count> hosts;
+  std::deque<call> calls;
+  detail::instant now = std::chrono::seconds{1};
+  bool workload = false;  ///< Random requests through random hosts.
+  bool gossip_works = true;
+  bool allow_two_owners = false;
+  std::uint64_t breaks_per_thousand = 0;  ///< For each connection and step.
+
+ private:
+  struct connection {
+    std::size_t from;
+    std::size_t to;
+    detail::session_id sender;
+    detail::session_id receiver;
+    bool open = true;  ///< As far as the sender knows.
+    std::deque<std::string> in_flight{};
+  };
+
+  void step();
+  void new_session(host& at);
+  void carry(connection& link);
+  void gossip_and_dial(host& from, host& to);
+  void run_node(host& at);
+  void submit_random();
+  void check_single_owner();
+  bool balanced();
+  static detail::session_id session_of(host& at) { return at.node ? at.node->members().self() : 0; }
+
+  std::list<connection> connections_;
+  std::uint64_t sessions_ = 0;
+  std::uint64_t events_ = 0;
+};
+
+}  // namespace lifering_test
