@@ -89,13 +89,14 @@ bool group::is_rival(session_id from, const report& theirs) const {
          !(contains(from) && lists(theirs.current, self()));
 }
 
-// Of two parts of one group, the one that has kept the majority wins, or one that has taken over from
-// a part that doesn't serve. Otherwise the larger group wins, then the older.
+// Of two parts of one group, the one that has kept the majority wins, or one that has taken over
+// from a part that doesn't serve. Otherwise the larger group wins, then the older.
 bool group::outranks(session_id from, const report& theirs) const {
   const view& other = theirs.current;
-  if (view_.origin == other.origin && view_.branch == other.branch && has_lease() != theirs.serving) {
-return has_lease();
-}
+  if (view_.origin == other.origin && view_.branch == other.branch &&
+      has_lease() != theirs.serving) {
+    return has_lease();
+  }
   const bool we_fenced =
       !theirs.serving &&
       std::ranges::any_of(other.members, [&](const auto& each) { return is_fenced(each.id); });
