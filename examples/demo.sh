@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Five processes on loopback agree on who owns every key; one is killed, one leaves, the killed one comes back.
 #
-#   bash examples/demo.sh
+#   bash examples/demo.sh [--stay]
 #
 # Installs what is missing, builds lifering-agent by the release preset, runs the story in under a minute and checks each step of it
-# against what the processes themselves say. Exits 0 only if all of it held.
+# against what the processes themselves say. Exits 0 only if all of it held. With --stay, the cluster then runs on until Ctrl-C.
 set -euo pipefail
 export LC_ALL=C
 
@@ -13,9 +13,15 @@ agent=$root/build/release/bin/lifering-agent
 names=(cache-1 cache-2 cache-3 cache-4 cache-5)
 keys=100000
 
+stay=${1:-}
+if (($# > 1)) || [[ -n $stay && $stay != --stay ]]; then
+  echo "usage: demo.sh [--stay]" >&2
+  exit 2
+fi
+
 # --- Driving the agents: commands go into a pipe, answers and events come out in a file of $work ---
 
-declare -A pid=() input=() address=()
+declare -A pid=() input=() address=() control=()
 
 cleanup() {
   local status=$?
@@ -51,7 +57,7 @@ start() {
   (
     for fd in "${input[@]}"; do exec {fd}>&-; done
     exec "$agent" --name "$name" --bind "${address[$name]}" --cluster demo --profile local --quit-on-eof \
-      --join "${address[cache-1]}" --join "${address[cache-2]}"
+      --control "${control[$name]}" --join "${address[cache-1]}" --join "${address[cache-2]}"
   ) <"$pipe" >"$work/$name.out" 2>"$work/$name.err" &
   pid[$name]=$!
   disown
@@ -178,12 +184,12 @@ show_notices() { # EVENT MEMBER
   for name in $(living); do echo "  $name reported $2 as $1 after $(when "$name" "$1" "$2") s"; done
 }
 
-# first_free: the first of five ports in a row that nothing on this machine holds.
+# first_free: the first of ten ports in a row that nothing on this machine holds.
 first_free() {
   local first port
   while true; do
     first=$((20000 + RANDOM % 10000))
-    for ((port = first; port < first + ${#names[@]}; port++)); do
+    for ((port = first; port < first + 2 * ${#names[@]}; port++)); do
       ! grep -qi ":$(printf %04x "$port") " /proc/net/{tcp,tcp6,udp,udp6} 2>/dev/null || continue 2
     done
     echo "$first"
@@ -198,7 +204,9 @@ five_form_a_cluster() {
   local port name
   port=$(first_free)
   for name in "${names[@]}"; do address[$name]=127.0.0.1:$((port++)); done
+  for name in "${names[@]}"; do control[$name]=127.0.0.1:$((port++)); done
   for name in "${names[@]}"; do start "$name"; done
+  echo "  Watch it at http://${control[cache-1]}/"
   check "every process sees five live members" within 15 every_living sees_alive 5
   check "all fingerprints agree" within 5 fingerprints_agree
   check "all five name the same owner for each of $keys keys" look_up "$work/five"
@@ -249,10 +257,26 @@ the_killed_one_returns() {
   show_fingerprints
 }
 
+stay_up() {
+  local lifering=$root/build/release/bin/lifering
+  trap 'exit 0' INT TERM
+  cat <<EOF
+
+The cluster stays up until Ctrl-C. Open http://${control[cache-1]}/ and try in another terminal:
+
+  $lifering members --at ${control[cache-1]}
+  $lifering drain --wait --at ${control[cache-2]}
+  $lifering ready --at ${control[cache-2]}
+  kill -KILL ${pid[cache-4]}   # cache-4 crashes, and the next line brings it back
+  $agent --name cache-4 --bind ${address[cache-4]} --cluster demo --profile local --join ${address[cache-1]}
+EOF
+  while sleep 0.5; do :; done
+}
+
 bash "$root/cmake/install-deps.sh" build
 cd "$root"
 cmake --preset release
-cmake --build --preset release --target lifering-agent
+cmake --build --preset release --target lifering-agent ${stay:+lifering-cli}
 
 minute_is_up=$((SECONDS + 55))
 work=$(mktemp -d "${TMPDIR:-/tmp}/lifering-demo.XXXXXX")
@@ -268,3 +292,4 @@ if ((${#failures[@]} > 0)); then
   exit 1
 fi
 echo "Everything held."
+[[ -z $stay ]] || stay_up

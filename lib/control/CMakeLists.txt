@@ -1,7 +1,7 @@
 # lifering::control, the HTTP interface of a member: a library of its own on top of lifering::lifering.
 
 # The files of page/ become one string: each replaces its @name@ in page.html.
-foreach(part page.html)
+foreach(part page.html page.css text.js verdict.js ring.js lists.js main.js)
   file(READ page/${part} ${part})
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS page/${part})
 endforeach()
@@ -25,3 +25,6 @@ lifering_floor(control
 target_compile_options(lifering_control PRIVATE $<$<CONFIG:Release>:-O1>)
 
 lifering_companion(control LINKS lifering::microhttpd lifering::sodium)
+if(NOT LIFERING_INSTALL)  # A parent project builds it only if it links it.
+  set_target_properties(lifering_control lifering-control PROPERTIES EXCLUDE_FROM_ALL ON)
+endif()

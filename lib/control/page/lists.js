@@ -1,0 +1,78 @@
+// The table of members and the list of events.
+
+const rowsFolded = 20;
+const eventLinesMax = 10;
+
+const isTroubled = member => member.state === 'failed' || member.state === 'suspect' || member.differs;
+
+function conditionOf({ state, phase, differs }) {
+  if (state === 'alive') return differs ? 'another ring' : phase;
+  return state === 'suspect' ? 'no answer' : state;
+}
+
+// A column without values is left out. A `common` one in which all values are equal becomes a sentence.
+const columns = [
+  { title: 'State', value: m => isTroubled(m) ? styled('alarm', conditionOf(m)) : conditionOf(m) },
+  { title: 'Keys', value: m => percent(m.share), style: 'number' },
+  { title: 'Zone', value: m => m.zone, common: true },
+  { title: 'Weight', value: m => String(m.weight), style: 'number', common: true },
+  { title: 'Address', value: m => m.address },
+  { title: 'Service', value: m => m.service },
+  { title: 'Since', value: (m, now) => m.since && duration(now - m.since), style: 'number' },
+  { title: 'Round trip', value: m => m.rtt && `${(m.rtt / 1000).toFixed(1)} ms`, style: 'number' },
+];
+
+function showMembers({ members, self, now, fingerprint }, expanded) {
+  const urgency = m => isTroubled(m) ? 0 : conditionOf(m) === 'serving' ? 2 : 1;
+  const rows = [...members].sort((a, b) => urgency(a) - urgency(b) || compareNames(a.name, b.name));
+  const filled = columns.filter(({ value }) => rows.some(m => value(m, now)));
+  const equal = filled.filter(({ value, common }) => common && rows.length > 1 && rows.every(m => value(m) === value(self)));
+  const shown = filled.filter(column => !equal.includes(column));
+  show('common', equal.length > 0 && words`All have ${series(equal.map(c => `${c.title.toLowerCase()} ${c.value(self)}`))}. `,
+    `The ring is ${fingerprint}.`);
+  show('members',
+    html('thead', {}, html('tr', {},
+      [{ title: 'Member' }, ...shown].map(({ title, style = '' }) => html('th', { scope: 'col', class: style }, title)))),
+    html('tbody', {}, (expanded ? rows : rows.slice(0, rowsFolded)).map(m => html('tr', {},
+      html('th', { scope: 'row' }, m.name), shown.map(({ value, style = '' }) => html('td', { class: style }, value(m, now)))))));
+  byId('expand').hidden = rows.length <= rowsFolded;
+  byId('expand').setAttribute('aria-expanded', expanded);
+  show('expand', expanded ? 'Show fewer' : `Show all ${rows.length} members`);
+}
+
+function verbOf({ kind, phase, restarted }, phaseBefore) {
+  if (restarted) return 'restarted';
+  if (kind === 'updated' && phase !== phaseBefore) return `began ${phase}`;
+  return { updated: 'changed', suspected: 'did not answer', recovered: 'answered again', isolated: 'was cut off',
+    evicted: 'was declared failed by the others', superseded: 'was replaced by another process' }[kind] ?? kind;
+}
+
+// Events of one kind within three seconds share a line, with the share of the keys that they alone moved.
+function groupEvents(events) {
+  const lines = [], phases = new Map(), causes = new Set();
+  events.forEach((event, i) => {
+    const { kind, name, time } = event;
+    if (kind === 'ring') {
+      for (const line of causes) line.moves.push(causes.size === 1 ? event.moved : null);
+      causes.clear();
+    }
+    if (!name || (kind === 'suspected' && events.slice(i + 1).find(e => e.name === name)?.kind === 'failed')) return;
+    const verb = verbOf(event, phases.get(name) ?? 'serving');
+    phases.set(name, event.phase);
+    if (lines.at(-1)?.verb !== verb || time - lines.at(-1).time > 3) lines.push({ verb, time, names: new Set(), moves: [] });
+    lines.at(-1).names.add(name);
+    if (kind !== 'suspected' && kind !== 'recovered') causes.add(lines.at(-1));
+  });
+  return lines;
+}
+
+function showEvents(events, { failed }) {
+  const items = groupEvents(events).slice(-eventLinesMax).reverse().map(({ verb, time, names, moves }) => {
+    const lasts = verb === 'failed' && failed.some(m => names.has(m.name) && m.since <= time + 3);
+    // The moves of several rings overlap, so they have no sum.
+    const moved = moves.length === 1 && moves[0] > 0 && `, ${percent(moves[0])} of the keys moved`;
+    return html('li', {}, html('time', { class: 'quiet' }, timeOfDay(time)), html('span', {},
+      styled(lasts ? 'alarm' : '', namesOf([...names].map(name => ({ name }))), ` ${verb}`), styled('quiet', moved)));
+  });
+  show('events', items.length ? items : html('li', { class: 'quiet' }, 'Nothing yet.'));
+}

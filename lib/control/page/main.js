@@ -1,0 +1,111 @@
+// Fetching the member's view, and keeping it current.
+
+const pollMs = 2000;
+const answerTimeoutMs = 5000;
+const eventsMax = 200;
+const settleSeconds = 3;  // Rings differ while an update travels. Only a difference that lasts is a fault.
+
+const state = { view: null, answeredAt: 0, stale: false, events: [], lookup: null, expanded: false };
+
+// fetch() refuses a relative address on a page whose own address has a password.
+const addressOf = path => new URL(path, location.origin + location.pathname);
+
+async function get(path) {
+  const response = await fetch(addressOf(path), { signal: AbortSignal.timeout(answerTimeoutMs) });
+  if (!response.ok) throw new Error(`${path}: status ${response.status}`);
+  return response.json();
+}
+
+// Joins the answers of /members and /ring.
+function makeView(listing, ring, before) {
+  const shares = new Map(Object.entries(ring.shares));
+  const earlier = new Map(before?.members.map(m => [m.name, m.differsSince]));
+  const members = listing.members.map(member => {
+    const [share, fullShare] = shares.get(member.name) ?? [0, 0];
+    const differsSince = member.ring === 'other' ? earlier.get(member.name) ?? listing.now : null;
+    return { ...member, share, fullShare, differsSince, differs: differsSince !== null && listing.now - differsSince > settleSeconds };
+  });
+  return { ...listing, members, fingerprint: ring.fingerprint, self: members.find(m => m.name === listing.self),
+    present: members.filter(isPresent), failed: members.filter(m => m.state === 'failed'),
+    suspects: members.filter(m => m.state === 'suspect') };
+}
+
+function answerOf(lookup) {
+  if (!lookup) return 'Type one to see its owner and who is next in line.';
+  const [owner, ...next] = lookup.owners.map(named);
+  return [owner ? words`${html('b', {}, owner)} has it.` : 'Nobody has it.',
+    next.length > 0 && words` Next in line: ${series(next)}.`,
+    lookup.previous && words` ${named(lookup.previous.name)} had it until ${timeOfDay(lookup.previous.until)}.`];
+}
+
+function render() {
+  const { view, stale, lookup } = state;
+  document.body.classList.toggle('stale', stale);
+  if (stale) {
+    show('connection', styled('alarm', 'no answer'));
+    showVerdict({ alarm: words`${view ? named(view.self.name) : 'This member'} does not answer this page.`,
+      detail: view && `What you see is ${duration((Date.now() - state.answeredAt) / 1000)} old. Ask another member.` });
+  }
+  if (!view) return;
+  if (!stale) {
+    show('connection', 'live');
+    showVerdict(verdictOn(view));
+  }
+  show('viewpoint', words`${html('b', {}, named(view.cluster))} as ${named(view.self.name)} sees it`);
+  show('caption', captionOf(view));
+  show('answer', answerOf(lookup));
+  showRing(view.members, lookup?.owners ?? []);
+  showEvents(state.events, view);
+  showMembers(view, state.expanded);
+}
+
+async function load() {
+  const key = byId('key').value;
+  const [listing, ring, lookup] =
+    await Promise.all([get('members'), get('ring'), key ? get(`owner?${new URLSearchParams({ key })}`) : null]);
+  if (lookup && lookup.key === state.lookup?.key) {
+    const { owner, previous } = state.lookup;
+    lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: listing.now };
+  }
+  Object.assign(state, { view: makeView(listing, ring, state.view), lookup, answeredAt: Date.now() });
+}
+
+let loading = false, outdated = false;
+
+// One load at a time. All calls during a load cause one more.
+async function refresh() {
+  outdated = true;
+  if (loading) return;
+  loading = true;
+  outdated = false;
+  state.stale = await load().then(() => false, () => true);
+  loading = false;
+  render();
+  if (outdated) refresh();
+}
+
+let stream = null;
+
+// A browser has six connections to a server, so hidden tabs must not hold one each.
+function keepCurrent() {
+  if (document.hidden) {
+    stream?.close();
+  } else if (!stream || stream.readyState === EventSource.CLOSED) {
+    stream = new EventSource(addressOf('events'));
+    stream.onopen = () => { state.events = []; };  // Each connection begins with the recent events.
+    stream.onerror = refresh;
+    stream.onmessage = ({ data }) => {
+      state.events = [...state.events.slice(1 - eventsMax), JSON.parse(data)];
+      refresh();
+    };
+  }
+  refresh();
+}
+
+byId('key').value = new URLSearchParams(location.search).get('key') ?? '';
+byId('key').oninput = refresh;
+byId('expand').onclick = () => { state.expanded = !state.expanded; render(); };
+window.onresize = render;
+document.onvisibilitychange = keepCurrent;
+setInterval(keepCurrent, pollMs);
+keepCurrent();

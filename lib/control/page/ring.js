@@ -1,0 +1,134 @@
+// The ring as a picture, in which area is keys. A member's arc is as long as its share would be if all members served,
+// and is filled as far as it has keys now. So a missing member leaves a gap, and its keys are a rim on the others.
+
+const transitionMs = 1500;
+const labelledMax = 24;
+const ribbonsMax = 1000;
+
+// Positions are fractions of a turn, clockwise from the top.
+const point = (turn, radius) =>
+  [Math.sin(2 * Math.PI * turn), -Math.cos(2 * Math.PI * turn)].map(unit => +(unit * radius).toFixed(2));
+// In two halves, since one SVG arc can't be a full circle.
+const along = (from, to, radius) =>
+  [(from + to) / 2, to].map(end => `A${radius},${radius} 0 0 ${+(to > from)} ${point(end, radius)}`).join('');
+const sector = (style, { from, to }, inner, outer) => svg('path', { class: style,
+  d: `M${point(from, outer)}${along(from, to, outer)}L${point(to, inner)}${along(to, from, inner)}Z` });
+
+// Members sit by zone, so that a lost zone is one gap.
+function layOut(members) {
+  const sorted = members.filter(m => m.length > 0).sort((a, b) => compareNames(a.zone, b.zone) || compareNames(a.name, b.name));
+  const zones = [...new Set(sorted.map(m => m.zone))];
+  const whole = total(sorted, m => m.length);
+  let end = 0;
+  return sorted.map(member => {
+    const size = member.length / whole, start = end;
+    const margin = sorted.length > 1 ? Math.min(0.002, size / 12) : 0;
+    end += size;
+    return { ...member, from: start + margin, to: end - margin, middle: start + size / 2,
+      shade: zones.indexOf(member.zone) % 3, fill: member.area / member.length, surplus: member.area - member.length };
+  });
+}
+
+function drawArc(arc, radiusAt, rimStyle) {
+  const gapStyle = `gap ${arc.state === 'failed' ? 'alarm' : 'quiet'} ${arc.length < 0.012 ? 'thin' : ''}`;
+  const style = arc.state === 'suspect' || arc.differs ? 'doubtful' : `zone${arc.shade}`;
+  return svg('g', {}, svg('title', {}, `${arc.name}: ${percent(arc.share)} of the keys`),
+    arc.fill < 0.99 && sector(gapStyle, arc, radiusAt(0), radiusAt(1)),
+    arc.fill > 0.01 && sector(style, arc, radiusAt(0), radiusAt(Math.min(1, arc.fill))),
+    arc.fill > 1.001 && sector(rimStyle, arc, radiusAt(1), Math.max(radiusAt(arc.fill), radiusAt(1) + 1)));
+}
+
+// Neighbours that lack their keys for the same reason are one gap.
+function gapsOf(arcs) {
+  const gaps = [];
+  arcs.forEach((arc, i) => {
+    if (arc.fill >= 0.99) return;
+    const from = arcs[i - 1]?.fill < 0.99 && arcs[i - 1].state === arc.state ? gaps.pop().from : arc.from;
+    gaps.push({ ...arc, from, middle: (from + arc.to) / 2 });
+  });
+  return gaps;
+}
+
+// From each gap to each member that has taken over keys, as wide as that member's part of them.
+function drawRibbons(arcs, radius) {
+  const gaps = gapsOf(arcs), heirs = arcs.filter(arc => arc.fill > 1.0001);
+  if (gaps.length * heirs.length > ribbonsMax) return [];
+  const moved = total(heirs, heir => heir.surplus);
+  return gaps.map(gap => {
+    const distance = heir => (gap.middle - heir.middle + 1) % 1;  // In this order, ribbons don't cross.
+    let lane = gap.from;
+    return heirs.sort((a, b) => distance(a) - distance(b)).map(heir => {
+      const room = (gap.to - gap.from) * heir.surplus / moved, source = lane + room / 2;
+      const half = 0.4 * Math.min(room, heir.to - heir.from) * (1 - gap.fill);
+      const edge = middle => point(middle - half, radius) + along(middle - half, middle + half, radius);
+      lane += room;
+      return svg('path', { class: gap.state === 'failed' ? 'ribbon alarm' : 'ribbon',
+        d: `M${edge(source)}Q0,0 ${edge(heir.middle)}Q0,0 ${point(source - half, radius)}` });
+    });
+  });
+}
+
+// Members in trouble and the key's owners come first. A label that would cover another is left out.
+function drawLabels(arcs, owners, radius, lettersMax) {
+  const notable = arc => conditionOf(arc) !== 'serving' || owners.includes(arc.name);
+  const taken = [];
+  return [...arcs.filter(notable), ...arcs.filter(arc => arcs.length <= labelledMax && !notable(arc))].map(arc => {
+    const letters = [...arc.name];
+    const name = letters.length > lettersMax ? `…${letters.slice(1 - lettersMax).join('')}` : arc.name;
+    const note = conditionOf(arc) === 'serving' ? percent(arc.share) : conditionOf(arc);
+    const half = 4 * Math.max(name.length, note.length);
+    const [x] = point(arc.middle, radius + half + 14), [, y] = point(arc.middle, radius + 30);
+    if (taken.some(other => Math.abs(other.x - x) < other.half + half && Math.abs(other.y - y) < 32)) return null;
+    taken.push({ x, y, half });
+    return svg('g', { class: isTroubled(arc) ? 'alarm' : '' },
+      svg('text', { x, y: y - 8 }, name), svg('text', { x, y: y + 8, class: isTroubled(arc) ? '' : 'quiet' }, note));
+  });
+}
+
+function drawRank(arc, rank, radius) {
+  const [x, y] = point(arc.middle, radius);
+  return [svg('circle', { cx: x, cy: y, r: 12, class: rank ? 'inverse' : '' }),
+    svg('text', { x, y, class: rank ? '' : 'inverse' }, rank + 1)];
+}
+
+function drawRing(members, owners) {
+  const arcs = layOut(members), width = byId('ring').clientWidth;
+  const outer = Math.min(220, width * 0.3), inner = outer * 0.66;
+  const fillMax = Math.max(1.25, ...arcs.map(arc => arc.fill));
+  const radiusAt = fill => Math.sqrt(inner ** 2 + (outer ** 2 - inner ** 2) * fill / fillMax);
+  const rimStyle = arcs.some(arc => arc.state === 'failed') ? 'rim alarm' : 'rim';
+  byId('ring').setAttribute('viewBox', [-width / 2, -outer - 48, width, 2 * outer + 96].join(' '));
+  show('drawing', svg('g', { 'text-anchor': 'middle' },
+    drawRibbons(arcs, inner - 3),
+    arcs.map(arc => drawArc(arc, radiusAt, rimStyle)),
+    arcs.map(arc => owners.includes(arc.name) && drawRank(arc, owners.indexOf(arc.name), radiusAt(0.45))),
+    drawLabels(arcs, owners, outer, Math.max(4, Math.floor((width / 2 - outer) / 8)))));
+}
+
+const transition = { goal: '', start: 0, from: new Map(), drawn: [], frame: 0 };
+
+// When shares have changed, the picture moves from what is drawn to the new ones.
+function showRing(members, owners) {
+  const goal = JSON.stringify(members.map(m => [m.name, m.share, m.fullShare]));
+  if (goal !== transition.goal) {
+    const animate = transition.goal && !matchMedia('(prefers-reduced-motion: reduce)').matches;
+    Object.assign(transition,
+      { goal, start: animate ? performance.now() : -Infinity, from: new Map(transition.drawn.map(m => [m.name, m])) });
+  }
+  const progress = Math.min(1, (performance.now() - transition.start) / transitionMs);
+  const blend = (from = 0, to) => to + (from - to) * (1 - progress) ** 2;
+  transition.drawn = members.map(member => {
+    const from = transition.from.get(member.name);
+    return { ...member, length: blend(from?.length, member.fullShare), area: blend(from?.area, member.share) };
+  });
+  drawRing(transition.drawn, owners);
+  cancelAnimationFrame(transition.frame);
+  if (progress < 1) transition.frame = requestAnimationFrame(() => showRing(members, owners));
+}
+
+function captionOf({ members, suspects }) {
+  const empty = members.filter(m => m.fullShare && !m.share);
+  if (empty.length && members.some(m => m.share)) return words`The keys of ${namesOf(empty)} are the rim on the others.`;
+  if (suspects.length) return 'Hatched members do not answer. They keep their keys for now.';
+  return `Each arc is a member, and its length is its share of the keys.${members.some(m => m.zone) ? ' Shades are zones.' : ''}`;
+}

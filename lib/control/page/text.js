@@ -1,0 +1,54 @@
+// Elements and words. Names come from the network, so the page never parses a string as HTML.
+
+const byId = id => document.getElementById(id);
+const flatten = content => [content].flat(Infinity).filter(part => part || part === 0);
+
+const builder = namespace => (tag, attributes, ...content) => {
+  const element = document.createElementNS(namespace, tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  for (const part of flatten(content)) element.append(part);
+  return element;
+};
+const html = builder(document.body.namespaceURI);
+const svg = builder(byId('ring').namespaceURI);
+
+// Replaces only the nodes that differ, so that a selection and a screen reader's position survive.
+function patch(parent, wanted) {
+  const existing = [...parent.childNodes];
+  wanted.forEach((node, i) => {
+    const old = existing[i];
+    if (!old) parent.append(node);
+    else if (!old.cloneNode().isEqualNode(node.cloneNode())) old.replaceWith(node);
+    else if (!old.isEqualNode(node)) patch(old, [...node.childNodes]);
+  });
+  for (const old of existing.slice(wanted.length)) old.remove();
+}
+const show = (id, ...content) => patch(byId(id), [...html('div', {}, content).childNodes]);
+
+// A template whose values may be elements.
+const words = (texts, ...values) => texts.map((text, i) => [text, values[i]]);
+const styled = (style, ...content) => html('span', { class: style }, content);
+const named = name => html('bdi', {}, name);
+const plural = (items, one, many) => items.length === 1 ? one : many;
+const compareNames = new Intl.Collator('en', { numeric: true }).compare;
+const total = (items, value) => items.reduce((sum, item) => sum + value(item), 0);
+
+function series(parts) {
+  const shown = parts.length > 4 ? [...parts.slice(0, 3), `${parts.length - 3} others`] : parts;
+  return shown.map((part, i) => [i > 0 && (i === shown.length - 1 ? ' and ' : ', '), part]);
+}
+const namesOf = members => series(members.map(m => m.name).sort(compareNames).map(named));
+
+const percent = share => `${share >= 0.1 ? Math.round(share * 100) : +(share * 100).toPrecision(2)}\u00a0%`;
+
+function duration(seconds) {
+  const [size, unit] = [[86400, 'd'], [3600, 'h'], [60, 'min']].find(([size]) => seconds >= size) ?? [1, 's'];
+  return `${Math.max(0, Math.floor(seconds / size))}\u00a0${unit}`;
+}
+
+// With the zone, and with the date unless that is today.
+function timeOfDay(seconds) {
+  const time = new Date(seconds * 1000);
+  const date = time.toDateString() === new Date().toDateString() ? {} : { day: 'numeric', month: 'short' };
+  return time.toLocaleTimeString('en-GB', { ...date, hour: '2-digit', minute: '2-digit', second: '2-digit', timeZoneName: 'short' });
+}
