@@ -21,3 +21,8 @@
 #if defined(LIFERING_COMPAT)
 #include <lifering/compat.hpp>
 #endif
+
+// Likewise for lifering::control.
+#if defined(LIFERING_CONTROL)
+#include <lifering/control.hpp>
+#endif

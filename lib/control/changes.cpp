@@ -8,11 +8,13 @@
 namespace lifering::control {
 namespace {
 
-response change_phase(cluster& of, const request& asked, void (cluster::*change)()) {
+response change_phase(cluster& of, const request& asked, member_phase phase) {
   accept_only(asked, {"wait", "timeout_ms"});
   const bool wait = flag_of(asked, "wait");
   const auto timeout = timeout_of(asked);
-  (of.*change)();
+  phase == member_phase::draining ? of.drain() : of.ready();
+  // On the application's executor those return early. agreed() comes after the change.
+  if (!wait && of.self().phase != phase) of.agreed(std::chrono::milliseconds(1));
   const auto lagging = wait ? of.agreed(timeout) : cluster::member_names{};
   json answer{{"name", of.settings().name}, {"phase", to_string(of.self().phase)}};
   if (wait) answer["lagging"] = lagging;
@@ -27,11 +29,11 @@ response change_phase(cluster& of, const request& asked, void (cluster::*change)
 }  // namespace
 
 response post_drain(context& on, const request& asked) {
-  return change_phase(on.cluster, asked, &cluster::drain);
+  return change_phase(on.cluster, asked, member_phase::draining);
 }
 
 response post_ready(context& on, const request& asked) {
-  return change_phase(on.cluster, asked, &cluster::ready);
+  return change_phase(on.cluster, asked, member_phase::serving);
 }
 
 response post_leave(context& on, const request& asked) {

@@ -16,6 +16,9 @@ package=lifering
 if grep -q lifering::compat "$source" && pkg-config --exists lifering-compat; then
   package=lifering-compat
 fi
+if grep -q LIFERING_CONTROL "$source" && pkg-config --exists lifering-control; then
+  package+=" lifering-control"
+fi
 read -ra flags <<<"$(pkg-config --cflags --libs $package)"
 "$compiler" -std=c++20 "$@" "$source" "${flags[@]}" -o "$program"
 LD_LIBRARY_PATH=$(pkg-config --variable=libdir lifering) "$program"

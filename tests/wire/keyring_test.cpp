@@ -215,6 +215,11 @@ TEST_CASE("A key file that others may read or write is refused", "[wire][seal]")
   }
   file.set_mode(0400);
   CHECK_FALSE(load_keys(file.path(), keys));
+  // As Kubernetes and systemd hand secrets out: root's, and readable by our group but by no other.
+  file.set_mode(0440);
+  CHECK(load_keys(file.path(), keys).has_value() == (::geteuid() != 0));
+  if (::chown(file.path().c_str(), 0, 65534) == 0) CHECK(load_keys(file.path(), keys));
+  file.set_mode(0400);
   // Only root can give a file away.
   if (::chown(file.path().c_str(), 65534, 65534) == 0) {
     const auto found = load_keys(file.path(), keys);

@@ -78,6 +78,9 @@ bool two_members_meet_and_one_leaves() {
   lifering::cluster first(context, options);
   first.start();
   options.name = "second";
+#if defined(LIFERING_CONTROL)
+  options.control = "consumer-" + std::to_string(first.local_address().port) + ".sock";
+#endif
   lifering::cluster second(context, options);
   second.start();
   bool met = false;

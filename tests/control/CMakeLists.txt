@@ -1,0 +1,22 @@
+# The control address: its server in this process, and `lifering`, the agent and the page as processes.
+
+if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli)
+  message(STATUS "Tests of the control address left out: they need lifering::control, the examples and tests/cluster")
+  return()
+endif()
+
+lifering_test(control
+  SOURCES cli_test.cpp server_test.cpp service_test.cpp
+  FLOORS base control
+  LINKS lifering_agents
+  LABELS process
+  WAITS)
+add_dependencies(control_test lifering-cli)
+target_compile_definitions(control_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>")
+
+if(NOT LIFERING_SANITIZE)
+  lifering_add_test(control.page
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py $<TARGET_FILE:lifering-agent>
+    LABELS process long
+    PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+endif()

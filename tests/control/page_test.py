@@ -1,0 +1,62 @@
+"""The status page in Chromium, with real agents: page_test.py AGENT"""
+import json
+import shutil
+import sys
+import time
+import urllib.request
+
+from browser import Browser, Cluster, eventually
+
+HOSTILE = "<img src=x onerror=\"window.hacked=1\">"
+
+if not shutil.which("chromium"):
+    print("SKIPPED: chromium is not installed")
+    sys.exit()
+
+with Browser() as browser, Cluster(sys.argv[1]) as cluster:
+    first = cluster.start("first")
+    browser.open(cluster.url)
+    browser.await_text("h1", "This member is alone")
+
+    # Names are text, whatever they mean to HTML or to JavaScript.
+    cluster.start(HOSTILE, "--zone", HOSTILE, "--service", HOSTILE)
+    cluster.start("__proto__")
+    browser.await_text("h1", "All 3 members agree")
+    for selector in ("#members", "#events", "#ring"):
+        browser.await_text(selector, HOSTILE)
+    browser.await_text("#ring", "__proto__: 33")
+    assert browser.evaluate("!window.hacked && !document.querySelector('img')")
+
+    # The keyboard alone finds a key's owner.
+    browser.call("Input.dispatchKeyEvent", type="keyDown", key="Tab", windowsVirtualKeyCode=9)
+    browser.call("Input.insertText", text="a&b c")
+    fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+    browser.await_text("#answer", json.load(fetch(cluster.url + "owner?key=a%26b%20c"))["owner"] + " has it")
+
+    # A crash shows within a second. A busy machine may delay single rounds.
+    def seconds_to_show_crash():
+        victim = cluster.start("victim")
+        browser.await_text("h1", "All 4 members agree")
+        killed = time.monotonic()
+        victim.kill()
+        browser.await_text("h1", "victim failed")
+        seconds = time.monotonic() - killed
+        print(f"the page showed a crash after {seconds:.2f} s")
+        return seconds
+    eventually(lambda: seconds_to_show_crash() < 1)
+    browser.await_text("#announcement", "victim failed; its 25\u00a0% of the keys moved")
+    eventually(lambda: browser.evaluate("document.querySelectorAll('.ribbon.alarm').length") == 3)
+
+    # A web page can't drain the member, although its request arrives.
+    browser.open(cluster.url + "ready")
+    browser.await_text("body", '"ready"')
+    assert browser.evaluate("fetch('drain', {method: 'POST', mode: 'no-cors'}).then(answer => answer.status)") == 403
+
+    # A page that is opened later tells the same story, and fits a phone.
+    browser.open(cluster.url, width=360)
+    browser.await_text("#events", "victim failed")
+    assert browser.evaluate("document.documentElement.scrollWidth") == 360
+
+    first.kill()
+    browser.await_text("h1", "first does not answer")
+    assert not browser.exceptions, browser.exceptions

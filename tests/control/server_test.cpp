@@ -1,0 +1,214 @@
+// The server of `options::control`, through plain sockets.
+#include <arpa/inet.h>
+#include <sys/resource.h>
+
+#include <fstream>
+#include <lifering/cluster.hpp>
+#include <list>
+
+#include "control/access.hpp"
+#include "control/listener.hpp"
+#include "support.hpp"
+
+namespace {
+
+using namespace lifering_test;
+using namespace std::chrono_literals;
+namespace control = lifering::control;
+
+// No other test process uses this loopback address.
+const std::string control_host = any_port().substr(0, any_port().find(':'));
+constexpr std::uint16_t control_port = 17947;
+const std::string tcp_address = control_host + ':' + std::to_string(control_port);
+
+lifering::options controlled(const std::string& address = tcp_address) {
+  return {.name = "a",
+          .cluster = "test",
+          .bind = any_port(),
+          .control = address,
+          .level = lifering::log_level::off};
+}
+
+sockaddr_in v4_address(const std::string& host) {
+  return {AF_INET, htons(control_port), {inet_addr(host.c_str())}, {}};
+}
+
+/// A connection on which these bytes have been sent.
+class http_client {
+ public:
+  explicit http_client(const std::string& bytes) {
+    const auto to = v4_address(control_host);
+    const timeval patience{20, 0};  // Less than the server waits for idle connections.
+    ::setsockopt(socket_.get(), SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
+    REQUIRE(::connect(socket_.get(), reinterpret_cast<const sockaddr*>(&to), sizeof to) == 0);
+    ::send(socket_.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL);
+  }
+
+  /// Reads until that text has come. False if the connection ends or is silent first.
+  bool receives(const std::string& part) {
+    for (char buffer[4096]; received.find(part) == received.npos;) {
+      const auto size = ::recv(socket_.get(), buffer, sizeof buffer, 0);
+      if (size <= 0) return false;
+      received.append(buffer, static_cast<std::size_t>(size));
+    }
+    return true;
+  }
+
+  std::string received;
+
+ private:
+  control::descriptor socket_{::socket(AF_INET, SOCK_STREAM, 0)};
+};
+
+std::string http(const std::string& line, const std::string& headers = "Host: localhost") {
+  return line + " HTTP/1.1\r\n" + headers + "\r\n\r\n";
+}
+
+int status_for(const std::string& bytes) {
+  http_client client(bytes);
+  return client.receives("\r\n") ? std::stoi(client.received.substr(9)) : 0;
+}
+
+}  // namespace
+
+TEST_CASE("a hundred clients at once each get their own answer") {
+  lifering::cluster member(controlled());
+  member.start();
+  std::list<http_client> clients;
+  for (int i = 0; i < 100; ++i)
+    clients.emplace_back(http("GET /owner?key=%00%ff" + std::to_string(i)));
+  for (int i = 0; auto& client : clients)
+    REQUIRE(client.receives("\\u0000\ufffd" + std::to_string(i++) + R"(","owner":"a")"));
+}
+
+TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer") {
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  files.rlim_cur = files.rlim_max;
+  ::setrlimit(RLIMIT_NOFILE, &files);
+  lifering::cluster member(controlled());
+  member.start();
+  std::list<http_client> streams;
+  std::list<http_client> stalled;
+  for (int i = 0; i < 128; ++i)
+    REQUIRE(streams.emplace_back(http("GET /events")).receives("alone"));
+  CHECK(status_for(http("GET /events")) == 503);
+  for (int i = 0; i < 200; ++i) {
+    stalled.emplace_back("");
+    stalled.emplace_back("GET /ready HTT");
+    stalled.emplace_back(http("GET /ready", "Host: localhost\r\nContent-Length: 9"));
+  }
+  CHECK(status_for(http("GET /ready")) == 200);
+  CHECK(status_for(http("POST /drain")) == 200);
+  for (auto& stream : streams)
+    REQUIRE(stream.receives("draining"));
+  streams.clear();
+  CHECK(eventually([] { return status_for(http("GET /events")) == 200; }));
+}
+
+TEST_CASE("web pages and proxied strangers can't use a loopback address") {
+  auto options = controlled();
+  options.control_token = "secret";
+  lifering::cluster member(options);
+  member.start();
+  const std::string local = "Host: localhost:80\r\n";
+  const std::string proxied = local + "X-Forwarded-For: 192.0.2.1";
+  const std::string password = "\r\nAuthorization: Basic OnNlY3JldA==";
+  const std::pair<std::string, int> rows[] = {
+      {http("GET /members", "Host: [::1]:80"), 200},
+      {http("GET /members", "Host: localhost.example.com"), 401},
+      {http("GET /members", "Host: 127.0.0.1.example.com"), 401},
+      {http("GET /members", local + "Sec-Fetch-Site: cross-site"), 403},
+      {http("GET /", local + "Sec-Fetch-Site: cross-site"), 200},
+      {http("POST /drain", local + "Origin: null" + password), 403},
+      {http("GET /metrics", proxied), 200},
+      {http("POST /ready", proxied), 401},
+      {http("GET /ring", proxied + "\r\nAuthorization: Bearer secreT"), 401},
+      {http("GET /ring", proxied + "\r\nAuthorization: bearer secret"), 200},
+      {http("GET /ring", proxied + password), 200},
+      {http("GET /drain"), 405},
+      {http("POST /leave?name=b"), 400},
+      {http("POST /drain?wait&timeout_ms=-1"), 400},
+      {http("POST /drain", local + "Content-Length: 20000") + std::string(20000, 'x'), 413},
+      {http("HEAD /ready"), 200},  // Nothing above has drained the member.
+  };
+  for (const auto& [bytes, status] : rows) {
+    INFO(bytes.substr(0, 200));
+    CHECK(status_for(bytes) == status);
+  }
+}
+
+TEST_CASE("without a token, other hosts get only the probes") {
+  const auto remote = v4_address("192.0.2.1");
+  const control::caller from{control::is_loopback(*reinterpret_cast<const sockaddr*>(&remote))};
+  CHECK_FALSE(control::check_access({"GET", "/ready"}, from, ""));
+  CHECK(control::check_access({"GET", "/members"}, from, "").value().status == 403);
+  CHECK(control::check_access({"POST", "/ready"}, from, "").value().status == 403);
+}
+
+TEST_CASE("a mounted handler says when the member is ready") {
+  auto options = controlled("");
+  options.serve_alone = false;
+  lifering::cluster member(options);
+  const control::handler handle(member);
+  const auto readiness = [&] { return handle({"GET", "/ready"}); };
+  CHECK(readiness().status == 503);
+  CHECK(handle({"GET", "/ring"}).status == 200);
+  member.start();
+  CHECK_THAT(readiness().body, Contains("joining"));
+  member.join({});
+  CHECK(readiness().status == 200);
+  member.drain();
+  CHECK_THAT(readiness().body, Contains("draining"));
+  CHECK_THAT(handle({"GET", "/ring"}).body, Contains(R"("a":[0.0,1.0])"));
+  CHECK_THAT(handle({"GET", "/events"}).more(agent_patience), Contains(R"(data: {"number":1,)"));
+  member.ready();
+  member.stop();
+  CHECK(readiness().status == 503);
+}
+
+TEST_CASE("on the application's executor, a change is answered when it is made") {
+  asio::io_context context;
+  lifering::cluster member(context, controlled());
+  member.start();
+  http_client drain(http("POST /drain"));
+  REQUIRE(status_for(http("GET /ready")) == 200);  // Needs no executor.
+  const std::jthread loop([&] { context.run(); });
+  CHECK(drain.receives(R"("phase":"draining")"));
+  member.stop();
+  context.stop();
+}
+
+TEST_CASE("destroying a member answers the requests that wait, and ends its streams") {
+  std::optional<lifering::cluster> member(controlled());
+  member->start();
+  http_client stream(http("GET /events"));
+  REQUIRE(stream.receives("alone"));
+  const control::listener silent(control_host + ":17948");
+  http_client join(http("POST /join?timeout_ms=600000&seed=" + control_host + ":17948"));
+  int accepted = -1;
+  REQUIRE(
+      eventually([&] { return (accepted = ::accept(silent.socket(), nullptr, nullptr)) >= 0; }));
+  const control::descriptor held(accepted);
+  member.reset();
+  CHECK(join.receives("HTTP/1.1 503"));
+  CHECK(stream.receives("\r\n0\r\n\r\n"));
+}
+
+TEST_CASE("a control address never takes what belongs to another") {
+  const scratch_folder folder;
+  const auto error_for = [](const std::string& address) {
+    return lifering::cluster(controlled(address)).try_start().value().code;
+  };
+  for (const auto& address : {folder / "a.sock", tcp_address}) {
+    lifering::cluster holder(controlled(address));
+    holder.start();
+    CHECK(error_for(address) == lifering::errc::address_in_use);
+    CHECK(ask_at(address, {"owner", "key"}).out == "a\n");
+  }
+  CHECK(std::filesystem::is_empty(folder.path));
+  std::ofstream(folder / "file") << "data";
+  for (const auto& address : {folder / "file", folder / std::string(108, 'x'), control_host})
+    CHECK(error_for(address) == lifering::errc::invalid_address);
+  CHECK(std::filesystem::file_size(folder / "file") == 4);
+}

@@ -1,0 +1,50 @@
+// Helpers for the tests of the control address.
+#pragma once
+
+#include <cstdlib>
+#include <filesystem>
+#include <string>
+
+#include "cluster/agent.hpp"
+#include "support/catch.hpp"
+
+namespace lifering_test {
+
+using Catch::Contains;
+
+/// A temporary folder for sockets and files.
+struct scratch_folder {
+  scratch_folder() { REQUIRE(::mkdtemp(path.data())); }
+  ~scratch_folder() { std::filesystem::remove_all(path); }
+  std::string operator/(const std::string& name) const { return path + '/' + name; }
+
+  std::string path = "/tmp/lifering-XXXXXX";  ///< Short, as the path of a socket must be.
+};
+
+struct finished_program {
+  int code;
+  std::string out;
+  std::string err;
+
+  json answer() const { return json::parse(out.substr(0, out.find('\n'))); }
+};
+
+inline finished_program run_to_end(const agent::words& words) {
+  process child(words);
+  finished_program result{child.wait(agent_patience).value_or(-1), "", child.errors()};
+  for (const auto& line : child.lines())
+    result.out += line + '\n';
+  return result;
+}
+
+/// Runs `lifering --at ADDRESS WORD...`.
+inline finished_program ask_at(const std::string& address, agent::words words) {
+  words.insert(words.begin(), {LIFERING_CLI, "--at", address});
+  return run_to_end(words);
+}
+
+inline bool eventually_logs(agent& who, const std::string& part) {
+  return eventually([&] { return who.own().errors().find(part) != std::string::npos; });
+}
+
+}  // namespace lifering_test
