@@ -92,6 +92,8 @@ if(NOT LIFERING_SANITIZE)
   mark_as_advanced(FAKETIME_LIBRARY)
   lifering_test_program(clock_test SOURCES clock_test.cpp LINKS lifering_stories)
   target_compile_definitions(clock_test PRIVATE FAKETIME_LIBRARY="${FAKETIME_LIBRARY}")
+  add_library(real_timerfd MODULE real_timerfd.cpp)
+  runs_programs(clock_test real_timerfd)
   lifering_add_test(process.clock COMMAND clock_test ${may_be_skipped})
 endif()
 

@@ -38,7 +38,7 @@ class settable_clock {
 
   /// The command prefix that applies this clock. With `timers_too`, the monotonic clock jumps too.
   agent::words runner(bool timers_too = false) const {
-    agent::words made{"/usr/bin/env", std::string("LD_PRELOAD=") + FAKETIME_LIBRARY,
+    agent::words made{"/usr/bin/env", "LD_PRELOAD=" REAL_TIMERFD ":" FAKETIME_LIBRARY,
                       "FAKETIME_TIMESTAMP_FILE=" + file_, "FAKETIME_NO_CACHE=1"};
     if (!timers_too) {
       made.insert(made.end(), {"FAKETIME_DONT_FAKE_MONOTONIC=1", "DONT_FAKE_MONOTONIC=1"});
