@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <cerrno>
 #include <csignal>
 #include <list>
 #include <thread>
@@ -25,6 +26,8 @@ namespace {
 
 /// One more connection closes the one that has been idle for longest.
 constexpr std::size_t connections_max = 384;
+/// Connections that have been evicted, and end in the next turn of the loop.
+constexpr std::size_t closing_max = 16;
 /// Further requests of these kinds get 503.
 constexpr std::size_t workers_max = 160;
 constexpr std::size_t streams_max = 128;
@@ -72,7 +75,8 @@ class server {
 
   MHD_Daemon* start_daemon();
   void run();
-  void wait_for_work();
+  bool accept_waiting();
+  void wait_for_work(bool accepting);
   void resume_ready();
   void finish_requests();
   void wake() const { ::eventfd_write(wakeup_.get(), 1); }
@@ -116,11 +120,6 @@ ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) no
   return static_cast<ssize_t>(size);
 }
 
-void stop_daemon(MHD_Daemon* daemon) {
-  MHD_quiesce_daemon(daemon);  // Keeps it from closing the listener's socket.
-  MHD_stop_daemon(daemon);
-}
-
 /// Blocks all signals for a scope. Threads that are started meanwhile inherit that.
 struct signals_blocked {
   signals_blocked() {
@@ -137,7 +136,7 @@ server::server(cluster& member)
       listener_(member.settings().control.text()),
       handler_(member),
       wake_on_event_(member, [this](const event&) { wake(); }),
-      daemon_(start_daemon(), stop_daemon) {
+      daemon_(start_daemon(), MHD_stop_daemon) {
   if (!daemon_) throw std::runtime_error("libmicrohttpd did not start");
   const signals_blocked blocked;
   thread_ = std::thread([this] { run(); });
@@ -172,12 +171,11 @@ MHD_Daemon* server::start_daemon() {
                                                   MHD_ConnectionNotificationCode code) {
     static_cast<server*>(self)->on_connection(handle, *slot, code == MHD_CONNECTION_NOTIFY_STARTED);
   };
-  constexpr unsigned closing_max = 16;  // Evicted connections count until the loop's next turn.
   // clang-format off
   return MHD_start_daemon(
-      MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, nullptr, nullptr, step, this,
-      MHD_OPTION_LISTEN_SOCKET, listener_.socket(),
-      MHD_OPTION_CONNECTION_LIMIT, unsigned{connections_max} + closing_max,
+      MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME,
+      0, nullptr, nullptr, step, this,
+      MHD_OPTION_CONNECTION_LIMIT, unsigned{connections_max + closing_max},
       MHD_OPTION_CONNECTION_MEMORY_LIMIT, header_bytes_max,
       MHD_OPTION_CONNECTION_TIMEOUT, idle_seconds_max,
       MHD_OPTION_NOTIFY_COMPLETED, completed, this,
@@ -191,20 +189,41 @@ MHD_Daemon* server::start_daemon() {
 void server::run() {
   pthread_setname_np(pthread_self(), "lifering-http");
   while (!stopping_) {
+    const bool accepting = accept_waiting();
     resume_ready();
     MHD_run(daemon_.get());
-    wait_for_work();
+    wait_for_work(accepting);
   }
   finish_requests();
 }
 
-void server::wait_for_work() {
-  auto timeout = static_cast<MHD_UNSIGNED_LONG_LONG>(heartbeat_interval.count());
+/// Returns false if the process lacks descriptors or memory. libmicrohttpd's own accept loop would
+/// then spin, or stay deaf until one of its connections ends.
+bool server::accept_waiting() {
+  while (connections_.size() < connections_max + closing_max) {
+    sockaddr_storage storage{};
+    auto* peer = reinterpret_cast<sockaddr*>(&storage);
+    socklen_t size = sizeof storage;
+    const int socket = ::accept4(listener_.socket(), peer, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (socket < 0) return errno == EAGAIN;
+    if (connections_.size() - count(stage::evicted) >= connections_max) evict_one();
+    if (MHD_add_connection(daemon_.get(), socket, peer, size) != MHD_YES) return false;
+  }
+  return true;
+}
+
+void server::wait_for_work(bool accepting) {
+  constexpr std::chrono::milliseconds accept_retry{50};
+  auto timeout =
+      static_cast<MHD_UNSIGNED_LONG_LONG>((accepting ? heartbeat_interval : accept_retry).count());
   if (auto due = timeout; MHD_get_timeout(daemon_.get(), &due) == MHD_YES)
     timeout = std::min(timeout, due);
   const int sockets = MHD_get_daemon_info(daemon_.get(), MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
-  pollfd waits[] = {{sockets, POLLIN, 0}, {wakeup_.get(), POLLIN, 0}};
-  ::poll(waits, std::size(waits), connections_.empty() ? -1 : static_cast<int>(timeout));
+  pollfd waits[] = {{sockets, POLLIN, 0},
+                    {wakeup_.get(), POLLIN, 0},
+                    {accepting ? listener_.socket() : -1, POLLIN, 0}};
+  ::poll(waits, std::size(waits),
+         accepting && connections_.empty() ? -1 : static_cast<int>(timeout));
   eventfd_t ignored = 0;
   ::eventfd_read(wakeup_.get(), &ignored);
 }
@@ -240,11 +259,9 @@ void server::finish_requests() {
 
 void server::on_connection(MHD_Connection* handle, void*& slot, bool opened) {
   if (opened) {
-    if (connections_.size() - count(stage::evicted) >= connections_max) evict_one();
     slot = &connections_.emplace_back(handle);
   } else {
     connections_.remove_if([handle](const connection& each) { return each.handle == handle; });
-    wake();  // If libmicrohttpd was at its limit, it accepts again only in its next turn.
   }
 }
 
