@@ -191,7 +191,7 @@ TEST_CASE("A refusal ends all attempts at once") {
   // Nobody listens any more: the next SYN is refused.
   REQUIRE(run_until(on.context, [&] { return !on.user->results.empty(); }));
   CHECK(on.user->results == std::vector<std::error_code>{asio::error::connection_refused});
-  CHECK(attempts_at(port) == 0);
+  CHECK(open_attempts() == 0);
 }
 
 }  // namespace lifering::net
