@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <bit>
+#include <lifering/error.hpp>
 #include <utility>
 
 #include "base/integer_log.hpp"
@@ -54,7 +55,11 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   const bool far_apart =
       2 * their_members <= our_members || 2 * our_members <= their_members || shared_.is_refused();
   if ((far_apart || ++compares_without_change_ % 4 == 0) && streams_.exchanges() == 0) {
-    return exchange_whole_views(peer);
+    const endpoint address = shared_.address_of(peer);
+    const auto done = [this, address](const stream_outcome& how) {
+      if (how.error == errc::unreachable) introduce_to(address);  // A firewall may refuse only TCP.
+    };
+    if (streams_.exchange(address, false, done)) return;
   }
   tries_ = 0;
   compare_with(peer);

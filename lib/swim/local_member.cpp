@@ -131,8 +131,9 @@ void local_member::on_answer(bool is_member) noexcept {
   if (is_member) {
     shared_.epoch_confirmed = admitted_ = true;
     denials_ = 0;
-  } else if (denials_++ == 0) {
-    denied_since_ = shared_.now;
+  } else {
+    if (denials_++ == 0) denied_since_ = shared_.now;
+    last_denial_ = shared_.now;
   }
 }
 
@@ -143,7 +144,7 @@ void local_member::update_standing() {
   const base::time_point from =
       std::clamp(shared_.view_changed, denied_since_, denied_since_ + 4 * patience);
   const bool is_denied =
-      denials_ >= denials_needed && (shared_.is_refused() || shared_.now - from >= patience);
+      denials_ >= denials_needed && (shared_.is_refused() || last_denial_ - from >= patience);
   if (shared_.others() == 0 || !shared_.running()) {
     admitted_ = false;
     denials_ = 0;

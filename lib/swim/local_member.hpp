@@ -82,6 +82,7 @@ class local_member {
   bool admitted_ = false;  ///< A peer has said that we are a member.
   unsigned denials_ = 0;   ///< Consecutive answers that said that we are not.
   base::time_point denied_since_{};
+  base::time_point last_denial_{};
 
   /// An instance with our name and a higher epoch, which may be running elsewhere.
   struct {

@@ -248,3 +248,20 @@ TEST_CASE("remembered peers that are gone do not keep a member from founding a c
   REQUIRE(v.run_until([&] { return !v.at(0).done.empty(); }, 60s));
   CHECK(has_joined(v, 0) == is_remembered);
 }
+
+TEST_CASE("without TCP, a member that lacks most of the view still learns it soon", "[swim]") {
+  test_cluster v(8, {}, GENERATE(range<std::uint64_t>(1, 5)));
+  v.refuses_stream = [](std::size_t, std::size_t) { return true; };
+  v.join(1, 0);
+  v.run_for(1s);
+  v.filter = [](std::size_t, std::size_t to, const packet& sent) {
+    return to != 1 || (sent.updates.empty() && (std::holds_alternative<ping>(sent.body) ||
+                                                std::holds_alternative<ack>(sent.body)));
+  };
+  for (std::size_t late = 2; late < v.size(); ++late)
+    v.join(late, 0);
+  v.run_for(3s);
+  REQUIRE(v.machine(1).present_members() == 2);
+  v.filter = nullptr;
+  CHECK(v.run_until([&] { return v.all_see(8); }, 1500ms));
+}
