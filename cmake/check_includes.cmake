@@ -18,7 +18,7 @@
 cmake_minimum_required(VERSION 3.25)
 
 set(rules
-  "include/lifering/asio.hpp     : asio"
+  "include/lifering/asio.hpp     : std value asio"
   "include/lifering/cluster.hpp  : std impure public asio"
   "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
@@ -28,6 +28,7 @@ set(rules
   "lib/compat                    : std impure value base compat compat_api ring_interface"
   "lib/ring                      : std impure system value base ring"
   "lib/swim                      : std value base swim"
+  "lib/wire/keyring.hpp          : std impure value base wire"
   "lib/wire                      : std value base swim wire protobuf sodium"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
