@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net cluster    the headers of that floor of lib/
+#   base ring compat swim wire net cluster shards    the headers of that floor of lib/
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
 #   asio protobuf spdlog sodium xxhash    the libraries from outside
@@ -22,12 +22,17 @@ set(rules
   "include/lifering/cluster.hpp  : std impure public asio"
   "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
+  "include/lifering/shards.hpp   : std public"
   "include                       : std value"
   "lib/base                      : std impure system value base spdlog"
   "lib/compat/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
   "lib/control                   : std impure system public base local sodium"
   "lib/ring                      : std impure system value base ring"
+  "lib/shards/shell              : std impure system public base shards asio"
+  "lib/shards/framing.cpp        : std value base shards sodium"
+  "lib/shards/memory_store.cpp   : std impure value shards"
+  "lib/shards                    : std value base shards"
   "lib/swim                      : std value base swim"
   "lib/wire/keyring.hpp          : std impure value base wire"
   "lib/wire                      : std value base swim wire protobuf sodium"
@@ -45,6 +50,7 @@ set(rules
   "tests/swim                    : std impure system value base swim local support catch"
   "tests/wire                    : std impure system value base swim wire local support catch protobuf sodium"
   "tests/net                     : std impure system value base swim wire net local support catch asio"
+  "tests/shards                  : std impure public base shards local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim local support catch"
   "tests/fuzz                    : std impure system value base ring swim wire net sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
@@ -53,7 +59,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers config endpoint error event hash keyring member metrics options placement ring transport weight)
+set(value_headers config endpoint error event hash keyring member metrics options placement ring store transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -81,7 +87,7 @@ function(kind_of include own_folder out)
     set(kind "xxhash")
   elseif(path MATCHES "^catch2/" OR path STREQUAL "support/catch.hpp")
     set(kind "catch")
-  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|cluster|support|sim)/")
+  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|cluster|shards|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")

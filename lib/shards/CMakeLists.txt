@@ -6,7 +6,7 @@ lifering_floor(shards_machine
   LINKS lifering::sodium)
 
 lifering_floor(shards
-  SOURCES cache.cpp engine.cpp network.cpp node.cpp
+  SOURCES shell/cache.cpp shell/engine.cpp shell/network.cpp shell/node.cpp
   LINKS lifering)
 
 lifering_companion(shards LINKS lifering::sodium)

@@ -16,6 +16,9 @@ package=lifering
 if grep -q lifering::compat "$source" && pkg-config --exists lifering-compat; then
   package=lifering-compat
 fi
+if grep -q LIFERING_SHARDS "$source" && pkg-config --exists lifering-shards; then
+  package+=" lifering-shards"
+fi
 if grep -q LIFERING_CONTROL "$source" && pkg-config --exists lifering-control; then
   package+=" lifering-control"
 fi

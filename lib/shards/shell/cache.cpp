@@ -15,9 +15,9 @@
 #include <unordered_map>
 
 #include "shards/codec.hpp"
-#include "shards/engine.hpp"
+#include "shards/shell/engine.hpp"
 #include "shards/range_check.hpp"
-#include "shards/threads.hpp"
+#include "shards/shell/threads.hpp"
 
 namespace lifering::shards {
 namespace detail {

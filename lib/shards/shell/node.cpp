@@ -1,7 +1,7 @@
 #include <lifering/shards.hpp>
 
-#include "shards/engine.hpp"
-#include "shards/threads.hpp"
+#include "shards/shell/engine.hpp"
+#include "shards/shell/threads.hpp"
 
 namespace lifering::shards {
 namespace {

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "shards/machine.hpp"
-#include "shards/network.hpp"
+#include "shards/shell/network.hpp"
 
 namespace lifering::shards::detail {
 

@@ -1,4 +1,4 @@
-#include "shards/network.hpp"
+#include "shards/shell/network.hpp"
 
 #include <fcntl.h>
 #include <netinet/tcp.h>

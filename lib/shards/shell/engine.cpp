@@ -1,11 +1,11 @@
-#include "shards/engine.hpp"
+#include "shards/shell/engine.hpp"
 
 #include <algorithm>
 #include <asio/post.hpp>
 #include <cstdio>
 
 #include "base/text.hpp"
-#include "shards/threads.hpp"
+#include "shards/shell/threads.hpp"
 
 namespace lifering::shards::detail {
 namespace {
