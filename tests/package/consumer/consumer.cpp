@@ -8,6 +8,10 @@
 #include <system_error>
 #include <vector>
 
+#if defined(LIFERING_SHARDS)
+#include <lifering/shards.hpp>
+#endif
+
 namespace {
 
 bool ring_places_keys() {
@@ -97,6 +101,17 @@ bool two_members_meet_and_one_leaves() {
   return met && told;
 }
 
+bool a_cache_loads_a_key() {
+#if defined(LIFERING_SHARDS)
+  lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
+  alone.start();
+  lifering::shards::cache cache(alone, [](const std::string& key) { return key + key; });
+  return cache.get("a") == "aa";
+#else
+  return true;
+#endif
+}
+
 bool holds(const char* what, bool (*rule)()) {
   const bool held = rule();
   if (!held) std::fprintf(stderr, "not so: %s\n", what);
@@ -110,6 +125,7 @@ int main() {
                    holds("a ring places keys as others do", ring_places_keys_as_others_do) &&
                    holds("no flag moves a key", no_flag_moves_a_key) &&
                    holds("error codes compare equal", error_codes_compare_equal) &&
+                   holds("a cache loads a key", a_cache_loads_a_key) &&
                    holds("two members meet and one leaves", two_members_meet_and_one_leaves);
   return all ? 0 : 1;
 }
