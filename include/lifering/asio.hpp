@@ -18,6 +18,7 @@
 #include <cstddef>
 #include <functional>
 #include <lifering/config.hpp>
+#include <lifering/event.hpp>
 #include <string>
 #include <system_error>
 #include <tuple>
@@ -75,6 +76,7 @@ struct outcome {
   std::string reason{};   ///< A sentence about the error, if there is more to say than its code.
   std::size_t count = 0;  ///< Seeds that answered a join, or peers that acknowledged a leave.
   std::vector<std::string> lagging{};  ///< Members that lacked our ring at the deadline.
+  query_result replies{};
 };
 
 /// The type-erased receiver of an outcome: a completion handler, or a waiting thread.
@@ -117,6 +119,8 @@ class handler_operation final : public operation {
       post(result.error);
     } else if constexpr (std::is_same_v<Signature, void(std::error_code, std::size_t)>) {
       post(result.error, result.count);
+    } else if constexpr (std::is_same_v<Signature, void(std::error_code, query_result)>) {
+      post(result.error, std::move(result.replies));
     } else {
       post(result.error, std::move(result.lagging));
     }

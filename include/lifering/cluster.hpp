@@ -86,6 +86,8 @@ class LIFERING_API cluster {
  public:
   using event_handler = std::function<void(const event&)>;
   using message_handler = std::function<void(const message&)>;
+  using query_handler = std::function<void(const incoming_query&)>;
+  using inspection_handler = std::function<void(const inspection&)>;
   using milliseconds = std::chrono::milliseconds;
   using member_names = std::vector<std::string>;
 
@@ -127,6 +129,9 @@ class LIFERING_API cluster {
   /// Adds a listener for messages, likewise. While there is none, messages are dropped and reliable
   /// ones are refused with not_listening.
   listener_id on_message(message_handler listener);
+
+  /// Adds a listener for queries, likewise. It should ignore the topics that it doesn't know.
+  listener_id on_query(query_handler listener);
 
   /// Removes a listener, and waits if another thread is calling it. An unknown id is ignored.
   void remove_listener(listener_id id);
@@ -212,7 +217,7 @@ class LIFERING_API cluster {
   /// ring() keep the last view.
   void stop();
 
-  // Queries. None of them waits for the network, except wait_for().
+  // Reading. None of them waits for the network, except wait_for().
 
   /// The current ring, for lookups on the request path: a few nanoseconds, no lock, no allocation.
   /// See lifering/ring.hpp. Release the view before the cluster object is destroyed.
@@ -366,7 +371,33 @@ class LIFERING_API cluster {
         token);
   }
 
+  /// Asks members a question, and returns when all have replied or the time is up. Silent members
+  /// are a result, not an error. Costs two datagrams per member, at some 2500 members a second;
+  /// lost ones are repeated, then TCP is tried. Meant for some ten queries a second in the whole
+  /// cluster. Called from a listener, it finds us silent. Further errors: busy, with 128 queries
+  /// under way; canceled; would_deadlock.
+  query_result query(question asked, milliseconds timeout);
+  query_result query(question asked, milliseconds timeout, std::error_code& error);
+
+  /// Asynchronous query(), with the signature `void(std::error_code, query_result)`.
+  template <class CompletionToken>
+  auto async_query(question asked, milliseconds timeout, CompletionToken&& token) {
+    return initiate<void(std::error_code, query_result), CompletionToken>(
+        [asked = std::move(asked), timeout](cluster& self, operation_ptr done) mutable {
+          self.start_query(std::move(asked), timeout, std::move(done));
+        },
+        token);
+  }
+
   // Failures.
+
+  /// Asks the process at an address, member or not, who it is: over UDP and TCP separately, and
+  /// without joining it. `done` is called like a listener within 14 probe timeouts, unless we stop
+  /// first. Throws invalid_address, not_started and stopped.
+  void inspect(const endpoint& address, inspection_handler done);
+
+  /// The last 32 senders that we have turned away, oldest first. At most a second old.
+  std::vector<rejection> rejections() const;
 
   /// Probes a member now instead of in its turn, for example after a connection to it broke. It is
   /// only a hint: a member that answers isn't suspected. Doesn't wait. Errors: unknown_member, also
@@ -436,6 +467,7 @@ class LIFERING_API cluster {
   void start_leave(milliseconds timeout, operation_ptr done);
   void start_agreed(milliseconds timeout, operation_ptr done);
   void start_send(std::string to, std::string payload, operation_ptr done);
+  void start_query(question asked, milliseconds timeout, operation_ptr done);
   void start_forget(std::string name, operation_ptr done);
 
   std::shared_ptr<cluster_detail::engine> engine_;

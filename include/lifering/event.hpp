@@ -19,12 +19,15 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <lifering/config.hpp>
 #include <lifering/member.hpp>
 #include <lifering/ring.hpp>
+#include <map>
 #include <string>
 #include <string_view>
 #include <variant>
+#include <vector>
 
 namespace lifering {
 
@@ -102,6 +105,36 @@ struct message {
   message_kind kind{};
   std::string payload;
   std::chrono::system_clock::time_point time;  ///< When the message arrived.
+};
+
+/// What cluster::query() asks. Topic and payload hold any bytes, and must fit into a datagram
+/// together: about `limits.datagram` less 130 bytes and our name, and 70 fewer with a keyring.
+struct question {
+  std::string topic;  ///< Tells listeners what is asked. Those of our libraries begin "lifering.".
+  std::string payload{};
+  std::vector<std::string> to{};  ///< Names of members. Empty: all present ones, ourselves too.
+};
+
+/// A question as query listeners get it. The asker repeats it until it has our reply, but listeners
+/// get it once, unless 256 other questions arrive in between.
+struct incoming_query {
+  std::string from;  ///< The asker's name.
+  std::string topic;
+  std::string payload;
+  std::size_t answer_max = 0;  ///< Bytes; respond() throws errc::message_too_large beyond it.
+
+  /// Sends the answer; only the first call counts. A copy may be called later, from any thread. The
+  /// question is declined when the last copy is destroyed without a call. While 128 questions await
+  /// their answers, further ones are not delivered.
+  std::function<void(std::string answer)> respond;
+};
+
+/// The result of a query. Each member that was asked is in one of the three, sorted by name.
+struct query_result {
+  std::map<std::string, std::string> answers;  ///< By the member's name.
+  std::vector<std::string> declined;           ///< Got the question, but no listener responded.
+  std::vector<std::string>
+      silent;  ///< No reply in time, or not present. May have got the question.
 };
 
 }  // namespace lifering

@@ -1,14 +1,17 @@
-// Observing a cluster: its counters and gauges, and whether its peers agree on the ring.
+// Observing a cluster: its counters and gauges, whether its peers agree on the ring, and why a
+// process is not a member.
 #pragma once
 
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <lifering/config.hpp>
+#include <lifering/endpoint.hpp>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
+#include <system_error>
 #include <vector>
 
 namespace lifering {
@@ -25,7 +28,7 @@ namespace lifering {
 ///     `unanswered` (silent when probed for admission);
 ///   - invalid content: `from_self`, `bad_sender`, `bad_accuser`, `bad_record`, `beyond_window`,
 ///     `unexpected_frame`;
-///   - limits: `accuser_limit`, `member_limit`, `stream_limit`, `no_room`.
+///   - limits: `accuser_limit`, `member_limit`, `stream_limit`, `query_limit`, `no_room`.
 struct metric {
   std::string_view name;    ///< Such as "datagrams_sent". Times end with "_microseconds".
   std::string_view reason;  ///< The label that tells metrics of one name apart, or empty.
@@ -63,6 +66,42 @@ struct ring_agreement {
 
   /// False for a member that is alone: it can't know what the rest of the cluster holds.
   bool all_agree() const noexcept { return !peers.empty() && agreeing == peers.size(); }
+};
+
+/// What cluster::inspect() found at an address. Both errors are `busy` if 16 inspections were under
+/// way, and `stopped` after a leave.
+struct inspection {
+  /// Empty if a datagram was answered; `unreachable` if the host reported a closed port; otherwise
+  /// `timed_out`.
+  std::error_code udp{};
+
+  /// Empty if a stream was answered. Otherwise `unreachable`, `timed_out`, `wrong_version`,
+  /// `wrong_cluster`, `wrong_key`, `not_a_member`, `busy` (closed without an answer),
+  /// `invalid_address` (outside of `options::allow`), or an error of the system.
+  std::error_code tcp{};
+  std::string detail{};        ///< A clause about that error, with the values that differ.
+  bool tcp_connected = false;  ///< The host accepted the connection.
+  bool udp_arrived = false;    ///< The process says that it got a datagram of ours.
+
+  // What the process says about itself, if it has answered.
+  std::string name{};
+  std::uint64_t epoch = 0;
+  endpoint advertised{};
+  std::uint64_t members = 0;  ///< Present members in its view.
+  bool same_placement = false;
+  std::string placement{};     ///< For people. Only over TCP.
+  std::string join_problem{};  ///< The latest seed that it failed to join, and why. Only over TCP.
+};
+
+/// A sender that this member has turned away. Without a name it is only a source address, which
+/// anybody can forge.
+struct rejection {
+  /// `wrong_version`, `wrong_cluster` or `wrong_key` for packets that we could not read;
+  /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a refused join.
+  std::error_code reason;
+  endpoint address;  ///< Advertised, or else the source. Port 0: only its host is known.
+  std::chrono::steady_clock::time_point time;  ///< Of its latest attempt.
+  std::string name{};                          ///< Empty for packets that we could not read.
 };
 
 }  // namespace lifering

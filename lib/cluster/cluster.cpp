@@ -206,7 +206,7 @@ void cluster::start_leave(milliseconds timeout, operation_ptr done) {
   run_async(*engine_, leave_request(timeout), std::move(done));
 }
 
-// --- Queries ---
+// --- Reading ---
 
 ring_view cluster::ring() const noexcept {
   return engine_->publisher().ring();

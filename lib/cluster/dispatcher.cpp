@@ -1,6 +1,7 @@
 #include "cluster/dispatcher.hpp"
 
 #include <asio/post.hpp>
+#include <tuple>
 #include <utility>
 
 #include "base/check.hpp"
@@ -33,9 +34,14 @@ listener_id dispatcher::on_message(cluster::message_handler listener) {
   return add(message_listeners_, std::move(listener));
 }
 
+listener_id dispatcher::on_query(cluster::query_handler listener) {
+  return add(query_listeners_, std::move(listener));
+}
+
 void dispatcher::remove_listener(listener_id id) {
   unique_lock lock(mutex_);
-  const auto removed = std::pair(event_listeners_.extract(id), message_listeners_.extract(id));
+  const auto removed = std::tuple(event_listeners_.extract(id), message_listeners_.extract(id),
+                                  query_listeners_.extract(id));
   progressed_.wait(lock, [&] { return called_listener_ != id || !is_calling_elsewhere(); });
   lock.unlock();  // The listener's destructor is code of the application.
 }
@@ -63,6 +69,18 @@ void dispatcher::push(message value) {
   counts_.message_bytes += value.payload.size() + message_overhead;
   messages_.push_back(std::move(value));
   schedule();
+}
+
+void dispatcher::push(incoming_query query) {
+  asio::post(strand_, [self = shared_from_this(), query = std::move(query)] {
+    unique_lock lock(self->mutex_);
+    self->deliver(lock, self->query_listeners_, query);
+  });
+}
+
+bool dispatcher::takes_queries() const {
+  const std::lock_guard lock(mutex_);
+  return !query_listeners_.empty();
 }
 
 bool dispatcher::takes_messages() const {

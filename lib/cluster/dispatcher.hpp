@@ -34,6 +34,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
 
   listener_id on_event(cluster::event_handler listener);
   listener_id on_message(cluster::message_handler listener);
+  listener_id on_query(cluster::query_handler listener);
   void remove_listener(listener_id id);
 
   /// Queues the events of one batch, in the order of the arguments.
@@ -43,7 +44,11 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);
 
+  /// Posts a query to its listeners. The protocol limits the number of unanswered ones.
+  void push(incoming_query query);
+
   bool takes_messages() const;
+  bool takes_queries() const;
 
   /// Whether push() would accept a payload of that size. Counts a refusal if not.
   bool has_room(std::size_t payload);
@@ -101,6 +106,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   std::condition_variable progressed_;
   listeners<event> event_listeners_;
   listeners<message> message_listeners_;
+  listeners<incoming_query> query_listeners_;
   std::uint64_t last_listener_ = 0;
   event_queue events_;
   std::list<message> messages_;

@@ -215,8 +215,12 @@ void engine::run(std::shared_ptr<net::driver> driver) {
                     inline_build_max});
   const auto& protocol = driver_->protocol();
   roster_.apply(protocol.self());
-  state_ = {protocol.self(), roster_.publish(), driver_->local_address(),
-            protocol.direct_payload_max(), protocol.broadcast_payload_max()};
+  state_ = {protocol.self(),
+            roster_.publish(),
+            driver_->local_address(),
+            protocol.direct_payload_max(),
+            protocol.broadcast_payload_max(),
+            protocol.query_payload_max()};
   batch first;
   first.members = state_.members;
   first.ring_changes = roster_.take_ring_changes();
@@ -330,6 +334,7 @@ void engine::await_stopped() {
 /// Runs on the strand once the driver has closed its sockets.
 void engine::close() {
   publisher_->close();
+  inspections_.clear();
   for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health, &timers_->check})
     timer->cancel();
   refresh_measurements();

@@ -85,6 +85,7 @@ class engine : public std::enable_shared_from_this<engine> {
     endpoint local_address;
     std::size_t direct_payload_max = 0;
     std::size_t broadcast_payload_max = 0;
+    std::size_t query_payload_max = 0;
   };
   shared_state state() const;
 
@@ -92,6 +93,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::vector<member> tombstones() const;
   ring_agreement agreement() const;
   measurements measure() const;
+  std::vector<rejection> rejections() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
 
@@ -101,6 +103,9 @@ class engine : public std::enable_shared_from_this<engine> {
   void forget(swim::command_id id, const std::string& name);
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
   void probe(std::string name);
+  void ask(swim::query_command command) { driver_->command(std::move(command)); }
+  void answer(swim::answer_command command) { driver_->command(std::move(command)); }
+  void inspect(const endpoint& address, cluster::inspection_handler done);
 
   /// Changes our metadata or service addresses, unless the result breaks a limit.
   void update(swim::command_id id, const std::function<void(member&)>& edit);
@@ -165,6 +170,10 @@ class engine : public std::enable_shared_from_this<engine> {
   void refresh_tombstones();
   void tick();
 
+  // Queries and inspections (queries.cpp).
+  void on_query(const swim::query_received& query);
+  void on_inspection_ended(const swim::inspection_ended& ended);
+
   const fork_detector process_;
   const lifering::options options_;
   const std::optional<asio::any_io_executor> given_executor_;
@@ -190,6 +199,7 @@ class engine : public std::enable_shared_from_this<engine> {
   measurements measurements_;
   std::vector<swim::view_row> tombstones_;
   std::vector<swim::peer_status> peers_;
+  std::vector<rejection> rejections_;
   std::uint64_t peers_ring_version_ = 0;  ///< The ring that `peers_` were compared with.
   base::time_point agreed_since_ = base::never;
 
@@ -207,6 +217,7 @@ class engine : public std::enable_shared_from_this<engine> {
   batch batch_;
   std::map<swim::command_id, std::unique_ptr<operation>> operations_;
   std::map<swim::command_id, continuation> continuations_;  ///< Of the protocol's pending commands.
+  std::map<swim::command_id, cluster::inspection_handler> inspections_;
   health_rule health_;
   bool health_check_running_ = false;
   bool has_joined_ = false;  ///< This instance has joined or founded a cluster.

@@ -23,6 +23,15 @@ void engine::on_effects(std::span<const swim::effect> effects) {
       messages.push_back({received->from, received->kind, received->payload, system_clock::now()});
     } else if (const auto* refusal = std::get_if<swim::join_refused>(&effect)) {
       status_log_.join_refused(*refusal, steady_now());
+      driver_->rejections().add(refusal->reason, refusal->address, refusal->is_advertised,
+                                refusal->name);
+    } else if (const auto* query = std::get_if<swim::query_received>(&effect)) {
+      on_query(*query);
+    } else if (const auto* ended = std::get_if<swim::query_ended>(&effect)) {
+      refresh_peers();  // Each reply has brought its sender's fingerprint.
+      complete(ended->command, {.error = ended->error, .replies = ended->result});
+    } else if (const auto* inspected = std::get_if<swim::inspection_ended>(&effect)) {
+      on_inspection_ended(*inspected);
     }
   }
   commit();
@@ -131,6 +140,7 @@ void engine::refresh_measurements() {
   measurements_.view_digest = protocol.view_digest();
   measurements_.local_health = protocol.local_health();
   measurements_.unhealthy = health_.unhealthy();
+  rejections_ = driver_->rejections().entries();
 }
 
 void engine::refresh_tombstones() {

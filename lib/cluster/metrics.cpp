@@ -111,6 +111,8 @@ void add_protocol(const swim::stats& n, metric_table& to) {
   to.count("indirect_probes", "Indirect probes requested.", n.indirect_probes);
   to.count("stream_probes", "Fallback probes over TCP.", n.stream_probes);
   to.count("stream_probes_saved", "Probes answered over TCP only.", n.stream_probes_saved);
+  to.count("udp_blocked", "Times that a peer answered over TCP but not over UDP.", n.udp_blocked);
+  to.count("tcp_blocked", "Times that a peer answered over UDP but not over TCP.", n.tcp_blocked);
   to.count("nacks_missed", "Indirect probes without an ack or nack.", n.nacks_missed);
   to.count("presumed_acks", "Undecryptable packets counted as acks.", n.presumed_acks);
   to.count("round_trips", "Round trips of pings that were measured.", n.round_trips);
@@ -169,6 +171,7 @@ void add_dropped(const net::counters& transport, const swim::stats& protocol, me
   to.dropped("member_limit", protocol.dropped_member_limit);
   to.dropped("unanswered", protocol.dropped_unanswered);
   to.dropped("stream_limit", protocol.dropped_stream_limit);
+  to.dropped("query_limit", protocol.dropped_query_limit);
   to.dropped("unexpected_frame", protocol.dropped_unexpected_frame);
 }
 

@@ -262,9 +262,10 @@ bool driver::check_allowed(const endpoint& peer) {
 /// Counts bytes that the codec has refused, and logs a difference in configuration. Returns the
 /// error with which a stream ends that brought such bytes.
 std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_view bytes,
-                                       const endpoint& from) {
+                                       const endpoint& from, bool listens_there) {
   const auto mismatch = [&](std::uint64_t& counter, topic kind, errc code) {
     ++counter;
+    rejections_.add(code, from, listens_there);
     limited_log_(kind, log_level::warning, now(), [&] {
       return "Dropped a packet from " + from.to_string() + ": " + codec_.explain(error, bytes);
     });

@@ -22,6 +22,7 @@
 #include "net/allow_list.hpp"
 #include "net/carrier.hpp"
 #include "net/own_address.hpp"
+#include "net/rejection_log.hpp"
 #include "net/resolver.hpp"
 #include "net/stream_set.hpp"
 #include "swim/protocol.hpp"
@@ -56,10 +57,11 @@ struct driver_options {
 };
 
 /// The inputs that may arise while the machine's effects are being carried out.
-using deferrable_input = std::variant<swim::join_command, swim::leave_command, swim::cancel_command,
-                                      swim::update_command, swim::forget_command,
-                                      swim::agree_command, swim::probe_command, swim::send_command,
-                                      swim::peer_refused, swim::send_failed, swim::stream_ended>;
+using deferrable_input =
+    std::variant<swim::join_command, swim::leave_command, swim::cancel_command,
+                 swim::update_command, swim::forget_command, swim::agree_command,
+                 swim::probe_command, swim::send_command, swim::query_command, swim::answer_command,
+                 swim::inspect_command, swim::peer_refused, swim::send_failed, swim::stream_ended>;
 
 /// One member on a real network.
 ///
@@ -100,6 +102,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   const counters& count() const noexcept { return count_; }
   net::gauges gauges() const;
+  rejection_log& rejections() noexcept { return rejections_; }
 
  private:
   enum class state : std::uint8_t { closed, open, running, stopped };
@@ -127,7 +130,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void seed_resolved(const std::string& seed, std::vector<endpoint> found, std::error_code error);
   bool check_allowed(const endpoint& peer);
   std::error_code report_dropped(wire::decode_error error, wire::bytes_view bytes,
-                                 const endpoint& from);
+                                 const endpoint& from, bool listens_there);
 
   // driver_datagrams.cpp
   void datagram_received(const endpoint& from, wire::bytes_view bytes) override;
@@ -155,6 +158,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   batch_handler on_batch_;
   base::limited_log<topic> limited_log_;
   counters count_;
+  rejection_log rejections_;
   state state_ = state::closed;
 
   wire::codec codec_;

@@ -9,7 +9,7 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   if (!check_allowed(from)) return;
   const base::scratch<swim::packet> packet;
   if (const auto error = codec_.decode(bytes, *packet); error != wire::decode_error::none) {
-    report_dropped(error, bytes, from);
+    report_dropped(error, bytes, from, true);
     if (error == wire::decode_error::cannot_open) apply(swim::packet_unopened{from});
     return;
   }

@@ -56,7 +56,7 @@ void driver::frame_received(stream& on, wire::bytes_view frame) {
 
 void driver::frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) {
   ++count_.streams_failed;
-  const auto code = report_dropped(error, bytes, on.peer());
+  const auto code = report_dropped(error, bytes, on.peer(), !swim::is_accepted(on.id()));
   if (code == errc::wrong_key && swim::is_accepted(on.id())) {
     send_frame(on, wire::empty_packet(*machine_->self()), wire::stream_handshake::key_mismatch());
     on.close();

@@ -9,6 +9,7 @@
 //      alive member only after a probe of that member has failed.
 //   4. Loopback addresses are for clusters on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it.
+//   6. Every sender whose packets can be read may ask who we are (inspector.hpp).
 #pragma once
 
 #include <cstdint>

@@ -151,8 +151,8 @@ void admission::refuse(candidate& waiting, refusal why) {
   has_decided_ = true;
   if (waiting.is_hearsay) return;
   const record& refused = *waiting.instance;
-  shared_.out->push(
-      join_refused{std::string(refused.name()), refused.address, waiting.refusal.detail});
+  shared_.out->push(join_refused{std::string(refused.name()), refused.address,
+                                 waiting.refusal.detail, to_error(waiting.refusal.reason), true});
 }
 
 void admission::refuse_address(candidate& waiting, std::string_view problem) {

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <lifering/event.hpp>
+#include <lifering/metrics.hpp>
 #include <span>
 #include <string>
 #include <system_error>
@@ -85,6 +86,8 @@ struct join_refused {
   std::string name;
   endpoint address;
   std::string why;
+  std::error_code reason{};
+  bool is_advertised = false;  ///< Otherwise `address` is the source of its connection.
 };
 
 /// A command is done.
@@ -104,9 +107,29 @@ struct user_received {
   message_kind kind;
 };
 
+/// A member asks the application, which must reply with an answer_command.
+struct query_received {
+  std::uint64_t ticket;
+  std::string from;
+  std::string topic;
+  std::string payload;
+};
+
+struct query_ended {
+  command_id command;
+  std::error_code error;
+  query_result result{};
+};
+
+struct inspection_ended {
+  command_id command;
+  inspection found;
+};
+
 using effect =
     std::variant<send_datagram, open_stream, send_frame, close_stream, resolve_seed, member_changed,
-                 member_renewed, standing_changed, join_refused, completed, user_received>;
+                 member_renewed, standing_changed, join_refused, completed, user_received,
+                 query_received, query_ended, inspection_ended>;
 
 /// The caller's buffer of effects. Packets live in slots that are reused, so that a steady state
 /// allocates nothing. Not thread-safe.

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <lifering/endpoint.hpp>
+#include <lifering/event.hpp>
 #include <lifering/member.hpp>
 #include <optional>
 #include <span>
@@ -87,7 +88,7 @@ struct seed_resolved {
   std::error_code error;
 };
 
-// Commands of the application. Each that has an id is completed by one `completed` effect.
+// Commands of the application. Each that has an id is completed by one effect, mostly `completed`.
 
 /// Contact these seeds; complete when one of them has exchanged its view with ours.
 struct join_command {
@@ -143,6 +144,25 @@ struct send_command {
   std::string to;  ///< Empty: all.
   bool reliable = false;
   std::string payload;
+};
+
+/// Ask members a question. Completed by `query_ended`.
+struct query_command {
+  command_id id;
+  lifering::question question;
+  base::duration deadline;
+};
+
+/// The application's reply to `query_received`. Only the first for a ticket counts.
+struct answer_command {
+  std::uint64_t ticket;
+  std::optional<std::string> payload;  ///< None: the question is declined.
+};
+
+/// Find out what listens at an address. Completed by `inspection_ended`.
+struct inspect_command {
+  command_id id;
+  endpoint address;
 };
 
 }  // namespace lifering::swim

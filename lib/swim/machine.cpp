@@ -58,6 +58,8 @@ void machine::stop_parts() {
   prober_.abandon();
   metadata_.stop();
   admission_.stop();
+  querier_.stop();
+  inspector_.stop();
   streams_.stop();
   agreement_.stop();
 }
@@ -75,6 +77,8 @@ void machine::advance() {
   joiner_.advance();
   leaver_.advance();
   agreement_.advance();
+  querier_.advance();
+  inspector_.advance();
   disseminator_.advance();
 }
 
@@ -84,12 +88,13 @@ void machine::plan_next_call() noexcept {
   // A pause of our process shows only as a late call. While a member is being judged we ask for
   // frequent calls, so that no pause goes unnoticed.
   const bool is_judging = detector_.suspicions() > 0 || prober_.busy();
-  const base::time_point due = std::min(
-      {prober_.next_deadline(), detector_.next_deadline(), local_.next_deadline(),
-       members_.next_deadline(), anti_entropy_.next_deadline(), broadcaster_.next_deadline(),
-       metadata_.next_deadline(), admission_.next_deadline(), joiner_.next_deadline(),
-       leaver_.next_deadline(), agreement_.next_deadline(), disseminator_.next_deadline(),
-       is_judging ? shared_.now + lateness_allowed() : base::never});
+  const base::time_point due =
+      std::min({prober_.next_deadline(), detector_.next_deadline(), local_.next_deadline(),
+                members_.next_deadline(), anti_entropy_.next_deadline(),
+                broadcaster_.next_deadline(), metadata_.next_deadline(), admission_.next_deadline(),
+                joiner_.next_deadline(), leaver_.next_deadline(), agreement_.next_deadline(),
+                disseminator_.next_deadline(), querier_.next_deadline(), inspector_.next_deadline(),
+                is_judging ? shared_.now + lateness_allowed() : base::never});
   next_deadline_ = std::max(shared_.now, due);  // What is overdue now must not look like a stall.
 }
 
@@ -141,6 +146,7 @@ void machine::handle(const packet_received& input) {
   const bool is_reply =
       std::holds_alternative<view_summary>(content.body) && joiner_.awaits_answer_from(input.from);
   const judged_sender by = admission_.receive(input, is_reply);
+  if (inspector_.on_datagram(input.from, content)) return;
   if (by.state == sender_state::replaced) return answer_replaced(input, by);
   if (!by.rights.answered || !shared_.active()) return;
   for (const broadcast& heard : content.broadcasts)
@@ -180,6 +186,10 @@ void machine::serve(const packet_received& input, const judged_sender& by) {
     } else {
       ++shared_.counters.dropped_not_for_us;
     }
+  } else if (const auto* query = std::get_if<query_request>(&content.body)) {
+    querier_.on_request(by.row, *query);
+  } else if (const auto* reply = std::get_if<query_reply>(&content.body)) {
+    querier_.on_reply(content.from.name, *reply);
   } else if (!shared_.running()) {
     return;
   } else if (const auto* compare = std::get_if<view_compare>(&content.body)) {
@@ -218,6 +228,11 @@ void machine::handle(const stream_received& input) {
   if (!streams_.is_open(input.stream)) return;
   const judged_sender by = admission_.receive(input.content);
   if (!shared_.active()) return;
+  if (is_accepted(input.stream)) {
+    if (inspector_.on_frame(input.stream, input.content)) return;
+    const auto* query = std::get_if<query_request>(&input.content.body);
+    if (query && by.rights.served) return querier_.on_request(by.row, *query, input.stream);
+  }
   const bool is_probe = streams_.is_probe(input.stream);
   streams_.on_frame(input.stream, input.content, by);
   // A member whose UDP is blocked learns only here that its view differs.
@@ -232,6 +247,7 @@ void machine::handle(const peer_refused& input) {
   joiner_.on_port_closed(input.address);
   prober_.on_port_closed(input.address);
   leaver_.on_port_closed(input.address);
+  inspector_.on_port_closed(input.address);
 }
 
 void machine::handle(const send_failed& input) {
@@ -271,6 +287,7 @@ void machine::handle(const cancel_command& command) {
   joiner_.cancel(command.target);
   leaver_.cancel(command.target);
   agreement_.cancel(command.target);
+  querier_.cancel(command.target);
 }
 
 void machine::handle(const update_command& command) {

@@ -1,5 +1,6 @@
 #include "swim/message.hpp"
 
+#include <lifering/error.hpp>
 #include <utility>
 
 #include "swim/encoded_size.hpp"
@@ -48,6 +49,20 @@ struct body_bound {
   }
   std::size_t operator()(const metadata_push& value) const noexcept {
     return tag + prefix + any_fixed64 + bytes(value.bytes);
+  }
+  std::size_t operator()(const query_request& value) const noexcept {
+    return tag + 3 * prefix + any_varint64 + any_fixed64 + value.topic.size() +
+           value.payload.size();
+  }
+  std::size_t operator()(const query_reply& value) const noexcept {
+    return tag + prefix + any_varint64 + small + bytes(value.payload);
+  }
+  std::size_t operator()(const inspect_request& value) const noexcept {
+    return tag + 2 * prefix + any_varint64 + value.padding;
+  }
+  std::size_t operator()(const inspect_reply& value) const noexcept {
+    return tag + prefix + any_varint64 + address(value.advertised) + small +
+           bytes(value.placement) + bytes(value.join_problem);
   }
   std::size_t operator()(const view_compare& value) const noexcept {
     return prefix + packed_fixed64(value.buckets.size());
@@ -130,6 +145,30 @@ std::size_t size_bound(const packet& value) noexcept {
   for (const auto& item : value.broadcasts)
     sum += size_bound(item);
   return sum;
+}
+
+std::error_code to_error(refusal_reason reason) noexcept {
+  switch (reason) {
+    case refusal_reason::wrong_cluster:
+      return errc::wrong_cluster;
+    case refusal_reason::wrong_version:
+      return errc::wrong_version;
+    case refusal_reason::wrong_placement:
+      return errc::wrong_placement;
+    case refusal_reason::name_in_use:
+      return errc::name_in_use;
+    case refusal_reason::too_many_members:
+      return errc::too_many_members;
+    case refusal_reason::invalid_member:
+      return errc::invalid_address;
+    case refusal_reason::busy:
+      return errc::busy;
+    case refusal_reason::ourselves:
+      return errc::unreachable;
+    case refusal_reason::not_listening:
+      return errc::not_listening;
+  }
+  return errc::unreachable;
 }
 
 }  // namespace lifering::swim

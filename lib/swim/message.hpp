@@ -8,6 +8,7 @@
 #include <lifering/member.hpp>
 #include <string>
 #include <string_view>
+#include <system_error>
 #include <variant>
 #include <vector>
 
@@ -18,6 +19,7 @@ namespace lifering::swim {
 // Further limits, beside those of records.
 inline constexpr std::size_t cluster_id_max = 64;
 inline constexpr std::size_t user_payload_max = std::size_t{1} << 20;
+inline constexpr std::size_t query_payload_max = 65507;  ///< A datagram's limit, on streams too.
 
 /// The sender part of every packet. The digest and the fingerprint let two peers see at once
 /// whether they agree; the placement's id lets a peer that places keys otherwise be refused at any
@@ -152,6 +154,8 @@ enum class refusal_reason : std::uint8_t {
   not_listening,  ///< The application takes no messages.
 };
 
+std::error_code to_error(refusal_reason reason) noexcept;
+
 /// Why the sender ends this stream or, in a datagram, does not admit the receiver. Beside
 /// `name_in_use` an alive update carries the record of the member that holds the name.
 struct refusal {
@@ -190,9 +194,43 @@ struct broadcast_pull {
   friend bool operator==(const broadcast_pull&, const broadcast_pull&) = default;
 };
 
+/// A question of the application, on a datagram or a stream. Repeats have the same sequence number.
+struct query_request {
+  std::uint64_t sequence = 0;
+  std::uint64_t target = 0;  ///< hash_bytes() of the receiver's name.
+  std::string topic;
+  std::string payload;
+  friend bool operator==(const query_request&, const query_request&) = default;
+};
+
+struct query_reply {
+  std::uint64_t sequence = 0;
+  bool declined = false;
+  std::string payload;
+  friend bool operator==(const query_reply&, const query_reply&) = default;
+};
+
+/// Asks any process of this cluster id who it is, on a datagram or a stream.
+struct inspect_request {
+  std::uint64_t sequence = 0;
+  std::size_t padding = 0;  ///< Bytes that make room for the reply.
+  friend bool operator==(const inspect_request&, const inspect_request&) = default;
+};
+
+/// The texts are sent on streams only, and have at most name_max bytes.
+struct inspect_reply {
+  std::uint64_t sequence = 0;
+  endpoint advertised;
+  bool heard_datagram = false;  ///< A request of this sequence number has come by datagram.
+  std::string placement{};
+  std::string join_problem{};
+  friend bool operator==(const inspect_reply&, const inspect_reply&) = default;
+};
+
 using body = std::variant<std::monostate, ping, ping_request, ack, nack, sync_request, sync_reply,
                           view_rows, refusal, user_message, view_compare, view_summary, view_delta,
-                          broadcast_pull, metadata_pull, metadata_push>;
+                          broadcast_pull, metadata_pull, metadata_push, query_request, query_reply,
+                          inspect_request, inspect_reply>;
 
 // Updates: the gossip that rides on any packet (SWIM 4.1).
 

@@ -55,9 +55,10 @@ class protocol {
   /// Starts with this full view instead of joining, for simulated clusters.
   void adopt_view(base::time_point now, std::span<const record_ptr> members);
 
-  /// The longest payload of a datagram to one member, and of a broadcast.
+  /// The longest payload of a datagram to one member, of a broadcast, and of a query or its answer.
   std::size_t direct_payload_max() const;
   std::size_t broadcast_payload_max() const;
+  std::size_t query_payload_max() const;
 
   /// A packet with as many queued updates as fit into `budget` bytes. They don't count as sent,
   /// since the packet answers a request that can be replayed.

@@ -18,7 +18,9 @@ struct stats {
   std::uint64_t indirect_probes = 0;
   std::uint64_t stream_probes = 0;
   std::uint64_t stream_probes_saved = 0;  ///< Answered by stream only.
-  std::uint64_t presumed_acks = 0;        ///< See admission::presumes_alive().
+  std::uint64_t udp_blocked = 0;          ///< Findings of a blocked_path that were certain.
+  std::uint64_t tcp_blocked = 0;
+  std::uint64_t presumed_acks = 0;  ///< See admission::presumes_alive().
   std::uint64_t nacks_missed = 0;
   std::uint64_t round_trips = 0;              ///< Number of measured round trips.
   std::uint64_t round_trip_microseconds = 0;  ///< Their sum.
@@ -57,6 +59,7 @@ struct stats {
   std::uint64_t dropped_member_limit = 0;
   std::uint64_t dropped_unanswered = 0;  ///< Candidates that answered no ping.
   std::uint64_t dropped_stream_limit = 0;
+  std::uint64_t dropped_query_limit = 0;
   std::uint64_t dropped_unexpected_frame = 0;
 
   // Gossip.

@@ -7,33 +7,6 @@
 #include "base/check.hpp"
 
 namespace lifering::swim {
-namespace {
-
-std::error_code to_error(refusal_reason reason) noexcept {
-  switch (reason) {
-    case refusal_reason::wrong_cluster:
-      return errc::wrong_cluster;
-    case refusal_reason::wrong_version:
-      return errc::wrong_version;
-    case refusal_reason::wrong_placement:
-      return errc::wrong_placement;
-    case refusal_reason::name_in_use:
-      return errc::name_in_use;
-    case refusal_reason::too_many_members:
-      return errc::too_many_members;
-    case refusal_reason::invalid_member:
-      return errc::invalid_address;
-    case refusal_reason::busy:
-      return errc::busy;
-    case refusal_reason::ourselves:
-      return errc::unreachable;
-    case refusal_reason::not_listening:
-      return errc::not_listening;
-  }
-  return errc::unreachable;
-}
-
-}  // namespace
 
 // Opening streams.
 
@@ -103,6 +76,22 @@ bool stream_sessions::fetch(const endpoint& from, const metadata_pull& what, com
   return made != nullptr;
 }
 
+bool stream_sessions::request(const endpoint& to, body content, base::duration deadline,
+                              completion done) {
+  deadline = std::min<base::duration>(deadline, shared_.settings.timing.stream_timeout);
+  session* made = open(to, purpose::request, std::move(done), deadline);
+  if (made != nullptr) shared_.frame(made->stream).body = std::move(content);
+  return made != nullptr;
+}
+
+void stream_sessions::reply(stream_id stream, body content) {
+  LIFERING_CHECK(is_accepted(stream));
+  session* at = find(stream);
+  if (at == nullptr) return;
+  shared_.frame(stream).body = std::move(content);
+  close(*at);
+}
+
 void stream_sessions::on_opened(stream_id stream) noexcept {
   if (session* at = find(stream)) at->connected = true;
 }
@@ -168,6 +157,8 @@ void stream_sessions::on_reply(session& at, const packet& content, const judged_
     if (how.error == errc::wrong_placement)
       how.detail += "; ours is " + shared_.settings.placement_name;
     close(at, how);
+  } else if (at.what == purpose::request) {
+    close(at, {.reply = &content});
   } else if (by.state == sender_state::invalid) {
     close(at, {from.placement != shared_.settings.placement ? errc::wrong_placement
                                                             : errc::unreachable});
@@ -304,7 +295,7 @@ void stream_sessions::resume(session& at) {
 
 void stream_sessions::refuse_join(session& at, const sender& from, refusal why) {
   if (why.reason != refusal_reason::busy)
-    shared_.out->push(join_refused{from.name, at.peer, why.detail});
+    shared_.out->push(join_refused{from.name, at.peer, why.detail, to_error(why.reason)});
   refuse(at, std::move(why));
 }
 
@@ -331,7 +322,8 @@ void stream_sessions::on_ended(const stream_ended& input) {
     if (error == errc::wrong_cluster) return refuse(*at, {refusal_reason::wrong_cluster, ""});
     if (error == errc::wrong_version) return refuse(*at, {refusal_reason::wrong_version, ""});
   } else if (!at->connected && (error == errc::unreachable ||
-                                (error == errc::timed_out && at->what != purpose::probe))) {
+                                (error == errc::timed_out && at->what != purpose::probe &&
+                                 at->what != purpose::request))) {
     // TCP is blocked if the member answers a probe by UDP now.
     const row_id id = shared_.table.find_address(at->peer);
     if (id != no_row && shared_.table.at(id).alive() && shared_.table.at(id).since <= at->opened) {
@@ -348,7 +340,8 @@ void stream_sessions::close(session& at, const stream_outcome& how) {
   erase(at, how);
 }
 
-void stream_sessions::erase(session& at, const stream_outcome& how) {
+void stream_sessions::erase(session& at, stream_outcome how) {
+  how.connected = at.connected;
   admission_.on_stream_closed(at.stream);
   const completion done = std::move(at.done);
   if (&at != &sessions_.back()) at = std::move(sessions_.back());

@@ -22,10 +22,12 @@ namespace lifering::swim {
 /// The result of a stream that we opened.
 struct stream_outcome {
   std::error_code error{};
-  std::string detail{};        ///< The reason for people, if more is known than `error` says.
-  bool met_ourselves = false;  ///< The address led back to this very instance.
-  bool not_a_member = false;   ///< Of a probe: as in its ack.
-  std::string metadata{};      ///< Of a pull.
+  std::string detail{};           ///< The reason for people, if more is known than `error` says.
+  bool met_ourselves = false;     ///< The address led back to this very instance.
+  bool not_a_member = false;      ///< Of a probe: as in its ack.
+  std::string metadata{};         ///< Of a pull.
+  const packet* reply = nullptr;  ///< Of a request; valid during the completion.
+  bool connected = false;
 
   std::string why() const { return detail.empty() ? error.message() : detail; }
 };
@@ -43,8 +45,13 @@ class stream_sessions {
   bool probe(const record& target, std::uint64_t sequence, completion done);
   bool deliver(const record& to, const std::string& payload, completion done);
   bool fetch(const endpoint& from, const metadata_pull& what, completion done);
+  /// Sends one frame and waits for one in reply.
+  bool request(const endpoint& to, body content, base::duration deadline, completion done);
   /// Pings a candidate; the ack goes to admission.
   bool verify(const record& target, std::uint64_t sequence);
+
+  /// Sends the reply to a peer's request and closes the stream, unless it has ended already.
+  void reply(stream_id stream, body content);
 
   /// Whether a stream of the probe with this sequence number is connected.
   bool is_connected(std::uint64_t sequence) const noexcept;
@@ -65,7 +72,7 @@ class stream_sessions {
   void stop();
 
  private:
-  enum class purpose : std::uint8_t { exchange, probe, verify, deliver, fetch, serve };
+  enum class purpose : std::uint8_t { exchange, probe, verify, deliver, fetch, request, serve };
 
   /// The progress of an exchange, at either end.
   enum class stage : std::uint8_t {
@@ -104,7 +111,7 @@ class stream_sessions {
   void refuse(session& at, refusal why);
   void refuse_join(session& at, const sender& from, refusal why);
   void close(session& at, const stream_outcome& how = {});
-  void erase(session& at, const stream_outcome& how);
+  void erase(session& at, stream_outcome how);
 
   shared_state& shared_;
   admission& admission_;

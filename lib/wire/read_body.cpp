@@ -103,7 +103,8 @@ int count_bodies(const pb::Packet& packet) {
          packet.has_sync_request() + packet.has_sync_reply() + packet.has_view_rows() +
          packet.has_refusal() + packet.has_user_message() + packet.has_view_compare() +
          packet.has_view_summary() + packet.has_view_delta() + packet.has_broadcast_pull() +
-         packet.has_metadata_pull() + packet.has_metadata_push();
+         packet.has_metadata_pull() + packet.has_metadata_push() + packet.has_query_request() +
+         packet.has_query_reply() + packet.has_inspect_request() + packet.has_inspect_reply();
 }
 
 std::size_t count_items(const pb::Packet& packet) {
@@ -199,6 +200,26 @@ decode_error read_user_message(const pb::UserMessage& from, swim::user_message& 
   return decode_error::none;
 }
 
+decode_error read_query_request(const pb::QueryRequest& from, swim::query_request& to) {
+  if (from.topic().size() + from.payload().size() > swim::query_payload_max)
+    return decode_error::over_limit;
+  to = {from.sequence(), from.target(), from.topic(), from.payload()};
+  return decode_error::none;
+}
+
+decode_error read_query_reply(const pb::QueryReply& from, swim::query_reply& to) {
+  if (from.payload().size() > swim::query_payload_max) return decode_error::over_limit;
+  to = {from.sequence(), from.declined(), from.payload()};
+  return decode_error::none;
+}
+
+decode_error read_inspect_reply(const pb::InspectReply& from, swim::inspect_reply& to) {
+  if (from.placement().size() > swim::name_max || from.join_problem().size() > swim::name_max)
+    return decode_error::over_limit;
+  to = {from.sequence(), {}, from.heard_datagram(), from.placement(), from.join_problem()};
+  return read_endpoint(from.advertised(), to.advertised);
+}
+
 /// Reads the fields that ping and ping_request share.
 template <class From, class To>
 decode_error read_ping(const From& from, std::string& target, To& to) {
@@ -250,6 +271,15 @@ decode_error read_one_of(const pb::Packet& from, std::string& spare, swim::body&
     return read_metadata_pull(from.metadata_pull(), hold<swim::metadata_pull>(to));
   } else if (from.has_metadata_push()) {
     return read_metadata_push(from.metadata_push(), hold<swim::metadata_push>(to));
+  } else if (from.has_query_request()) {
+    return read_query_request(from.query_request(), hold<swim::query_request>(to));
+  } else if (from.has_query_reply()) {
+    return read_query_reply(from.query_reply(), hold<swim::query_reply>(to));
+  } else if (from.has_inspect_reply()) {
+    return read_inspect_reply(from.inspect_reply(), hold<swim::inspect_reply>(to));
+  } else if (from.has_inspect_request()) {
+    to = swim::inspect_request{from.inspect_request().sequence(),
+                               from.inspect_request().padding().size()};
   } else {
     to = std::monostate{};
   }

@@ -110,6 +110,36 @@ struct body_writer {
     out.set_content(checked(value.bytes, swim::metadata_max));
   }
 
+  void operator()(const swim::query_request& value) const {
+    auto& out = *to.mutable_query_request();
+    out.set_sequence(value.sequence);
+    out.set_target(value.target);
+    out.set_topic(checked(value.topic, swim::query_payload_max));
+    out.set_payload(checked(value.payload, swim::query_payload_max - value.topic.size()));
+  }
+
+  void operator()(const swim::query_reply& value) const {
+    auto& out = *to.mutable_query_reply();
+    out.set_sequence(value.sequence);
+    out.set_declined(value.declined);
+    out.set_payload(checked(value.payload, swim::query_payload_max));
+  }
+
+  void operator()(const swim::inspect_request& value) const {
+    auto& out = *to.mutable_inspect_request();
+    out.set_sequence(value.sequence);
+    out.mutable_padding()->resize(value.padding);
+  }
+
+  void operator()(const swim::inspect_reply& value) const {
+    auto& out = *to.mutable_inspect_reply();
+    out.set_sequence(value.sequence);
+    write_endpoint(value.advertised, *out.mutable_advertised());
+    out.set_heard_datagram(value.heard_datagram);
+    out.set_placement(checked(value.placement, swim::name_max));
+    out.set_join_problem(checked(value.join_problem, swim::name_max));
+  }
+
   void operator()(const swim::view_compare& value) const {
     LIFERING_CHECK(value.buckets.size() <= swim::view_buckets_max);
     write_packed(value.buckets, *to.mutable_view_compare()->mutable_buckets());

@@ -17,7 +17,7 @@ set_source_files_properties(foreign_placement_test.cpp publisher_test.cpp PROPER
 
 lifering_test(cluster_facade
   SOURCES async_test.cpp callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp sentences_test.cpp
-    handover_test.cpp standing_test.cpp thread_test.cpp
+    handover_test.cpp query_test.cpp standing_test.cpp thread_test.cpp
     addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
   LINKS lifering::lifering
   WAITS)

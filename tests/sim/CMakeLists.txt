@@ -54,7 +54,7 @@ endif()
 
 # The simulator's own parts.
 lifering_test(sim
-  SOURCES checkers_test.cpp scenario_test.cpp simulation_test.cpp streams_test.cpp world_test.cpp
+  SOURCES checkers_test.cpp query_test.cpp scenario_test.cpp simulation_test.cpp streams_test.cpp world_test.cpp
   FLOORS base ring swim wire sim)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 

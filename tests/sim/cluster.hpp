@@ -90,6 +90,11 @@ class cluster final : private stream_user {
   void completed(node_id at, const swim::completed& what);
   void user_message(node_id at, const swim::user_received& what);
   void stepped(node_id at, const swim::packet* heard);
+  template <class Effect>
+  void notify(void (observer::*on)(node_id, const Effect&), node_id at, const Effect& what) {
+    for (observer* who : observers_)
+      (who->*on)(at, what);
+  }
 
   std::size_t largest_datagram() const noexcept { return largest_datagram_; }
 

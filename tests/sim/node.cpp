@@ -128,6 +128,18 @@ bool node::carry_out(const swim::effect& effect) {
                           cluster_.user_message(id_, what);
                           return false;
                         },
+                        [&](const swim::query_received& what) {
+                          cluster_.notify(&observer::on_query, id_, what);
+                          return false;
+                        },
+                        [&](const swim::query_ended& what) {
+                          cluster_.notify(&observer::on_query_ended, id_, what);
+                          return false;
+                        },
+                        [&](const swim::inspection_ended& what) {
+                          cluster_.notify(&observer::on_inspection_ended, id_, what);
+                          return false;
+                        },
                     },
                     effect);
 }

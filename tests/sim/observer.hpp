@@ -26,6 +26,9 @@ class observer {
 
   virtual void on_completed(node_id, const swim::completed&) {}
   virtual void on_user_message(node_id, const swim::user_received&) {}
+  virtual void on_query(node_id, const swim::query_received&) {}
+  virtual void on_query_ended(node_id, const swim::query_ended&) {}
+  virtual void on_inspection_ended(node_id, const swim::inspection_ended&) {}
 
   /// A datagram leaves, or (with `stream`) a frame.
   virtual void on_sent(node_id, const swim::packet&, std::size_t /*bytes*/, bool /*stream*/) {}

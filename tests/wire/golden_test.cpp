@@ -180,6 +180,11 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
        with_body(swim::view_delta{{{record_d(), 9, member_state::failed, 2, 3600}}, {}})},
       {"v1-metadata-pull", with_body(swim::metadata_pull{"d", 0x1'0002, 0x1234})},
       {"v1-metadata-push", with_body(swim::metadata_push{0x1234, std::string("\x00m", 2)})},
+      {"v1-query-request", with_body(swim::query_request{300, 0x1234, "load", "now"})},
+      {"v1-query-reply", with_body(swim::query_reply{300, false, "0.5"})},
+      {"v1-inspect-request", with_body(swim::inspect_request{300, 4})},
+      {"v1-inspect-reply", with_body(swim::inspect_reply{300, endpoint::v4({10, 0, 0, 2}, 7946),
+                                                         true, "slots", "none"})},
   };
   return all;
 }

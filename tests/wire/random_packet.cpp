@@ -127,7 +127,7 @@ class maker {
   }
 
   swim::body body() {
-    switch (random_.below(16)) {
+    switch (random_.below(20)) {
       case 0:
         return swim::ping{number(), text(swim::name_max), number()};
       case 1:
@@ -159,6 +159,16 @@ class maker {
         return swim::metadata_pull{name(), number(), number()};
       case 14:
         return swim::metadata_push{number(), text(swim::metadata_max)};
+      case 15:
+        return swim::query_request{number(), number(), text(100),
+                                   text(size_ == extent::small ? 100 : 60'000)};
+      case 16:
+        return swim::query_reply{number(), random_.chance(1, 2), text(1000)};
+      case 17:
+        return swim::inspect_request{number(), number32() % 600};
+      case 18:
+        return swim::inspect_reply{number(), address(), random_.chance(1, 2), text(swim::name_max),
+                                   text(swim::name_max)};
       default:
         return std::monostate{};
     }

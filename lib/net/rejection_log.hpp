@@ -1,0 +1,35 @@
+// The latest senders that were turned away for their configuration; see cluster::rejections().
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <lifering/metrics.hpp>
+#include <utility>
+#include <vector>
+
+namespace lifering::net {
+
+class rejection_log {
+ public:
+  static constexpr std::size_t entries_max = 32;
+
+  /// Replaces an entry about the same sender and reason, or the oldest one if the log is full.
+  /// `listens_there` is false for the source of a connection, whose port means nothing.
+  void add(std::error_code reason, endpoint address, bool listens_there, std::string name = {}) {
+    if (!listens_there) address.port = 0;
+    rejection latest{reason, address, std::chrono::steady_clock::now(), std::move(name)};
+    std::erase_if(entries_, [&latest](const rejection& each) {
+      return each.address == latest.address && each.reason == latest.reason &&
+             each.name == latest.name;
+    });
+    if (entries_.size() == entries_max) entries_.erase(entries_.begin());
+    entries_.push_back(std::move(latest));
+  }
+
+  const std::vector<rejection>& entries() const noexcept { return entries_; }
+
+ private:
+  std::vector<rejection> entries_;
+};
+
+}  // namespace lifering::net

@@ -1,0 +1,82 @@
+// Queries through the public interface; tests/sim has them under packet loss.
+#include <asio/bind_cancellation_slot.hpp>
+#include <asio/bind_executor.hpp>
+#include <asio/cancellation_signal.hpp>
+#include <asio/use_future.hpp>
+#include <future>
+
+#include "cluster/facade_support.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering_test;
+
+namespace {
+
+struct query_pair {
+  query_pair() {
+    asker.start();
+    peer.start();
+    asker.join(seeds_of(peer));
+  }
+
+  /// Makes the peer keep its first query unanswered.
+  std::future<lifering::incoming_query> hold_query() {
+    peer.on_query([this](const lifering::incoming_query& query) { held.set_value(query); });
+    return held.get_future();
+  }
+
+  std::promise<lifering::incoming_query> held;
+  lifering::cluster asker{never_failing_options("asker")};
+  lifering::cluster peer{never_failing_options("peer")};
+};
+
+}  // namespace
+
+TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "[query]") {
+  const auto listener = peer.on_query([](const lifering::incoming_query& query) {
+    if (query.topic == "greet") query.respond(query.payload + ' ' + query.from);
+    if (query.topic == "most") query.respond(std::string(query.answer_max, 'x'));
+    if (query.topic == "more") query.respond(std::string(query.answer_max + 1, 'x'));
+  });
+  const auto result = asker.query({"greet", "hello"}, patience);
+  CHECK(result.answers.at("peer") == "hello asker");
+  CHECK(result.declined == std::vector<std::string>{"asker"});
+  CHECK(asker.query({"most"}, patience).answers.at("peer").size() > 1250);
+  CHECK(asker.query({"more"}, patience).declined.size() == 2);
+  CHECK(stat(peer, "callbacks_thrown") == 1);
+  CHECK(asker.query({"other"}, patience).declined.size() == 2);
+  peer.remove_listener(listener);
+  CHECK(asker.query({"greet"}, patience).declined.size() == 2);
+  CHECK_THROWS_WITH(asker.query({"", std::string(2000, 'x')}, patience), Catch::Contains("2000"));
+}
+
+TEST_CASE_METHOD(query_pair, "a query may be answered later, on another thread", "[query]") {
+  auto arrived = hold_query();
+  auto result = asker.async_query({"load"}, patience, asio::use_future);
+  const auto query = arrived.get();
+  query.respond("first");
+  query.respond("second");
+  CHECK(result.get().answers.at("peer") == "first");
+}
+
+TEST_CASE_METHOD(query_pair, "cancellation and stop() end a query", "[query]") {
+  auto arrived = hold_query();
+  asio::io_context context;
+  asio::cancellation_signal signal;
+  std::error_code ended;
+  const auto done = [&](std::error_code error, const lifering::query_result&) { ended = error; };
+  asker.async_query(
+      {"load"}, 1h,
+      asio::bind_cancellation_slot(signal.slot(), asio::bind_executor(context, done)));
+  const auto query = arrived.get();
+  SECTION("cancellation") {
+    signal.emit(asio::cancellation_type::terminal);
+  }
+  SECTION("stop") {
+    asker.stop();
+  }
+  context.run();
+  CHECK(ended == lifering::errc::canceled);
+  peer.stop();
+  query.respond("too late");
+}
