@@ -84,6 +84,14 @@ class LIFERING_API keyring {
   /// The path of the first file that add_file() has read, or empty.
   std::string file() const;
 
+  /// Replaces file() atomically by the keys that are held, and waits for the disk. The file keeps
+  /// its owner and mode, but not its comments; reload() reads no other file afterwards. Needs write
+  /// permission for the file and its folder, which a mounted secret lacks.
+  [[nodiscard]] std::optional<problem> save();
+
+  /// Whether save() would succeed now. Leaves the file as it is.
+  [[nodiscard]] std::optional<problem> check_save() const;
+
   /// Seals with the key of this id from now on.
   [[nodiscard]] std::optional<problem> use(std::string_view id);
 

@@ -1,3 +1,3 @@
 lifering_floor(base
-  SOURCES check.cpp endpoint.cpp error.cpp layout.cpp log.cpp names.cpp rng.cpp secret_file.cpp text.cpp
+  SOURCES check.cpp endpoint.cpp error.cpp layout.cpp log.cpp names.cpp replace_file.cpp rng.cpp secret_file.cpp text.cpp
   LINKS spdlog::spdlog)

@@ -61,4 +61,19 @@ std::optional<problem> load_keys(const std::string& path, std::vector<key_ptr>& 
   return parse_keys(path, text.view(), out);
 }
 
+std::optional<problem> store_keys(const std::string& path, const std::vector<key_ptr>& keys,
+                                  base::replacement how) {
+  if (path.empty()) return problem{errc::invalid_option, "no key file has been given"};
+  if (keys.empty()) return wrong(path, "would hold no key");
+  base::secret_text text(key_file_max);
+  char* end = text.data();
+  for (const auto& key : keys) {
+    end = std::ranges::copy(key->to_text().view(), end).out;
+    *end++ = '\n';
+  }
+  if (const auto error = base::replace_file(path, {text.data(), end}, how))
+    return wrong(path, "can't be replaced: " + error.message());
+  return std::nullopt;
+}
+
 }  // namespace lifering::wire

@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/replace_file.hpp"
 #include "wire/secret_key.hpp"
 
 namespace lifering::wire {
@@ -24,5 +25,9 @@ std::optional<problem> parse_keys(const std::string& path, std::string_view text
 
 /// Reads and parses a key file that only its owner may read. On a problem `out` is unchanged.
 std::optional<problem> load_keys(const std::string& path, std::vector<key_ptr>& out);
+
+/// Replaces the content of an existing key file.
+std::optional<problem> store_keys(const std::string& path, const std::vector<key_ptr>& keys,
+                                  base::replacement how);
 
 }  // namespace lifering::wire

@@ -21,7 +21,7 @@ using lifering::seal_mode;
 /// One state of a keyring: never changed, only replaced.
 struct key_set {
   seal_mode mode = seal_mode::off;
-  std::vector<key_ptr> keys;  ///< The first seals, every one opens.
+  std::vector<key_ptr> keys;         ///< The first seals, every one opens.
   std::vector<std::string> files{};  ///< The paths that keys were read from.
 
   bool seals() const noexcept { return mode != seal_mode::off; }
@@ -41,6 +41,8 @@ class keyring {
   std::optional<problem> add_missing(std::vector<key_ptr> keys, const std::string& file = {});
   /// Holds exactly these keys, of which there must be at least one.
   std::optional<problem> replace(std::vector<key_ptr> keys);
+  /// Forgets the paths of all files but the first, of which there must be one.
+  void keep_first_file();
   /// Seals with this key from now on.
   std::optional<problem> use(std::string_view id);
   /// Forgets a key that doesn't seal, or the last one when nothing is sealed.

@@ -67,6 +67,16 @@ std::string keyring::file() const {
   return held->files.empty() ? "" : held->files.front();
 }
 
+std::optional<problem> keyring::save() {
+  auto found = wire::store_keys(file(), inside_->snapshot()->keys, base::replacement::real);
+  if (!found) inside_->keep_first_file();
+  return found;
+}
+
+std::optional<problem> keyring::check_save() const {
+  return wire::store_keys(file(), inside_->snapshot()->keys, base::replacement::dry_run);
+}
+
 std::optional<problem> keyring::use(std::string_view id) {
   return inside_->use(id);
 }
