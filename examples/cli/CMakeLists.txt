@@ -3,6 +3,7 @@ lifering_program(lifering-cli
     changes.cpp
     client.cpp
     main.cpp
+    rolling.cpp
     status.cpp
     text.cpp
     views.cpp

@@ -65,7 +65,7 @@ struct invocation {
   std::vector<std::string> rest;   ///< After `--`, for a command that runs another program.
   std::set<std::string> switches;  ///< Those of the command's synopsis, such as --wait.
   bool as_json = false;
-  std::chrono::milliseconds timeout{10'000};
+  std::chrono::milliseconds timeout{};
   client member{"", ""};
 };
 
@@ -83,9 +83,15 @@ int print(const invocation& call, const json& answer, const std::string& sentenc
 /// The strings of an array, with commas between.
 std::string joined(const json& names);
 
+/// The problems in an answer of /status, as one text.
+std::string problems_of(const json& status);
+
 // The commands. Each returns the exit code.
 int run_members(const invocation& call);
 int run_status(const invocation& call);
+int run_why(const invocation& call);
+int run_keys(const invocation& call);
+int run_rolling(const invocation& call);
 int run_owner(const invocation& call);
 int run_watch(const invocation& call);
 int run_drain(const invocation& call);

@@ -22,11 +22,16 @@ struct command {
   std::size_t words_max;
   int (*run)(const invocation&);
   std::string_view help;
+  int default_timeout = 10;  ///< Seconds.
 };
 
 constexpr command commands[] = {
     {"members", "[--all]", 0, 0, run_members, "who is there or has just gone; --all: or long ago"},
-    {"status", "", 0, 0, run_status, "whether the cluster is well"},
+    {"status", "", 0, 0, run_status, "whether all members answer and agree"},
+    {"why", "NAME|HOST:PORT", 1, 1, run_why, "why it is missing, and what helps", 60},
+    {"keys", "list|rotate", 0, 1, run_keys, "show or replace the keys of all members", 60},
+    {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling,
+     "drain each, run COMMAND with {name} and {host}, await its return", 60},
     {"owner", "KEY", 1, 1, run_owner, "the member that owns the key"},
     {"watch", "", 0, 0, run_watch, "events as they happen"},
     {"drain", "[--wait]", 0, 0, run_drain, "give the keys away; --wait: until all members know"},
@@ -42,7 +47,7 @@ constexpr std::string_view options_help = R"(
                  $LIFERING_CONTROL, or the only socket in /run/lifering and
                  $XDG_RUNTIME_DIR/lifering. Another host wants $LIFERING_CONTROL_TOKEN.
   --json         print JSON, one object a line
-  --timeout S    seconds to wait for the cluster (default 10)
+  --timeout S    seconds to wait for the cluster (default 10; why, keys, a step of rolling: 60)
   --help, --version
 
 Exit code: 0 done; 75 try again (no answer, or not yet); 1 give up (refused); 2 wrong use.
@@ -134,6 +139,7 @@ int run(std::span<char*> arguments, invocation& call) {
     return 0;
   }
   const auto& chosen = take_command(call);
+  if (call.timeout.count() == 0) call.timeout = std::chrono::seconds(chosen.default_timeout);
   const char* token = std::getenv("LIFERING_CONTROL_TOKEN");
   constexpr std::chrono::seconds grace{5};  // The member itself reports a timeout, with its reason.
   call.member =

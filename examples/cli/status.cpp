@@ -1,26 +1,85 @@
-// lifering status: how the cluster is, as one member sees it.
+// lifering status, why and keys: questions that the member passes on to the whole cluster.
 #include "cli.hpp"
 
 namespace cli {
+namespace {
+
+int list_keys(const invocation& call) {
+  const auto answer = call.member.get("/keys");
+  std::vector<std::vector<std::string>> rows{
+      {"NAME", "SEAL", "PRIMARY KEY", "OTHER KEYS", "PROBLEM"}};
+  bool well = true;
+  for (const auto& each : answer.at("members")) {
+    auto others = each.at("keys");
+    const std::string primary = others.empty() ? "" : others.front().get<std::string>();
+    if (!others.empty()) others.erase(0);
+    rows.push_back({each.value("name", ""), each.value("seal", ""), primary, joined(others),
+                    each.value("problem", "")});
+    well = well && rows.back().back().empty();
+  }
+  if (call.as_json) {
+    print(call, answer, "");
+  } else {
+    print_table(rows);
+  }
+  return well ? 0 : exit_try_again;
+}
+
+int rotate_keys(const invocation& call) {
+  const auto answer = call.member.post("/keys/rotate");
+  auto sentence = "All " + answer.at("members").dump() + " members now have only the key " +
+                  answer.value("key", "") + ", in their key files too.";
+  if (!answer.at("left").empty())
+    sentence +=
+        " Members that have left need a copy of the file to return: " + joined(answer.at("left")) +
+        '.';
+  return print(call, answer, sentence);
+}
+
+}  // namespace
+
+std::string problems_of(const json& status) {
+  std::string text;
+  for (const auto& problem : status.at("problems"))
+    text += (text.empty() ? "" : "; ") + problem.get<std::string>();
+  return text;
+}
 
 int run_status(const invocation& call) {
-  const auto view = call.member.get("/members");
-  const auto self = view.value("self", "");
-  auto problems = json::array();
-  if (view.at("standing") != "joined")
-    problems.push_back(self + " is " + view.value("standing", ""));
-  std::size_t alive = 0;
-  for (const auto& each : view.at("members")) {
-    const auto name = each.value("name", "");
-    if (each.at("state") == "alive") ++alive;
-    if (each.at("state") == "failed") problems.push_back(name + " has failed");
-    if (each.at("state") == "suspect") problems.push_back(name + " does not answer");
-    if (each.at("ring") == "other") problems.push_back(name + " has another ring");
-  }
-  const bool well = problems.empty();
-  print(call, {{"self", self}, {"well", well}, {"alive", alive}, {"problems", problems}},
-        well ? "All " + std::to_string(alive) + " members are alive." : joined(problems) + '.');
+  const auto status = call.member.get("/status");
+  const bool well = status.value("well", false);
+  const auto present = std::to_string(status.at("members").size());
+  auto sentence = well ? "Well: all " + present + " members answer, and agree on the ring " +
+                             status.value("fingerprint", "") + '.'
+                       : "Not well, with " + present + " present: " + problems_of(status) + '.';
+  auto idle = json::array();
+  for (const auto& each : status.at("members"))
+    if (each.at("phase") != "serving")
+      idle.push_back(each.value("name", "") + " (" + each.value("phase", "") + ')');
+  if (!idle.empty()) sentence += " Not serving: " + joined(idle) + '.';
+  auto suspect = status.value("self", "");
+  for (const char* list : {"differing", "silent", "failed"})
+    if (!status.at(list).empty()) suspect = status.at(list).front();
+  if (!well) sentence += " Try: lifering why " + suspect;
+  print(call, status, sentence);
   return well ? 0 : exit_try_again;
+}
+
+int run_why(const invocation& call) {
+  const auto answer = call.member.get("/why", {{"target", call.words[0]}});
+  if (call.as_json) {
+    print(call, answer, "");
+  } else {
+    for (const auto& finding : answer.at("findings"))
+      print(call, finding, finding.value("sentence", ""));
+  }
+  return answer.value("well", false) ? 0 : exit_failed;
+}
+
+int run_keys(const invocation& call) {
+  if (call.words.empty() || call.words[0] == "list") return list_keys(call);
+  if (call.words[0] == "rotate") return rotate_keys(call);
+  throw failure(exit_usage, "keys takes list or rotate");  // The word may be a key.
 }
 
 }  // namespace cli

@@ -4,8 +4,8 @@
 //
 // That is all it takes; this header is for programs that have an HTTP server of their own.
 //
-//     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready
-//     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=
+//     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready  /status  /why?target=  /keys
+//     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=  /keys/rotate  /phase
 //
 // lib/control/README.md describes all routes, their JSON and the server's limits.
 //
@@ -14,6 +14,8 @@
 //   - On TCP, GET /ready and GET /metrics answer anybody. The rest needs `options::control_token`,
 //     or a connection from loopback, which every user of the host can make.
 //   - Pages of other sites in a browser can neither read nor change anything.
+//   - Other members can drain this one, and rotate its key in seal mode `require`. In other modes
+//     anybody who reaches the gossip port can pose as a member.
 //
 // Threads: "lifering-http" serves all connections, and starts a short-lived thread for each
 // authorised request that may wait. The cluster's destructor cancels such requests and waits for

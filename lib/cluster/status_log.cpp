@@ -34,6 +34,7 @@ void status_log::member_changed(event_kind kind, const swim::record& subject) co
     return log_(log_level::warning,
                 "Peers had declared this member failed and taken over its keys.");
   }
+  // Runbook: "NAME at ADDRESS: failed."
   auto level = kind == event_kind::failed ? log_level::warning : log_level::debug;
   if (kind == event_kind::joined || kind == event_kind::left) level = log_level::info;
   if (!log_.enabled(level)) return;
@@ -62,8 +63,10 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   auto line = result.error == errc::no_seed_answered
                   ? "No seed has answered yet" + (result.reason.empty() ? "" : " (" + why + ')')
                   : "Could not join: " + why;
+  // Runbook: "Could not join"
   if (result.error == errc::name_in_use) return log_(log_level::error, line + '.');
   line += serves_alone ? ". Serving alone and retrying." : ". Owning no keys and retrying.";
+  // Runbook: "Could not join", "No seed has answered yet"
   log_(log_level::warning, line);
 }
 
@@ -95,6 +98,7 @@ void status_log::standing(lifering::standing current, const endpoint& self,
   for (const auto& each : seeds)
     line += "; seed " + each.seed + ": " + each.why;
   const bool may_be_intended = current == standing::alone && seeds.empty();
+  // Runbook: "This member is still alone", or isolated, or refused
   log_(may_be_intended ? log_level::info : log_level::warning, line + '.');
 }
 

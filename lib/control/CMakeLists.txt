@@ -12,13 +12,18 @@ lifering_floor(control
   SOURCES
     access.cpp
     changes.cpp
+    diagnosis.cpp
     exchange.cpp
     handler.cpp
     history.cpp
     json.cpp
+    keys.cpp
     listener.cpp
+    peer_service.cpp
     server.cpp
+    status.cpp
     views.cpp
+    why.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp
   LINKS lifering lifering::microhttpd lifering::sodium nlohmann_json::nlohmann_json)
 # Nothing here is on the path of a lookup, and -O3 takes half as long again to compile.

@@ -29,6 +29,11 @@ constexpr route routes[] = {
     {"POST", "/join", post_join},
     {"POST", "/forget", post_forget},
     {"POST", "/log", post_log},
+    {"GET", "/status", get_status},
+    {"GET", "/why", get_why},
+    {"GET", "/keys", get_keys},
+    {"POST", "/keys/rotate", post_rotate},
+    {"POST", "/phase", post_phase},
 };
 // clang-format on
 

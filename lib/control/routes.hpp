@@ -11,6 +11,7 @@
 
 #include "control/history.hpp"
 #include "control/json.hpp"
+#include "control/peer_service.hpp"
 
 namespace lifering::control {
 
@@ -20,6 +21,7 @@ struct context {
 
   lifering::cluster& cluster;
   history events;
+  peer_service peers{cluster};
 
   /// The latest answer of /ring, which may take a ring build, and what it was computed from.
   struct {
@@ -64,5 +66,12 @@ response post_leave(context& on, const request& asked);
 response post_join(context& on, const request& asked);
 response post_forget(context& on, const request& asked);
 response post_log(context& on, const request& asked);
+
+// status.cpp, keys.cpp and why.cpp: routes that ask other members.
+response get_status(context& on, const request& asked);
+response post_phase(context& on, const request& asked);
+response get_keys(context& on, const request& asked);
+response post_rotate(context& on, const request& asked);
+response get_why(context& on, const request& asked);
 
 }  // namespace lifering::control

@@ -9,6 +9,14 @@ lifering_test_program(hosts_test
   SOURCES address_test.cpp admission_test.cpp cut_test.cpp firewall_test.cpp loss_test.cpp network.cpp nowhere_test.cpp own_address_test.cpp
   LINKS lifering_stories)
 
+if(TARGET lifering-cli)
+  find_program(LIFERING_PROMTOOL promtool)
+  target_sources(hosts_test PRIVATE operations_test.cpp)
+  target_compile_definitions(hosts_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>"
+    LIFERING_PROMTOOL="${LIFERING_PROMTOOL}" LIFERING_ALERTS="${PROJECT_SOURCE_DIR}/examples/operations/alerts.yml")
+  add_dependencies(hosts_test lifering-cli)
+endif()
+
 # The cases wait nearly all of their time, so they run side by side as one test. Together they need the whole machine.
 lifering_add_test(hosts
   COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/side_by_side.sh $<TARGET_FILE:hosts_test>

@@ -1,0 +1,222 @@
+// lifering rolling: drains and restarts one member after the other, while the cluster is well.
+#include <spawn.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cctype>
+#include <csignal>
+#include <cstdlib>
+#include <cstring>
+#include <iostream>
+#include <thread>
+
+#include "cli.hpp"
+
+namespace cli {
+namespace {
+
+using words = std::vector<std::string>;
+
+/// Null if the member is not present.
+json member_in(const json& status, const std::string& name) {
+  for (const auto& each : status.at("members"))
+    if (each.at("name") == name) return each;
+  return nullptr;
+}
+
+std::string host_of(const json& member) {
+  auto host = member.value("address", "");
+  host.erase(std::min(host.rfind(':'), host.size()));
+  std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
+  return host;
+}
+
+/// Members choose their own names, and the command may hand its words to a shell, as ssh does.
+bool is_plain_word(const std::string& text) {
+  return !text.starts_with('-') && std::ranges::all_of(text, [](unsigned char c) {
+    return std::isalnum(c) != 0 ||
+           std::string_view("._-:@%").find(static_cast<char>(c)) != std::string_view::npos;
+  });
+}
+
+words command_for(const json& member, words command) {
+  const std::pair<std::string, std::string> placeholders[] = {{"{name}", member.value("name", "")},
+                                                              {"{host}", host_of(member)}};
+  for (auto& word : command) {
+    for (const auto& [placeholder, value] : placeholders) {
+      for (auto at = word.find(placeholder); at != word.npos; at = word.find(placeholder, at)) {
+        if (!is_plain_word(value))
+          throw failure(
+              exit_failed,
+              '"' + value +
+                  "\" is not safe in a command; let a script read $LIFERING_MEMBER instead");
+        word.replace(at, placeholder.size(), value);
+      }
+    }
+  }
+  return command;
+}
+
+/// Runs the command to its end. Its output goes to stderr, so that stdout holds only our lines.
+void execute(words command) {
+  std::vector<char*> arguments;
+  for (auto& word : command)
+    arguments.push_back(word.data());
+  arguments.push_back(nullptr);
+  posix_spawn_file_actions_t actions;
+  ::posix_spawn_file_actions_init(&actions);
+  ::posix_spawn_file_actions_adddup2(&actions, STDERR_FILENO, STDOUT_FILENO);
+  const auto on_sigpipe = std::signal(SIGPIPE, SIG_DFL);  // The child would inherit SIG_IGN.
+  pid_t child = 0;
+  const int error =
+      ::posix_spawnp(&child, arguments[0], &actions, nullptr, arguments.data(), environ);
+  std::signal(SIGPIPE, on_sigpipe);
+  ::posix_spawn_file_actions_destroy(&actions);
+  int status = 0;
+  if (error != 0 || ::waitpid(child, &status, 0) < 0)
+    throw failure(exit_failed,
+                  command[0] + " can't be run: " + std::strerror(error != 0 ? error : errno));
+  if (WIFSIGNALED(status))
+    throw failure(exit_failed,
+                  command[0] + " was ended by signal " + std::to_string(WTERMSIG(status)));
+  if (status != 0)
+    throw failure(exit_failed, command[0] + " exited with " + std::to_string(WEXITSTATUS(status)));
+}
+
+class rolling_restart {
+ public:
+  explicit rolling_restart(const invocation& call)
+      : call_(call), initial_(call.member.get("/status")), latest_(initial_) {}
+
+  void run();
+
+ private:
+  words plan() const;
+  void restart(const json& old);
+  std::string undo_drain(const json& old) const;
+  std::string obstacle(const json& old, bool is_restarted) const;
+  void await(const json& old, bool is_restarted);
+  void report(const std::string& name, const std::string& step) const {
+    print(call_, {{"name", name}, {"step", step}}, name + ": " + step);
+    std::cout.flush();
+  }
+
+  const invocation& call_;
+  const json initial_;  ///< An answer of /status, as is the next.
+  json latest_;
+};
+
+/// The members to restart, in order. Throws if the restart must not begin.
+words rolling_restart::plan() const {
+  if (!initial_.value("well", false))
+    throw failure(exit_try_again, "nothing was restarted, since " + problems_of(initial_));
+  words names = call_.words;
+  if (names.empty()) {
+    for (const auto& each : initial_.at("members")) {
+      names.push_back(each.value("name", ""));
+      if (each.at("phase") == "serving") continue;
+      throw failure(exit_try_again, "nothing was restarted, since " + names.back() + " is " +
+                                        each.value("phase", "") +
+                                        "; make it ready, or name the members to restart");
+    }
+    // The member that we ask comes last, so that a bad release can't take our view of the others.
+    std::ranges::stable_partition(names,
+                                  [&](const auto& name) { return initial_.at("self") != name; });
+  }
+  for (const auto& name : names) {
+    const auto member = member_in(initial_, name);
+    if (member.is_null()) throw failure(exit_failed, "no present member is called \"" + name + '"');
+    command_for(member, call_.rest);
+  }
+  return names;
+}
+
+/// What keeps the next step from beginning, or empty.
+std::string rolling_restart::obstacle(const json& old, bool is_restarted) const {
+  if (!latest_.value("well", false)) return problems_of(latest_);
+  for (const auto& before : initial_.at("members")) {
+    const auto name = before.value("name", "");
+    const auto now = member_in(latest_, name);
+    if (now.is_null()) return name + " has left and is not back";
+    const bool is_its_turn = old.at("name") == name;
+    if (is_its_turn && is_restarted && now.at("epoch") == old.at("epoch"))
+      return "the old process still runs";
+    const auto* wanted = is_its_turn && !is_restarted ? "draining" : "serving";
+    if ((is_its_turn || before.at("phase") == "serving") && now.at("phase") != wanted)
+      return name + " is " + now.value("phase", "");
+  }
+  return "";
+}
+
+void rolling_restart::await(const json& old, bool is_restarted) {
+  const auto deadline = std::chrono::steady_clock::now() + call_.timeout;
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
+    std::string reason;
+    try {
+      latest_ = call_.member.get("/status");
+      reason = obstacle(old, is_restarted);
+    } catch (const failure& error) {
+      reason = error.what();  // The member that we ask may be the one that restarts.
+    }
+    if (reason.empty()) return;
+    if (std::chrono::steady_clock::now() >= deadline)
+      throw failure(exit_failed, "at the end of --timeout, " + reason);
+  }
+}
+
+void rolling_restart::restart(const json& old) {
+  const auto name = old.value("name", "");
+  call_.member.post("/phase", {{"name", name}, {"phase", "draining"}});
+  await(old, false);
+  report(name, "drained");
+  ::setenv("LIFERING_MEMBER", name.c_str(), 1);
+  ::setenv("LIFERING_MEMBER_HOST", host_of(old).c_str(), 1);
+  execute(command_for(old, call_.rest));
+  await(old, true);
+  report(name, "restarted");
+}
+
+/// Gives the old process its keys back if it still runs, and returns a clause about that.
+std::string rolling_restart::undo_drain(const json& old) const try {
+  const auto name = old.value("name", "");
+  const auto now = member_in(call_.member.get("/status"), name);
+  if (now.is_null() || now.at("epoch") != old.at("epoch")) return "; see lifering why " + name;
+  if (old.at("phase") != "serving") return "";
+  call_.member.post("/phase", {{"name", name}, {"phase", "serving"}});
+  return "; it serves again";
+} catch (const failure&) {
+  return "; see lifering status";
+}
+
+void rolling_restart::run() {
+  const auto names = plan();
+  for (auto next = names.begin(); next != names.end(); ++next) {
+    const auto old = member_in(latest_, *next);
+    try {
+      restart(old);
+    } catch (const failure& error) {
+      const json remaining = words(next, names.end());
+      throw failure(exit_failed,
+                    "stopped at " + *next + ": " + error.what() + undo_drain(old) +
+                        ". Still to do: " + joined(remaining),
+                    {{"remaining", remaining}});
+    }
+  }
+  print(call_, {{"restarted", names}},
+        "Restarted " + std::to_string(names.size()) + " of " +
+            std::to_string(latest_.at("members").size()) + " members; all agree.");
+}
+
+}  // namespace
+
+int run_rolling(const invocation& call) {
+  if (call.rest.empty())
+    throw failure(exit_usage,
+                  "the command is missing; for example: lifering rolling -- ssh {host} systemctl "
+                  "restart lifering");
+  rolling_restart(call).run();
+  return 0;
+}
+
+}  // namespace cli

@@ -1,0 +1,90 @@
+# Set the image to one of yours with lifering-agent and lifering, then:
+#
+#   lifering-agent keygen | kubectl create secret generic lifering --from-file=cluster.key=/dev/stdin
+#   kubectl apply -f kubernetes.yaml
+#   kubectl exec lifering-0 -- lifering status
+apiVersion: v1
+kind: Service
+metadata:
+  name: lifering
+spec:
+  clusterIP: None
+  # Pods become ready by joining, so they must find each other before that.
+  publishNotReadyAddresses: true
+  selector: {app: lifering}
+  ports:
+    - {name: gossip-udp, port: 7946, protocol: UDP}
+    - {name: gossip-tcp, port: 7946, protocol: TCP}
+    - {name: control, port: 7947}
+---
+# A pod of a StatefulSet keeps its name when it is replaced, and so its keys.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: lifering
+spec:
+  serviceName: lifering
+  replicas: 5
+  # The first pod may not be ready before a second has started. Updates still go one by one.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: {app: lifering}
+  template:
+    metadata:
+      labels: {app: lifering}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7947"}
+    spec:
+      # SIGTERM drains and leaves within 5 s, so no preStop hook is needed.
+      terminationGracePeriodSeconds: 10
+      enableServiceLinks: false
+      securityContext: {runAsNonRoot: true, runAsUser: 7946, runAsGroup: 7946, fsGroup: 7946}
+      containers:
+        - name: lifering
+          image: lifering
+          command: [lifering-agent]
+          args:
+            - --name=$(POD_NAME)
+            - --cluster=shop
+            - --bind=0.0.0.0:7946
+            - --advertise=$(POD_IP)
+            - --join=lifering
+            - --no-serve-alone
+            - --key-file=/etc/lifering/cluster.key
+            - --seal=require
+            - --control=0.0.0.0:7947
+            - --log-format=json
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: LIFERING_CONTROL, value: "127.0.0.1:7947"}
+          ports:
+            - {name: gossip-udp, containerPort: 7946, protocol: UDP}
+            - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
+            - {name: control, containerPort: 7947}
+          # No liveness probe on /ready: a restart does not end a partition.
+          readinessProbe:
+            httpGet: {path: /ready, port: control}
+            periodSeconds: 2
+          # No CPU limit: a throttled member misses probes.
+          resources:
+            requests: {cpu: 50m, memory: 32Mi}
+            limits: {memory: 128Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: key, mountPath: /etc/lifering, readOnly: true}
+      volumes:
+        - name: key
+          secret: {secretName: lifering, defaultMode: 0440}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: lifering
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: lifering}

@@ -1,0 +1,214 @@
+#include "control/diagnosis.hpp"
+
+#include <algorithm>
+#include <lifering/error.hpp>
+
+#include "base/text.hpp"
+#include "control/peer_service.hpp"
+
+namespace lifering::control {
+namespace {
+
+/// A setting that keeps a process out of the cluster.
+struct misconfiguration {
+  errc code;
+  const char* cause;
+  const char* symptom;
+  const char* remedy;
+};
+
+constexpr misconfiguration misconfigurations[] = {
+    {errc::wrong_key, "wrong_key", "has another key or seal mode",
+     "give it a member's key file and seal mode, and restart it"},
+    {errc::wrong_cluster, "wrong_cluster", "has another cluster id",
+     "restart it with our cluster id, or with the seeds of its own cluster"},
+    {errc::wrong_version, "wrong_version", "speaks another protocol version",
+     "install a release there that is at most one step from ours"},
+    {errc::wrong_placement, "wrong_placement", "has another placement",
+     "restart it with the placement options of the members"},
+    {errc::invalid_address, "wrong_address",
+     "advertises an address at which members can't reach it",
+     "correct its advertised address, or open that one for UDP and TCP"},
+    {errc::name_in_use, "name_in_use", "wants a name that is in use",
+     "give it another name, or stop the member that has the name first"},
+    {errc::too_many_members, "cluster_full", "exceeds the limit of members",
+     "raise limits.members on all members"},
+    {errc::not_a_member, "other_program", "speaks another protocol",
+     "check the address, and which program has the port"},
+};
+
+finding misconfigured(std::error_code code, const std::string& who, const std::string& detail) {
+  const auto remark = detail.empty() ? "" : " (" + base::in_one_line(detail) + ')';
+  for (const auto& each : misconfigurations)
+    if (code == each.code)
+      return {each.cause, "there", who + ' ' + each.symptom + remark + ": " + each.remedy + '.'};
+  return {"refused", "there", who + " is refused" + remark + ": read its log."};
+}
+
+std::string process_at(const std::string& name, const endpoint& address) {
+  auto place = address.to_string();
+  if (address.port == 0) place.resize(place.rfind(':'));
+  return (name.empty() ? "The process" : base::quoted(name)) + " at " + place;
+}
+
+std::string subject_of(const case_file& evidence) {
+  const bool is_presumed = !evidence.has_answered() && evidence.expected;
+  return process_at(is_presumed ? evidence.expected->name : evidence.found.name, evidence.address);
+}
+
+std::vector<std::string> failing(const reach_by_member& witnesses, bool reach::*protocol) {
+  std::vector<std::string> names;
+  for (const auto& [name, result] : witnesses)
+    if (!(result.*protocol)) names.push_back(name);
+  return names;
+}
+
+std::optional<finding> compare_settings(const case_file& evidence) {
+  const auto& found = evidence.found;
+  const auto who = subject_of(evidence);
+  for (const auto code :
+       {errc::wrong_key, errc::wrong_cluster, errc::wrong_version, errc::not_a_member})
+    if (found.tcp == code) return misconfigured(code, who, found.detail);
+  if (!evidence.has_answered()) return std::nullopt;
+  if (!found.same_placement) return misconfigured(errc::wrong_placement, who, found.placement);
+  if (!evidence.answers_as_advertised)
+    return misconfigured(errc::invalid_address, who, found.advertised.to_string());
+  const auto& holder = evidence.name_holder;
+  if (holder && holder->epoch != found.epoch && holder->address != found.advertised)
+    return misconfigured(errc::name_in_use, who, "by the member at " + holder->address.to_string());
+  return std::nullopt;
+}
+
+/// Neither protocol was answered.
+finding explain_silence(const case_file& evidence) {
+  const auto& found = evidence.found;
+  const auto who = subject_of(evidence);
+  if (found.tcp == errc::invalid_address)
+    return {"not_allowed", "here",
+            who +
+                " lies outside of the networks that this member allows: add its network on all "
+                "members."};
+  for (const auto& [name, result] : evidence.witnesses_to_it) {
+    if (!result.udp && !result.tcp) continue;
+    return {
+        "path_blocked", "between",
+        who + " answers " + base::quoted(name) +
+            ", but not this member: check routes and firewalls between this host and that one."};
+  }
+  if (found.tcp_connected && found.tcp == errc::timed_out)
+    return {"process_hangs", "there",
+            who +
+                " does not answer, although its host accepts connections: it is stopped, "
+                "overloaded or another program; resume or restart it."};
+  if (found.tcp_connected)
+    return {"connection_closed", "there",
+            who +
+                " closes our connections unanswered: check that it is a member's port, and that it "
+                "allows our network."};
+  if (evidence.expected && evidence.expected->state == member_state::left)
+    return {"left", "there",
+            who +
+                " has left on purpose, and nothing answers there: start it again if it is still "
+                "wanted."};
+  if (found.udp == errc::unreachable)
+    return {"process_gone", "there",
+            who +
+                " is not running: its host is up and reports the port closed; start it there (if "
+                "it does run, check its bind address and firewall rules that reject)."};
+  const auto witnesses = failing(evidence.witnesses_to_it, &reach::udp);
+  const auto symptom = who + " gives no answer over UDP or TCP" +
+                       (witnesses.empty() ? "" : ", nor to " + name_list(witnesses));
+  if (!evidence.is_joined)
+    return {"host_gone", "unknown",
+            symptom +
+                ", and this member reaches no other: check the network of this host first, then "
+                "that host."};
+  return {"host_gone", "there",
+          symptom +
+              ": its host is down or cut off; bring the host back, or give the member up with "
+              "lifering forget."};
+}
+
+/// The directions in which a protocol fails, or empty.
+std::string blocked_directions(const case_file& evidence, bool reach::*protocol) {
+  const auto& found = evidence.found;
+  const auto who = subject_of(evidence);
+  const bool is_udp = protocol == &reach::udp;
+  const bool outward = is_udp ? !found.udp_arrived : static_cast<bool>(found.tcp);
+  bool inward = evidence.to_us && !(*evidence.to_us.*protocol);
+  // Its own datagrams look lost to it also if only our replies are.
+  if (is_udp) inward = !outward && (inward || found.udp);
+  if (outward && inward) return "in both directions between here and " + who;
+  if (outward) return "from here to " + who;
+  if (inward) return "from " + who + " to here";
+  const auto witnesses = failing(evidence.witnesses_to_it, protocol);
+  return witnesses.empty() ? "" : "from " + name_list(witnesses) + " to " + who;
+}
+
+std::optional<finding> check_protocol(const case_file& evidence, bool reach::*protocol) {
+  const auto directions = blocked_directions(evidence, protocol);
+  if (directions.empty()) return std::nullopt;
+  const bool is_udp = protocol == &reach::udp;
+  const std::string name = is_udp ? "UDP" : "TCP";
+  const auto blocked = [&](const char* side, const char* proof, const endpoint& at,
+                           const char* where) {
+    return finding{is_udp ? "udp_blocked" : "tcp_blocked", side,
+                   name + " is blocked " + directions + proof + ": allow " + name + " port " +
+                       std::to_string(at.port) + ", in and out, on " + where + '.'};
+  };
+  const auto all_fail = [protocol](const reach_by_member& witnesses) {
+    return !witnesses.empty() && failing(witnesses, protocol).size() == witnesses.size();
+  };
+  if (all_fail(evidence.witnesses_to_it))
+    return blocked("there", ", and no other member that tried gets through to it", evidence.address,
+                   "that host");
+  if (all_fail(evidence.witnesses_to_us))
+    return blocked("here", ", and no other member that tried gets through to us",
+                   evidence.self.address, "this host");
+  return blocked("between", "", evidence.address, "both hosts and between them");
+}
+
+/// The process answers, and no setting of it is wrong.
+std::optional<finding> check_membership(const case_file& evidence) {
+  const auto& found = evidence.found;
+  const auto who = subject_of(evidence);
+  const bool is_self = found.name == evidence.self.name;
+  if (is_self ? evidence.is_joined : evidence.name_holder.has_value()) return std::nullopt;
+  const auto* side = is_self ? "here" : "there";
+  const auto remedy =
+      is_self ? "lifering why SEED" : "lifering join " + evidence.address.to_string();
+  if (!found.join_problem.empty())
+    return finding{"not_joined", side,
+                   who + " runs, but can't join (" + base::in_one_line(found.join_problem) +
+                       "): check its seeds, or run " + remedy + '.'};
+  return finding{
+      "not_joined", side,
+      who + " runs, but has not joined this cluster, or is held out for flapping: " +
+          (is_self ? "run lifering join with a member's address." : "run " + remedy + '.')};
+}
+
+}  // namespace
+
+std::vector<finding> diagnose(const case_file& evidence) {
+  if (auto wrong = compare_settings(evidence)) {
+    if (!evidence.is_joined) {
+      wrong->side = "unknown";
+      wrong->sentence += " This member has no peers either, so the wrong setting may be its own.";
+    }
+    return {*wrong};
+  }
+  if (!evidence.has_answered()) return {explain_silence(evidence)};
+  std::vector<finding> all;
+  for (const auto& each : {check_protocol(evidence, &reach::udp),
+                           check_protocol(evidence, &reach::tcp), check_membership(evidence)})
+    if (each) all.push_back(*each);
+  return all;
+}
+
+finding diagnose(const rejection& rejected, const std::string& by, std::chrono::seconds age) {
+  return misconfigured(
+      rejected.reason, process_at(rejected.name, rejected.address),
+      base::quoted(by) + " turned it away " + std::to_string(age.count()) + " s ago");
+}
+
+}  // namespace lifering::control

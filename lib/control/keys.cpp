@@ -1,0 +1,198 @@
+// GET /keys and POST /keys/rotate.
+//
+// A rotation is a series of steps, each of which all members must finish before the next begins:
+//
+//   check      seals with `require`, and could write its key file
+//   install    holds the new key too
+//   verify     no other rotation has installed a key since; members that have just joined fail here
+//   use        seals with the new key
+//   verify     again; meanwhile the last packets under the old key arrive
+//   retire     holds the new key only
+//
+// Each change is written to the key file before it is confirmed. Adjacent steps understand each
+// other, so the cluster stays whole wherever a rotation stops, and whichever member restarts then.
+#include <algorithm>
+#include <array>
+#include <lifering/keyring.hpp>
+#include <map>
+#include <set>
+
+#include "base/text.hpp"
+#include "control/routes.hpp"
+#include "control/status.hpp"
+
+namespace lifering::control {
+namespace {
+
+std::string id_of(std::string_view key) {
+  keyring scratch;
+  throw_if(scratch.add(key));
+  return scratch.ids().front();
+}
+
+/// One member's part in a step. Throws the reason why it can't.
+void take_step(keyring& keys, std::string_view step, std::string_view argument,
+               std::string& rotating_to) {
+  // In other modes the question may be a stranger's, and the new key would travel unsealed.
+  if (keys.mode() != seal_mode::require)
+    throw std::runtime_error("the seal mode is " + std::string(to_string(keys.mode())) +
+                             ", not require");
+  if (step == "check") {
+    if (keys.ids().size() == keyring::keys_max) throw std::runtime_error("the keyring is full");
+    return throw_if(keys.check_save());
+  }
+  if (step == "install") {
+    throw_if(keys.add(argument));
+    rotating_to = id_of(argument);
+  } else if (step == "discard") {
+    throw_if(keys.remove(argument));
+  } else if (argument != rotating_to) {
+    throw std::runtime_error(rotating_to.empty() ? "started during the rotation"
+                                                 : "another rotation is under way");
+  } else if (step == "verify") {
+    return;
+  } else if (step == "use") {
+    throw_if(keys.use(argument));
+  } else if (step == "retire") {
+    if (keys.ids().front() != argument) throw std::runtime_error("seals with another key again");
+    for (const auto& id : keys.ids())
+      if (id != argument) throw_if(keys.remove(id));
+  } else {
+    throw std::runtime_error("does not know the step " + base::quoted(step));
+  }
+  throw_if(keys.save());
+}
+
+struct key_report {
+  std::vector<std::string> ids{};  ///< The first one's key seals.
+  std::string mode{};
+  std::string problem{};
+};
+using key_reports = std::map<std::string, key_report>;
+
+key_report read_report(const std::string& answer) try {
+  const auto fields = json::parse(answer);
+  return {fields.at("ids").get<std::vector<std::string>>(), fields.at("mode").get<std::string>(),
+          base::in_one_line(fields.at("problem").get<std::string>())};
+} catch (const json::exception&) {
+  return {.problem = "the answer is malformed"};
+}
+
+key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds timeout) {
+  const auto replies = asker.query({topic::keys, std::move(step)}, timeout);
+  key_reports all;
+  for (const auto& [name, answer] : replies.answers)
+    all[name] = read_report(answer);
+  for (const auto& name : replies.declined)
+    all[name].problem = "no control address, without which keys are not managed";
+  for (const auto& name : replies.silent)
+    all[name].problem = "no answer";
+  for (const auto& each : asker.tombstones())
+    if (each.state == member_state::failed) all[each.name].problem = "failed";
+  return all;
+}
+
+/// Every member must hold each key that any member seals with.
+void note_lacking_keys(key_reports& all) {
+  std::set<std::string> sealing;
+  for (const auto& [name, report] : all)
+    if (!report.ids.empty() && report.mode != "off") sealing.insert(report.ids.front());
+  for (auto& [name, report] : all) {
+    for (const auto& id : sealing)
+      if (report.problem.empty() && std::ranges::count(report.ids, id) == 0)
+        report.problem = "lacks the key " + id;
+  }
+}
+
+/// Throws a sentence that names the members with a problem, and ends with `consequence`.
+void require_no_problem(const key_reports& all, int status, const std::string& consequence) {
+  std::map<std::string, std::vector<std::string>> names_by_problem;
+  for (const auto& [name, report] : all)
+    if (!report.problem.empty()) names_by_problem[report.problem].push_back(name);
+  std::string sentence;
+  for (const auto& [problem, names] : names_by_problem)
+    sentence += name_list(names) + ": " + problem + "; ";
+  if (!sentence.empty()) throw http_error(status, sentence + consequence);
+}
+
+void require_whole_cluster(cluster& asker) {
+  auto found = survey(asker);
+  found.has_owners = true;  // Members that are all drained can rotate too.
+  std::string sentence;
+  for (const auto& problem : found.problems())
+    sentence += problem + "; ";
+  if (sentence.empty()) return;
+  sentence += "nothing was changed, since a member that misses a rotation can't rejoin";
+  if (!found.failed.empty()) sentence += " (lifering forget NAME gives one up)";
+  throw http_error(503, sentence);
+}
+
+struct new_key {
+  new_key() { generate_key(text); }
+  ~new_key() { wipe(text); }
+  std::string_view view() const { return {text.data(), text.size()}; }
+  std::array<char, key_text_size> text{};
+};
+
+}  // namespace
+
+void peer_service::answer_keys(const incoming_query& query) {
+  keyring none;
+  auto& keys = cluster_.settings().keys ? *cluster_.settings().keys : none;
+  const std::string_view words = query.payload;
+  const auto step = words.substr(0, words.find(' '));
+  std::string problem;
+  try {
+    if (step != "list")
+      take_step(keys, step, words.substr(std::min(step.size() + 1, words.size())), rotating_to_);
+  } catch (const std::runtime_error& error) {
+    problem = error.what();
+  }
+  query.respond(
+      reply({{"ids", keys.ids()}, {"mode", to_string(keys.mode())}, {"problem", problem}}).body);
+}
+
+response get_keys(context& on, const request& asked) {
+  accept_only(asked, {});
+  auto reports = ask_step(on.cluster, "list", query_timeout(on.cluster));
+  note_lacking_keys(reports);
+  auto members = json::array();
+  for (const auto& [name, report] : reports)
+    members.push_back(
+        {{"name", name}, {"seal", report.mode}, {"keys", report.ids}, {"problem", report.problem}});
+  return reply({{"members", std::move(members)}});
+}
+
+response post_rotate(context& on, const request& asked) {
+  accept_only(asked, {});
+  const auto timeout = 3 * query_timeout(on.cluster);  // Members wait for their disks.
+  require_whole_cluster(on.cluster);
+  auto before = ask_step(on.cluster, "check", timeout);
+  note_lacking_keys(before);
+  require_no_problem(before, 409, "nothing was changed");
+
+  const auto everywhere = [&](std::string step, const std::string& otherwise) {
+    auto reports = ask_step(on.cluster, std::move(step), timeout);
+    for (const auto& [name, report] : before)
+      reports.try_emplace(name, key_report{.problem = "left during the rotation"});
+    require_no_problem(reports, 503, otherwise + "; rotate again when all members are well");
+  };
+  const new_key key;
+  const auto id = id_of(key.view());
+  try {
+    everywhere("install " + std::string(key.view()), "the new key was never used");
+    everywhere("verify " + id, "the new key was never used");
+  } catch (const http_error&) {
+    ask_step(on.cluster, "discard " + id, query_timeout(on.cluster));
+    throw;
+  }
+  for (const char* step : {"use ", "verify ", "retire "})
+    everywhere(step + id, "the key " + id + " is installed, but older ones are still accepted");
+
+  std::vector<std::string> left;
+  for (const auto& each : on.cluster.tombstones())
+    if (!before.contains(each.name)) left.push_back(each.name);
+  return reply({{"key", id}, {"members", before.size()}, {"left", left}});
+}
+
+}  // namespace lifering::control

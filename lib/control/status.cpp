@@ -1,0 +1,134 @@
+// GET /status, and POST /phase, by which a rolling restart drains other members.
+#include "control/status.hpp"
+
+#include <algorithm>
+#include <lifering/hash.hpp>
+#include <thread>
+
+#include "base/text.hpp"
+#include "control/routes.hpp"
+
+namespace lifering::control {
+namespace {
+
+/// Covers what the ring's fingerprint leaves out: restarts, and members without keys.
+std::string view_checksum(const member_list& members) {
+  std::string all;
+  for (const auto& each : members)
+    all += each.name + '\n' + std::to_string(each.epoch) + '\n';
+  return std::to_string(crc32(all));
+}
+
+cluster_status survey_once(cluster& asker) {
+  const auto replies = asker.query({topic::view}, query_timeout(asker));
+  // Every reply carries its sender's fingerprint, also that of a member without this library.
+  const auto rings = asker.agreement();
+  cluster_status found;
+  found.standing = asker.standing();
+  found.members = asker.members();
+  found.fingerprint = rings.fingerprint;
+  found.has_owners = asker.ring().size() > 0;
+  for (const auto& each : asker.tombstones())
+    if (each.state == member_state::failed) found.failed.push_back(each.name);
+  for (const auto& name : replies.silent)
+    if (found.members.find(name) && !std::ranges::binary_search(found.failed, name))
+      found.silent.push_back(name);
+  const auto our_view = view_checksum(found.members);
+  for (const auto& peer : rings.peers) {
+    if (std::ranges::binary_search(replies.silent, peer.name)) continue;
+    const auto answer = replies.answers.find(peer.name);
+    const bool same_view = answer != replies.answers.end()
+                               ? answer->second == our_view
+                               : std::ranges::binary_search(replies.declined, peer.name);
+    if (!same_view || peer.fingerprint != rings.fingerprint) found.differing.push_back(peer.name);
+  }
+  return found;
+}
+
+}  // namespace
+
+void peer_service::answer_view(const incoming_query& query) {
+  query.respond(view_checksum(cluster_.members()));
+}
+
+cluster_status survey(cluster& asker) {
+  using std::chrono::steady_clock;
+  const auto& settings = asker.settings();
+  auto found = survey_once(asker);
+  const auto deadline = steady_clock::now() + query_timeout(asker) + settings.ring_gather;
+  while (!found.differing.empty() && steady_clock::now() < deadline) {
+    std::this_thread::sleep_for(std::chrono::milliseconds(100));
+    found = survey_once(asker);
+  }
+  return found;
+}
+
+std::vector<std::string> cluster_status::problems() const {
+  std::vector<std::string> all;
+  const auto add = [&all](const auto& names, const char* of_one, const char* of_several) {
+    if (!names.empty()) all.push_back(name_list(names) + (names.size() == 1 ? of_one : of_several));
+  };
+  if (standing != standing::joined) {
+    all.push_back("this member is " + std::string(to_string(standing)));
+  } else if (members.size() < 2) {
+    all.emplace_back("this member is alone");
+  }
+  add(failed, " has failed", " have failed");
+  add(silent, " does not answer", " do not answer");
+  add(differing, " has another view than this member", " have other views than this member");
+  if (!has_owners) all.emplace_back("no member owns keys");
+  return all;
+}
+
+response get_status(context& on, const request& asked) {
+  accept_only(asked, {});
+  const auto found = survey(on.cluster);
+  const auto problems = found.problems();
+  auto members = json::array();
+  for (const auto& each : found.members)
+    members.push_back(describe(each));
+  return reply({{"well", problems.empty()},
+                {"problems", problems},
+                {"cluster", on.cluster.settings().cluster},
+                {"self", on.cluster.settings().name},
+                {"standing", to_string(found.standing)},
+                {"fingerprint", fingerprint_text(found.fingerprint)},
+                {"failed", found.failed},
+                {"silent", found.silent},
+                {"differing", found.differing},
+                {"members", std::move(members)}});
+}
+
+void peer_service::answer_phase(const incoming_query& query) {
+  // The epoch keeps a repeated question from draining the instance that has replaced its addressee.
+  const auto epoch = std::to_string(cluster_.self().epoch);
+  if (query.payload == "draining " + epoch) {
+    cluster_.drain();
+  } else if (query.payload == "serving " + epoch) {
+    cluster_.ready();
+  } else {
+    return query.respond("restarted");
+  }
+  query.respond("");
+}
+
+response post_phase(context& on, const request& asked) {
+  accept_only(asked, {"name", "phase"});
+  const auto& name = parameter(asked, "name");
+  const auto& phase = parameter(asked, "phase");
+  if (phase != "draining" && phase != "serving")
+    throw http_error(400, "the phase is draining or serving, not " + base::quoted(phase));
+  const auto target = on.cluster.find(name);
+  if (!target) throw http_error(404, "no present member is called " + base::quoted(name));
+  const auto replies =
+      on.cluster.query({topic::phase, phase + ' ' + std::to_string(target->epoch), {name}},
+                       query_timeout(on.cluster));
+  if (!replies.silent.empty()) throw http_error(503, base::quoted(name) + " does not answer");
+  if (!replies.declined.empty())
+    throw http_error(409, base::quoted(name) + " has no control address, so it takes no commands");
+  if (!replies.answers.at(name).empty())
+    throw http_error(503, base::quoted(name) + " has just restarted");
+  return reply({{"name", name}, {"phase", phase}});
+}
+
+}  // namespace lifering::control

@@ -1,0 +1,26 @@
+// The state of the whole cluster, as its members report it when they are asked.
+#pragma once
+
+#include <lifering/cluster.hpp>
+#include <string>
+#include <vector>
+
+namespace lifering::control {
+
+struct cluster_status {
+  lifering::standing standing{};
+  member_list members;
+  std::uint64_t fingerprint = 0;
+  bool has_owners = false;
+  std::vector<std::string> silent;     ///< Present, but did not answer.
+  std::vector<std::string> differing;  ///< Have another ring or other members than we have.
+  std::vector<std::string> failed;
+
+  /// One clause for each thing that is wrong. Empty: the cluster is well.
+  std::vector<std::string> problems() const;
+};
+
+/// Asks all members. While they differ it asks again, for as long as a change takes to spread.
+cluster_status survey(cluster& asker);
+
+}  // namespace lifering::control

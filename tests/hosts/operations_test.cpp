@@ -1,0 +1,245 @@
+// The commands and alerts of examples/operations, on agents that have real faults.
+#include <csignal>
+#include <deque>
+#include <filesystem>
+#include <fstream>
+#include <iostream>
+
+#include "cluster/key_file.hpp"
+#include "hosts/network.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering_test;
+
+namespace {
+
+agent::words concatenated(agent::words first, const agent::words& second) {
+  first.insert(first.end(), second.begin(), second.end());
+  return first;
+}
+
+/// A sealed cluster on the first hosts of a network. The operator works on host 0.
+struct site {
+  site(std::size_t members, std::size_t hosts) : net(hosts) {
+    const auto key = new_key();
+    for (std::size_t host = 0; host < hosts; ++host)
+      keys.emplace_back(key);
+    for (std::size_t host = 0; host < members; ++host)
+      all.push_back(start(host));
+    await_agreement(all, members);
+  }
+
+  /// Host 1 is the seed of all others, so host 0 hears of refused joins only by asking.
+  std::unique_ptr<agent> start(std::size_t host, const agent::words& more = {}) {
+    return start_with({net.address(host == 1 ? 0 : 1)}, host, more);
+  }
+  std::unique_ptr<agent> start_with(const agent::words& seeds, std::size_t host,
+                                    const agent::words& more = {}) {
+    const auto usual = concatenated(keys[host].required(), {"--control", "127.0.0.1:7947"});
+    return start_on(net, host, 'n' + std::to_string(host), seeds, concatenated(usual, more));
+  }
+
+  agent::words command(const agent::words& words) const {
+    return concatenated(concatenated(net.at(0), {LIFERING_CLI, "--at", "127.0.0.1:7947", "--json"}),
+                        words);
+  }
+
+  /// The last line that `lifering` prints.
+  json ask(const agent::words& words, std::optional<int> exit_code = {}) const {
+    process cli(command(words));
+    const auto ended = cli.wait(agent_patience);
+    CAPTURE(words, cli.lines(), cli.errors());
+    if (exit_code) CHECK(ended == exit_code);
+    REQUIRE_FALSE(cli.lines().empty());
+    return json::parse(cli.lines().back());
+  }
+
+  /// Repeats the question, since a new process must first have been turned away.
+  void check_why(const std::string& target, const std::string& cause,
+                 const std::string& side = "there") const {
+    json first;
+    const bool found = eventually([&] {
+      first = ask({"why", target})["findings"][0];
+      return first["cause"].text() == cause && first["side"].text() == side;
+    });
+    CAPTURE(target, cause, side, first["sentence"].text());
+    REQUIRE(found);
+  }
+
+  network net;
+  std::deque<key_file> keys;
+  agents all;
+};
+
+/// The metrics of the first hosts, with the labels that Prometheus adds.
+std::map<std::string, double> scrape(const site& at, std::size_t hosts) {
+  std::map<std::string, double> series;
+  for (std::size_t host = 0; host < hosts; ++host) {
+    const auto labels = "job=\"test\",instance=\"" + at.net.ip(host) + "\"}";
+    for (const auto& line : run(concatenated(
+             at.net.at(host), {"curl", "-sf", "--noproxy", "*", "127.0.0.1:7947/metrics"}))) {
+      if (line.starts_with('#')) continue;
+      const auto name = line.substr(0, line.find_first_of("} "));
+      series[name + (name.ends_with('"') ? ',' : '{') + labels] =
+          std::stod(line.substr(line.rfind(' ')));
+    }
+  }
+  return series;
+}
+
+/// Has promtool check that exactly this alert fires, or none, if gauges stay as they are after
+/// `fault` and counters go on at the rate that they had during it.
+void check_alert(
+    const site& at, std::size_t hosts, const std::string& alert,
+    const std::function<void()>& fault = [] {}) {
+  const auto before = scrape(at, hosts);
+  const auto begin = process::clock::now();
+  fault();
+  await_probes(at.all, 3);
+  const std::chrono::duration<double, std::ratio<60>> minutes = process::clock::now() - begin;
+  std::string test = "rule_files: [" LIFERING_ALERTS "]\ntests:\n- interval: 1m\n  input_series:\n";
+  for (const auto& [name, value] : scrape(at, hosts)) {
+    const bool is_counter = name.find("_total{") != name.npos;
+    const double growth = is_counter ? value - before.at(name) : 0;
+    const double step = growth / minutes.count();
+    test += "  - {series: '" + name + "', values: " + std::to_string(value) + '+' +
+            std::to_string(step) + "x15}\n";
+  }
+  test +=
+      "  promql_expr_test:\n  - expr: group by (alertname) (ALERTS{alertstate=\"firing\"})\n    "
+      "eval_time: 15m\n";
+  if (!alert.empty())
+    test += "    exp_samples: [{labels: '{alertname=\"" + alert + "\"}', value: 1}]\n";
+  CAPTURE(alert);
+  const key_file file(test);
+  CHECK_NOTHROW(run({LIFERING_PROMTOOL, "test", "rules", file.path()}));
+}
+
+}  // namespace
+
+TEST_CASE("why finds each wrong setting, by name and by address", "[hosts][why-settings]") {
+  if (!can_make_hosts()) return;
+  site at(3, 8);
+  const auto check = [&](std::size_t host, const agent::words& setting, const std::string& cause) {
+    const auto newcomer = at.start(host, setting);
+    at.check_why(newcomer->name(), cause);
+    at.check_why(at.net.address(host), cause);
+  };
+  at.check_why("n2", "none", "");
+  at.check_why("n3", "unknown", "unknown");
+  std::ofstream(at.keys[3].path()) << new_key();
+  check(3, {}, "wrong_key");
+  check(4, {"--cluster", "other"}, "wrong_cluster");
+  check(5, {"--placement", "classic"}, "wrong_placement");
+  check(6, {"--advertise", "10.77.0.99"}, "wrong_address");
+  at.start(7, {"--name", "n2"})->exit_code();
+  at.check_why("n2", "name_in_use");
+  at.check_why(at.net.address(7), "name_in_use");
+}
+
+TEST_CASE("why finds a blocked protocol, and the host that blocks it", "[hosts][why-firewall]") {
+  if (!can_make_hosts()) return;
+  site at(4, 4);
+  for (const std::string protocol : {"udp", "tcp"}) {
+    for (const std::size_t host : {3u, 0u}) {
+      at.net.filter_input(host, protocol + " dport 7946 drop");
+      at.check_why("n3", protocol + "_blocked", host == 0 ? "here" : "there");
+      at.net.filter_input(host, "");
+    }
+  }
+}
+
+TEST_CASE("why tells a stopped process, a dead one and a lost host apart", "[hosts][why-gone]") {
+  if (!can_make_hosts()) return;
+  site at(4, 4);
+  at.all[3]->own().signal(SIGSTOP);
+  at.ask({"status"}, 75);
+  at.check_why("n3", "process_hangs");
+  at.all[3]->kill();
+  at.check_why("n3", "process_gone");
+  at.net.set(3, "link set eth0 down");
+  at.check_why("n3", "host_gone");
+}
+
+TEST_CASE("a rotation fails no member, and each rejoins after a kill", "[hosts][rotate]") {
+  if (!can_make_hosts()) return;
+  site at(4, 4);
+  const auto mounted = at.keys[2].path();
+  run({"/bin/mount", "--bind", mounted, mounted});
+  at.all[2].reset();
+  at.all[2] = at.start(2);  // Only this process sees the mount.
+  run({"/bin/umount", mounted});
+  await_agreement(at.all, 4);
+  CHECK_THAT(at.ask({"keys", "rotate"}, 1)["error"].text(),
+             Catch::StartsWith("\"n2\": the key file"));
+  at.all[2].reset();
+  at.all[2] = at.start(2);
+  await_agreement(at.all, 4);
+
+  const auto key = at.ask({"keys", "rotate"}, 0)["key"].text();
+  await_probes(at.all, 4);
+  check_updates_alone(at.all, {"n2"});
+  process rolling(at.command({"rolling", "--", "true"}));
+  for (const std::size_t host : {1u, 2u, 3u, 0u}) {
+    const auto drained = R"({"name":"n)" + std::to_string(host) + R"(","step":"drained"})";
+    REQUIRE(
+        rolling.wait_for_line([&](const auto& line) { return line == drained; }, agent_patience));
+    for (const auto& each : at.all)
+      CHECK(each->stat("ring_nodes") == 3);
+    at.all[host].reset();
+    at.all[host] = at.start(host);
+    CHECK(at.all[host]->ask("keys")["keys"][0].text() == key);
+  }
+  CHECK(rolling.wait(agent_patience) == 0);
+}
+
+TEST_CASE("a rolling restart stops at the first fault", "[hosts][rolling-stops]") {
+  if (!can_make_hosts()) return;
+  site at(3, 4);
+  const auto check_stops = [&](const agent::words& words, int code, const std::string& reason) {
+    CHECK_THAT(at.ask(concatenated({"rolling"}, words), code)["error"].text(),
+               Catch::Contains(reason));
+    await_agreement(at.all, 3);
+    CHECK(at.all[0]->stat("ring_nodes") == 3);
+  };
+  check_stops({"--", "test", "{name}@{host}", "!=", "n1@" + at.net.ip(1)}, 1, "exited with 1");
+  check_stops({"--timeout", "3", "n2", "--", "true"}, 1, "stopped at n2: at the end of --timeout");
+  at.all.push_back(at.start(3, {"--name", "x;reboot"}));
+  await_agreement(at.all, 4);
+  CHECK_THAT(at.ask({"rolling", "--", "echo", "{name}"}, 1)["error"].text(),
+             Catch::Contains("not safe"));
+  at.all.pop_back();
+  await_agreement(at.all, 3);
+  check_stops({"--", "true"}, 75, "nothing was restarted");
+}
+
+TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
+  if (!can_make_hosts()) return;
+  if (!std::filesystem::exists(LIFERING_PROMTOOL)) {
+    std::cout << "SKIPPED: promtool is not installed\n";
+    return;
+  }
+  site at(3, 5);
+  check_alert(at, 3, "");
+
+  agents others;
+  others.push_back(at.start_with({}, 3));
+  check_alert(at, 4, "LiferingMemberAlone");
+  others.push_back(at.start_with({at.net.address(3)}, 4));
+  await_agreement(others, 2);
+  check_alert(at, 5, "LiferingViewsDiffer");
+  others.clear();
+
+  check_alert(at, 3, "LiferingStrangers", [&] {
+    const auto stranger = at.start(3, {"--cluster", "other"});
+    check_logged(*stranger, {"another cluster"});
+  });
+
+  check_alert(at, 3, "LiferingProtocolBlocked", [&] {
+    at.net.filter_input(2, "udp dport 7946 drop");
+    REQUIRE(eventually([&] { return at.all[0]->stat("udp_blocked") >= 5; }));
+  });
+  at.all.pop_back();
+  await_agreement(at.all, 2);
+  check_alert(at, 2, "LiferingMembersMissing");
+}

@@ -1,0 +1,175 @@
+// /status, /keys and /why on members in one process. tests/hosts has the faults of networks.
+#include <unistd.h>
+
+#include <filesystem>
+#include <fstream>
+#include <future>
+#include <lifering/control.hpp>
+#include <lifering/keyring.hpp>
+
+#include "cluster/facade_support.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering_test;
+using Catch::Contains;
+
+namespace {
+
+/// A sealed member with a key file of its own.
+struct operated_member {
+  explicit operated_member(lifering::options options, char key_digit = 'a')
+      : file(std::filesystem::temp_directory_path() /
+             ("lifering-" + std::to_string(::getpid()) + options.name)),
+        member((options.keys = keys, options)) {
+    std::ofstream(file) << std::string(64, key_digit);
+    std::filesystem::permissions(file, std::filesystem::perms{0600});
+    throw_if(keys->add_file(file));
+    throw_if(keys->set_mode(lifering::seal_mode::require));
+    member.start();
+  }
+  ~operated_member() { std::filesystem::remove(file); }
+
+  std::string status() { return (*routes)({"GET", "/status"}).body; }
+  std::string why(const std::string& target) {
+    return (*routes)({"GET", "/why", {{"target", target}}}).body;
+  }
+  lifering::control::response rotate() { return (*routes)({"POST", "/keys/rotate"}); }
+
+  std::vector<std::string> ids_in_file() const {
+    lifering::keyring read;
+    throw_if(read.add_file(file));
+    return read.ids();
+  }
+
+  const std::filesystem::path file;
+  const std::shared_ptr<lifering::keyring> keys = std::make_shared<lifering::keyring>();
+  lifering::cluster member;
+  std::optional<lifering::control::handler> routes{member};
+};
+
+lifering::options operated_options(std::string name) {
+  auto options = never_failing_options(std::move(name));
+  options.protocol.probe_interval = 1s;
+  options.protocol.probe_timeout = 400ms;  // The routes' timeouts are multiples of it.
+  options.placement = lifering::placement_options::classic();
+  return options;
+}
+
+struct operated_trio {
+  operated_trio() {
+    b.member.join(seeds_of(a.member));
+    c.member.join(seeds_of(a.member));
+    REQUIRE(b.member.wait_for(3, patience));
+  }
+
+  void check_keys(const std::vector<std::string>& ids) {
+    for (const auto* each : {&a, &b, &c}) {
+      CHECK(each->keys->ids() == ids);
+      CHECK(each->ids_in_file() == ids);
+    }
+  }
+
+  /// Runs `fault` when c has taken a step of a rotation, and before it takes the next.
+  void after_step(const std::string& step, const std::function<void()>& fault) {
+    c.member.on_query([=, done = false](const lifering::incoming_query& query) mutable {
+      if (query.payload.starts_with(step) && !std::exchange(done, true)) fault();
+    });
+  }
+
+  operated_member a{operated_options("a")};
+  operated_member b{operated_options("b")};
+  operated_member c{operated_options("c")};
+  const std::vector<std::string> first_key = a.keys->ids();
+};
+
+}  // namespace
+
+TEST_CASE("a member that is alone is not well, and rotates no key", "[operations]") {
+  operated_member alone(operated_options("alone"));
+  CHECK_THAT(alone.status(), Contains(R"("well":false,"problems":["this member is alone"])"));
+  CHECK(alone.rotate().status == 503);
+}
+
+TEST_CASE_METHOD(operated_trio, "status is well right after a change", "[operations]") {
+  b.routes.reset();  // A member without the control library counts by its ring.
+  c.member.drain();
+  CHECK_THAT(a.status(), Contains(R"("well":true)") && Contains(R"("phase":"draining")"));
+}
+
+TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[operations][long]") {
+  b.routes.reset();
+  SECTION("another view") {
+    b.member.on_query([](const lifering::incoming_query& query) { query.respond("another"); });
+    CHECK_THAT(a.status(), Contains(R"("well":false)") && Contains(R"("differing":["b"])"));
+  }
+  SECTION("no answer") {
+    b.member.on_query(
+        [held = lifering::incoming_query()](const auto& query) mutable { held = query; });
+    CHECK_THAT(a.status(), Contains(R"("well":false)") && Contains(R"("silent":["b"])"));
+  }
+}
+
+TEST_CASE_METHOD(operated_trio, "a rotation leaves one new key everywhere", "[operations]") {
+  REQUIRE(b.rotate().status == 200);
+  CHECK(a.keys->ids() != first_key);
+  check_keys({a.keys->ids().front()});
+  CHECK(std::filesystem::status(c.file).permissions() == std::filesystem::perms{0600});
+}
+
+TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes no key",
+                 "[operations]") {
+  const auto make_read_only = [this] {
+    std::filesystem::permissions(c.file, std::filesystem::perms{0400});
+  };
+  SECTION("a read-only file") {
+    make_read_only();
+  }
+  SECTION("a file that becomes read-only") {
+    after_step("check", make_read_only);
+  }
+  SECTION("plain packets are accepted") {
+    throw_if(c.keys->set_mode(lifering::seal_mode::accept));
+  }
+  SECTION("no control library") {
+    c.routes.reset();
+  }
+  CHECK_THAT(a.rotate().body, Catch::StartsWith(R"({"error":"\"c\": )"));
+  check_keys(first_key);
+}
+
+TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated", "[operations]") {
+  after_step("verify",
+             [this] { std::filesystem::permissions(c.file, std::filesystem::perms{0400}); });
+  CHECK_THAT(a.rotate().body, Contains("older ones are still accepted"));
+  throw_if(c.keys->reload());  // As a restart would.
+  std::filesystem::permissions(c.file, std::filesystem::perms{0600});
+  REQUIRE(a.rotate().status == 200);
+  check_keys({a.keys->ids().front()});
+}
+
+TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster", "[operations]") {
+  for (int round = 0; round < 5; ++round) {
+    auto other = std::async(std::launch::async, [this] { b.rotate(); });
+    a.rotate();
+    other.get();
+    REQUIRE_THAT(c.rotate().body, Contains(R"("members":3)"));
+    check_keys({a.keys->ids().front()});
+  }
+}
+
+TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins nobody",
+                 "[operations]") {
+  const auto check = [this](const lifering::options& options, char key_digit, const char* cause) {
+    const operated_member other(options, key_digit);
+    CHECK_THAT(a.why(seeds_of(other.member)[0]), Contains(std::string(R"([{"cause":")") + cause));
+    CHECK(other.member.members().size() == 1);
+  };
+  auto options = operated_options(std::string(200, 'n'));
+  check(options, 'a', "not_joined");
+  check(options, 'b', "wrong_key");
+  options.placement.vnodes = 7;
+  check(options, 'a', "wrong_placement");
+  options.cluster = "other";
+  check(options, 'a', "wrong_cluster");
+  CHECK_THAT(a.why("b"), Contains("in both directions") && Contains(R"("well":true)"));
+}
