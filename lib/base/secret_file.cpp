@@ -45,9 +45,9 @@ problem unreadable(const std::string& path) {
 }
 
 bool is_our_group(gid_t group) {
-  std::vector<gid_t> ours(static_cast<std::size_t>(::getgroups(0, nullptr)) + 1, ::getegid());
-  return ::getgroups(static_cast<int>(ours.size() - 1), ours.data()) >= 0 &&
-         std::ranges::count(ours, group) > 0;
+  const int count = std::max(::getgroups(0, nullptr), 0);
+  std::vector<gid_t> ours(static_cast<std::size_t>(count) + 1, ::getegid());
+  return ::getgroups(count, ours.data()) >= 0 && std::ranges::count(ours, group) > 0;
 }
 
 std::optional<problem> check_access(const std::string& path, const struct stat& about) {
