@@ -79,7 +79,7 @@ struct inspection {
   /// `wrong_cluster`, `wrong_key`, `not_a_member`, `busy` (closed without an answer),
   /// `invalid_address` (outside of `options::allow`), or an error of the system.
   std::error_code tcp{};
-  std::string detail{};        ///< A clause about that error, with the values that differ.
+  std::string detail{};        ///< A clause with the values that differ, also of placements.
   bool tcp_connected = false;  ///< The host accepted the connection.
   bool udp_arrived = false;    ///< The process says that it got a datagram of ours.
 
@@ -89,7 +89,6 @@ struct inspection {
   endpoint advertised{};
   std::uint64_t members = 0;  ///< Present members in its view.
   bool same_placement = false;
-  std::string placement{};     ///< For people. Only over TCP.
   std::string join_problem{};  ///< The latest seed that it failed to join, and why. Only over TCP.
 };
 

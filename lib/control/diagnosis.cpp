@@ -70,7 +70,7 @@ std::optional<finding> compare_settings(const case_file& evidence) {
        {errc::wrong_key, errc::wrong_cluster, errc::wrong_version, errc::not_a_member})
     if (found.tcp == code) return misconfigured(code, who, found.detail);
   if (!evidence.has_answered()) return std::nullopt;
-  if (!found.same_placement) return misconfigured(errc::wrong_placement, who, found.placement);
+  if (!found.same_placement) return misconfigured(errc::wrong_placement, who, found.detail);
   if (!evidence.answers_as_advertised)
     return misconfigured(errc::invalid_address, who, found.advertised.to_string());
   const auto& holder = evidence.name_holder;
@@ -123,6 +123,11 @@ finding explain_silence(const case_file& evidence) {
             symptom +
                 ", and this member reaches no other: check the network of this host first, then "
                 "that host."};
+  if (evidence.other_failures >= 2)
+    return {"host_gone", "there",
+            symptom + ": its host is down or cut off; since " +
+                std::to_string(evidence.other_failures) +
+                " other members have failed too, look for a partition first."};
   return {"host_gone", "there",
           symptom +
               ": its host is down or cut off; bring the host back, or give the member up with "
@@ -134,7 +139,7 @@ std::string blocked_directions(const case_file& evidence, bool reach::*protocol)
   const auto& found = evidence.found;
   const auto who = subject_of(evidence);
   const bool is_udp = protocol == &reach::udp;
-  const bool outward = is_udp ? !found.udp_arrived : static_cast<bool>(found.tcp);
+  const bool outward = is_udp ? !found.udp_arrived : !reach_of(found).tcp;
   bool inward = evidence.to_us && !(*evidence.to_us.*protocol);
   // Its own datagrams look lost to it also if only our replies are.
   if (is_udp) inward = !outward && (inward || found.udp);
@@ -160,10 +165,10 @@ std::optional<finding> check_protocol(const case_file& evidence, bool reach::*pr
     return !witnesses.empty() && failing(witnesses, protocol).size() == witnesses.size();
   };
   if (all_fail(evidence.witnesses_to_it))
-    return blocked("there", ", and no other member that tried gets through to it", evidence.address,
+    return blocked("there", ", and other members get no answer from it either", evidence.address,
                    "that host");
   if (all_fail(evidence.witnesses_to_us))
-    return blocked("here", ", and no other member that tried gets through to us",
+    return blocked("here", ", and other members get no answer from us either",
                    evidence.self.address, "this host");
   return blocked("between", "", evidence.address, "both hosts and between them");
 }
@@ -209,6 +214,30 @@ finding diagnose(const rejection& rejected, const std::string& by, std::chrono::
   return misconfigured(
       rejected.reason, process_at(rejected.name, rejected.address),
       base::quoted(by) + " turned it away " + std::to_string(age.count()) + " s ago");
+}
+
+reach reach_of(const inspection& found) {
+  return {!found.udp, !found.tcp || found.tcp == errc::busy};  // No free stream is no firewall.
+}
+
+finding healthy(const case_file& evidence) {
+  const std::string phase(to_string(evidence.name_holder.value_or(evidence.self).phase));
+  return {"none", "",
+          subject_of(evidence) + " is a " + phase + " member; UDP and TCP work " +
+              (evidence.to_us ? "in both directions." : "from here to there.")};
+}
+
+finding unheard_of(const std::string& name) {
+  return {"unknown", "unknown",
+          "No member has heard of " + base::quoted(name) +
+              ": it is not running, reaches none of us, or started only seconds ago; ask again "
+              "with its IP:PORT."};
+}
+
+finding displaced(const member& known, const std::string& by) {
+  return {"process_gone", "there",
+          process_at(known.name, known.address) + " is not running, and " + base::quoted(by) +
+              " answers there: start it elsewhere, or give it up with lifering forget."};
 }
 
 }  // namespace lifering::control

@@ -25,6 +25,8 @@ struct reach {
 };
 using reach_by_member = std::map<std::string, reach>;
 
+reach reach_of(const inspection& found);
+
 struct case_file {
   member self{};
   bool is_joined = false;  ///< Whether other members agree with our own configuration.
@@ -38,8 +40,10 @@ struct case_file {
   std::optional<reach> to_us{};  ///< From the process itself, if it is a member.
   reach_by_member witnesses_to_it{};
   reach_by_member witnesses_to_us{};
+  std::size_t other_failures = 0;
 
   bool has_answered() const { return !found.udp || !found.tcp; }
+  bool is_silent() const { return !has_answered() && !found.tcp_connected; }
 };
 
 /// Empty for a healthy member.
@@ -47,5 +51,11 @@ std::vector<finding> diagnose(const case_file& evidence);
 
 /// What it means that the member `by` has turned a sender away, that long ago.
 finding diagnose(const rejection& rejected, const std::string& by, std::chrono::seconds age);
+
+finding healthy(const case_file& evidence);
+finding unheard_of(const std::string& name);
+
+/// A process of another name answers at the member's address.
+finding displaced(const member& known, const std::string& by);
 
 }  // namespace lifering::control

@@ -42,6 +42,8 @@ cluster_status survey_once(cluster& asker) {
                                : std::ranges::binary_search(replies.declined, peer.name);
     if (!same_view || peer.fingerprint != rings.fingerprint) found.differing.push_back(peer.name);
   }
+  for (const auto& [name, view] : replies.answers)  // A join that we have not published yet.
+    if (view != our_view && !found.members.find(name)) found.differing.push_back(name);
   return found;
 }
 
@@ -68,7 +70,8 @@ std::vector<std::string> cluster_status::problems() const {
   const auto add = [&all](const auto& names, const char* of_one, const char* of_several) {
     if (!names.empty()) all.push_back(name_list(names) + (names.size() == 1 ? of_one : of_several));
   };
-  if (standing != standing::joined) {
+  // A seed's standing is `alone` until its first probe, although its peers already count it.
+  if (standing == standing::refused || standing == standing::isolated) {
     all.push_back("this member is " + std::string(to_string(standing)));
   } else if (members.size() < 2) {
     all.emplace_back("this member is alone");

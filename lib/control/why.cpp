@@ -20,7 +20,7 @@ constexpr std::size_t strangers_max = 4;  ///< Unreadable senders that one answe
 /// A refused process keeps trying, so older rejections are history; but one whose name is in use
 /// stops.
 std::chrono::seconds relevance_of(const rejection& rejected) {
-  return std::chrono::seconds(rejected.reason == errc::name_in_use ? 600 : 30);
+  return std::chrono::seconds(rejected.reason == errc::name_in_use ? 300 : 30);
 }
 
 struct reported_rejection {
@@ -102,13 +102,19 @@ class investigation {
   reach_by_member ask_reach(const std::string& name, std::vector<std::string> asked);
   std::vector<std::string> choose_witnesses(const std::string& subject);
   case_file examine(const endpoint& address, std::optional<member> expected);
-  std::vector<finding> explain(const case_file& evidence, const std::string& name);
-  finding confirm(const reported_rejection& report);
-  void add_strangers(std::vector<finding>& to);
+  void add_report(const reported_rejection& report, const std::string& remark);
+  template <class Predicate>
+  bool add_first_report(Predicate is_relevant);
+  void add_strangers();
+  void explain_member(const member& known);
+  void explain_address(const endpoint& address);
 
   cluster& cluster_;
   const std::string target_;
   const std::vector<reported_rejection> rejections_;
+  std::vector<endpoint> examined_;
+  std::vector<finding> findings_;
+  std::ptrdiff_t confirmed_ = 0;  ///< Confirmed reports at the front of `findings_`.
 };
 
 std::future<inspection> investigation::begin_inspection(const endpoint& address) {
@@ -150,6 +156,9 @@ std::vector<std::string> investigation::choose_witnesses(const std::string& subj
 
 case_file investigation::examine(const endpoint& address, std::optional<member> expected) {
   case_file evidence{cluster_.self(), cluster_.standing() == standing::joined, address, expected};
+  examined_.push_back(address);
+  for (const auto& each : cluster_.tombstones())
+    if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
   auto pending = begin_inspection(address);
   if (expected) {
     auto asked = choose_witnesses(expected->name);
@@ -169,89 +178,92 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
   return evidence;
 }
 
-/// Inspects a rejected sender for the details. If it doesn't show the fault, the report stands.
-finding investigation::confirm(const reported_rejection& report) {
-  const auto reported = diagnose(report.what, report.by, report.age);
+/// Inspects a rejected sender. If it still shows the fault, that comes first. Otherwise the report
+/// may be history, and comes last.
+void investigation::add_report(const reported_rejection& report, const std::string& remark) {
+  auto result = diagnose(report.what, report.by, report.age);
   auto address = report.what.address;
   if (address.port == 0) address.port = cluster_.self().address.port;
-  if (report.what.reason == errc::invalid_address || !is_inspectable(address)) return reported;
-  const auto seen = diagnose(examine(address, std::nullopt));
-  return !seen.empty() && seen.front().cause == reported.cause ? seen.front() : reported;
+  std::vector<finding> seen;
+  if (report.what.reason != errc::invalid_address && is_inspectable(address))
+    seen = diagnose(examine(address, std::nullopt));
+  const bool is_confirmed = !seen.empty() && seen.front().cause == result.cause;
+  if (is_confirmed) result = seen.front();
+  result.sentence += remark;
+  if (is_confirmed) {
+    findings_.insert(findings_.begin() + confirmed_++, std::move(result));
+  } else {
+    findings_.push_back(std::move(result));
+  }
+}
+
+template <class Predicate>
+bool investigation::add_first_report(Predicate is_relevant) {
+  const auto report = std::ranges::find_if(rejections_, is_relevant);
+  if (report != rejections_.end()) add_report(*report, "");
+  return report != rejections_.end();
 }
 
 /// Senders with another key, cluster id or version have no readable name, so any may be the target.
-void investigation::add_strangers(std::vector<finding>& to) {
-  std::vector<endpoint> described;
+void investigation::add_strangers() {
+  std::vector<endpoint> excluded = examined_;
+  for (const auto& each : cluster_.members())
+    excluded.push_back(each.address);
+  std::size_t added = 0;
   for (const auto& each : rejections_) {
     const auto is_sender = [&each](const endpoint& address) { return each.is_at(address); };
-    if (!each.what.name.empty() || std::ranges::any_of(described, is_sender)) continue;
-    // A member on another host than ours that was rejected has been mended since, or is not the
-    // target.
-    const auto is_member = [&](const member& present) {
-      return is_sender(present.address) &&
-             (each.what.address.port != 0 || !present.address.is_loopback());
-    };
-    if (std::ranges::any_of(cluster_.members(), is_member)) continue;
-    to.push_back(confirm(each));
-    to.back().sentence += " Its name can't be read; it may be " + base::quoted(target_) + '.';
-    described.push_back(each.what.address);
-    if (described.size() == strangers_max) break;
+    if (!each.what.name.empty() || std::ranges::any_of(excluded, is_sender)) continue;
+    add_report(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
+    excluded.push_back(each.what.address);
+    if (++added == strangers_max) break;
   }
 }
 
-/// `name` is empty if the target is an address.
-std::vector<finding> investigation::explain(const case_file& evidence, const std::string& name) {
-  const auto& found = evidence.found;
-  auto all = diagnose(evidence);
-  const bool is_taken_over = evidence.has_answered() && !name.empty() && found.name != name;
-  if (is_taken_over) {
-    all = {{"process_gone", "there",
-            base::quoted(name) + " is not running at " + evidence.address.to_string() + ", where " +
-                base::quoted(found.name) +
-                " answers now: start it elsewhere, or give it up with lifering forget."}};
+void investigation::explain_member(const member& known) {
+  const auto evidence = examine(known.address, known);
+  const bool is_displaced = evidence.has_answered() && evidence.found.name != known.name;
+  findings_ =
+      is_displaced ? std::vector{displaced(known, evidence.found.name)} : diagnose(evidence);
+  if (is_displaced || evidence.is_silent()) {  // Its replacement may be trying from another host.
+    add_first_report([&](const auto& each) {
+      return each.what.name == known.name && each.what.reason != errc::name_in_use &&
+             !each.is_at(known.address);
+    });
+    add_strangers();
+  } else if (findings_.empty()) {
+    add_first_report([&](const auto& each) {
+      return each.what.name == known.name && each.what.reason == errc::name_in_use &&
+             each.what.address != known.address;
+    });
+    findings_.push_back(healthy(evidence));
   }
-  // What answers at the address speaks for itself; rejections tell about a namesake, or about a
-  // process that we can't talk to.
-  const bool is_gone = is_taken_over || (!evidence.has_answered() && !found.tcp_connected);
-  const auto is_relevant = [&](const reported_rejection& each) {
-    const bool has_name = !name.empty() && each.what.name == name;
-    if (each.what.reason == errc::name_in_use) {
-      if (has_name) return all.empty() && each.what.address != evidence.address;
-      return name.empty() && is_gone && each.is_at(evidence.address);
-    }
-    if (!is_gone) return false;
-    if (has_name && each.what.address.port != 0 && each.what.address != evidence.address)
-      return true;
-    if (each.is_at(evidence.address)) return found.udp != errc::unreachable && !evidence.expected;
-    return has_name;
-  };
-  if (const auto report = std::ranges::find_if(rejections_, is_relevant);
-      report != rejections_.end()) {
-    all.insert(all.begin(), confirm(*report));
-  } else if (is_gone && !name.empty()) {
-    add_strangers(all);
-  }
-  if (!all.empty()) return all;
-  return {{"none", "",
-           base::quoted(found.name) + " at " + evidence.address.to_string() + " is a " +
-               std::string(to_string(evidence.name_holder.value_or(evidence.self).phase)) +
-               " member; UDP and TCP work " +
-               (evidence.to_us ? "in both directions." : "from here to there.")}};
+}
+
+void investigation::explain_address(const endpoint& address) {
+  const auto evidence = examine(address, find_known(cluster_, &member::address, address));
+  findings_ = diagnose(evidence);
+  if (findings_.empty()) findings_.push_back(healthy(evidence));
+  const auto report =
+      std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
+  if (!evidence.is_silent() || report == rejections_.end()) return;
+  // A process stops when its name is in use, which explains the silence.
+  const bool is_cause = report->what.reason == errc::name_in_use;
+  findings_.insert(is_cause ? findings_.begin() : findings_.end(),
+                   diagnose(report->what, report->by, report->age));
 }
 
 std::vector<finding> investigation::run() {
-  if (const auto known = find_known(cluster_, &member::name, target_))
-    return explain(examine(known->address, known), target_);
-  for (const auto& each : rejections_)
-    if (each.what.name == target_) return {confirm(each)};
-  if (const auto address = resolve_target(target_, cluster_.self().address))
-    return explain(examine(*address, find_known(cluster_, &member::address, *address)), "");
-  std::vector<finding> all;
-  add_strangers(all);
-  if (!all.empty()) return all;
-  return {{"unknown", "unknown",
-           "No member has heard of " + base::quoted(target_) +
-               ": it is not running, or reaches none of us; ask again with its IP:PORT."}};
+  if (const auto known = find_known(cluster_, &member::name, target_)) {
+    explain_member(*known);
+  } else if (add_first_report([this](const auto& each) { return each.what.name == target_; })) {
+    return findings_;
+  } else if (const auto address = resolve_target(target_, cluster_.self().address)) {
+    explain_address(*address);
+  } else {
+    add_strangers();
+    if (confirmed_ == 0) findings_.insert(findings_.begin(), unheard_of(target_));
+  }
+  return findings_;
 }
 
 }  // namespace
@@ -262,9 +274,10 @@ void peer_service::answer_reach(const incoming_query& query) {
   const auto& name = query.payload == cluster_.settings().name ? query.from : query.payload;
   const auto known = find_known(cluster_, &member::name, name);
   if (!known) return;
-  cluster_.inspect(known->address, [respond = query.respond](const inspection& found) {
-    if (found.udp != errc::busy)
-      respond(std::string(found.udp ? "-" : "udp") + (found.tcp ? " -" : " tcp"));
+  cluster_.inspect(known->address, [name, respond = query.respond](const inspection& found) {
+    if (found.udp == errc::busy) return;
+    const auto reached = found.name == name ? reach_of(found) : reach{};
+    respond(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
   });
 }
 

@@ -39,7 +39,9 @@ void inspector::open_stream(std::uint64_t sequence, attempt& at) {
     ended.found.detail = how.detail;
     if (const auto* reply = how.reply ? std::get_if<inspect_reply>(&how.reply->body) : nullptr) {
       take(ended, how.reply->from, *reply);
-      ended.found.placement = reply->placement;
+      if (!ended.found.same_placement)
+        ended.found.detail =
+            "it has " + reply->placement + "; ours is " + shared_.settings.placement_name;
       ended.found.join_problem = reply->join_problem;
     }
     // A process that cannot read our frames cannot read our datagrams either.

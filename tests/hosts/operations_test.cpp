@@ -76,8 +76,9 @@ std::map<std::string, double> scrape(const site& at, std::size_t hosts) {
   std::map<std::string, double> series;
   for (std::size_t host = 0; host < hosts; ++host) {
     const auto labels = "job=\"test\",instance=\"" + at.net.ip(host) + "\"}";
-    for (const auto& line : run(concatenated(
-             at.net.at(host), {"curl", "-sf", "--noproxy", "*", "127.0.0.1:7947/metrics"}))) {
+    const auto curl =
+        concatenated(at.net.at(host), {"curl", "-sf", "--noproxy", "*", "127.0.0.1:7947/metrics"});
+    for (const auto& line : run(concatenated({"env"}, curl))) {
       if (line.starts_with('#')) continue;
       const auto name = line.substr(0, line.find_first_of("} "));
       series[name + (name.ends_with('"') ? ',' : '{') + labels] =
@@ -112,7 +113,7 @@ void check_alert(
     test += "    exp_samples: [{labels: '{alertname=\"" + alert + "\"}', value: 1}]\n";
   CAPTURE(alert);
   const key_file file(test);
-  CHECK_NOTHROW(run({LIFERING_PROMTOOL, "test", "rules", file.path()}));
+  CHECK_NOTHROW(run({"env", LIFERING_PROMTOOL, "test", "rules", file.path()}));
 }
 
 }  // namespace
@@ -165,20 +166,14 @@ TEST_CASE("a rotation fails no member, and each rejoins after a kill", "[hosts][
   if (!can_make_hosts()) return;
   site at(4, 4);
   const auto mounted = at.keys[2].path();
-  run({"/bin/mount", "--bind", mounted, mounted});
-  at.all[2].reset();
-  at.all[2] = at.start(2);  // Only this process sees the mount.
-  run({"/bin/umount", mounted});
-  await_agreement(at.all, 4);
+  run({"mount", "--bind", mounted, mounted});
   CHECK_THAT(at.ask({"keys", "rotate"}, 1)["error"].text(),
              Catch::StartsWith("\"n2\": the key file"));
-  at.all[2].reset();
-  at.all[2] = at.start(2);
-  await_agreement(at.all, 4);
+  run({"umount", mounted});
 
   const auto key = at.ask({"keys", "rotate"}, 0)["key"].text();
   await_probes(at.all, 4);
-  check_updates_alone(at.all, {"n2"});
+  check_updates_alone(at.all);
   process rolling(at.command({"rolling", "--", "true"}));
   for (const std::size_t host : {1u, 2u, 3u, 0u}) {
     const auto drained = R"({"name":"n)" + std::to_string(host) + R"(","step":"drained"})";

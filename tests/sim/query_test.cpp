@@ -148,3 +148,34 @@ TEST_CASE("an inspection tells protocols and directions apart", "[sim][inspectio
   check(6, errc::unreachable, errc::unreachable, false);
   check(7, errc::timed_out, errc::timed_out, false);
 }
+
+TEST_CASE("queries and inspections don't amplify traffic to a forged source", "[sim][query]") {
+  queried_cluster all(2);
+  auto& machine = all.net.at(1).machine();
+  const auto victim = *endpoint::parse("192.0.2.1:53");
+  swim::packet forged;
+  forged.from = all.net.at(2).machine().updates_within(0).from;
+  forged.body = swim::query_request{1, swim::hash_bytes(name_of(1)), "name", ""};
+  swim::effects out;
+  const auto handle = [&](const auto& input) {
+    out.clear();
+    machine.handle(all.net.world.now(), input, out);
+    return out.empty() ? swim::effect() : out.list().front();
+  };
+  SECTION("an answer goes to the member's own address") {
+    const auto query =
+        std::get<swim::query_received>(handle(swim::packet_received{victim, forged}));
+    const auto sent = handle(swim::answer_command{query.ticket, std::string(1000, 'x')});
+    CHECK(std::get<swim::send_datagram>(sent).to == all.net.hosts.address(2));
+  }
+  SECTION("a stranger's query is ignored") {
+    forged.from.name = "stranger";
+    CHECK_FALSE(std::holds_alternative<swim::query_received>(
+        handle(swim::packet_received{victim, forged})));
+  }
+  SECTION("the reply to an inspection is limited to the request's size") {
+    forged.body = swim::inspect_request{1};
+    const auto sent = handle(swim::packet_received{victim, forged});
+    CHECK(std::get<swim::send_datagram>(sent).recipient == swim::recipient::stranger_reply);
+  }
+}
