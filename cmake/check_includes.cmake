@@ -47,7 +47,6 @@ set(rules
   "tests/sim                     : std impure system value base ring swim wire sim local support catch"
   "tests/fuzz                    : std impure system value base ring swim wire net sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
-  "tests/operations              : std impure system public cluster local support catch"
   "tests/hosts                   : std impure system public base swim wire cluster local support catch"
   "tests/bench/bench_cluster.cpp : std impure system public asio"
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"

@@ -6,11 +6,22 @@ if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli
 endif()
 
 lifering_test(control
-  SOURCES cli_test.cpp server_test.cpp service_test.cpp
+  SOURCES operations_test.cpp cli_test.cpp server_test.cpp service_test.cpp
   FLOORS base control
   LINKS lifering_agents
   LABELS process
   WAITS)
+
+# The files of examples/operations.
+if(NOT LIFERING_SANITIZE)
+  set(files ${PROJECT_SOURCE_DIR}/examples/operations)
+  lifering_add_test(control.runbook
+    COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/runbook.sh ${files}/README.md ${PROJECT_SOURCE_DIR}/lib)
+  find_program(LIFERING_PROMTOOL promtool)
+  if(LIFERING_PROMTOOL)
+    lifering_add_test(control.alerts COMMAND ${LIFERING_PROMTOOL} test rules ${files}/alerts_test.yml)
+  endif()
+endif()
 add_dependencies(control_test lifering-cli)
 target_compile_definitions(control_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>")
 
