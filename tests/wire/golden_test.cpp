@@ -298,6 +298,7 @@ TEST_CASE("A recorded sealed stream is read frame by frame", "[wire][golden][sea
   codec with(cluster, one_key());
   swim::packet received;
   for (const auto& [name, packet] : packets()) {
+    if (name == std::string_view("v1-query-request")) break;  // The recording is older.
     INFO(name);
     REQUIRE(with.decode_frame(frames.next(), received) == decode_error::none);
     CHECK((received == packet));
