@@ -247,7 +247,8 @@ void investigation::explain_address(const endpoint& address) {
       std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
   if (!evidence.is_silent() || report == rejections_.end()) return;
   // A process stops when its name is in use, which explains the silence.
-  const bool is_cause = report->what.reason == errc::name_in_use;
+  const bool is_cause =
+      report->what.reason == errc::name_in_use && evidence.found.udp == errc::unreachable;
   findings_.insert(is_cause ? findings_.begin() : findings_.end(),
                    diagnose(report->what, report->by, report->age));
 }

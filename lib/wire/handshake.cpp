@@ -28,6 +28,11 @@ bool is_request(const swim::body& content) noexcept {
          !std::holds_alternative<swim::user_message>(content);
 }
 
+bool is_inspection(const swim::body& content) noexcept {
+  return std::holds_alternative<swim::inspect_request>(content) ||
+         std::holds_alternative<swim::inspect_reply>(content);
+}
+
 template <class Entry>
 void remember(std::list<Entry>& in, Entry entry) {
   if (in.size() == recent_max) in.pop_front();
@@ -87,6 +92,7 @@ bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endp
     const auto dropped = std::ranges::find(requests_, to, &recent<swim::body>::peer);
     if (dropped != requests_.end()) {
       made = updates_within(std::min(size, datagram_max_ - swim::size_bound(dropped->value)));
+      if (is_inspection(dropped->value)) made.updates.clear();  // They would merge two clusters.
       made.body = std::move(dropped->value);
       requests_.erase(dropped);
       codec_.encode(made, out, reply);

@@ -160,9 +160,10 @@ TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster",
 TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins nobody",
                  "[operations]") {
   const auto check = [this](const lifering::options& options, char key_digit, const char* cause) {
-    const operated_member other(options, key_digit);
+    operated_member other(options, key_digit);
     CHECK_THAT(a.why(seeds_of(other.member)[0]), Contains(std::string(R"([{"cause":")") + cause));
-    CHECK(other.member.members().size() == 1);
+    other.member.stop();  // Brings its counters up to date.
+    CHECK(stat(other.member, "updates_received") == 0);
   };
   auto options = operated_options(std::string(200, 'n'));
   check(options, 'a', "not_joined");
