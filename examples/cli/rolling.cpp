@@ -121,8 +121,8 @@ words rolling_restart::plan() const {
                                         "; make it ready, or name the members to restart");
     }
     // The member that we ask comes last, so that a bad release can't take our view of the others.
-    std::ranges::stable_partition(names,
-                                  [&](const auto& name) { return initial_.at("self") != name; });
+    std::stable_partition(names.begin(), names.end(),
+                          [&](const auto& name) { return initial_.at("self") != name; });
   }
   for (const auto& name : names) {
     const auto member = member_in(initial_, name);

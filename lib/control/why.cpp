@@ -286,7 +286,8 @@ void peer_service::answer_reach(const incoming_query& query) {
 void peer_service::answer_rejections(const incoming_query& query) {
   auto all = cluster_.rejections();
   std::ranges::reverse(all);
-  std::ranges::stable_partition(all, [&](const auto& each) { return each.name == query.payload; });
+  std::stable_partition(all.begin(), all.end(),
+                        [&](const auto& each) { return each.name == query.payload; });
   auto rows = json::array();
   for (const auto& each : all) {
     const auto age =
