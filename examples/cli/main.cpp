@@ -29,7 +29,8 @@ constexpr command commands[] = {
     {"members", "[--all]", 0, 0, run_members, "who is there or has just gone; --all: or long ago"},
     {"status", "", 0, 0, run_status, "whether all members answer and agree"},
     {"why", "NAME|HOST:PORT", 1, 1, run_why, "why it is missing, and what helps", 60},
-    {"keys", "list|rotate", 0, 1, run_keys, "show or replace the keys of all members", 60},
+    {"keys", "list|rotate [--without-left]", 0, 1, run_keys,
+     "show or replace the keys of all members", 60},
     {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling,
      "drain each, run COMMAND with {name} and {host}, await its return", 60},
     {"owner", "KEY", 1, 1, run_owner, "the member that owns the key"},
@@ -59,7 +60,7 @@ std::string usage_of(const command& of) {
 
 int print_help() {
   const auto row = [](std::string_view usage, std::string_view help) {
-    std::cout << "  " << std::left << std::setw(28) << usage << ' ' << help << '\n';
+    std::cout << "  " << std::left << std::setw(33) << usage << ' ' << help << '\n';
   };
   std::cout << "Usage: lifering COMMAND [option...]\n\nAsks or steers a running member.\n\n";
   for (const auto& each : commands)

@@ -58,8 +58,22 @@ words command_for(const json& member, words command) {
   return command;
 }
 
+/// The child's wait status. At the deadline it gets SIGTERM, and is not waited for any longer.
+int await_exit(pid_t child, std::chrono::milliseconds timeout) {
+  const auto deadline = std::chrono::steady_clock::now() + timeout;
+  int status = 0;
+  while (::waitpid(child, &status, WNOHANG) == 0) {
+    if (std::chrono::steady_clock::now() >= deadline) {
+      ::kill(child, SIGTERM);
+      throw failure(exit_failed, "the command did not end within --timeout");
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(10));
+  }
+  return status;
+}
+
 /// Runs the command to its end. Its output goes to stderr, so that stdout holds only our lines.
-void execute(words command) {
+void execute(words command, std::chrono::milliseconds timeout) {
   std::vector<char*> arguments;
   for (auto& word : command)
     arguments.push_back(word.data());
@@ -73,10 +87,8 @@ void execute(words command) {
       ::posix_spawnp(&child, arguments[0], &actions, nullptr, arguments.data(), environ);
   std::signal(SIGPIPE, on_sigpipe);
   ::posix_spawn_file_actions_destroy(&actions);
-  int status = 0;
-  if (error != 0 || ::waitpid(child, &status, 0) < 0)
-    throw failure(exit_failed,
-                  command[0] + " can't be run: " + std::strerror(error != 0 ? error : errno));
+  if (error != 0) throw failure(exit_failed, command[0] + " can't be run: " + std::strerror(error));
+  const int status = await_exit(child, timeout);
   if (WIFSIGNALED(status))
     throw failure(exit_failed,
                   command[0] + " was ended by signal " + std::to_string(WTERMSIG(status)));
@@ -128,6 +140,11 @@ words rolling_restart::plan() const {
     const auto member = member_in(initial_, name);
     if (member.is_null()) throw failure(exit_failed, "no present member is called \"" + name + '"');
     command_for(member, call_.rest);
+    const auto takes_over = [&name](const json& each) {
+      return each.at("name") != name && each.at("phase") == "serving" && each.at("weight") > 0;
+    };
+    if (std::none_of(initial_.at("members").begin(), initial_.at("members").end(), takes_over))
+      throw failure(exit_failed, "nothing was restarted, since only " + name + " owns keys");
   }
   return names;
 }
@@ -151,6 +168,7 @@ std::string rolling_restart::obstacle(const json& old, bool is_restarted) const 
 
 void rolling_restart::await(const json& old, bool is_restarted) {
   const auto deadline = std::chrono::steady_clock::now() + call_.timeout;
+  const auto before = latest_;
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     std::string reason;
     try {
@@ -158,6 +176,12 @@ void rolling_restart::await(const json& old, bool is_restarted) {
       reason = obstacle(old, is_restarted);
     } catch (const failure& error) {
       reason = error.what();  // The member that we ask may be the one that restarts.
+    }
+    for (const auto& now : latest_.at("members")) {  // A new release may crash after its start.
+      const auto then = member_in(before, now.value("name", ""));
+      if (now.at("name") != old.at("name") && !then.is_null() &&
+          now.at("epoch") != then.at("epoch"))
+        throw failure(exit_failed, now.value("name", "") + " has restarted out of turn");
     }
     if (reason.empty()) return;
     if (std::chrono::steady_clock::now() >= deadline)
@@ -172,7 +196,7 @@ void rolling_restart::restart(const json& old) {
   report(name, "drained");
   ::setenv("LIFERING_MEMBER", name.c_str(), 1);
   ::setenv("LIFERING_MEMBER_HOST", host_of(old).c_str(), 1);
-  execute(command_for(old, call_.rest));
+  execute(command_for(old, call_.rest), call_.timeout);
   await(old, true);
   report(name, "restarted");
 }

@@ -26,7 +26,9 @@ int list_keys(const invocation& call) {
 }
 
 int rotate_keys(const invocation& call) {
-  const auto answer = call.member.post("/keys/rotate");
+  const auto answer = call.member.post(
+      "/keys/rotate",
+      {{"without_left", call.switches.contains("--without-left") ? "true" : "false"}});
   auto sentence = "All " + answer.at("members").dump() + " members now have only the key " +
                   answer.value("key", "") + ", in their key files too.";
   if (!answer.at("left").empty())

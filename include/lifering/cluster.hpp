@@ -128,8 +128,8 @@ class LIFERING_API cluster {
   /// ones are refused with not_listening.
   listener_id on_message(message_handler listener);
 
-  /// Adds a listener for queries, likewise. It should ignore the topics that it doesn't know.
-  listener_id on_query(query_handler listener);
+  /// Adds a listener for the queries of one topic, likewise.
+  listener_id on_query(std::string topic, query_handler listener);
 
   /// Removes a listener, and waits if another thread is calling it. An unknown id is ignored.
   void remove_listener(listener_id id);

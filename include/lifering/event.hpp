@@ -110,7 +110,7 @@ struct message {
 /// What cluster::query() asks. Topic and payload hold any bytes, and must fit into a datagram
 /// together: about `limits.datagram` less 130 bytes and our name, and 70 fewer with a keyring.
 struct question {
-  std::string topic;  ///< Tells listeners what is asked. Those of our libraries begin "lifering.".
+  std::string topic;  ///< Selects the listeners. Those of our libraries begin "lifering.".
   std::string payload{};
   std::vector<std::string> to{};  ///< Names of members. Empty: all present ones, ourselves too.
 };
@@ -133,8 +133,8 @@ struct incoming_query {
 struct query_result {
   std::map<std::string, std::string> answers;  ///< By the member's name.
   std::vector<std::string> declined;           ///< Got the question, but no listener responded.
-  std::vector<std::string>
-      silent;  ///< No reply in time, or not present. May have got the question.
+  /// No reply in time, or not present. May have got the question.
+  std::vector<std::string> silent;
 };
 
 }  // namespace lifering

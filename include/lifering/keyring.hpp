@@ -85,7 +85,7 @@ class LIFERING_API keyring {
   std::string file() const;
 
   /// Replaces file() atomically by the keys that are held, and waits for the disk. The file keeps
-  /// its owner and mode, but not its comments; reload() reads no other file afterwards. Needs write
+  /// its owner and mode, but not its comments. It must be the only key file. Needs write
   /// permission for the file and its folder, which a mounted secret lacks.
   [[nodiscard]] std::optional<problem> save();
 

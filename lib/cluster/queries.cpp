@@ -72,8 +72,11 @@ std::vector<rejection> engine::rejections() const {
 
 }  // namespace cluster_detail
 
-listener_id cluster::on_query(query_handler listener) {
-  return engine_->dispatcher().on_query(std::move(listener));
+listener_id cluster::on_query(std::string topic, query_handler listener) {
+  return engine_->dispatcher().on_query(
+      [topic = std::move(topic), listener = std::move(listener)](const incoming_query& query) {
+        if (listener && query.topic == topic) listener(query);
+      });
 }
 
 query_result cluster::query(question asked, milliseconds timeout) {

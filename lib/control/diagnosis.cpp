@@ -146,7 +146,10 @@ std::string blocked_directions(const case_file& evidence, bool reach::*protocol)
   if (outward && inward) return "in both directions between here and " + who;
   if (outward) return "from here to " + who;
   if (inward) return "from " + who + " to here";
-  const auto witnesses = failing(evidence.witnesses_to_it, protocol);
+  // A single witness that can't reach us either has the fault on its own host.
+  auto witnesses = failing(evidence.witnesses_to_it, protocol);
+  if (witnesses.size() == 1 && witnesses == failing(evidence.witnesses_to_us, protocol))
+    witnesses.clear();
   return witnesses.empty() ? "" : "from " + name_list(witnesses) + " to " + who;
 }
 
@@ -170,6 +173,8 @@ std::optional<finding> check_protocol(const case_file& evidence, bool reach::*pr
   if (all_fail(evidence.witnesses_to_us))
     return blocked("here", ", and other members get no answer from us either",
                    evidence.self.address, "this host");
+  if (!evidence.expected && !evidence.witnesses_to_us.empty())
+    return blocked("there", ", while it works among the members", evidence.address, "that host");
   return blocked("between", "", evidence.address, "both hosts and between them");
 }
 
@@ -207,6 +212,11 @@ std::vector<finding> diagnose(const case_file& evidence) {
   for (const auto& each : {check_protocol(evidence, &reach::udp),
                            check_protocol(evidence, &reach::tcp), check_membership(evidence)})
     if (each) all.push_back(*each);
+  if (all.empty() && evidence.ignores_queries)
+    all.push_back(
+        {"no_queries", "there",
+         subject_of(evidence) + " is a member, but answers no queries: a listener of its "
+                                "application is blocked; look at its threads, or restart it."});
   return all;
 }
 

@@ -41,6 +41,7 @@ struct case_file {
   reach_by_member witnesses_to_it{};
   reach_by_member witnesses_to_us{};
   std::size_t other_failures = 0;
+  bool ignores_queries = false;
 
   bool has_answered() const { return !found.udp || !found.tcp; }
   bool is_silent() const { return !has_answered() && !found.tcp_connected; }

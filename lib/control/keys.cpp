@@ -4,13 +4,14 @@
 //
 //   check      seals with `require`, and could write its key file
 //   install    holds the new key too
-//   verify     no other rotation has installed a key since; members that have just joined fail here
+//   verify     still holds it, and no other rotation has installed a key since
 //   use        seals with the new key
-//   verify     again; meanwhile the last packets under the old key arrive
+//   confirm    still does; meanwhile the last packets under the old key arrive
 //   retire     holds the new key only
 //
-// Each change is written to the key file before it is confirmed. Adjacent steps understand each
-// other, so the cluster stays whole wherever a rotation stops, and whichever member restarts then.
+// Each change is written to the key file before it is reported. Adjacent steps understand each
+// other, so members may restart at any time. One that joins after `install` fails the next step,
+// and `discard` or `revert` takes the others back to a key that it has.
 #include <algorithm>
 #include <array>
 #include <lifering/keyring.hpp>
@@ -38,7 +39,9 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
     throw std::runtime_error("the seal mode is " + std::string(to_string(keys.mode())) +
                              ", not require");
   if (step == "check") {
-    if (keys.ids().size() == keyring::keys_max) throw std::runtime_error("the keyring is full");
+    if (keys.ids().size() == keyring::keys_max)
+      throw std::runtime_error(
+          "the keyring is full; delete unused keys from the file and reload it");
     return throw_if(keys.check_save());
   }
   if (step == "install") {
@@ -50,11 +53,18 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
     throw std::runtime_error(rotating_to.empty() ? "started during the rotation"
                                                  : "another rotation is under way");
   } else if (step == "verify") {
+    if (std::ranges::count(keys.ids(), argument) == 0)
+      throw std::runtime_error("has lost the new key");
     return;
   } else if (step == "use") {
     throw_if(keys.use(argument));
+  } else if (keys.ids().front() != argument) {
+    throw std::runtime_error("does not seal with the new key");
+  } else if (step == "confirm") {
+    return;
+  } else if (step == "revert") {
+    if (const auto ids = keys.ids(); ids.size() > 1) throw_if(keys.use(ids[1]));
   } else if (step == "retire") {
-    if (keys.ids().front() != argument) throw std::runtime_error("seals with another key again");
     for (const auto& id : keys.ids())
       if (id != argument) throw_if(keys.remove(id));
   } else {
@@ -164,9 +174,16 @@ response get_keys(context& on, const request& asked) {
 }
 
 response post_rotate(context& on, const request& asked) {
-  accept_only(asked, {});
+  accept_only(asked, {"without_left"});
   const auto timeout = 3 * query_timeout(on.cluster);  // Members wait for their disks.
   require_whole_cluster(on.cluster);
+  std::vector<std::string> left;  // A host that reboots has left too.
+  for (const auto& each : on.cluster.tombstones())
+    left.push_back(each.name);
+  if (!left.empty() && !flag_of(asked, "without_left"))
+    throw http_error(503, name_list(left) +
+                              ": left, and could not return with the old key; nothing was changed; "
+                              "wait, or rotate --without-left");
   auto before = ask_step(on.cluster, "check", timeout);
   note_lacking_keys(before);
   require_no_problem(before, 409, "nothing was changed");
@@ -186,12 +203,15 @@ response post_rotate(context& on, const request& asked) {
     ask_step(on.cluster, "discard " + id, query_timeout(on.cluster));
     throw;
   }
-  for (const char* step : {"use ", "verify ", "retire "})
-    everywhere(step + id, "the key " + id + " is installed, but older ones are still accepted");
-
-  std::vector<std::string> left;
-  for (const auto& each : on.cluster.tombstones())
-    if (!before.contains(each.name)) left.push_back(each.name);
+  try {
+    everywhere("use " + id, "the members go back to the old key");
+    everywhere("confirm " + id, "the members go back to the old key");
+  } catch (const http_error&) {
+    ask_step(on.cluster, "revert " + id, timeout);
+    throw;
+  }
+  everywhere("retire " + id,
+             "all others have only the key " + id + ", so copy their key file there");
   return reply({{"key", id}, {"members", before.size()}, {"left", left}});
 }
 

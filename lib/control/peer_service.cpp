@@ -7,16 +7,20 @@
 
 namespace lifering::control {
 
-peer_service::peer_service(cluster& member)
-    : cluster_(member),
-      listener_(member.on_query(std::bind_front(&peer_service::on_query, this))) {}
+peer_service::peer_service(cluster& member) : cluster_(member) {
+  const auto serve = [this](const char* name, auto answer) {
+    listeners_.push_back(cluster_.on_query(name, std::bind_front(answer, this)));
+  };
+  serve(topic::view, &peer_service::answer_view);
+  serve(topic::phase, &peer_service::answer_phase);
+  serve(topic::keys, &peer_service::answer_keys);
+  serve(topic::reach, &peer_service::answer_reach);
+  serve(topic::rejections, &peer_service::answer_rejections);
+}
 
-void peer_service::on_query(const incoming_query& query) {
-  if (query.topic == topic::view) answer_view(query);
-  if (query.topic == topic::phase) answer_phase(query);
-  if (query.topic == topic::keys) answer_keys(query);
-  if (query.topic == topic::reach) answer_reach(query);
-  if (query.topic == topic::rejections) answer_rejections(query);
+peer_service::~peer_service() {
+  for (const auto id : listeners_)
+    cluster_.remove_listener(id);
 }
 
 std::chrono::milliseconds query_timeout(const cluster& asker) {

@@ -5,6 +5,7 @@
 #include <lifering/cluster.hpp>
 #include <span>
 #include <string>
+#include <vector>
 
 namespace lifering::control {
 
@@ -21,12 +22,11 @@ inline constexpr char rejections[] = "lifering.rejections";
 class peer_service {
  public:
   explicit peer_service(cluster& member);
-  ~peer_service() { cluster_.remove_listener(listener_); }
+  ~peer_service();
   peer_service(const peer_service&) = delete;
   peer_service& operator=(const peer_service&) = delete;
 
  private:
-  void on_query(const incoming_query& query);
   void answer_view(const incoming_query& query);
   void answer_phase(const incoming_query& query);
   void answer_keys(const incoming_query& query);
@@ -35,7 +35,7 @@ class peer_service {
 
   cluster& cluster_;
   std::string rotating_to_;  ///< The id of the key that a rotation has installed last.
-  const listener_id listener_;
+  std::vector<listener_id> listeners_;
 };
 
 /// Time for some twenty tries at each member: 2 s in a LAN.

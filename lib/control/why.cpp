@@ -17,8 +17,7 @@ namespace {
 constexpr std::size_t witnesses_max = 2;
 constexpr std::size_t strangers_max = 4;  ///< Unreadable senders that one answer describes.
 
-/// A refused process keeps trying, so older rejections are history; but one whose name is in use
-/// stops.
+/// A refused process keeps trying, so older rejections are history, unless its name was in use.
 std::chrono::seconds relevance_of(const rejection& rejected) {
   return std::chrono::seconds(rejected.reason == errc::name_in_use ? 300 : 30);
 }
@@ -114,7 +113,7 @@ class investigation {
   const std::vector<reported_rejection> rejections_;
   std::vector<endpoint> examined_;
   std::vector<finding> findings_;
-  std::ptrdiff_t confirmed_ = 0;  ///< Confirmed reports at the front of `findings_`.
+  std::ptrdiff_t next_confirmed_ = 0;  ///< Where in `findings_` a confirmed report goes.
 };
 
 std::future<inspection> investigation::begin_inspection(const endpoint& address) {
@@ -174,6 +173,9 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
     evidence.answers_as_advertised = is_inspectable(found.advertised) &&
                                      await(begin_inspection(found.advertised)).name == found.name;
   }
+  if (evidence.name_holder && !evidence.to_us)
+    evidence.ignores_queries =
+        !cluster_.query({topic::view, "", {found.name}}, query_timeout(cluster_)).silent.empty();
   evidence.witnesses_to_us = ask_reach(evidence.self.name, choose_witnesses(found.name));
   return evidence;
 }
@@ -191,7 +193,7 @@ void investigation::add_report(const reported_rejection& report, const std::stri
   if (is_confirmed) result = seen.front();
   result.sentence += remark;
   if (is_confirmed) {
-    findings_.insert(findings_.begin() + confirmed_++, std::move(result));
+    findings_.insert(findings_.begin() + next_confirmed_++, std::move(result));
   } else {
     findings_.push_back(std::move(result));
   }
@@ -229,11 +231,17 @@ void investigation::explain_member(const member& known) {
       return each.what.name == known.name && each.what.reason != errc::name_in_use &&
              !each.is_at(known.address);
     });
+    next_confirmed_ = std::ssize(findings_);  // A stranger may have nothing to do with this member.
     add_strangers();
   } else if (findings_.empty()) {
     add_first_report([&](const auto& each) {
+      // The namesake may have joined since, under another name.
+      const auto is_there = [&each](const member& present) {
+        return each.is_at(present.address) &&
+               (each.what.address.port != 0 || !present.address.is_loopback());
+      };
       return each.what.name == known.name && each.what.reason == errc::name_in_use &&
-             each.what.address != known.address;
+             std::ranges::none_of(cluster_.members(), is_there);
     });
     findings_.push_back(healthy(evidence));
   }
@@ -262,7 +270,7 @@ std::vector<finding> investigation::run() {
     explain_address(*address);
   } else {
     add_strangers();
-    if (confirmed_ == 0) findings_.insert(findings_.begin(), unheard_of(target_));
+    if (next_confirmed_ == 0) findings_.insert(findings_.begin(), unheard_of(target_));
   }
   return findings_;
 }

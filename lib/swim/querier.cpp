@@ -78,16 +78,16 @@ void querier::send_request(const pending_query& query, row_id to, addressee& sta
                                                               : shared_.probe_interval());
   if (to == shared_.self_row) return on_request(to, request);
   shared_.datagram(target.address).body = request;
-  if (state.tries <= tries_before_stream || state.tried_stream || open_streams_ == streams_max)
-    return;
+  if (state.tries <= state.stream_after || open_streams_ == streams_max) return;
   const auto done = [this](const stream_outcome& how) {
     --open_streams_;
     if (const auto* reply = how.reply ? std::get_if<query_reply>(&how.reply->body) : nullptr)
       on_reply(how.reply->from.name, *reply);
   };
-  state.tried_stream =
-      streams_.request(target.address, std::move(request), query.deadline - shared_.now, done);
-  if (state.tried_stream) ++open_streams_;
+  if (!streams_.request(target.address, std::move(request), query.deadline - shared_.now, done))
+    return;
+  ++open_streams_;
+  state.stream_after = 2 * state.tries;  // That stream may be refused or reset.
 }
 
 void querier::on_reply(const std::string& from, const query_reply& reply) {

@@ -44,7 +44,7 @@ class querier {
   struct addressee {
     unsigned tries = 0;
     base::time_point next_try{};
-    bool tried_stream = false;
+    unsigned stream_after = tries_before_stream;  ///< The tries after which a stream is opened.
   };
 
   struct pending_query {

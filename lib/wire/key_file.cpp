@@ -61,9 +61,11 @@ std::optional<problem> load_keys(const std::string& path, std::vector<key_ptr>& 
   return parse_keys(path, text.view(), out);
 }
 
-std::optional<problem> store_keys(const std::string& path, const std::vector<key_ptr>& keys,
-                                  base::replacement how) {
-  if (path.empty()) return problem{errc::invalid_option, "no key file has been given"};
+std::optional<problem> store_keys(const std::vector<std::string>& paths,
+                                  const std::vector<key_ptr>& keys, base::replacement how) {
+  if (paths.empty()) return problem{errc::invalid_option, "no key file has been given"};
+  const auto& path = paths.back();
+  if (paths.size() > 1) return wrong(path, "is one of several, which would keep old keys; use one");
   if (keys.empty()) return wrong(path, "would hold no key");
   base::secret_text text(key_file_max);
   char* end = text.data();

@@ -26,8 +26,8 @@ std::optional<problem> parse_keys(const std::string& path, std::string_view text
 /// Reads and parses a key file that only its owner may read. On a problem `out` is unchanged.
 std::optional<problem> load_keys(const std::string& path, std::vector<key_ptr>& out);
 
-/// Replaces the content of an existing key file.
-std::optional<problem> store_keys(const std::string& path, const std::vector<key_ptr>& keys,
-                                  base::replacement how);
+/// Replaces the content of an existing key file, which must be the only one of `paths`.
+std::optional<problem> store_keys(const std::vector<std::string>& paths,
+                                  const std::vector<key_ptr>& keys, base::replacement how);
 
 }  // namespace lifering::wire

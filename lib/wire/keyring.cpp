@@ -84,14 +84,6 @@ std::optional<problem> keyring::replace(std::vector<key_ptr> keys) {
   });
 }
 
-void keyring::keep_first_file() {
-  change([](key_set& next) -> found_problem {
-    LIFERING_CHECK(!next.files.empty());
-    next.files.resize(1);
-    return std::nullopt;
-  });
-}
-
 std::optional<problem> keyring::use(std::string_view id) {
   return change([&](key_set& next) -> found_problem {
     const auto key = find(next.keys, id);

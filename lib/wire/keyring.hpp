@@ -41,8 +41,6 @@ class keyring {
   std::optional<problem> add_missing(std::vector<key_ptr> keys, const std::string& file = {});
   /// Holds exactly these keys, of which there must be at least one.
   std::optional<problem> replace(std::vector<key_ptr> keys);
-  /// Forgets the paths of all files but the first, of which there must be one.
-  void keep_first_file();
   /// Seals with this key from now on.
   std::optional<problem> use(std::string_view id);
   /// Forgets a key that doesn't seal, or the last one when nothing is sealed.

@@ -68,13 +68,13 @@ std::string keyring::file() const {
 }
 
 std::optional<problem> keyring::save() {
-  auto found = wire::store_keys(file(), inside_->snapshot()->keys, base::replacement::real);
-  if (!found) inside_->keep_first_file();
-  return found;
+  const auto held = inside_->snapshot();
+  return wire::store_keys(held->files, held->keys, base::replacement::real);
 }
 
 std::optional<problem> keyring::check_save() const {
-  return wire::store_keys(file(), inside_->snapshot()->keys, base::replacement::dry_run);
+  const auto held = inside_->snapshot();
+  return wire::store_keys(held->files, held->keys, base::replacement::dry_run);
 }
 
 std::optional<problem> keyring::use(std::string_view id) {

@@ -21,7 +21,7 @@ struct query_pair {
 
   /// Makes the peer keep its first query unanswered.
   std::future<lifering::incoming_query> hold_query() {
-    peer.on_query([this](const lifering::incoming_query& query) { held.set_value(query); });
+    peer.on_query("load", [this](const lifering::incoming_query& query) { held.set_value(query); });
     return held.get_future();
   }
 
@@ -33,11 +33,12 @@ struct query_pair {
 }  // namespace
 
 TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "[query]") {
-  const auto listener = peer.on_query([](const lifering::incoming_query& query) {
-    if (query.topic == "greet") query.respond(query.payload + ' ' + query.from);
-    if (query.topic == "most") query.respond(std::string(query.answer_max, 'x'));
-    if (query.topic == "more") query.respond(std::string(query.answer_max + 1, 'x'));
-  });
+  const auto listener = peer.on_query(
+      "greet", [](const auto& query) { query.respond(query.payload + ' ' + query.from); });
+  peer.on_query("most",
+                [](const auto& query) { query.respond(std::string(query.answer_max, 'x')); });
+  peer.on_query("more",
+                [](const auto& query) { query.respond(std::string(query.answer_max + 1, 'x')); });
   const auto result = asker.query({"greet", "hello"}, patience);
   CHECK(result.answers.at("peer") == "hello asker");
   CHECK(result.declined == std::vector<std::string>{"asker"});

@@ -71,9 +71,10 @@ struct operated_trio {
 
   /// Runs `fault` when c has taken a step of a rotation, and before it takes the next.
   void after_step(const std::string& step, const std::function<void()>& fault) {
-    c.member.on_query([=, done = false](const lifering::incoming_query& query) mutable {
-      if (query.payload.starts_with(step) && !std::exchange(done, true)) fault();
-    });
+    c.member.on_query("lifering.keys",
+                      [=, done = false](const lifering::incoming_query& query) mutable {
+                        if (query.payload.starts_with(step) && !std::exchange(done, true)) fault();
+                      });
   }
 
   operated_member a{operated_options("a")};
@@ -99,12 +100,13 @@ TEST_CASE_METHOD(operated_trio, "status is well right after a change", "[operati
 TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[operations][long]") {
   b.routes.reset();
   SECTION("another view") {
-    b.member.on_query([](const lifering::incoming_query& query) { query.respond("another"); });
+    b.member.on_query("lifering.view",
+                      [](const lifering::incoming_query& query) { query.respond("another"); });
     CHECK_THAT(a.status(), Contains(R"("well":false)") && Contains(R"("differing":["b"])"));
   }
   SECTION("no answer") {
-    b.member.on_query(
-        [held = lifering::incoming_query()](const auto& query) mutable { held = query; });
+    b.member.on_query("lifering.view", [held = lifering::incoming_query()](
+                                           const auto& query) mutable { held = query; });
     CHECK_THAT(a.status(), Contains(R"("well":false)") && Contains(R"("silent":["b"])"));
   }
 }
@@ -130,6 +132,15 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
   SECTION("plain packets are accepted") {
     throw_if(c.keys->set_mode(lifering::seal_mode::accept));
   }
+  SECTION("the key is taken away again") {
+    after_step("install", [this] {
+      std::ofstream(c.file) << std::string(64, 'a');
+      throw_if(c.keys->reload());
+    });
+  }
+  SECTION("a second key file") {
+    throw_if(c.keys->add_file(b.file));
+  }
   SECTION("no control library") {
     c.routes.reset();
   }
@@ -140,11 +151,20 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
 TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated", "[operations]") {
   after_step("verify",
              [this] { std::filesystem::permissions(c.file, std::filesystem::perms{0400}); });
-  CHECK_THAT(a.rotate().body, Contains("older ones are still accepted"));
+  CHECK_THAT(a.rotate().body, Contains("go back to the old key"));
+  CHECK(b.keys->ids().front() == first_key.front());
   throw_if(c.keys->reload());  // As a restart would.
   std::filesystem::permissions(c.file, std::filesystem::perms{0600});
   REQUIRE(a.rotate().status == 200);
   check_keys({a.keys->ids().front()});
+}
+
+TEST_CASE_METHOD(operated_trio, "a rotation waits for a member that has left", "[operations]") {
+  c.member.leave();
+  REQUIRE(eventually([this] { return !a.member.find("c"); }));
+  CHECK_THAT(a.rotate().body, Contains("--without-left"));
+  check_keys(first_key);
+  CHECK((*a.routes)({"POST", "/keys/rotate", {{"without_left", ""}}}).status == 200);
 }
 
 TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster", "[operations]") {

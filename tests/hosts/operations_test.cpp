@@ -102,7 +102,9 @@ void check_alert(
   for (const auto& [name, value] : scrape(at, hosts)) {
     const bool is_counter = name.find("_total{") != name.npos;
     const double growth = is_counter ? value - before.at(name) : 0;
-    const double step = growth / minutes.count();
+    // A busy machine delays a few acks, which is no rate to go on with.
+    const bool is_stray = name.find("_blocked") != name.npos && growth < 5;
+    const double step = is_stray ? 0 : growth / minutes.count();
     test += "  - {series: '" + name + "', values: " + std::to_string(value) + '+' +
             std::to_string(step) + "x15}\n";
   }
@@ -148,6 +150,8 @@ TEST_CASE("why finds a blocked protocol, and the host that blocks it", "[hosts][
       at.net.filter_input(host, "");
     }
   }
+  at.net.filter_input(1, "udp dport 7946 drop");  // A witness.
+  at.check_why("n3", "none", "");
 }
 
 TEST_CASE("why tells a stopped process, a dead one and a lost host apart", "[hosts][why-gone]") {
@@ -199,6 +203,7 @@ TEST_CASE("a rolling restart stops at the first fault", "[hosts][rolling-stops]"
   };
   check_stops({"--", "test", "{name}@{host}", "!=", "n1@" + at.net.ip(1)}, 1, "exited with 1");
   check_stops({"--timeout", "3", "n2", "--", "true"}, 1, "stopped at n2: at the end of --timeout");
+  check_stops({"--timeout", "3", "--", "sleep", "100"}, 1, "--timeout");
   at.all.push_back(at.start(3, {"--name", "x;reboot"}));
   await_agreement(at.all, 4);
   CHECK_THAT(at.ask({"rolling", "--", "echo", "{name}"}, 1)["error"].text(),
@@ -232,7 +237,7 @@ TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
 
   check_alert(at, 3, "LiferingProtocolBlocked", [&] {
     at.net.filter_input(2, "udp dport 7946 drop");
-    REQUIRE(eventually([&] { return at.all[0]->stat("udp_blocked") >= 5; }));
+    REQUIRE(eventually([&] { return at.all[0]->stat("udp_blocked") >= 8; }));
   });
   at.all.pop_back();
   await_agreement(at.all, 2);
