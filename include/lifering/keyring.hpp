@@ -77,8 +77,8 @@ class LIFERING_API keyring {
   /// secrets with `fsGroup`, systemd credentials).
   [[nodiscard]] std::optional<problem> add_file(const std::string& path);
 
-  /// Reads all files that add_file() has read again, and holds exactly their keys from then on. The
-  /// first key of the first file seals; the mode stays.
+  /// Reads the files of add_file() again, and holds exactly their keys; the first one seals. Files
+  /// after the first may have been deleted. Fails if a file still has a key that remove() took.
   [[nodiscard]] std::optional<problem> reload();
 
   /// The path of the first file that add_file() has read, or empty.

@@ -79,6 +79,10 @@ std::optional<problem> keyring::add_missing(std::vector<key_ptr> keys, const std
 std::optional<problem> keyring::replace(std::vector<key_ptr> keys) {
   LIFERING_CHECK(!keys.empty());
   return change([&](key_set& next) {
+    for (const auto& id : next.removed) {
+      if (find(keys, id) != keys.end() && find(next.keys, id) == next.keys.end())
+        return wrong("the key " + id + " was removed, but is still in a key file; delete it there");
+    }
     next.keys.clear();
     return append_missing(next.keys, keys);
   });
@@ -100,6 +104,8 @@ std::optional<problem> keyring::remove(std::string_view id) {
     if (next.seals() && key == next.keys.begin()) {
       return wrong("the key " + (*key)->id() + " seals; use another one first");
     }
+    if (next.removed.size() == keys_max) next.removed.erase(next.removed.begin());
+    next.removed.emplace_back(id);
     next.keys.erase(key);
     return std::nullopt;
   });

@@ -21,8 +21,9 @@ using lifering::seal_mode;
 /// One state of a keyring: never changed, only replaced.
 struct key_set {
   seal_mode mode = seal_mode::off;
-  std::vector<key_ptr> keys;  ///< The first seals, every one opens.
-  std::vector<std::string> files{};  ///< The paths that keys were read from.
+  std::vector<key_ptr> keys;           ///< The first seals, every one opens.
+  std::vector<std::string> files{};    ///< The paths that keys were read from.
+  std::vector<std::string> removed{};  ///< The ids of the latest `keys_max` keys that were removed.
 
   bool seals() const noexcept { return mode != seal_mode::off; }
 };
@@ -39,7 +40,7 @@ class keyring {
   std::optional<problem> add(key_ptr key);
   /// Adds those of the keys that aren't held yet: all of them or none. Remembers their file.
   std::optional<problem> add_missing(std::vector<key_ptr> keys, const std::string& file = {});
-  /// Holds exactly these keys, of which there must be at least one.
+  /// Holds exactly these keys, of which there must be at least one. Refuses removed ones.
   std::optional<problem> replace(std::vector<key_ptr> keys);
   /// Seals with this key from now on.
   std::optional<problem> use(std::string_view id);

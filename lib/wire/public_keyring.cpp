@@ -4,6 +4,7 @@
 #include <sodium.h>
 
 #include <algorithm>
+#include <filesystem>
 
 #include "base/check.hpp"
 #include "wire/key_file.hpp"
@@ -54,6 +55,8 @@ std::optional<problem> keyring::reload() {
   const auto held = inside_->snapshot();
   std::vector<wire::key_ptr> all;
   for (const auto& path : held->files) {
+    std::error_code error;  // A further file may only have served to bring a key in.
+    if (path != held->files.front() && !std::filesystem::exists(path, error) && !error) continue;
     std::vector<wire::key_ptr> keys;
     if (auto found = wire::load_keys(path, keys)) return found;
     all.insert(all.end(), keys.begin(), keys.end());

@@ -22,6 +22,14 @@ TEST_CASE("SIGHUP replaces the keys by those of the file, unless that is broken"
   member.own().signal(SIGHUP);
   CHECK(eventually([&] { return sealing_key() != before; }));
   CHECK(member.ask("keys")["keys"].size() == 1);
+
+  // A key that was removed doesn't come back from a file that nobody has updated.
+  const auto revoked = sealing_key();
+  member.ask("key add " + key_file().path());
+  member.ask("key use " + member.ask("keys")["keys"][1].text());
+  member.ask("key remove " + revoked);
+  member.own().signal(SIGHUP);
+  CHECK(eventually_logs(member, revoked + " was removed"));
 }
 
 TEST_CASE("a key file that isn't there yet is worth another try, a wrong option is not") {
@@ -41,12 +49,12 @@ TEST_CASE("an answer carries the id of its command") {
 }
 
 TEST_CASE("SIGTERM doesn't wait for a command that waits for the network", "[long]") {
-  auto all = form_cluster(2, {"--tolerated-outage", "600000"});
+  auto all = form_cluster(2, {"--profile", "lan", "--tolerated-outage", "600000"});
   all[1]->own().signal(SIGSTOP);
-  all[0]->own().write("drain\nagreed 600000\n");
+  all[0]->own().write("drain\nsend-reliably n1 hello\n");
   all[0]->wait_for_event("updated", "n0");
   all[0]->own().signal(SIGTERM);
-  CHECK(all[0]->own().wait(std::chrono::seconds(20)) == 0);
+  CHECK(all[0]->own().wait(std::chrono::seconds(8)) == 0);  // The message alone would take 10 s.
 }
 
 TEST_CASE("the service manager hears READY when the agent has joined, and not before") {
