@@ -17,7 +17,7 @@
 //
 // Threads: "lifering-http" serves all connections, and starts a short-lived thread for each
 // authorised request that may wait. The cluster's destructor cancels such requests and waits for
-// them; if the cluster has your executor and that isn't running, this takes their timeout.
+// their threads.
 #pragma once
 
 #include <chrono>

@@ -282,6 +282,7 @@ void engine::stop() {
 
 void engine::abandon() {
   if (process_.is_forked_child()) return leak_on_purpose(shared_from_this());
+  abandoned_ = true;
   dispatcher_->close();
   if (!has_own_threads()) {
     begin_stop();  // Can't wait: the application may never run its executor again.

@@ -64,6 +64,7 @@ class engine : public std::enable_shared_from_this<engine> {
 
   /// For the cluster's destructor: stops, and calls no listener any more.
   void abandon();
+  bool abandoned() const noexcept { return abandoned_; }
 
   /// not_started or stopped, unless the engine is running. Safe in a forked child.
   std::error_code unavailable() const;
@@ -180,6 +181,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
   std::atomic<std::uint64_t> next_id_{1};
   std::atomic<std::uint64_t> evictions_{0};
+  std::atomic<bool> abandoned_{false};
 
   mutable std::mutex mutex_;  ///< Held to write this group, and to read it off the strand.
   std::condition_variable lifecycle_changed_;

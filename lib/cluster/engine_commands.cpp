@@ -205,7 +205,8 @@ void engine::advance_health() {
     refresh_measurements();
   }
   const auto deadline = health_.next_deadline();
-  if (deadline != base::never) schedule(timers_->health, deadline, &engine::advance_health);
+  if (deadline != base::never)
+    schedule(timers_->health, deadline, [](engine& e) { e.advance_health(); });
 }
 
 void engine::schedule_health_check(base::duration delay) {

@@ -117,7 +117,7 @@ void engine::tick() {
   if (peers_file_)
     peers_file_->save(peers_file::choose(*state_.members, options_.name, tombstones_));
   // Once a second, on a multiple of 100 ms, so that members on one machine wake it together.
-  schedule(timers_->tick, base::round_up(now + 950ms, 100ms), &engine::tick);
+  schedule(timers_->tick, base::round_up(now + 950ms, 100ms), [](engine& e) { e.tick(); });
 }
 
 void engine::refresh_measurements() {

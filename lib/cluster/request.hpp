@@ -74,8 +74,12 @@ inline outcome run_and_wait(engine& on, request what, milliseconds timeout) {
   auto done = std::make_unique<promised_operation>();
   auto result = done->promise.get_future();
   on.begin(std::move(done), std::move(what.step));
-  if (result.wait_for(bounded(timeout) + grace) != std::future_status::ready) {
-    return {errc::timed_out, "the executor of the cluster object has not run in time"};
+  const auto deadline = std::chrono::steady_clock::now() + bounded(timeout) + grace;
+  while (result.wait_for(milliseconds(100)) != std::future_status::ready) {
+    // The destructor waits for control requests, perhaps on the executor's only thread.
+    if (on.abandoned()) return {errc::canceled, "the cluster object is being destroyed"};
+    if (std::chrono::steady_clock::now() >= deadline)
+      return {errc::timed_out, "the executor of the cluster object has not run in time"};
   }
   try {
     return result.get();
