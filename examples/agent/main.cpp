@@ -221,7 +221,8 @@ void agent::serve(console& input) {
 void agent::reload_keys() {
   if (const auto wrong = keys_->reload())
     return log_(log_level::warning, "the keys stay as they were: " + wrong->text);
-  log_(log_level::info, "read the keys again: " + json_array(keys_->ids(), json_string));
+  if (cluster_.settings().level <= log_level::info)
+    log_(log_level::info, "read the keys again: " + json_array(keys_->ids(), json_string));
 }
 
 void agent::leave(std::string_view id) {

@@ -34,7 +34,8 @@ void log_as_text(lifering::log_level level, std::string_view sentence) {
     std::snprintf(escape.data(), escape.size(), "\\x%02x", byte);
     line += byte < 0x20 || byte == 0x7f ? std::string(escape.data()) : std::string(1, c);
   }
-  std::fprintf(stderr, "lifering-agent: %s\n", line.c_str());
+  const auto time = level == lifering::log_level::error ? "" : utc_now() + ' ';
+  std::fprintf(stderr, "%slifering-agent: %s\n", time.c_str(), line.c_str());
 }
 
 lifering::log_sink json_log(std::string member_name) {

@@ -11,7 +11,8 @@ constexpr int exit_usage = 2;
 constexpr int exit_try_again = 75;  ///< EX_TEMPFAIL: a port is in use, or a secret isn't there yet.
 constexpr int exit_name_taken = 76;  ///< EX_PROTOCOL
 
-/// Writes `lifering-agent: SENTENCE` to stderr, with control bytes escaped.
+/// Writes `lifering-agent: SENTENCE` to stderr, with control bytes escaped. The time comes first,
+/// except before an error, which is the reason for an exit.
 void log_as_text(lifering::log_level level, std::string_view sentence);
 
 /// Writes one JSON object a line to stderr. Safe from any thread.

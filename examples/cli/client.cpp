@@ -1,5 +1,6 @@
 // Finding a member's control address, and speaking HTTP to it.
 #include <httplib.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include <cstdlib>
@@ -33,6 +34,18 @@ httplib::Client connect_to(std::string address) {
   return http;
 }
 
+/// Whether a crashed process has left this socket file behind.
+bool is_stale(const std::string& path) {
+  sockaddr_un address{AF_UNIX, {}};
+  path.copy(address.sun_path, sizeof address.sun_path - 1);
+  const int probe = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
+  const bool refused =
+      ::connect(probe, reinterpret_cast<sockaddr*>(&address), sizeof address) != 0 &&
+      errno == ECONNREFUSED;
+  ::close(probe);
+  return refused;
+}
+
 json parse_answer(const std::string& body, const std::string& address) {
   auto answer = json::parse(body, nullptr, false);
   if (answer.is_object()) return answer;
@@ -52,6 +65,7 @@ std::string default_address() {
     for (const auto& file : std::filesystem::directory_iterator(folder, ignored))
       if (file.is_socket(ignored)) sockets.insert(file.path());
   }
+  if (sockets.size() > 1) std::erase_if(sockets, is_stale);
   if (sockets.size() == 1) return *sockets.begin();
   if (!sockets.empty()) throw failure(exit_usage, "choose a member with --at: " + joined(sockets));
   throw failure(exit_try_again, "no member has a socket in " + joined(folders) +

@@ -20,7 +20,11 @@ bool is_cross_site(const request& asked, const caller& from) {
 }
 
 /// In DNS rebinding, a site points its own name at 127.0.0.1, and Host then carries that name.
-bool is_safe_from_rebinding(std::string_view host) {
+bool is_safe_from_rebinding(const caller& from) {
+  const auto host = from.host;
+  // Clients of a socket make a host up: a word, or the socket's path. No site has such a name.
+  if (from.unix_socket && (host.find('.') == host.npos || host.find_first_of("/%") != host.npos))
+    return true;
   return host.empty() || host.substr(0, host.find(':')) == "localhost" || host == "[::1]" ||
          endpoint::parse(host);
 }
@@ -41,8 +45,8 @@ std::optional<response> check_access(const request& asked, const caller& from,
   if (is_probe(asked)) return std::nullopt;
   if (is_cross_site(asked, from))
     return error_reply(403, "requests on behalf of other web pages are refused");
-  const bool is_local = from.loopback && !from.forwarded;
-  if (matches_token(from.token, token) || (is_local && is_safe_from_rebinding(from.host)))
+  const bool is_local = (from.loopback || from.unix_socket) && !from.forwarded;
+  if (matches_token(from.token, token) || (is_local && is_safe_from_rebinding(from)))
     return std::nullopt;
   if (!token.empty()) {
     return error_reply(401, std::string("the control token is ") +

@@ -1,4 +1,4 @@
-// Who may ask what on a TCP control address.
+// Who may ask what on a control address.
 #pragma once
 
 #include <lifering/control.hpp>
@@ -11,6 +11,7 @@ namespace lifering::control {
 /// What the connection and the headers say about a client. A header that is missing is empty.
 struct caller {
   bool loopback = false;
+  bool unix_socket = false;       ///< Browsers reach that too, through a tunnel or a proxy.
   bool forwarded = false;         ///< A proxy has added Forwarded, X-Forwarded-For or X-Real-IP.
   std::string_view host{};        ///< Host
   std::string_view origin{};      ///< Origin

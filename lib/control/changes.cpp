@@ -18,6 +18,11 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
   const auto lagging = wait ? of.agreed(timeout) : cluster::member_names{};
   json answer{{"name", of.settings().name}, {"phase", to_string(of.self().phase)}};
   if (wait) answer["lagging"] = lagging;
+  if (phase == member_phase::serving && of.self().phase != phase) {
+    answer["error"] =
+        "this member takes its keys only when it has joined, is healthy and isn't leaving";
+    return reply(answer, 503);
+  }
   if (lagging.empty()) return reply(answer);
   auto who = base::quoted(lagging.front());
   if (lagging.size() > 1) who += " and " + std::to_string(lagging.size() - 1) + " more";

@@ -42,6 +42,7 @@ caller read_caller(MHD_Connection* from) {
   const auto has = [from](const char* name) { return *header_of(from, name) != '\0'; };
   const auto* peer = MHD_get_connection_info(from, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
   return {.loopback = is_loopback(*peer->client_addr),
+          .unix_socket = peer->client_addr->sa_family == AF_UNIX,
           .forwarded = has("Forwarded") || has("X-Forwarded-For") || has("X-Real-IP"),
           .host = header_of(from, "Host"),
           .origin = header_of(from, "Origin"),

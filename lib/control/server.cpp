@@ -31,7 +31,7 @@ constexpr std::size_t closing_max = 16;
 /// Further requests of these kinds get 503.
 constexpr std::size_t workers_max = 160;
 constexpr std::size_t streams_max = 128;
-static_assert(workers_max + streams_max < connections_max, "probes always find room");
+static_assert(workers_max + streams_max + closing_max < connections_max, "probes always find room");
 
 constexpr std::size_t header_bytes_max = 32 << 10;
 constexpr std::size_t body_bytes_max = 16 << 10;
@@ -200,13 +200,16 @@ void server::run() {
 /// Returns false if the process lacks descriptors or memory. libmicrohttpd's own accept loop would
 /// then spin, or stay deaf until one of its connections ends.
 bool server::accept_waiting() {
-  while (connections_.size() < connections_max + closing_max) {
+  // Counted here, since newer versions of libmicrohttpd report a connection only in the next turn.
+  const auto live = connections_.size() - count(stage::evicted);
+  const auto room = std::min(closing_max, connections_max + closing_max - connections_.size());
+  for (std::size_t added = 0; added < room; ++added) {
     sockaddr_storage storage{};
     auto* peer = reinterpret_cast<sockaddr*>(&storage);
     socklen_t size = sizeof storage;
     const int socket = ::accept4(listener_.socket(), peer, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (socket < 0) return errno == EAGAIN;
-    if (connections_.size() - count(stage::evicted) >= connections_max) evict_one();
+    if (live + added >= connections_max) evict_one();
     if (MHD_add_connection(daemon_.get(), socket, peer, size) != MHD_YES) return false;
   }
   return true;
@@ -281,9 +284,7 @@ void server::evict_one() {
 MHD_Result server::on_headers(connection& client, const char* method, const char* path) {
   client.asked = read_request(client.handle, method, path);
   client.used = std::chrono::steady_clock::now();
-  auto refusal = listener_.is_unix()
-                     ? std::nullopt
-                     : check_access(client.asked, read_caller(client.handle), token_);
+  auto refusal = check_access(client.asked, read_caller(client.handle), token_);
   client.at = refusal ? stage::sending : stage::receiving;
   return refusal ? send_response(client.handle, std::move(*refusal)) : MHD_YES;
 }

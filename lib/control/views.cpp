@@ -60,6 +60,10 @@ std::string_view reason_not_ready(const cluster& of) {
   const auto now = of.standing();
   if (now == standing::refused || (now == standing::isolated && !of.settings().serve_alone))
     return to_string(now);
+  // Its peers may be alive on the other side of a partition.
+  if (now == standing::alone && !of.settings().serve_alone &&
+      std::ranges::count(of.tombstones(), member_state::failed, &member::state) > 0)
+    return to_string(now);
   return self.phase == member_phase::serving ? "" : to_string(self.phase);
 }
 

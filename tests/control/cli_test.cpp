@@ -10,8 +10,13 @@ TEST_CASE("lifering steers an agent from its join to its leave") {
   const auto at = folder / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000"});
   agent second("b\x1b[2J");
-  first.own().close_input();
   process watch({LIFERING_CLI, "watch", "--at", at});
+  int changes = 0;
+  REQUIRE(eventually([&] {  // Until `watch` has connected.
+    first.ask("set-meta " + std::to_string(++changes));
+    return !watch.lines().empty();
+  }));
+  first.own().close_input();
   CHECK(ask_at(at, {"join", second.address()}).code == 0);
   CHECK_THAT(ask_at(at, {"members"}).out, Contains("\nb\\x1b[2J  "));
   CHECK(ask_at(at, {"owner", "--json", "--", "--k &+%"}).answer()["key"].text() == "--k &+%");
@@ -48,6 +53,7 @@ TEST_CASE("lifering finds the only socket, and never guesses among several") {
                        "LIFERING_CONTROL=" + chosen, LIFERING_CLI, "owner", "key"});
   };
   agent("crashed", {}, {"--control", folder / "lifering/a.sock"}).kill();
+  agent("gone", {}, {"--control", folder / "lifering/gone.sock"}).kill();
   agent first("a", {}, {"--control", folder / "lifering/a.sock"});
   if (!std::filesystem::exists("/run/lifering")) CHECK(owner("").out == "a\n");
   agent second("b", {}, {"--control", folder / "lifering/b.sock"});

@@ -33,7 +33,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
     browser.await_text("#answer", json.load(fetch(cluster.url + "owner?key=a%26b%20c"))["owner"] + " has it")
 
-    # A crash shows within a second. A busy machine may delay single rounds.
+    # A crash shows within a second, three times in a row. A busy machine may delay single rounds.
     def seconds_to_show_crash():
         victim = cluster.start("victim")
         browser.await_text("h1", "All 4 members agree")
@@ -43,7 +43,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
         seconds = time.monotonic() - killed
         print(f"the page showed a crash after {seconds:.2f} s")
         return seconds
-    eventually(lambda: seconds_to_show_crash() < 1)
+    eventually(lambda: all(seconds_to_show_crash() < 1 for _ in range(3)))
     browser.await_text("#announcement", "victim failed; its 25\u00a0% of the keys moved")
     eventually(lambda: browser.evaluate("document.querySelectorAll('.ribbon.alarm').length") == 3)
 

@@ -146,6 +146,13 @@ TEST_CASE("without a token, other hosts get only the probes") {
   CHECK(control::check_access({"POST", "/ready"}, from, "").value().status == 403);
 }
 
+TEST_CASE("web pages can't use a Unix socket through a tunnel") {
+  const control::request leave{"POST", "/leave"};
+  CHECK_FALSE(control::check_access(leave, {.unix_socket = true, .host = "x"}, ""));
+  CHECK(control::check_access(leave, {.unix_socket = true, .host = "example.com"}, ""));
+  CHECK(control::check_access(leave, {.unix_socket = true, .origin = "null"}, ""));
+}
+
 TEST_CASE("a mounted handler says when the member is ready") {
   auto options = controlled("");
   options.serve_alone = false;
@@ -156,6 +163,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(handle({"GET", "/ring"}).status == 200);
   member.start();
   CHECK_THAT(readiness().body, Contains("joining"));
+  CHECK(handle({"POST", "/ready"}).status == 503);
   member.join({});
   CHECK(readiness().status == 200);
   member.drain();
@@ -180,15 +188,20 @@ TEST_CASE("on the application's executor, a change is answered when it is made")
 }
 
 TEST_CASE("destroying a member answers the requests that wait, and ends its streams") {
-  std::optional<lifering::cluster> member(controlled());
+  asio::io_context context;
+  std::optional<lifering::cluster> member;
+  GENERATE(true, false) ? member.emplace(context, controlled()) : member.emplace(controlled());
   member->start();
+  context.poll();
   http_client stream(http("GET /events"));
   REQUIRE(stream.receives("alone"));
   const control::listener silent(control_host + ":17948");
   http_client join(http("POST /join?timeout_ms=600000&seed=" + control_host + ":17948"));
   int accepted = -1;
-  REQUIRE(
-      eventually([&] { return (accepted = ::accept(silent.socket(), nullptr, nullptr)) >= 0; }));
+  REQUIRE(eventually([&] {
+    context.poll();
+    return (accepted = ::accept(silent.socket(), nullptr, nullptr)) >= 0;
+  }));
   const control::descriptor held(accepted);
   member.reset();
   CHECK(join.receives("HTTP/1.1 503"));

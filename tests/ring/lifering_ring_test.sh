@@ -213,7 +213,7 @@ for placement in nginx nginx:method=modulo haproxy haproxy:number=name ketama 'k
 done
 
 help=$("$program" --help)
-[[ $help == *'lifering-ring owner'* ]] || fail "--help"
+[[ $help == *'lifering ring owner'* ]] || fail "--help"
 for command in help 'owner --help' 'slot --help' 'report --nodes 5 --help' 'bench --help'; do
   # shellcheck disable=SC2086
   says "$help" $command
