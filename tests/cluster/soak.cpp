@@ -4,8 +4,7 @@
 //
 //     lifering-soak [--minutes M] [--agents N] [--seed S] [--profile P] [--growth MIB]
 //
-// Prints a line each minute; exits with 1 at the first thing that is wrong, and says how far it
-// was.
+// Prints a line each minute; exits with 1 at the first thing that is wrong.
 #include <signal.h>
 #include <sys/stat.h>
 #include <unistd.h>
