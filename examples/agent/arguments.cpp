@@ -69,7 +69,7 @@ Values follow as the next word or after a `=`.
 Exit codes:
   0   after leave, quit or a signal
   2   wrong options: don't restart
-  75  a port or socket is in use, or a key or token file is missing or empty: try again
+  75  an address is in use or not there yet, or a key or token file is missing: try again
   76  another process has our name: stop that one first
   1   anything else
 

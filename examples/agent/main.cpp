@@ -114,6 +114,7 @@ class agent {
   void serve(console& input);
   void reload_keys();
   void leave(std::string_view id);
+  bool has_left() const { return cluster_.self().state == lifering::member_state::left; }
 
   const std::vector<std::string> seeds_;
   const bool joins_;
@@ -185,7 +186,8 @@ int agent::run() {
   if (const auto wrong = cluster_.try_start(seeds_.empty() ? "" : seeds_.front())) {
     ready_.count_down();
     log_(log_level::error, wrong->text);
-    return wrong->code == lifering::errc::address_in_use ? exit_try_again : exit_usage;
+    // The options are valid, so an address that doesn't work may do so once the network is up.
+    return wrong->code == lifering::errc::invalid_option ? exit_usage : exit_try_again;
   }
   print_ready();
   join();
@@ -205,7 +207,7 @@ void agent::serve(console& input) {
         reload_keys();
         break;
       case wakeup::none:
-        if (cluster_.self().present() || !cluster_.running()) break;
+        if (!has_left() || !cluster_.running()) break;
         [[fallthrough]];
       case wakeup::terminate:
         input.close();
@@ -236,7 +238,7 @@ void agent::leave(std::string_view id) {
     std::this_thread::sleep_for(20ms);
     acknowledged = cluster_.leave(error, 20ms, lagging);
   }
-  const bool left = !cluster_.self().present();
+  const bool left = has_left();
   if (left && error == lifering::errc::stopped) error.clear();
   json_object line;
   line.raw("left", left ? "true" : "false").number("acknowledged", acknowledged);

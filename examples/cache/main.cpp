@@ -35,7 +35,8 @@ bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
     if (const auto problem = keys->reload()) std::cerr << problem->text << '\n';
   }
   if (!cluster.running()) throw std::runtime_error("another instance has our name");
-  return signal != SIGTERM && signal != SIGINT && cluster.self().present();
+  return signal != SIGTERM && signal != SIGINT &&
+         cluster.self().state != lifering::member_state::left;
 }
 
 void join(lifering::cluster& cluster, const std::vector<std::string>& seeds) {

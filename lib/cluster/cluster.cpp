@@ -40,7 +40,7 @@ request forget_request(std::string_view name) {
 outcome check_peer(const engine& on, std::optional<std::string_view> peer) {
   if (const auto error = on.unavailable()) return {error};
   const auto state = on.state();
-  if (!state.self->present()) return {errc::stopped, "this member has left"};
+  if (state.self->state == member_state::left) return {errc::stopped, "this member has left"};
   if (!peer || (*peer != on.options().name && find_member(*state.members, *peer))) return {};
   return {errc::unknown_member, "no other member is called " + base::quoted(*peer)};
 }

@@ -47,7 +47,7 @@ response post_leave(context& on, const request& asked) {
   cluster::member_names lagging;
   const auto acknowledged = on.cluster.leave(error, timeout_of(asked), lagging);
   // After a timeout the member has left too, so there is nothing to try again.
-  if (error && on.cluster.self().present()) throw std::system_error(error);
+  if (error && on.cluster.self().state != member_state::left) throw std::system_error(error);
   return reply(
       {{"name", on.cluster.settings().name}, {"acknowledged", acknowledged}, {"lagging", lagging}});
 }

@@ -354,7 +354,7 @@ std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opene
     const bool in_use = error.code() == std::errc::address_in_use;
     return failed(in_use ? errc::address_in_use : errc::invalid_address, error.what());
   } catch (const std::runtime_error& error) {
-    return failed(errc::invalid_address, error.what());
+    return failed(errc::invalid_option, error.what());
   }
 }
 

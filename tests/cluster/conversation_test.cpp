@@ -101,7 +101,6 @@ TEST_CASE("a wrong command line is one sentence that names the value, and exit c
        "segments is 12, of no use to classic"},
       {with({"--bind", "255.255.255.255:0"}), "\"255.255.255.255:0\""},
       {with({"--bind", "::1:7000"}), "\"::1:7000\""},
-      {with({"--advertise", "no-such-host.invalid"}), "\"no-such-host.invalid\""},
       {with({"--join", "a..b"}), "\"a..b\""},
       {with({"--quit-on-eof=yes"}), "takes no value"},
   };
@@ -117,12 +116,15 @@ TEST_CASE("a wrong command line is one sentence that names the value, and exit c
   }
 }
 
-TEST_CASE("a port in use is one sentence that names it, and exit code 75", "[conversation]") {
+TEST_CASE("an address that may work later is one sentence that names it, and exit code 75",
+          "[conversation]") {
   agent holder("holder");
-  const auto result = run(with({"--bind", holder.address()}));
+  const std::string option = GENERATE("--bind", "--advertise");
+  const std::string address = option == "--bind" ? holder.address() : "no-such-host.invalid";
+  const auto result = run(with({option, address}));
   CHECK(result.code == 75);
   CHECK(result.out.empty());
-  CHECK(result.err.find(holder.address()) != std::string::npos);
+  CHECK(result.err.find(address) != std::string::npos);
   CHECK(result.err.find('\n') == result.err.size() - 1);
 }
 

@@ -222,6 +222,6 @@ TEST_CASE("a control address never takes what belongs to another") {
   CHECK(std::filesystem::is_empty(folder.path));
   std::ofstream(folder / "file") << "data";
   for (const auto& address : {folder / "file", folder / std::string(108, 'x'), control_host})
-    CHECK(error_for(address) == lifering::errc::invalid_address);
+    CHECK(error_for(address) == lifering::errc::invalid_option);
   CHECK(std::filesystem::file_size(folder / "file") == 4);
 }

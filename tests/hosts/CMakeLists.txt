@@ -21,7 +21,7 @@ endif()
 lifering_add_test(hosts
   COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/side_by_side.sh $<TARGET_FILE:hosts_test>
   LABELS process long
-  PROPERTIES RUN_SERIAL ON SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  PROPERTIES RUN_SERIAL ON SKIP_RETURN_CODE 77)
 
 # Floods on loopback, one after the other: each wants the processors for itself.
 add_executable(flooder connections.cpp flood.cpp flooder.cpp pace.cpp)

@@ -243,3 +243,15 @@ TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
   await_agreement(at.all, 2);
   check_alert(at, 2, "LiferingMembersMissing");
 }
+
+TEST_CASE("an agent that is out of the ring doesn't take that for a leave", "[hosts][stays]") {
+  if (!can_make_hosts()) return;
+  network net(2);
+  const auto seed = start_unbound(net, 0, "seed", {});
+  agent local("local", {"127.0.0.1:7946"}, {"--control", "127.0.0.1:7948"}, "127.0.0.1:7947",
+              net.at(0));
+  local.wait_for_event("joined", "seed");
+  const auto remote = start_unbound(net, 1, "remote", {net.address(0)});
+  local.wait_for_event("failed", "local");  // Loopback is refused, now that there are two hosts.
+  CHECK_FALSE(local.own().wait(std::chrono::seconds(2)));
+}

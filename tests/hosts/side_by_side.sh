@@ -3,7 +3,7 @@
 #
 #   side_by_side.sh PROGRAM
 #
-# Every case has the tag [hosts] and one of its own.
+# Every case has the tag [hosts] and one of its own. The exit code is 77 if all cases were skipped.
 set -uo pipefail
 
 program=$1
@@ -38,4 +38,5 @@ for i in "${!tags[@]}"; do
   fi
 done
 running=()
+if ((!failed)) && [[ -z $(grep -L 'SKIPPED: ' "$said"/*) ]]; then exit 77; fi
 exit $failed
