@@ -77,12 +77,20 @@ class LIFERING_API keyring {
   /// secrets with `fsGroup`, systemd credentials).
   [[nodiscard]] std::optional<problem> add_file(const std::string& path);
 
-  /// Reads all files that add_file() has read again, and holds exactly their keys from then on. The
-  /// first key of the first file seals; the mode stays.
+  /// Reads the files of add_file() again, and holds exactly their keys; the first one seals. Files
+  /// after the first may have been deleted. Fails if a file still has a key that remove() took.
   [[nodiscard]] std::optional<problem> reload();
 
   /// The path of the first file that add_file() has read, or empty.
   std::string file() const;
+
+  /// Replaces file() atomically by the keys that are held, and waits for the disk. The file keeps
+  /// its owner and mode, but not its comments. It must be the only key file. Needs write
+  /// permission for the file and its folder, which a mounted secret lacks.
+  [[nodiscard]] std::optional<problem> save();
+
+  /// Whether save() would succeed now. Leaves the file as it is.
+  [[nodiscard]] std::optional<problem> check_save() const;
 
   /// Seals with the key of this id from now on.
   [[nodiscard]] std::optional<problem> use(std::string_view id);

@@ -1,0 +1,42 @@
+#include "control/peer_service.hpp"
+
+#include <algorithm>
+#include <functional>
+
+#include "base/text.hpp"
+
+namespace lifering::control {
+
+peer_service::peer_service(cluster& member) : cluster_(member) {
+  const auto serve = [this](const char* name, auto answer) {
+    listeners_.push_back(cluster_.on_query(name, std::bind_front(answer, this)));
+  };
+  serve(topic::view, &peer_service::answer_view);
+  serve(topic::phase, &peer_service::answer_phase);
+  serve(topic::keys, &peer_service::answer_keys);
+  serve(topic::reach, &peer_service::answer_reach);
+  serve(topic::rejections, &peer_service::answer_rejections);
+}
+
+peer_service::~peer_service() {
+  for (const auto id : listeners_)
+    cluster_.remove_listener(id);
+}
+
+std::chrono::milliseconds query_timeout(const cluster& asker) {
+  // In a large cluster the pace of a query counts too: 512 members in each probe timeout.
+  const auto probe_timeouts = 10 + static_cast<int>(asker.members().size() / 256);
+  return std::max(probe_timeouts * asker.settings().protocol.probe_timeout,
+                  std::chrono::milliseconds(2000));
+}
+
+std::string name_list(std::span<const std::string> names) {
+  const auto shown = std::min<std::size_t>(names.size(), 10);
+  std::string text;
+  for (std::size_t i = 0; i < shown; ++i)
+    text += (i == 0 ? "" : i + 1 == names.size() ? " and " : ", ") + base::quoted(names[i]);
+  if (shown < names.size()) text += " and " + std::to_string(names.size() - shown) + " more";
+  return text;
+}
+
+}  // namespace lifering::control

@@ -1,0 +1,326 @@
+// GET /why: collects the evidence about one process, which diagnosis.cpp judges.
+//
+// We inspect its address, two witnesses do the same, and it inspects us if it is a member. A
+// process that never got in is found among the rejections of all members.
+#include <netdb.h>
+
+#include <algorithm>
+#include <future>
+
+#include "base/text.hpp"
+#include "control/diagnosis.hpp"
+#include "control/routes.hpp"
+
+namespace lifering::control {
+namespace {
+
+constexpr std::size_t witnesses_max = 2;
+constexpr std::size_t strangers_max = 4;  ///< Unreadable senders that one answer describes.
+
+/// A refused process keeps trying, so older rejections are history, unless its name was in use.
+std::chrono::seconds relevance_of(const rejection& rejected) {
+  return std::chrono::seconds(rejected.reason == errc::name_in_use ? 300 : 30);
+}
+
+struct reported_rejection {
+  rejection what;
+  std::string by;
+  std::chrono::seconds age;
+
+  bool is_at(const endpoint& address) const {
+    return what.address.bytes == address.bytes &&
+           (what.address.port == 0 || what.address.port == address.port);
+  }
+};
+
+/// The recent rejections of all members: those with a port first, and then the latest first.
+std::vector<reported_rejection> collect_rejections(cluster& asker, const std::string& target) {
+  std::vector<reported_rejection> all;
+  const auto replies = asker.query({topic::rejections, target}, query_timeout(asker) / 2);
+  for (const auto& [by, answer] : replies.answers) {
+    try {
+      for (const auto& row : json::parse(answer)) {
+        const auto address = endpoint::parse(row.at(1).get<std::string>());
+        if (!address) continue;
+        all.push_back(
+            {{static_cast<errc>(row.at(0).get<int>()), *address, {}, row.at(2).get<std::string>()},
+             by,
+             std::chrono::seconds(row.at(3).get<int>())});
+      }
+    } catch (const json::exception&) {
+      continue;  // One malformed answer must not hide the others.
+    }
+  }
+  std::ranges::sort(
+      all, {}, [](const auto& each) { return std::pair(each.what.address.port == 0, each.age); });
+  return all;
+}
+
+/// The first present member that matches, or else the first tombstone.
+template <class Value>
+std::optional<member> find_known(const cluster& in, Value member::*field, const Value& value) {
+  for (const auto& each : in.members())
+    if (each.*field == value) return each;
+  for (const auto& each : in.tombstones())
+    if (each.*field == value) return each;
+  if (auto self = in.self(); self.*field == value) return self;  // A refused member is in neither.
+  return std::nullopt;
+}
+
+/// Reads an address, HOST:PORT or a host name with a dot. Port and family default to ours.
+std::optional<endpoint> resolve_target(const std::string& text, const endpoint& ours) {
+  if (const auto address = endpoint::parse(text, ours.port)) return address;
+  if (text.find_first_of(".:") == std::string::npos) return std::nullopt;
+  const auto colon = std::min(text.find(':'), text.size());
+  addrinfo hints{};
+  hints.ai_family = ours.is_v4() ? AF_INET : AF_INET6;
+  addrinfo* list = nullptr;
+  if (::getaddrinfo(text.substr(0, colon).c_str(), nullptr, &hints, &list) != 0)
+    return std::nullopt;
+  char digits[NI_MAXHOST] = "";
+  ::getnameinfo(list->ai_addr, list->ai_addrlen, digits, sizeof digits, nullptr, 0, NI_NUMERICHOST);
+  ::freeaddrinfo(list);
+  const std::string host = digits;
+  return endpoint::parse((ours.is_v4() ? host : '[' + host + ']') + text.substr(colon), ours.port);
+}
+
+bool is_inspectable(const endpoint& address) {
+  return address.port != 0 && !address.is_unspecified() && !address.is_multicast();
+}
+
+class investigation {
+ public:
+  investigation(cluster& asker, const std::string& target)
+      : cluster_(asker), target_(target), rejections_(collect_rejections(asker, target)) {}
+
+  std::vector<finding> run();
+
+ private:
+  std::future<inspection> begin_inspection(const endpoint& address);
+  inspection await(std::future<inspection> pending);
+  reach_by_member ask_reach(const std::string& name, std::vector<std::string> asked);
+  std::vector<std::string> choose_witnesses(const std::string& subject);
+  case_file examine(const endpoint& address, std::optional<member> expected);
+  void add_report(const reported_rejection& report, const std::string& remark);
+  template <class Predicate>
+  bool add_first_report(Predicate is_relevant);
+  void add_strangers();
+  void explain_member(const member& known);
+  void explain_address(const endpoint& address);
+
+  cluster& cluster_;
+  const std::string target_;
+  const std::vector<reported_rejection> rejections_;
+  std::vector<endpoint> examined_;
+  std::vector<finding> findings_;
+  std::ptrdiff_t next_confirmed_ = 0;  ///< Where in `findings_` a confirmed report goes.
+};
+
+std::future<inspection> investigation::begin_inspection(const endpoint& address) {
+  const auto result = std::make_shared<std::promise<inspection>>();
+  auto pending = result->get_future();
+  cluster_.inspect(address, [result](const inspection& found) { result->set_value(found); });
+  return pending;
+}
+
+inspection investigation::await(std::future<inspection> pending) {
+  if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
+    throw http_error(503, "a listener of this member is blocked; ask another member");
+  if (!cluster_.running()) throw std::system_error(errc::stopped);
+  auto found = pending.get();
+  if (found.udp == errc::busy || found.udp == errc::stopped) throw std::system_error(found.udp);
+  return found;
+}
+
+reach_by_member investigation::ask_reach(const std::string& name, std::vector<std::string> asked) {
+  reach_by_member all;
+  if (asked.empty()) return all;
+  const auto replies =
+      cluster_.query({topic::reach, name, std::move(asked)}, query_timeout(cluster_) * 3 / 2);
+  for (const auto& [by, answer] : replies.answers)
+    all[by] = {answer.starts_with("udp"), answer.ends_with("tcp")};
+  return all;
+}
+
+std::vector<std::string> investigation::choose_witnesses(const std::string& subject) {
+  std::vector<std::string> names;
+  for (const auto& each : cluster_.members()) {
+    if (each.state == member_state::alive && each.name != subject &&
+        each.name != cluster_.settings().name)
+      names.push_back(each.name);
+    if (names.size() == witnesses_max) break;
+  }
+  return names;
+}
+
+case_file investigation::examine(const endpoint& address, std::optional<member> expected) {
+  case_file evidence{cluster_.self(), cluster_.standing() == standing::joined, address, expected};
+  examined_.push_back(address);
+  for (const auto& each : cluster_.tombstones())
+    if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
+  auto pending = begin_inspection(address);
+  if (expected) {
+    auto asked = choose_witnesses(expected->name);
+    if (expected->present()) asked.push_back(expected->name);
+    evidence.witnesses_to_it = ask_reach(expected->name, std::move(asked));
+    if (const auto own = evidence.witnesses_to_it.extract(expected->name))
+      evidence.to_us = own.mapped();
+  }
+  const auto& found = evidence.found = await(std::move(pending));
+  if (!evidence.has_answered()) return evidence;
+  evidence.name_holder = cluster_.find(found.name);
+  if (found.advertised != address) {
+    evidence.answers_as_advertised = is_inspectable(found.advertised) &&
+                                     await(begin_inspection(found.advertised)).name == found.name;
+  }
+  if (evidence.name_holder && !evidence.to_us)
+    evidence.ignores_queries =
+        !cluster_.query({topic::view, "", {found.name}}, query_timeout(cluster_)).silent.empty();
+  evidence.witnesses_to_us = ask_reach(evidence.self.name, choose_witnesses(found.name));
+  return evidence;
+}
+
+/// Inspects a rejected sender. If it still shows the fault, that comes first. Otherwise the report
+/// may be history, and comes last.
+void investigation::add_report(const reported_rejection& report, const std::string& remark) {
+  auto result = diagnose(report.what, report.by, report.age);
+  auto address = report.what.address;
+  if (address.port == 0) address.port = cluster_.self().address.port;
+  std::vector<finding> seen;
+  if (report.what.reason != errc::invalid_address && is_inspectable(address))
+    seen = diagnose(examine(address, std::nullopt));
+  const bool is_confirmed = !seen.empty() && seen.front().cause == result.cause;
+  if (is_confirmed) result = seen.front();
+  result.sentence += remark;
+  if (is_confirmed) {
+    findings_.insert(findings_.begin() + next_confirmed_++, std::move(result));
+  } else {
+    findings_.push_back(std::move(result));
+  }
+}
+
+template <class Predicate>
+bool investigation::add_first_report(Predicate is_relevant) {
+  const auto report = std::ranges::find_if(rejections_, is_relevant);
+  if (report != rejections_.end()) add_report(*report, "");
+  return report != rejections_.end();
+}
+
+/// Senders with another key, cluster id or version have no readable name, so any may be the target.
+void investigation::add_strangers() {
+  std::vector<endpoint> excluded = examined_;
+  for (const auto& each : cluster_.members())
+    excluded.push_back(each.address);
+  std::size_t added = 0;
+  for (const auto& each : rejections_) {
+    const auto is_sender = [&each](const endpoint& address) { return each.is_at(address); };
+    if (!each.what.name.empty() || std::ranges::any_of(excluded, is_sender)) continue;
+    add_report(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
+    excluded.push_back(each.what.address);
+    if (++added == strangers_max) break;
+  }
+}
+
+void investigation::explain_member(const member& known) {
+  const auto evidence = examine(known.address, known);
+  const bool is_displaced = evidence.has_answered() && evidence.found.name != known.name;
+  findings_ =
+      is_displaced ? std::vector{displaced(known, evidence.found.name)} : diagnose(evidence);
+  if (is_displaced || evidence.is_silent()) {  // Its replacement may be trying from another host.
+    add_first_report([&](const auto& each) {
+      return each.what.name == known.name && each.what.reason != errc::name_in_use &&
+             !each.is_at(known.address);
+    });
+    next_confirmed_ = std::ssize(findings_);  // A stranger may have nothing to do with this member.
+    add_strangers();
+  } else if (findings_.empty()) {
+    add_first_report([&](const auto& each) {
+      // The namesake may have joined since, under another name.
+      const auto is_there = [&each](const member& present) {
+        return each.is_at(present.address) &&
+               (each.what.address.port != 0 || !present.address.is_loopback());
+      };
+      return each.what.name == known.name && each.what.reason == errc::name_in_use &&
+             std::ranges::none_of(cluster_.members(), is_there);
+    });
+    findings_.push_back(healthy(evidence));
+  }
+}
+
+void investigation::explain_address(const endpoint& address) {
+  const auto evidence = examine(address, find_known(cluster_, &member::address, address));
+  findings_ = diagnose(evidence);
+  if (findings_.empty()) findings_.push_back(healthy(evidence));
+  const auto report =
+      std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
+  if (!evidence.is_silent() || report == rejections_.end()) return;
+  // A process stops when its name is in use, which explains the silence.
+  const bool is_cause =
+      report->what.reason == errc::name_in_use && evidence.found.udp == errc::unreachable;
+  findings_.insert(is_cause ? findings_.begin() : findings_.end(),
+                   diagnose(report->what, report->by, report->age));
+}
+
+std::vector<finding> investigation::run() {
+  if (const auto known = find_known(cluster_, &member::name, target_)) {
+    explain_member(*known);
+  } else if (add_first_report([this](const auto& each) { return each.what.name == target_; })) {
+    return findings_;
+  } else if (const auto address = resolve_target(target_, cluster_.self().address)) {
+    explain_address(*address);
+  } else {
+    add_strangers();
+    if (next_confirmed_ == 0) findings_.insert(findings_.begin(), unheard_of(target_));
+  }
+  return findings_;
+}
+
+}  // namespace
+
+/// Inspects the named member, or the asker if the name is ours. The question can't give an address,
+/// since a forged one would then direct our packets at anybody.
+void peer_service::answer_reach(const incoming_query& query) {
+  const auto& name = query.payload == cluster_.settings().name ? query.from : query.payload;
+  const auto known = find_known(cluster_, &member::name, name);
+  if (!known) return;
+  cluster_.inspect(known->address, [name, respond = query.respond](const inspection& found) {
+    if (found.udp == errc::busy) return;
+    const auto reached = found.name == name ? reach_of(found) : reach{};
+    respond(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
+  });
+}
+
+/// Rows of reason, address, name and age in seconds, as many as fit; those of the target first.
+void peer_service::answer_rejections(const incoming_query& query) {
+  auto all = cluster_.rejections();
+  std::ranges::reverse(all);
+  std::stable_partition(all.begin(), all.end(),
+                        [&](const auto& each) { return each.name == query.payload; });
+  auto rows = json::array();
+  for (const auto& each : all) {
+    const auto age =
+        std::chrono::floor<std::chrono::seconds>(std::chrono::steady_clock::now() - each.time);
+    if (age <= relevance_of(each))
+      rows.push_back({each.reason.value(), each.address.to_string(), each.name, age.count()});
+  }
+  while (!rows.empty() && reply(rows).body.size() > query.answer_max)
+    rows.erase(rows.size() - 1);
+  query.respond(reply(rows).body);
+}
+
+response get_why(context& on, const request& asked) {
+  accept_only(asked, {"target"});
+  const auto& target = parameter(asked, "target");
+  if (target.empty() || target.size() > 255)
+    throw http_error(400,
+                     "the target is a member's name or HOST:PORT, not " + base::quoted(target));
+  const auto all = investigation(on.cluster, target).run();
+  auto findings = json::array();
+  for (const auto& each : all)
+    findings.push_back({{"cause", each.cause}, {"side", each.side}, {"sentence", each.sentence}});
+  return reply({{"target", target},
+                {"well", all.front().cause == "none"},
+                {"findings", std::move(findings)}});
+}
+
+}  // namespace lifering::control
