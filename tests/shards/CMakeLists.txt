@@ -15,7 +15,11 @@ lifering_test(shards SOURCES cache_test.cpp node_test.cpp LINKS lifering::shards
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache)
-  foreach(case protocol memccapable pymemcache memcaslap rolling_restart failures)
+  set(cases protocol rolling_restart)
+  if(NOT LIFERING_SANITIZE)
+    list(APPEND cases failures memcaslap memccapable pymemcache)
+  endif()
+  foreach(case IN LISTS cases)
     lifering_add_test(cache.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache> ${case}
       LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")

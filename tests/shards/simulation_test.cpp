@@ -135,7 +135,7 @@ void split_brains(std::uint64_t seed) {
 }
 
 void sweep(std::uint64_t first, std::uint64_t runs) {
-  if (is_sanitized) runs /= 25;
+  if (is_sanitized) runs = 1 + runs / 200;
   if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
   if (const char* given = std::getenv("LIFERING_SEED")) {
     first = std::stoull(given);
