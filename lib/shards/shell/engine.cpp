@@ -224,9 +224,11 @@ void engine::on_fault(const std::string& sentence) {
 
 void engine::warn(const std::string& sentence) const try {
   const std::string line = base::in_one_line(settings().name + ": " + sentence);
+  // Runbook: closed a connection with, behind a firewall, other nodes have served without us
+  constexpr log_level level = log_level::warning;
   if (settings().log) {
-    settings().log(log_level::warning, line);
-  } else if (cluster_.settings().level <= log_level::warning) {
+    settings().log(level, line);
+  } else if (cluster_.settings().level <= level) {
     std::fprintf(stderr, "%s\n", line.c_str());
   }
 } catch (...) {  // A sink that throws loses its line.
