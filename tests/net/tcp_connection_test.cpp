@@ -181,12 +181,10 @@ TEST_CASE("A loop that stood still attempts nothing again that has come through 
 
 TEST_CASE("A refusal ends all attempts at once") {
   bench on;
-  std::uint16_t port = 0;
   {
     deaf_listener peer(on.context);
     on.connect(peer.port());
     REQUIRE(run_until(on.context, [&] { return open_attempts() == 2; }));
-    port = peer.port();
   }
   // Nobody listens any more: the next SYN is refused.
   REQUIRE(run_until(on.context, [&] { return !on.user->results.empty(); }));
