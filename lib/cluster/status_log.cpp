@@ -65,8 +65,9 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
                   : "Could not join: " + why;
   // Runbook: "Could not join"
   if (result.error == errc::name_in_use) return log_(log_level::error, line + '.');
-  if (standing_ == standing::joined) return log_(log_level::warning, line + ". Retrying.");
-  line += serves_alone ? ". Serving alone and retrying." : ". Owning no keys and retrying.";
+  line += standing_ == standing::joined ? ". Retrying."
+          : serves_alone                ? ". Serving alone and retrying."
+                                        : ". Owning no keys and retrying.";
   // Runbook: "Could not join", "No seed has answered yet"
   log_(log_level::warning, line);
 }
