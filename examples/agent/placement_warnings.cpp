@@ -11,9 +11,9 @@ std::vector<std::string> placement_warnings::new_for(const lifering::ring_table&
   auto found = placement_.warnings(nodes);
   if (const auto unfit = placement_.validate(nodes)) found.push_back(unfit->text);
   std::sort(found.begin(), found.end());
-  std::vector<std::string> news;
+  std::vector<std::string> added;
   std::set_difference(found.begin(), found.end(), known_.begin(), known_.end(),
-                      std::back_inserter(news));
+                      std::back_inserter(added));
   known_ = std::move(found);
-  return news;
+  return added;
 }

@@ -255,6 +255,15 @@ class segments_rule final : public placement_rule {
   /// Names the nodes that win no segment.
   std::vector<std::string> warnings(const placement_options& options,
                                     node_span nodes) const override {
+    // A node that expects 64 segments gets none with probability e^-64, which spares the build.
+    std::uint64_t total = 0;
+    for (const auto& node : nodes)
+      total += node->weight.thousandths();
+    const auto is_safe = [&](const auto& node) {
+      const std::uint64_t own = node->weight.thousandths();
+      return own == 0 || (own << options.segments) / 64 >= total;
+    };
+    if (std::all_of(nodes.begin(), nodes.end(), is_safe)) return {};
     const auto table = build(options, nodes, nullptr, {}).table;
     std::vector<bool> owns(nodes.size() + 1);
     for (const point& arc : table->arcs()) {

@@ -48,13 +48,13 @@ replicator::replicator(context& shared, group& members)
     table_.push_back({.shard = id});
 }
 
-void replicator::learn(const assignment& news) {
-  if (news.term <= table_[news.shard].term) return;
-  install(news);
-  if (news.owner() != group_.self()) return;
-  for (const session_id holder : news.holders) {
+void replicator::learn(const assignment& announced) {
+  if (announced.term <= table_[announced.shard].term) return;
+  install(announced);
+  if (announced.owner() != group_.self()) return;
+  for (const session_id holder : announced.holders) {
     if (holder == group_.self()) continue;
-    shards_[news.shard].announcement.push_back({holder, group_.send(holder, news)});
+    shards_[announced.shard].announcement.push_back({holder, group_.send(holder, announced)});
   }
 }
 

@@ -42,7 +42,7 @@ class replicator {
  public:
   replicator(context& shared, group& members);
 
-  void learn(const assignment& news);
+  void learn(const assignment& announced);
   void on_begin_copy(const begin_copy& begin);
   void on_update(const update& change);
   /// Computes where the shards belong, and takes over those whose owner was expelled.

@@ -236,7 +236,8 @@ bool testbed::join() {
 }
 
 void testbed::idle() {
-  std::this_thread::sleep_for(std::chrono::seconds(5));
+  // After a change, members confirm each other's rings and keep the old ones for some seconds.
+  std::this_thread::sleep_for(std::chrono::seconds(12));
   const double used = processor_seconds();
   const auto before = loopback();
   std::this_thread::sleep_for(std::chrono::seconds(plan_.idle));

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "support/eventually.hpp"
+#include "support/sanitized.hpp"
 
 namespace lifering_test {
 
@@ -25,6 +26,10 @@ inline lifering::options member_options(std::string name) {
   options.cluster = "test";
   options.bind = "127.0.0.1:0";
   options.level = lifering::log_level::off;
+  if (is_sanitized) {  // A full-sized ring then takes so long that its member seems to be gone.
+    options.placement.segments = 12;
+    options.protocol.tolerated_outage = 3s;
+  }
   return options;
 }
 
