@@ -80,7 +80,7 @@ consumer_test(fetch_content
 
 set(generated ${PROJECT_BINARY_DIR}/lib/wire/generated)
 lifering_add_test(package.each_source_compiles_alone LABELS long TIMEOUT 1200
-  COMMAND nice bash ${here}/compile_alone.sh ${PROJECT_SOURCE_DIR} ${CMAKE_CXX_COMPILER_LAUNCHER}
+  COMMAND nice bash ${here}/compile_alone.sh ${PROJECT_SOURCE_DIR} ${scratch}
     clang++ -isystem ${generated} -DSPDLOG_COMPILED_LIB -DASIO_SEPARATE_COMPILATION)
 
 lifering_add_test(package.newest_dependencies LABELS long TIMEOUT 1200
