@@ -1,6 +1,7 @@
 #include "arguments.hpp"
 
 #include <algorithm>
+#include <filesystem>
 #include <lifering/cluster.hpp>
 #include <lifering/keyring.hpp>
 #include <stdexcept>
@@ -23,12 +24,15 @@ run three or more to survive the loss of a host.
   --bind IP:PORT       for gossip, UDP and TCP (0.0.0.0:7946)
   --peers IP:PORT      for requests and entries from other instances (a free port)
   --join HOST:PORT     the --bind of another instance; may be repeated
+  --peers-file FILE    remembers other instances over a restart, for when no --join answers
   --memory MIB         for entries, backups included (256)
   --replicas R         instances that hold each entry, the same for all (1)
   --peer-timeout MS    how long requests wait for a silent instance (500; 120 with replicas)
   --threads N          threads for clients (one for each core)
   --key-file FILE      encrypts gossip and connections between instances
   --control ADDRESS    IP:PORT or socket path for the `lifering` program and /metrics
+
+Exit codes: 2 wrong options; 75 an address or the key file isn't available; 76 the name is taken.
 )";
 
 namespace {
@@ -59,6 +63,8 @@ void set_option(arguments& into, const std::string& option, const std::string& v
   } else if (option == "--join") {
     lifering::throw_if(lifering::validate_seed(value));
     into.seeds.push_back(value);
+  } else if (option == "--peers-file") {
+    into.member.peers_file = value;
   } else if (option == "--memory") {
     into.memory = std::size_t{number_of(option, value, sizeof(void*) < 8 ? 2048 : 1 << 24)} << 20;
   } else if (option == "--replicas") {
@@ -68,6 +74,9 @@ void set_option(arguments& into, const std::string& option, const std::string& v
   } else if (option == "--threads") {
     into.threads = number_of(option, value, 256);
   } else if (option == "--key-file") {
+    if (!std::filesystem::exists(value))
+      throw std::system_error(std::make_error_code(std::errc::no_such_file_or_directory),
+                              "can't read the key file");
     into.member.keys = std::make_shared<lifering::keyring>();
     lifering::throw_if(into.member.keys->add_file(value));
     lifering::throw_if(into.member.keys->set_mode(lifering::seal_mode::require));

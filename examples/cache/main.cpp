@@ -34,13 +34,13 @@ bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
   if (const auto& keys = cluster.settings().keys; keys && signal == SIGHUP) {
     if (const auto problem = keys->reload()) std::cerr << problem->text << '\n';
   }
-  if (!cluster.running()) throw std::runtime_error("another instance has our name");
+  if (!cluster.running()) throw std::system_error(lifering::errc::name_in_use);
   return signal != SIGTERM && signal != SIGINT &&
          cluster.self().state != lifering::member_state::left;
 }
 
 void join(lifering::cluster& cluster, const std::vector<std::string>& seeds) {
-  if (seeds.empty()) return;
+  if (seeds.empty() && cluster.settings().peers_file.empty()) return;
   std::error_code error;
   cluster.join(seeds, error, join_timeout);
   // The first instance finds no seed. After a refusal, serving alone would hide the mistake.
@@ -52,6 +52,7 @@ void join(lifering::cluster& cluster, const std::vector<std::string>& seeds) {
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
   lifering::cluster cluster(given.member);
+  cluster.report_service("clients", lifering::service_report{.available = false});
   cluster.start();
   memcache::item_store items(given.memory);
   lifering::shards::node node(cluster, items, given.node);
@@ -61,6 +62,7 @@ int run(const memcache::arguments& given) {
     for (bool ready = false; carries_on(cluster, signals, ready ? 500ms : 0ms);) {
       if (ready || !node.wait_balanced(200ms)) continue;
       clients.start();
+      cluster.report_service("clients", std::nullopt);
       std::cout << "ready" << std::endl;
       ready = true;
     }
@@ -70,6 +72,20 @@ int run(const memcache::arguments& given) {
   std::error_code ignored;  // Peers that miss the leave find the port closed.
   cluster.leave(ignored, 2s);
   return handed_over ? 0 : 1;
+}
+
+/// The codes of lifering-agent.
+int exit_code(const std::exception& error, bool has_valid_options) {
+  using lifering::errc;
+  const auto* coded = dynamic_cast<const std::system_error*>(&error);
+  const auto code = coded != nullptr ? coded->code() : std::error_code();
+  if (code == std::errc::no_such_file_or_directory) return 75;
+  if (!has_valid_options) return 2;
+  if (code == errc::name_in_use) return 76;
+  return code == errc::address_in_use || code == errc::invalid_address ||
+                 code == asio::error::address_in_use
+             ? 75
+             : 1;
 }
 
 }  // namespace
@@ -85,6 +101,6 @@ int main(int argc, char** argv) {
     return run(*given);
   } catch (const std::exception& error) {
     std::cerr << "lifering-cache: " << error.what() << '\n';
-    return given ? 1 : 2;
+    return exit_code(error, given.has_value());
   }
 }

@@ -59,7 +59,7 @@ int run_status(const invocation& call) {
     if (each.at("phase") != "serving")
       idle.push_back(each.value("name", "") + " (" + each.value("phase", "") + ')');
   if (!idle.empty()) sentence += " Not serving: " + joined(idle) + '.';
-  auto suspect = status.value("self", "");
+  std::string suspect = status.at("members").size() < 2 ? "SEED:PORT" : status.value("self", "");
   for (const char* list : {"differing", "silent", "failed"})
     if (!status.at(list).empty()) suspect = status.at(list).front();
   if (!well) sentence += " Try: lifering why " + suspect;

@@ -43,6 +43,7 @@
 #include <lifering/metrics.hpp>
 #include <lifering/options.hpp>
 #include <lifering/ring.hpp>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -63,6 +64,13 @@ LIFERING_API std::optional<problem> validate_seed(std::string_view text);
 
 /// Identifies a listener of one cluster object, for remove_listener().
 enum class listener_id : std::uint64_t {};
+
+/// How a service in this process is doing; see cluster::report_service().
+struct service_report {
+  bool available = true;  ///< It can answer requests.
+  /// The phase of ours for which its data is where it belongs. Empty while data moves.
+  std::optional<member_phase> settled_in{};
+};
 
 /// A member of a cluster.
 ///
@@ -307,6 +315,17 @@ class LIFERING_API cluster {
   /// report counts, from here or from the check. Good health doesn't undo drain(). Never waits.
   void set_health(bool good);
   void set_health(bool good, std::error_code& error);
+
+  // For layers on top of a cluster, such as lifering::shards. None of these functions waits.
+
+  /// Replaces the report of that name; an empty one withdraws it. Reports move no keys and are not
+  /// gossiped. The control address reads them: /ready needs every service available, and `lifering
+  /// status`, `drain --wait` and `rolling` also need it settled in our current phase.
+  void report_service(const std::string& name, std::optional<service_report> report);
+  std::map<std::string, service_report> service_reports() const;
+
+  /// Writes a line to this member's log, while it runs.
+  void log(log_level level, std::string line);
 
   // Waiting for agreement. These functions wait until every present member has confirmed that it
   // has our current ring, which costs at least one ping to each. They return the members that

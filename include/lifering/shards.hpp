@@ -28,6 +28,7 @@
 //   - After `options::partition_timeout` a minority serves too, as do nodes that start without
 //     finding the others. When two such groups meet, the smaller drops its entries, and so its
 //     writes are undone. A firewall that rejects connections looks like a crash, with that result.
+//     A node that hears no member at all doesn't serve, unless `take_all_when_isolated` is set.
 //   - While a node is silent but not yet expelled, writes to its shards fail and nothing moves.
 //   - A backup that takes over is the shard's only holder until it has copied it anew. So more than
 //     two replicas cover failures at the same time, but not those during that copy.

@@ -146,7 +146,7 @@ struct LIFERING_API options {
   /// fail with errc::busy, as do those beyond 256 MiB in all. 1 to 10,000,000.
   std::size_t requests_max = 65536;
 
-  /// Receives the node's warnings, on its thread. Default: stderr, subject to the cluster's level.
+  /// Receives the node's warnings, on its thread. Default: the cluster's log.
   log_sink log{};
 
   /// The first option that is out of range, if any.

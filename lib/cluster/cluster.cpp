@@ -359,6 +359,20 @@ void cluster::set_health(bool good, std::error_code& error) {
   or_set(error, report_health(*engine_, good));
 }
 
+// --- For layers ---
+
+void cluster::report_service(const std::string& name, std::optional<service_report> report) {
+  engine_->report_service(name, report);
+}
+
+std::map<std::string, service_report> cluster::service_reports() const {
+  return engine_->service_reports();
+}
+
+void cluster::log(log_level level, std::string line) {
+  engine_->log(level, std::move(line));
+}
+
 // --- Agreement ---
 
 cluster::member_names cluster::agreed(milliseconds timeout) {

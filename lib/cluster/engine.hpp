@@ -94,6 +94,9 @@ class engine : public std::enable_shared_from_this<engine> {
   std::vector<member> tombstones() const;
   ring_agreement agreement() const;
   measurements measure() const;
+  void report_service(const std::string& name, std::optional<service_report> report);
+  std::map<std::string, service_report> service_reports() const;
+  void log(log_level level, std::string line);
   std::vector<rejection> rejections() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
@@ -199,6 +202,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<void> control_server_;
   published_state state_;
   measurements measurements_;
+  std::map<std::string, service_report> service_reports_;
   std::vector<swim::view_row> tombstones_;
   std::vector<swim::peer_observation> peers_;
   std::vector<rejection> rejections_;

@@ -190,6 +190,26 @@ void engine::announce(role value) {
   issue(std::move(command), [this](const swim::completed&) { announcing_role_ = false; });
 }
 
+// --- For layers ---
+
+void engine::report_service(const std::string& name, std::optional<service_report> report) {
+  const std::lock_guard lock(mutex_);
+  if (report) {
+    service_reports_[name] = *report;
+  } else {
+    service_reports_.erase(name);
+  }
+}
+
+std::map<std::string, service_report> engine::service_reports() const {
+  const std::lock_guard lock(mutex_);
+  return service_reports_;
+}
+
+void engine::log(log_level level, std::string line) {
+  post([level, line = std::move(line)](engine& e) { e.log_(level, line); });
+}
+
 // --- Health ---
 
 void engine::report_health(bool good) {

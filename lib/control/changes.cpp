@@ -1,9 +1,11 @@
 // The routes that change this member.
 #include <algorithm>
 #include <sstream>
+#include <thread>
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
+#include "control/status.hpp"
 
 namespace lifering::control {
 namespace {
@@ -12,6 +14,7 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
   accept_only(asked, {"wait", "timeout_ms"});
   const bool wait = flag_of(asked, "wait");
   const auto timeout = timeout_of(asked);
+  const auto deadline = std::chrono::steady_clock::now() + timeout;
   phase == member_phase::draining ? of.drain() : of.ready();
   // On the application's executor those return early. agreed() comes after the change.
   if (!wait && of.self().phase != phase) of.agreed(std::chrono::milliseconds(1));
@@ -22,6 +25,13 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
     answer["error"] =
         "this member takes its keys only when it has joined, is healthy and isn't leaving";
     return reply(answer, 503);
+  }
+  while (wait && lagging.empty() && !services_are_settled(of)) {
+    if (std::chrono::steady_clock::now() >= deadline || !of.running()) {
+      answer["error"] = "the change is made, but this member's data has not all moved yet";
+      return reply(answer, 503);
+    }
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
   }
   if (lagging.empty()) return reply(answer);
   auto who = base::quoted(lagging.front());

@@ -11,6 +11,9 @@
 namespace lifering::control {
 namespace {
 
+/// Follows the checksum in the answer of a member whose services are not settled.
+constexpr char unsettled_mark = '!';
+
 /// Covers what the ring's fingerprint leaves out: restarts, and members without keys.
 std::string view_checksum(const member_list& members) {
   std::string all;
@@ -20,7 +23,7 @@ std::string view_checksum(const member_list& members) {
 }
 
 cluster_status survey_once(cluster& asker) {
-  const auto replies = asker.query({topic::view}, query_timeout(asker));
+  auto replies = asker.query({topic::view}, query_timeout(asker));
   // Every reply carries its sender's fingerprint, also that of a member without this library.
   const auto rings = asker.agreement();
   cluster_status found;
@@ -33,6 +36,8 @@ cluster_status survey_once(cluster& asker) {
   for (const auto& name : replies.silent)
     if (found.members.find(name) && !std::ranges::binary_search(found.failed, name))
       found.silent.push_back(name);
+  for (auto& [name, view] : replies.answers)
+    if (std::erase(view, unsettled_mark) > 0) found.unsettled.push_back(name);
   const auto our_view = view_checksum(found.members);
   for (const auto& peer : rings.peers) {
     if (std::ranges::binary_search(replies.silent, peer.name)) continue;
@@ -49,8 +54,16 @@ cluster_status survey_once(cluster& asker) {
 
 }  // namespace
 
+bool services_are_settled(const cluster& member) {
+  return std::ranges::all_of(member.service_reports(), [&member](const auto& each) {
+    return each.second.available && each.second.settled_in == member.self().phase;
+  });
+}
+
 void peer_service::answer_view(const incoming_query& query) {
-  query.respond(view_checksum(cluster_.members()));
+  auto answer = view_checksum(cluster_.members());
+  if (!services_are_settled(cluster_)) answer += unsettled_mark;
+  query.respond(std::move(answer));
 }
 
 cluster_status survey(cluster& asker) {
@@ -79,6 +92,7 @@ std::vector<std::string> cluster_status::problems() const {
   add(failed, " has failed", " have failed");
   add(silent, " does not answer", " do not answer");
   add(differing, " has another view than this member", " have other views than this member");
+  add(unsettled, " is moving data or can't serve it", " are moving data or can't serve it");
   if (!has_owners) all.emplace_back("no member owns keys");
   return all;
 }
@@ -99,6 +113,7 @@ response get_status(context& on, const request& asked) {
                 {"failed", found.failed},
                 {"silent", found.silent},
                 {"differing", found.differing},
+                {"unsettled", found.unsettled},
                 {"members", std::move(members)}});
 }
 

@@ -15,10 +15,14 @@ struct cluster_status {
   std::vector<std::string> silent;     ///< Present, but did not answer.
   std::vector<std::string> differing;  ///< Have another ring or other members than we have.
   std::vector<std::string> failed;
+  std::vector<std::string> unsettled;  ///< See services_are_settled().
 
   /// One clause for each thing that is wrong. Empty: the cluster is well.
   std::vector<std::string> problems() const;
 };
+
+/// Whether each reported service is available, and has followed the member's phase.
+bool services_are_settled(const cluster& member);
 
 /// Asks all members. While they differ it asks again, for as long as a change takes to spread.
 cluster_status survey(cluster& asker);

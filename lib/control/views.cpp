@@ -64,6 +64,8 @@ std::string_view reason_not_ready(const cluster& of) {
   if (now == standing::alone && !of.settings().serve_alone &&
       std::ranges::count(of.tombstones(), member_state::failed, &member::state) > 0)
     return to_string(now);
+  for (const auto& [name, report] : of.service_reports())
+    if (!report.available) return "not able to serve requests";
   return self.phase == member_phase::serving ? "" : to_string(self.phase);
 }
 

@@ -364,7 +364,7 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
   shared_.out.send(to, {0, std::move(ours)});
 }
 
-void group::say_goodbye(const std::vector<assignment>& table) {
+void group::announce_leave(const std::vector<assignment>& table) {
   expel({self(), view_.round, fate::fenced});
   lease_until_ = {};
   for (auto& [id, other] : peers_) {

@@ -49,7 +49,7 @@ class group {
   /// Sends the reports and acks that are due.
   void flush(const std::vector<assignment>& table);
   /// Tells all peers that this session has ended.
-  void say_goodbye(const std::vector<assignment>& table);
+  void announce_leave(const std::vector<assignment>& table);
 
   // Sending.
 

@@ -62,7 +62,7 @@ bool machine::can_end() const {
 
 void machine::end() {
   router_.abort();
-  if (!group_.ousted()) group_.say_goodbye(shards_.table());
+  if (!group_.ousted()) group_.announce_leave(shards_.table());
 }
 
 status machine::describe() const {

@@ -166,7 +166,17 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(handle({"POST", "/ready"}).status == 503);
   member.join({});
   CHECK(readiness().status == 200);
-  member.drain();
+  member.report_service("store", lifering::service_report{.available = false});
+  CHECK(readiness().status == 503);
+  member.report_service("store", lifering::service_report{true, lifering::member_phase::serving});
+  CHECK(readiness().status == 200);
+  const auto drain = [&] {
+    return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
+  };
+  CHECK_THAT(drain().body, Contains("has not all moved"));
+  CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("unsettled":["a"])"));
+  member.report_service("store", lifering::service_report{true, lifering::member_phase::draining});
+  CHECK(drain().status == 200);
   CHECK_THAT(readiness().body, Contains("draining"));
   CHECK_THAT(handle({"GET", "/ring"}).body, Contains(R"("a":[0.0,1.0])"));
   CHECK_THAT(handle({"GET", "/events"}).more(agent_patience), Contains(R"(data: {"number":1,)"));

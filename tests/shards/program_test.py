@@ -1,4 +1,5 @@
 """Tests lifering-cache as processes, also with clients that others wrote: program_test.py PROGRAM CASE"""
+import http.client
 import os
 import random
 import shutil
@@ -54,10 +55,10 @@ class Instances(dict):
     def __init__(self, *options):
         self.options = ["--peer-timeout", "60000", "--threads", "2", *options]
 
-    def start(self, n):
+    def start(self, n, *more):
         command = f"--name {n} --cluster test --clients {HOST}:1130{n} --peers {HOST}:1131{n} --bind {HOST}:1132{n}"
         command += "".join(f" --join {HOST}:1132{other}" for other in self if other != n)
-        self[n] = subprocess.Popen([sys.argv[1], *command.split(), *self.options], stdout=subprocess.PIPE)
+        self[n] = subprocess.Popen([sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE)
         expect(self[n].stdout.readline(), b"ready\n")
 
     def __enter__(self):
@@ -199,6 +200,20 @@ def failures():
         expect(hits(2, "a"), 0)
         eventually(lambda: hits(2, "b") == 500)
         expect(stat(2, "resets"), 1)
+
+
+def drain():
+    """When a drain has been waited for, a kill loses nothing."""
+    with Instances() as instances:
+        instances.start(3, "--control", f"{HOST}:11333")
+        fill("a")
+        control = http.client.HTTPConnection(HOST, 11333, timeout=PATIENCE)
+        control.request("POST", "/drain?wait&timeout_ms=50000")
+        expect(control.getresponse().status, 200)
+        expect(stat(3, "shards_held"), 0)
+        instances[3].kill()
+        instances.pop(3).wait()
+        expect(hits(0, "a"), 500)
 
 
 globals()[sys.argv[2]]()

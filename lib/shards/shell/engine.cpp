@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <asio/post.hpp>
-#include <cstdio>
 
 #include "base/text.hpp"
 #include "shards/shell/threads.hpp"
@@ -82,6 +81,7 @@ void engine::stop() {
     stopping_ = true;
     schedule_turn(std::move(lock));
     thread_.join();
+    cluster_.report_service(settings().name, std::nullopt);
     std::error_code ignored;  // The cluster may have stopped.
     cluster_.set_service(settings().name, "", ignored);
   });
@@ -228,8 +228,8 @@ void engine::warn(const std::string& sentence) const try {
   constexpr log_level level = log_level::warning;
   if (settings().log) {
     settings().log(level, line);
-  } else if (cluster_.settings().level <= level) {
-    std::fprintf(stderr, "%s\n", line.c_str());
+  } else {
+    cluster_.log(level, line);
   }
 } catch (...) {  // A sink that throws loses its line.
 }
@@ -266,6 +266,7 @@ void engine::turn() {
     if (std::exchange(maintained_round_, round) != round || maintain) {
       addresses = machine_->members().addresses();
       next_maintenance_ = now + maintenance_interval;
+      report_to_cluster();
     }
     set_timer(
         std::min(machine_->next_deadline(), waiters_.empty() ? next_maintenance_ : now + tick));
@@ -284,6 +285,7 @@ void engine::turn() {
 void engine::observe_cluster() {
   const member self = cluster_.self();
   const bool running = cluster_.running();
+  phase_ = self.phase;
   weight_ = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
   const std::string previous = std::exchange(address_, own_address());
   const bool moved = address_ != previous;
@@ -304,6 +306,15 @@ void engine::observe_cluster() {
   const std::lock_guard lock(mutex_);
   machine_->members().discover(discovered_);
   stopping_ = stopping_ || !running;
+}
+
+void engine::report_to_cluster() {
+  const status state = machine_->describe();
+  // The first request founds the group, so a load balancer must not hold it back.
+  if (!first_used_ && machine_->members().current().origin == 0) return;
+  cluster_.report_service(
+      settings().name,
+      service_report{state.serving, state.balanced ? std::optional(phase_) : std::nullopt});
 }
 
 void engine::advance_machine(instant now) {

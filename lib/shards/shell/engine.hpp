@@ -58,6 +58,7 @@ class engine final : effects, network::listener {
   void note_use();
   void turn();
   void observe_cluster();
+  void report_to_cluster();
   void advance_machine(instant now);
   void check_waiters(instant now);
   void start_session();
@@ -79,6 +80,7 @@ class engine final : effects, network::listener {
   std::optional<instant> timer_at_;
   std::string address_;
   std::set<std::string> discovered_;
+  member_phase phase_ = member_phase::joining;
   std::uint32_t weight_ = 0;
   bool all_advertise_ = false;  ///< Every member of the cluster has published a node.
   instant no_founding_until_{};
