@@ -19,6 +19,9 @@ if(LIFERING_PYTHON AND TARGET lifering-cache)
   if(NOT LIFERING_SANITIZE)
     list(APPEND cases failures memcaslap memccapable pymemcache)
   endif()
+  if(LIFERING_CONTROL)
+    list(APPEND cases drain)
+  endif()
   foreach(case IN LISTS cases)
     lifering_add_test(cache.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache> ${case}
