@@ -125,7 +125,7 @@ class observer {
   std::map<std::string, clock_type::time_point> lost_;
 };
 
-/// Takes a dead member's port and answers nothing: to its peers, as if its host were gone.
+/// Takes a dead member's port and answers nothing: to its peers, a process that is frozen.
 struct mute_host {
   mute_host(asio::io_context& context, unsigned port)
       : datagrams(context, {asio::ip::make_address("127.0.0.1"), static_cast<std::uint16_t>(port)}),

@@ -69,12 +69,12 @@ for nodes, rate in ((1000, 100), (10, 1000)):
     row(f"reader beside {rate} publications a second, {nodes} nodes", 1e9 / busy, None,
         f"{busy / calm:.3f} of undisturbed")
 for kind, nodes, weighted in ((0, 1000, 0), (2, 1000, 0), (0, 1000, 1), (2, 1000, 1), (0, 10000, 0), (2, 10000, 0),
-                              (2, 10, 0), (2, 100, 0), (4, 1000, 0)):
+                              (2, 10, 0), (2, 100, 0)):
     ns = ours[f"join_and_leave/placement:{kind}/nodes:{nodes}/weighted:{weighted}"][0] / 2
     title = kinds.get(kind, "slots 2^22") + (", weighted" if weighted else "")
     row(f"one join or leave, {title}, {nodes} nodes", ns,
         theirs.get("Add1000") if (kind, nodes, weighted) == (0, 1000, 0) else None, f"{ns / 1e6:.3f} ms")
-for kind, nodes in ((0, 1000), (1, 1000), (2, 1000), (4, 1000), (3, 1000), (0, 10000), (2, 10000)):
+for kind, nodes in ((0, 1000), (1, 1000), (2, 1000), (3, 1000), (0, 10000), (2, 10000)):
     ns = ours[f"build/placement:{kind}/nodes:{nodes}/weighted:0"][0]
     title = kinds.get(kind, "slots 2^22")
     row(f"{nodes} nodes in one batch, {title}", ns, None, f"{ns / 1e6:.1f} ms")
