@@ -83,6 +83,7 @@ TEST_CASE("thirty dead seeds and a good one join in under two seconds", "[cluste
   options.name = "joiner";
   options.cluster = "test";
   options.bind = "127.0.0.1:0";
+  options.placement = member_options("good").placement;
   options.level = lifering::log_level::off;
   cluster joiner(options);
   joiner.start();
