@@ -66,18 +66,10 @@ void driver::carry_out(const swim::send_datagram& effect) {
 }
 
 /// Prevents amplification: an unverified source address, which may be a victim's, gets no more
-/// bytes than came from it. Piggybacked updates are left out first, then the whole reply.
+/// bytes than came from it.
 void driver::send_reply(const endpoint& to, const swim::packet& reply) {
   const base::scratch<base::byte_buffer> out;
-  codec_.encode(reply, out->bytes);
-  if (out->bytes.size() > reply_budget_ && !std::holds_alternative<std::monostate>(reply.body)) {
-    swim::packet bare;
-    bare.from = reply.from;
-    bare.body = reply.body;
-    out->clear();
-    codec_.encode(bare, out->bytes);
-  }
-  if (out->bytes.size() > reply_budget_) {
+  if (!codec_.encode_trimmed(reply, reply_budget_, out->bytes)) {
     ++count_.replies_withheld;
     return;
   }

@@ -113,6 +113,8 @@ row_id admission::holder_of_name(const record& instance) const noexcept {
 }
 
 void admission::on_verified(candidate& waiting) {
+  // Rule 5 ends here: our reply may hold the view, which is larger than the candidate's answer.
+  if (unverified_source_ == waiting.instance->address) unverified_source_.reset();
   const row_id holder = holder_of_name(*waiting.instance);
   if (holder == no_row) return admit(waiting);
   waiting.at = candidate::step::probing_holder;

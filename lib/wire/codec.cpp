@@ -62,6 +62,22 @@ void codec::encode_frame(const swim::packet& from, std::vector<std::uint8_t>& ou
   write(from, with, packet_max, std::nullopt, out);
 }
 
+bool codec::encode_trimmed(const swim::packet& from, std::size_t size_max,
+                           std::vector<std::uint8_t>& out) {
+  const auto fits = [&, start = out.size()](const swim::packet& tried) {
+    encode(tried, out);
+    if (out.size() - start <= size_max) return true;
+    out.resize(start);
+    return false;
+  };
+  if (fits(from)) return true;
+  if (std::holds_alternative<std::monostate>(from.body)) return false;
+  swim::packet bare;
+  bare.from = from.from;
+  bare.body = from.body;
+  return fits(bare);
+}
+
 bool codec::encode_within(const swim::packet& from, const handshake_numbers& with, std::size_t size,
                           std::vector<std::uint8_t>& out) {
   return write(from, with, vouchers_size_max, size, out);

@@ -67,6 +67,11 @@ class codec {
                      std::vector<std::uint8_t>& out);
   static constexpr std::size_t padding_slack = 5;  // The padding's own tag and length.
 
+  /// Appends a datagram of at most `size_max` bytes, without its piggybacked gossip if necessary.
+  /// If it is still too large, or has nothing else, appends nothing and returns false.
+  bool encode_trimmed(const swim::packet& from, std::size_t size_max,
+                      std::vector<std::uint8_t>& out);
+
   /// Reads one datagram into `to`, whose storage is reused. On an error `to` is unspecified. Only
   /// limits are enforced here; the protocol judges names and addresses, since it can give a reason.
   decode_error decode(bytes_view from, swim::packet& to);

@@ -83,6 +83,8 @@ set(scenarios
   join-lossy-20
   join-lossy-40
   join-refused-streams
+  join-slow-seed
+  join-slow-seed-lossy
   late-seed
   leave
   leave-lossy

@@ -233,8 +233,15 @@ std::span<const std::uint8_t> cluster::encode(node_id from, const swim::packet& 
   return encoded_;
 }
 
-void cluster::send(node_id from, const endpoint& to, const swim::packet& what) {
-  const auto bytes = encode(from, what, options_.profile.machine.limits.datagram);
+void cluster::send(node_id from, const endpoint& to, const swim::packet& what,
+                   swim::recipient recipient) {
+  auto bytes = encode(from, what, options_.profile.machine.limits.datagram);
+  if (recipient == swim::recipient::stranger_reply) {
+    encoded_.clear();
+    if (!codec_.encode_trimmed(what, reply_budget_, encoded_)) return;
+    bytes = encoded_;
+    reply_budget_ -= bytes.size();
+  }
   largest_datagram_ = std::max(largest_datagram_, bytes.size());
   for (observer* watcher : observers_)
     watcher->on_sent(from, what, bytes.size(), false);
@@ -286,6 +293,7 @@ bool cluster::decode(node_id at, std::span<const std::uint8_t> bytes, swim::pack
 
 void cluster::receive(node_id to, const endpoint& from, std::span<const std::uint8_t> bytes) {
   trace.note(to, heard_datagram, bytes);
+  reply_budget_ = bytes.size();
   if (decode(to, bytes, received_)) nodes_[to]->tell_packet(from, received_);
 }
 

@@ -81,7 +81,7 @@ class cluster final : private stream_user {
   // For node.
 
   swim::effects& effects() noexcept { return effects_; }
-  void send(node_id from, const endpoint& to, const swim::packet& what);
+  void send(node_id from, const endpoint& to, const swim::packet& what, swim::recipient recipient);
   void send_frame(node_id from, swim::stream_id stream, const swim::packet& what);
   void open_stream(node_id from, const swim::open_stream& what);
   void close_stream(node_id from, swim::stream_id stream);
@@ -124,6 +124,7 @@ class cluster final : private stream_user {
   std::vector<swim::record_fields> initial_;
   std::vector<observer*> observers_;
   swim::effects effects_;
+  std::size_t reply_budget_ = 0;  ///< Bytes that the source of `received_` may get if unverified.
   swim::packet received_;
   std::vector<std::uint8_t> encoded_;
   std::size_t largest_datagram_ = 0;

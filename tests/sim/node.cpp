@@ -94,7 +94,8 @@ void node::settle(const swim::packet* heard) {
 bool node::carry_out(const swim::effect& effect) {
   return std::visit(overloaded{
                         [&](const swim::send_datagram& what) {
-                          cluster_.send(id_, what.to, effects().packet_at(what.packet));
+                          cluster_.send(id_, what.to, effects().packet_at(what.packet),
+                                        what.recipient);
                           return false;
                         },
                         [&](const swim::send_frame& what) {
