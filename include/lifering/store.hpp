@@ -72,7 +72,7 @@ class LIFERING_API memory_store : public store {
 
   struct usage {
     std::size_t entries = 0;
-    std::size_t bytes = 0;  ///< Keys, values and 160 bytes for each entry.
+    std::size_t bytes = 0;  ///< Keys, values and 80 bytes for each entry.
     std::uint64_t evictions = 0;
   };
 

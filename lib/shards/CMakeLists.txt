@@ -2,7 +2,7 @@
 
 # All that needs no socket and no thread. The simulator links this alone.
 lifering_floor(shards_machine
-  SOURCES codec.cpp framing.cpp group.cpp machine.cpp memory_store.cpp options.cpp replicator.cpp router.cpp server.cpp
+  SOURCES codec.cpp framing.cpp group.cpp lru_table.cpp machine.cpp memory_store.cpp options.cpp replicator.cpp router.cpp server.cpp
   LINKS lifering::sodium)
 
 lifering_floor(shards

@@ -1,3 +1,6 @@
+#include <algorithm>
+#include <list>
+#include <random>
 #include "register_store.hpp"
 #include "support/catch.hpp"
 
@@ -16,7 +19,7 @@ TEST_CASE("a full memory store evicts the least recently used entry") {
 
   CHECK(!entries.put(0, "a", std::string(3000, 'v')));
   CHECK(entries.keys(0).empty());
-  CHECK(entries.used().bytes == 1161);
+  CHECK(entries.used().bytes == 1081);
   entries.clear(2);
   CHECK(entries.used().bytes == 0);
 }
@@ -34,6 +37,48 @@ TEST_CASE("an entry moves with its remaining lifetime") {
   CHECK(to.used().entries == 2);
   CHECK(std::chrono::round<hours>(to.find(0, "expiring").value().expires - now) == hours{10});
   CHECK(to.find(0, "lasting").value().expires == register_store::never);
+}
+
+TEST_CASE("a memory store agrees with a plain list through random use") {
+  using entry = std::pair<std::string, std::string>;  // A key's last digit is its shard.
+  constexpr std::size_t bytes_max = 20'000;
+  register_store entries(bytes_max);
+  std::list<entry> model;
+  const auto model_bytes = [&] {
+    std::size_t sum = 0;
+    for (const auto& [key, value] : model)
+      sum += key.size() + value.size() + 80;
+    return sum;
+  };
+  std::minstd_rand random;
+  for (int step = 0; step < 10'000; ++step) {
+    const std::string key = std::to_string(random() % 300);
+    const auto shard = static_cast<std::uint32_t>(key.back() - '0');
+    const auto known = std::ranges::find(model, key, &entry::first);
+    if (const auto dice = random() % 200; dice == 0) {
+      const auto count =
+          model.remove_if([&](auto& each) { return each.first.back() == key.back(); });
+      REQUIRE(entries.keys(shard).size() == count);
+      entries.clear(shard);
+    } else if (dice < 80) {
+      const auto found = entries.find(shard, key);
+      REQUIRE(found.has_value() == (known != model.end()));
+      if (!found) continue;
+      REQUIRE(found->value == known->second);
+      model.splice(model.begin(), model, known);
+    } else if (dice < 100) {
+      if (known != model.end()) model.erase(known);
+      entries.erase(shard, key);
+    } else {
+      if (known != model.end()) model.erase(known);
+      model.emplace_front(key, std::string(random() % 100, static_cast<char>(step)));
+      entries.put(shard, key, model.front().second);
+      while (model_bytes() > bytes_max)
+        model.pop_back();
+    }
+    REQUIRE(entries.used().bytes == model_bytes());
+  }
+  CHECK(entries.used().evictions > 0);
 }
 
 }  // namespace
