@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <asio/bind_executor.hpp>
+#include <asio/defer.hpp>
 #include <cstring>
 
 namespace memcache {
@@ -48,7 +49,10 @@ void session::proceed() {
     for (last = reading_ ? step::blocked : step::taken; last == step::taken;)
       last = retrieval_.keys.empty() ? next_command() : retrieve();
   } while (write() && last == step::blocked);
-  if (last == step::needs_input) read();
+  if (last != step::needs_input) return;
+  // A read right after the reply would find nothing, so other clients are served first.
+  reading_ = true;
+  asio::defer(socket_.get_executor(), [self = shared_from_this()] { self->read(); });
 }
 
 session::step session::next_command() {
@@ -187,11 +191,11 @@ void session::finish(reply& slot, std::string text) {
 }
 
 void session::read() {
+  if (shutting_down_) return;
   const std::size_t kept = input_.size();
   if (kept != 0) std::memmove(buffer_.data(), input_.data(), kept);
   buffer_.resize(kept + read_size);
   input_ = {buffer_.data(), kept};
-  reading_ = true;
   socket_.async_read_some(
       asio::buffer(buffer_) + kept,
       [this, self = shared_from_this()](std::error_code error, std::size_t size) {
