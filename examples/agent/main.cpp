@@ -15,7 +15,6 @@
 #include <span>
 #include <string>
 #include <string_view>
-#include <thread>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -231,15 +230,10 @@ void agent::leave(std::string_view id) {
   notify_service_manager("STOPPING=1");
   std::error_code error;
   lifering::cluster::member_names lagging;
-  auto acknowledged = cluster_.leave(error, leave_timeout, lagging);
-  // A leave that came through the control address may be under way. Let it finish.
-  const auto deadline = std::chrono::steady_clock::now() + leave_timeout;
-  while (error == lifering::errc::busy && std::chrono::steady_clock::now() < deadline) {
-    std::this_thread::sleep_for(20ms);
-    acknowledged = cluster_.leave(error, 20ms, lagging);
-  }
+  const auto acknowledged = cluster_.leave(error, leave_timeout, lagging);
   const bool left = has_left();
-  if (left && error == lifering::errc::stopped) error.clear();
+  // A leave that came through the control address may have been first.
+  if (left && (error == lifering::errc::stopped || error == lifering::errc::busy)) error.clear();
   json_object line;
   line.raw("left", left ? "true" : "false").number("acknowledged", acknowledged);
   if (!lagging.empty()) line.raw("lagging", json_array(lagging, json_string));

@@ -193,11 +193,13 @@ class LIFERING_API cluster {
   /// at most three quarters of the timeout), then announces the leave and waits for
   /// acknowledgements. Keep serving until it returns. Peers report `updated`, then `left`. Returns
   /// how many peers acknowledged. Afterwards the port stays open, members() and ring() are no
-  /// longer updated, and join() starts a new instance of the same name.
+  /// longer updated, and join() starts a new instance of the same name. Calls that overlap share
+  /// one leave, with the earliest of their deadlines.
   ///
   /// Errors: timed_out, if we have left but members lacked the ring (`lagging`, the exception and
   /// the log name them) or too few acknowledged; canceled, which ends only the waiting; busy,
-  /// during another leave; not_started; stopped, also after a leave; would_deadlock.
+  /// if another call has already announced the leave; not_started; stopped, also after a leave;
+  /// would_deadlock.
   std::size_t leave(milliseconds timeout = default_timeout);
   std::size_t leave(std::error_code& error, milliseconds timeout = default_timeout);
   std::size_t leave(std::error_code& error, milliseconds timeout, member_names& lagging);

@@ -156,7 +156,7 @@ class engine : public std::enable_shared_from_this<engine> {
   template <class Command>
   void issue(Command command, continuation then);
   void post_when_published(task work);
-  void announce_leave(swim::command_id id, base::time_point deadline, outcome agreement);
+  void announce_leave(swim::command_id id, outcome agreement);
   role effective_role() const;
   swim::record_ptr with_own_role(swim::record_ptr record) const;
   void announce(role value);
@@ -227,7 +227,12 @@ class engine : public std::enable_shared_from_this<engine> {
   health_rule health_;
   bool health_check_running_ = false;
   bool has_joined_ = false;  ///< This instance has joined or founded a cluster.
-  bool leaving_ = false;
+  struct pending_leave {
+    std::vector<swim::command_id> calls;
+    base::time_point deadline;  ///< The earliest of the calls.
+    bool announced;
+  };
+  std::optional<pending_leave> leaving_;
   bool superseded_ = false;
   bool announcing_role_ = false;
   lifering::standing collected_standing_ = standing::alone;  ///< May be ahead of the publisher's.

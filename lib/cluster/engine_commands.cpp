@@ -95,29 +95,34 @@ void engine::agree(swim::command_id id, base::duration timeout) {
 }
 
 void engine::leave(swim::command_id id, base::duration timeout) {
-  if (std::exchange(leaving_, true)) return finish(id, {errc::busy, "another leave is under way"});
   const auto deadline = steady_now() + timeout;
-  if (!state_.self->present()) return announce_leave(id, deadline, {});  // We are in no ring.
+  if (!leaving_) leaving_ = pending_leave{{}, deadline, false};
+  if (leaving_->announced) return finish(id, {errc::busy, "a leave is already being announced"});
+  leaving_->calls.push_back(id);
+  leaving_->deadline = std::min(leaving_->deadline, deadline);
+  if (!state_.self->present()) return announce_leave(id, {});  // We are in no ring.
   post_when_published([=, this](engine&) {
-    issue(
-        swim::agree_command{new_id(), time_until(deadline - timeout / 4)},
-        [=, this](const swim::completed& done) { announce_leave(id, deadline, to_outcome(done)); });
+    issue(swim::agree_command{new_id(), time_until(deadline - timeout / 4)},
+          [=, this](const swim::completed& done) { announce_leave(id, to_outcome(done)); });
   });
 }
 
-/// The second half of a leave. It happens whether or not the peers have agreed.
-void engine::announce_leave(swim::command_id id, base::time_point deadline, outcome agreement) {
-  LIFERING_CHECK(leaving_);
+/// The second half of a leave. It begins when the first of its calls stops waiting for agreement.
+void engine::announce_leave(swim::command_id id, outcome agreement) {
+  if (!leaving_ || std::ranges::count(leaving_->calls, id) == 0) return;
+  if (std::exchange(leaving_->announced, true)) return;
   if (!agreement.lagging.empty()) {
     agreement.reason = "the ring without us was not confirmed by " + list_of(agreement.lagging);
     log_(log_level::warning, "Leaving, although " + agreement.reason + '.');
   }
-  issue(swim::leave_command{new_id(), time_until(deadline)},
+  issue(swim::leave_command{new_id(), time_until(leaving_->deadline)},
         [=, this](const swim::completed& done) {
-          leaving_ = has_joined_ = false;
           auto result = agreement.lagging.empty() ? to_outcome(done) : agreement;
           result.count = done.count;
-          finish(id, std::move(result));
+          for (const auto call : leaving_->calls)
+            finish(call, result);
+          leaving_.reset();
+          has_joined_ = false;
         });
 }
 

@@ -146,6 +146,21 @@ TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[h
   CHECK(first.self().state == lifering::member_state::left);
 }
 
+TEST_CASE("a second leave shares the first, and shortens its wait for a frozen peer",
+          "[handover]") {
+  cluster first(never_failing_options("a"));
+  first.start();
+  freezable_member second(member_options("b"), first);
+  REQUIRE(first.wait_for(2, patience));
+  second.freeze();
+  auto patient = first.async_leave(10min, asio::use_future);
+  std::error_code error;
+  first.leave(error, 100ms);
+  CHECK(error == errc::timed_out);
+  CHECK(first.self().state == lifering::member_state::left);
+  CHECK(patient.wait_for(patience) == std::future_status::ready);
+}
+
 TEST_CASE("a member that was declared failed learns that it was evicted", "[handover]") {
   event_memory seen;
   cluster first(member_options("a"));
