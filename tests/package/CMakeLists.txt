@@ -32,7 +32,7 @@ function(consumer_test name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "OPTIONS;LABELS;PROPERTIES")
   lifering_add_test(package.${name} LABELS ${arg_LABELS} TIMEOUT 1200
     COMMAND nice ${CMAKE_CTEST_COMMAND} --build-and-test ${here}/consumer ${scratch}/${name}
-      --build-noclean --build-generator ${CMAKE_GENERATOR} --build-options ${arg_OPTIONS}
+      --build-noclean --build-target consumer --build-generator ${CMAKE_GENERATOR} --build-options ${arg_OPTIONS}
       --test-command consumer
     PROPERTIES ${arg_PROPERTIES})
 endfunction()
@@ -86,6 +86,12 @@ lifering_add_test(package.each_source_compiles_alone LABELS long TIMEOUT 1200
 lifering_add_test(package.newest_dependencies LABELS long TIMEOUT 1200
   COMMAND nice bash ${here}/newest_dependencies.sh ${scratch}/newest
   PROPERTIES SKIP_RETURN_CODE 77)
+
+if(LIFERING_SHARDS)
+  lifering_add_test(package.missing_component_leaves_the_core LABELS long
+    COMMAND bash ${here}/missing_component.sh ${scratch}/static/prefix ${scratch}/missing_component
+    PROPERTIES FIXTURES_REQUIRED installed_static)
+endif()
 
 # Until 1.0 the next minor version is another interface, so asking for it must not find this one.
 math(EXPR next_minor "${PROJECT_VERSION_MINOR} + 1")

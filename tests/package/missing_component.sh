@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# An installed copy that lacks one of the libraries beside the core is still found, unless a project asks for that one.
+#
+#   missing_component.sh PREFIX WORK_FOLDER
+set -euo pipefail
+work=$2
+rm -rf "$work"
+mkdir -p "$work"
+cp -r "$1" "$work/prefix"
+
+finds() {
+  cmake -G Ninja -S "$(dirname "${BASH_SOURCE[0]}")/consumer" -B "$work/build" -D CMAKE_PREFIX_PATH="$work/prefix" -D FIND="$1"
+}
+finds "lifering COMPONENTS shards"
+find "$work/prefix" -name 'liblifering-shards*' -delete
+finds lifering
+! finds "lifering COMPONENTS shards"
