@@ -8,6 +8,10 @@ set(pkgconfig_dir ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 install(TARGETS lifering EXPORT liferingTargets FILE_SET HEADERS)
 install(EXPORT liferingTargets NAMESPACE lifering:: DESTINATION ${package_dir})
 
+set(LIFERING_LIBRARY_SUFFIX ${CMAKE_STATIC_LIBRARY_SUFFIX})
+if(BUILD_SHARED_LIBS)
+  set(LIFERING_LIBRARY_SUFFIX ${CMAKE_SHARED_LIBRARY_SUFFIX}.${PROJECT_VERSION})
+endif()
 configure_package_config_file(cmake/liferingConfig.cmake.in liferingConfig.cmake
   INSTALL_DESTINATION ${package_dir} NO_SET_AND_CHECK_MACRO)
 write_basic_package_version_file(liferingConfigVersion.cmake COMPATIBILITY SameMinorVersion)

@@ -233,7 +233,7 @@ void agent::leave(std::string_view id) {
   const auto acknowledged = cluster_.leave(error, leave_timeout, lagging);
   const bool left = has_left();
   // A leave that came through the control address may have been first.
-  if (left && (error == lifering::errc::stopped || error == lifering::errc::busy)) error.clear();
+  if (left && error == lifering::errc::stopped) error.clear();
   json_object line;
   line.raw("left", left ? "true" : "false").number("acknowledged", acknowledged);
   if (!lagging.empty()) line.raw("lagging", json_array(lagging, json_string));

@@ -197,9 +197,8 @@ class LIFERING_API cluster {
   /// one leave, with the earliest of their deadlines.
   ///
   /// Errors: timed_out, if we have left but members lacked the ring (`lagging`, the exception and
-  /// the log name them) or too few acknowledged; canceled, which ends only the waiting; busy,
-  /// if another call has already announced the leave; not_started; stopped, also after a leave;
-  /// would_deadlock.
+  /// the log name them) or too few acknowledged; canceled, which ends only the waiting;
+  /// not_started; stopped, also after a leave; would_deadlock.
   std::size_t leave(milliseconds timeout = default_timeout);
   std::size_t leave(std::error_code& error, milliseconds timeout = default_timeout);
   std::size_t leave(std::error_code& error, milliseconds timeout, member_names& lagging);

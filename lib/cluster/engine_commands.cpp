@@ -97,9 +97,10 @@ void engine::agree(swim::command_id id, base::duration timeout) {
 void engine::leave(swim::command_id id, base::duration timeout) {
   const auto deadline = steady_now() + timeout;
   if (!leaving_) leaving_ = pending_leave{{}, deadline, false};
-  if (leaving_->announced) return finish(id, {errc::busy, "a leave is already being announced"});
   leaving_->calls.push_back(id);
   leaving_->deadline = std::min(leaving_->deadline, deadline);
+  if (leaving_->announced)  // The protocol only takes over the deadline.
+    return issue(swim::leave_command{new_id(), timeout}, [](const swim::completed&) {});
   if (!state_.self->present()) return announce_leave(id, {});  // We are in no ring.
   post_when_published([=, this](engine&) {
     issue(swim::agree_command{new_id(), time_until(deadline - timeout / 4)},

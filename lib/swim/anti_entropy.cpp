@@ -162,6 +162,13 @@ void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
   on_compare(peer, their_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
 
+// A founder compares no views until a member counts it, and its welcome may have been lost.
+void anti_entropy::on_denial(row_id peer) {
+  if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
+  next_compare_ = shared_.now + shared_.settings.timing.gossip_interval;
+  introduce_to(shared_.address_of(peer));
+}
+
 void anti_entropy::check_tombstone(row_id gone) {
   const row_id peer = shared_.random_peer();
   if (peer == no_row || shared_.view_outdated) return;

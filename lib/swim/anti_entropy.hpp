@@ -34,6 +34,8 @@ class anti_entropy {
 
   /// Sends a summary of our view to a newly admitted member that knows few others.
   void welcome(row_id peer, std::uint64_t their_members);
+  /// A member's ack has said that it does not count us as a member.
+  void on_denial(row_id peer);
 
   /// Sends a failed member's tombstone to a random peer, which answers if it has a newer row.
   /// Digests cover only present members, so they do not reveal that we missed a leave.

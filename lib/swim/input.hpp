@@ -99,6 +99,8 @@ struct join_command {
 };
 
 /// Announce that we leave; complete when enough peers acknowledged it, or at the deadline.
+/// During another leave it completes with errc::busy, and brings that one's deadline forward to its
+/// own.
 struct leave_command {
   command_id id;
   base::duration deadline;

@@ -6,6 +6,7 @@
 namespace lifering::swim {
 
 void leaver::leave(const leave_command& asked) {
+  if (pending_) deadline_ = std::min(deadline_, shared_.now + asked.deadline);
   if (pending_ || !shared_.running()) {
     shared_.out->push(completed{asked.id, pending_ ? errc::busy : errc::stopped, 0,
                                 pending_ ? "another leave is under way" : "this member has left"});

@@ -205,11 +205,7 @@ void machine::serve(const packet_received& input, const judged_sender& by) {
 }
 
 void machine::on_ack(const sender& from, const judged_sender& by, const ack& answer) {
-  // A founder compares no views until a member counts it, and its welcome may have been lost.
-  if (answer.not_a_member && by.state == sender_state::member && !shared_.epoch_confirmed &&
-      shared_.running()) {
-    anti_entropy_.introduce_to(shared_.address_of(by.row));
-  }
+  if (answer.not_a_member && by.state == sender_state::member) anti_entropy_.on_denial(by.row);
   const std::uint64_t sequence = answer.sequence;
   if (leaver_.on_ack(sequence) || local_.on_ack(sequence) || agreement_.on_ack(sequence, by.row))
     return;

@@ -152,8 +152,12 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
   first.start();
   freezable_member second(member_options("b"), first);
   REQUIRE(first.wait_for(2, patience));
+  const bool is_announced = GENERATE(false, true);
+  if (is_announced) REQUIRE(first.drain(patience).empty());  // Then only the acks are missing.
   second.freeze();
   auto patient = first.async_leave(10min, asio::use_future);
+  if (is_announced)
+    REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
   std::error_code error;
   first.leave(error, 100ms);
   CHECK(error == errc::timed_out);

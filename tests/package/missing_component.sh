@@ -12,6 +12,6 @@ finds() {
   cmake -G Ninja -S "$(dirname "${BASH_SOURCE[0]}")/consumer" -B "$work/build" -D CMAKE_PREFIX_PATH="$work/prefix" -D FIND="$1"
 }
 finds "lifering COMPONENTS shards"
-find "$work/prefix" -name 'liblifering-shards*' -delete
+find "$work/prefix" -name liblifering-shards.a -execdir mv {} liblifering-shards.so.0.0.1 ';' # Another version's remains.
 finds lifering
 ! finds "lifering COMPONENTS shards"

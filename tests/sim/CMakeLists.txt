@@ -172,8 +172,6 @@ if(NOT LIFERING_SANITIZE)
       COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/${scenario}.scenario --seeds 2..21 --jobs 1
       LABELS long)
   endforeach()
-
-  
 endif()
 
 # Random scenarios. Sanitizers make a step an order of magnitude slower, so fewer seeds have to do there.
