@@ -247,6 +247,12 @@ void local_member::raise_epoch(std::uint64_t remembered) {
   if (was_held_down && !shared_.out_of_ring()) shared_.notify(event_kind::joined, shared_.self_row);
 }
 
+bool local_member::succeeds_target(const ping& request) {
+  if (!shared_.is_self(request.target)) return false;
+  if (!shared_.epoch_confirmed) raise_epoch(request.target_epoch);
+  return request.target_epoch < shared_.self->epoch;
+}
+
 // Leaving and rejoining.
 
 void local_member::announce_leave() {

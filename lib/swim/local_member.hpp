@@ -22,6 +22,9 @@ class local_member {
 
   /// Becomes a new instance with an epoch above `remembered`, unless ours is higher already.
   void raise_epoch(std::uint64_t remembered);
+  /// Whether a ping that is not for us is for an earlier instance of our name, and so is answered
+  /// with our record. An epoch that no member has confirmed is first raised above the target's.
+  bool succeeds_target(const ping& request);
 
   /// True if the ack comes from a newer instance of our name, for which we then stop.
   bool on_ack(std::uint64_t sequence);

@@ -178,7 +178,7 @@ void stream_sessions::on_reply(session& at, const packet& content, const judged_
              answer && at.sequence != 0 && answer->sequence == at.sequence) {
     if (at.what == purpose::verify) admission_.on_ack(at.sequence, from);
     close(at, {.not_a_member = answer->not_a_member});
-  } else {
+  } else if (!std::holds_alternative<std::monostate>(content.body)) {
     ++shared_.counters.dropped_unexpected_frame;
   }
 }
@@ -187,6 +187,9 @@ void stream_sessions::serve_ping(session& at, const packet& content, const judge
   const ping& request = std::get<ping>(content.body);
   if (shared_.find_instance(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
+    // By datagram the record may not have got through, since it is larger than a stranger's ping.
+    if (local_.succeeds_target(request))
+      shared_.frame(at.stream).updates.push_back(shared_.update_of(shared_.self_row));
     return close(at);
   }
   packet& answer = shared_.frame(at.stream);

@@ -119,6 +119,7 @@ set(scenarios
   restart-all
   restart-during-leave
   restart-fast
+  restart-founder
   restart-in-both-parts
   restart-moved
   restart-rolling
