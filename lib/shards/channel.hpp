@@ -69,15 +69,13 @@ class channel {
 
   /// Approximately the memory that a message occupies.
   static std::size_t cost(const payload& body) {
-    constexpr std::size_t overhead = 64;
-    std::size_t bytes = 2 * overhead;
+    std::size_t bytes = 128;
     if (const auto* asked = std::get_if<request>(&body)) {
       bytes += asked->size();
     } else if (const auto* answer = std::get_if<response>(&body)) {
       bytes += answer->body.size();
     } else if (const auto* change = std::get_if<update>(&body)) {
-      for (const auto& [key, value] : change->entries)
-        bytes += overhead + key.size() + (value ? value->size() : 0);
+      bytes += change->entries.bytes.size();
     }
     return bytes;
   }

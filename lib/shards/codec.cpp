@@ -19,14 +19,12 @@ struct writer {
       out.push_back(static_cast<char>(value | 0x80));
     out.push_back(static_cast<char>(value));
   }
-  void put(const std::string& text) {
+  void put(std::string_view text) {
     put_varint(text.size());
     out += text;
   }
-  void put(const std::optional<std::string>& text) {
-    put(text.has_value());
-    if (text) put(*text);
-  }
+  void put(const std::string& text) { put(std::string_view(text)); }
+  void put(const entry_batch& batch) { put(batch.bytes); }
   void put(const payload& body) {
     put_varint(body.index());
     std::visit([this](const auto& each) { this->put(each); }, body);
@@ -49,7 +47,7 @@ struct writer {
 
 struct reader {
   std::string_view& in;
-  const options& settings;
+  unsigned shard_bits = 0;
   bool good = true;
 
   std::uint64_t get_varint(std::uint64_t max) {
@@ -64,15 +62,15 @@ struct reader {
     good = false;
     return 0;
   }
-  void get(std::string& text) {
-    const auto size = static_cast<std::size_t>(get_varint(saved_size_max));
-    text = in.substr(0, size);
+  std::string_view get_bytes(std::size_t size_max) {
+    const auto size = static_cast<std::size_t>(get_varint(size_max));
+    const std::string_view text = in.substr(0, size);
     in.remove_prefix(text.size());
     good = good && text.size() == size;
+    return text;
   }
-  void get(std::optional<std::string>& text) {
-    if (get_varint(1) == 1) get(text.emplace());
-  }
+  void get(std::string& text) { text = get_bytes(saved_size_max); }
+  void get(entry_batch& batch) { batch.bytes = get_bytes(in.size()); }
   template <class... Types>
   void get(std::variant<Types...>& body) {
     std::uint64_t index = get_varint(sizeof...(Types) - 1);
@@ -88,7 +86,7 @@ struct reader {
     if constexpr (std::is_class_v<T>) {
       std::apply([this](auto&... field) { (this->get(field), ...); }, T::fields(value));
       if constexpr (requires { value.shard; }) {
-        good = good && value.shard >> settings.shard_bits == 0;
+        good = good && value.shard >> shard_bits == 0;
       }
       good = good && valid(value);
     } else if constexpr (std::is_enum_v<T>) {
@@ -125,11 +123,30 @@ void encode(const message& what, std::string& out) {
 }
 
 std::optional<message> decode(std::string_view& bytes, const options& settings) {
-  reader source{bytes, settings};
+  reader source{bytes, settings.shard_bits};
   message result;
   source.get(result);
   if (!source.good) return std::nullopt;
   return result;
+}
+
+void entry_batch::add(const entry& next) {
+  writer sink{bytes};
+  sink.put(next.key);
+  sink.put(next.value.has_value());
+  if (next.value) sink.put(*next.value);
+}
+
+std::vector<entry_batch::entry> entry_batch::unpack() const {
+  std::vector<entry> all;
+  std::string_view rest = bytes;
+  for (reader source{rest}; !rest.empty() && all.size() < list_size_max;) {
+    entry next{source.get_bytes(key_size_max), {}};
+    if (source.get_varint(1) == 1) next.value = source.get_bytes(saved_size_max);
+    if (!source.good) break;
+    all.push_back(next);
+  }
+  return all;
 }
 
 void append_number(std::string& out, std::uint64_t value) {

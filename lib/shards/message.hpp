@@ -6,6 +6,7 @@
 #include <lifering/store.hpp>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <tuple>
 #include <variant>
 #include <vector>
@@ -115,10 +116,18 @@ struct begin_copy {
   static auto fields(auto& m) { return std::tie(m.current); }
 };
 
-struct saved_entry {
-  std::string key{};
-  std::optional<std::string> value{};
-  static auto fields(auto& m) { return std::tie(m.key, m.value); }
+/// Saved entries in their wire format, so that a copy of a shard allocates nothing for each.
+struct entry_batch {
+  struct entry {
+    std::string_view key;
+    std::optional<std::string_view> value;  ///< Empty for an erased entry.
+  };
+
+  void add(const entry& next);
+  /// Views into `bytes`, up to the first entry that is malformed.
+  std::vector<entry> unpack() const;
+
+  std::string bytes{};
 };
 
 /// Changes to a shard, from its owner: a part of a copy, or the result of a write.
@@ -126,7 +135,7 @@ struct update {
   shard_id shard = 0;
   std::uint64_t term = 0;
   bool clear = false;
-  std::vector<saved_entry> entries{};
+  entry_batch entries{};
   /// For the first of several backups: this many more writes have reached all of them.
   std::uint32_t committed = 0;
 

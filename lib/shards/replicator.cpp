@@ -93,9 +93,10 @@ void replicator::on_begin_copy(const begin_copy& begin) {
 void replicator::on_update(const update& change) {
   if (change.term != table_[change.shard].term) return;  // From a copy that was abandoned.
   if (change.clear) shared_.entries.clear(change.shard);
-  for (const auto& [key, value] : change.entries)
+  const auto entries = change.entries.unpack();
+  for (const auto& [key, value] : entries)
     shared_.entries.restore(change.shard, key, value);
-  shared_.counters.entries_received += change.entries.size();
+  shared_.counters.entries_received += entries.size();
 
   // We answer reads for a silent owner, but must not show a write that other backups may lack. This
   // is the dirty state of CRAQ (Terrace and Freedman 2009).
@@ -104,8 +105,8 @@ void replicator::on_update(const update& change) {
   auto& writes = shards_[change.shard].writes;
   writes.erase(writes.begin(), std::ranges::next(writes.begin(), change.committed, writes.end()));
   if (change.clear) writes.push_back({});
-  for (const saved_entry& each : change.entries)
-    writes.push_back({each.key, {}});
+  for (const auto& each : entries)
+    writes.push_back({std::string(each.key), {}});
 }
 
 void replicator::commit_writes(shard_id id) {
@@ -248,14 +249,13 @@ void replicator::send_batch(shard_id id, copy& job) {
   update batch{id, table_[id].term};
   std::size_t size = 0;
   while (!job.keys.empty() && size < batch_bytes && keys_.allows() && bytes_.allows()) {
-    const auto& [key, value] = batch.entries.emplace_back(save(id, std::move(job.keys.back())));
+    save(job.keys.back(), batch);
     job.keys.pop_back();
-    const std::size_t bytes = key.size() + (value ? value->size() : 0);
-    size += bytes;
     keys_.spend(1);
-    bytes_.spend(bytes);
+    bytes_.spend(batch.entries.bytes.size() - size);
+    size = batch.entries.bytes.size();
+    ++shared_.counters.entries_sent;
   }
-  shared_.counters.entries_sent += batch.entries.size();
   job.last_batch = group_.send(job.to, std::move(batch));
 }
 
@@ -269,10 +269,10 @@ void replicator::cancel_copy(shard_id id) {
   end_copy(id);
 }
 
-saved_entry replicator::save(shard_id id, std::string key) {
-  auto value = shared_.entries.save(id, key);
+void replicator::save(std::string_view key, update& into) {
+  auto value = shared_.entries.save(into.shard, key);
   if (value && value->size() > saved_size_max) value.reset();
-  return {std::move(key), std::move(value)};
+  into.entries.add({key, value});
 }
 
 progress replicator::writable(shard_id id) {
@@ -293,7 +293,7 @@ barrier replicator::replicate(shard_id id, const std::string& key) {
   if (current.holders.size() == 1 && !state.outgoing) return {};
 
   update change{id, current.term, key.empty()};
-  if (!key.empty()) change.entries.push_back(save(id, key));
+  if (!key.empty()) save(key, change);
   if (state.outgoing) state.outgoing->last_update = group_.send(state.outgoing->to, change);
   barrier marks;
   for (const session_id holder : current.holders) {

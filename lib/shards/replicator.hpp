@@ -94,7 +94,7 @@ class replicator {
   void send_batch(shard_id id, copy& job);
   void end_copy(shard_id id);
   void cancel_copy(shard_id id);
-  saved_entry save(shard_id id, std::string key);
+  void save(std::string_view key, update& into);
   session_list survivors(session_list holders) const;
   progress check(const mark& sent);
 

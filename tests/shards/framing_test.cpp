@@ -95,6 +95,23 @@ TEST_CASE("the encoding is stable") {
   CHECK(bytes == "\xac\x02\x07\x01\x01\x02\x03\x04\x01k\x02vv");
 }
 
+TEST_CASE("a batch tells erased entries from empty ones, and yields no entry that is cut short") {
+  entry_batch batch;
+  batch.add({"erased", std::nullopt});
+  batch.add({"empty", ""});
+  const std::size_t first_two = batch.bytes.size();
+  batch.add({"key", "value"});
+  const auto entries = batch.unpack();
+  REQUIRE(entries.size() == 3);
+  CHECK(!entries[0].value);
+  CHECK(entries[1].value.value().empty());
+  CHECK(std::string(entries[2].key).append(entries[2].value.value()) == "keyvalue");
+  while (batch.bytes.size() > first_two) {
+    batch.bytes.pop_back();
+    CHECK(batch.unpack().size() == 2);
+  }
+}
+
 TEST_CASE("damaged messages are rejected, or leave the machine able to answer") {
   struct counting final : effects {
     void send(session_id, const message&) override {}
@@ -109,7 +126,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
       {0, pong{1}},
       {0, ack{9}},
       {1, request{1, operation::write, 0, 1, 100, "k", "v"}},
-      {2, update{1, 1, true, {{"k", "v"}}, 1}},
+      {2, update{1, 1, true, {"entries"}, 1}},
       {3, begin_copy{{2, 1, {2}}}},
       {4, assignment{1, 2, {1, 2}}},
       {5, response{1, outcome::moved}},
