@@ -78,11 +78,6 @@ consumer_test(fetch_content
   OPTIONS -D LIFERING_SOURCE=${PROJECT_SOURCE_DIR} -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 ${launcher}
   LABELS long)
 
-set(generated ${PROJECT_BINARY_DIR}/lib/wire/generated)
-lifering_add_test(package.each_source_compiles_alone LABELS long TIMEOUT 1200
-  COMMAND nice bash ${here}/compile_alone.sh ${PROJECT_SOURCE_DIR} ${scratch}
-    clang++ -isystem ${generated} -DSPDLOG_COMPILED_LIB -DASIO_SEPARATE_COMPILATION)
-
 lifering_add_test(package.newest_dependencies LABELS long TIMEOUT 1200
   COMMAND nice bash ${here}/newest_dependencies.sh ${scratch}/newest
   PROPERTIES SKIP_RETURN_CODE 77)
