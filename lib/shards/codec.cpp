@@ -70,7 +70,19 @@ struct reader {
     return text;
   }
   void get(std::string& text) { text = get_bytes(saved_size_max); }
-  void get(entry_batch& batch) { batch.bytes = get_bytes(in.size()); }
+  entry_batch::entry get_entry() {
+    entry_batch::entry next{get_bytes(key_size_max), {}};
+    if (get_varint(1) == 1) next.value = get_bytes(saved_size_max);
+    return next;
+  }
+  void get(entry_batch& batch) {
+    std::string_view rest = get_bytes(in.size());
+    batch.bytes = rest;
+    reader entries{rest};
+    for (std::size_t left = list_size_max; left > 0 && entries.good && !rest.empty(); --left)
+      entries.get_entry();
+    good = good && entries.good && rest.empty();
+  }
   template <class... Types>
   void get(std::variant<Types...>& body) {
     std::uint64_t index = get_varint(sizeof...(Types) - 1);
@@ -140,9 +152,8 @@ void entry_batch::add(const entry& next) {
 std::vector<entry_batch::entry> entry_batch::unpack() const {
   std::vector<entry> all;
   std::string_view rest = bytes;
-  for (reader source{rest}; !rest.empty() && all.size() < list_size_max;) {
-    entry next{source.get_bytes(key_size_max), {}};
-    if (source.get_varint(1) == 1) next.value = source.get_bytes(saved_size_max);
+  for (reader source{rest}; !rest.empty();) {
+    const entry next = source.get_entry();
     if (!source.good) break;
     all.push_back(next);
   }

@@ -124,7 +124,7 @@ struct entry_batch {
   };
 
   void add(const entry& next);
-  /// Views into `bytes`, up to the first entry that is malformed.
+  /// Views into `bytes`, up to the first malformed entry. decode() refuses a batch that has one.
   std::vector<entry> unpack() const;
 
   std::string bytes{};

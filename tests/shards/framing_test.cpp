@@ -109,6 +109,10 @@ TEST_CASE("a batch tells erased entries from empty ones, and yields no entry tha
   while (batch.bytes.size() > first_two) {
     batch.bytes.pop_back();
     CHECK(batch.unpack().size() == 2);
+    std::string encoded;
+    encode({1, update{.entries = batch}}, encoded);
+    std::string_view bytes = encoded;
+    CHECK(decode(bytes, {}).has_value() == (batch.bytes.size() == first_two));
   }
 }
 
@@ -126,7 +130,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
       {0, pong{1}},
       {0, ack{9}},
       {1, request{1, operation::write, 0, 1, 100, "k", "v"}},
-      {2, update{1, 1, true, {"entries"}, 1}},
+      {2, update{1, 1, true, {"\1k\1\1v"}, 1}},
       {3, begin_copy{{2, 1, {2}}}},
       {4, assignment{1, 2, {1, 2}}},
       {5, response{1, outcome::moved}},
