@@ -5,16 +5,16 @@
 # Each rule names a folder or file and the kinds of header that may be included there; the first rule whose path is a
 # prefix of the file's path decides. The kinds:
 #   std       the C++ standard library, but for what `impure` names
-#   impure    its clocks, threads, random numbers and floating-point functions, which a pure floor must not see
+#   impure    its clocks, threads, random numbers and floating-point functions, which a pure layer must not see
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net cluster shards    the headers of that floor of lib/
+#   base ring compat swim wire net cluster shards    the headers of that layer of lib/
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
 #   asio protobuf spdlog sodium xxhash    the libraries from outside
 #   support sim catch benchmark        what only tests may see
-#   local     the file's own folder, where that isn't a floor
+#   local     the file's own folder, where that isn't a layer
 cmake_minimum_required(VERSION 3.25)
 
 set(rules

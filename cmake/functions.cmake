@@ -1,6 +1,6 @@
-# How a floor of the library and a program are built. testing.cmake has the same for tests.
+# How a layer of the library and a program are built. testing.cmake has the same for tests.
 
-# What every floor is compiled with: the public headers and lib/ on the include path, and all that isn't marked hidden.
+# What every layer is compiled with: the public headers and lib/ on the include path, and all that isn't marked hidden.
 add_library(lifering_usage INTERFACE)
 target_compile_features(lifering_usage INTERFACE cxx_std_20)
 target_include_directories(lifering_usage INTERFACE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/lib)
@@ -12,11 +12,11 @@ if(CMAKE_SIZEOF_VOID_P EQUAL 4 AND CMAKE_SYSTEM_PROCESSOR MATCHES "86|AMD64")
   list(APPEND LIFERING_EXACT_FLOATS -msse2 -mfpmath=sse)
 endif()
 
-# lifering_floor(<name> SOURCES <file>... [USES <floor>...] [LINKS <target>...])
+# lifering_floor(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
 #
-# One folder of lib/ as the OBJECT library lifering_<name>. USES names the floors whose headers it includes; LINKS the
-# libraries from outside. The floors are merged into the one library that users link, see lib/CMakeLists.txt.
-function(lifering_floor name)
+# One folder of lib/ as the OBJECT library lifering_<name>. USES names the layers whose headers it includes; LINKS the
+# libraries from outside. The layers are merged into the one library that users link, see lib/CMakeLists.txt.
+function(lifering_layer name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SOURCES;USES;LINKS")
   set(target lifering_${name})
   add_library(${target} OBJECT ${arg_SOURCES})
@@ -35,13 +35,13 @@ function(lifering_floor name)
       set_property(SOURCE ${source} APPEND PROPERTY COMPILE_OPTIONS -w)
     endif()
   endforeach()
-  set_property(GLOBAL APPEND PROPERTY LIFERING_FLOORS ${target})
-  set_property(GLOBAL APPEND PROPERTY LIFERING_FLOOR_LINKS ${arg_LINKS})
+  set_property(GLOBAL APPEND PROPERTY LIFERING_LAYERS ${target})
+  set_property(GLOBAL APPEND PROPERTY LIFERING_LAYER_LINKS ${arg_LINKS})
 endfunction()
 
 # lifering_companion(<name> [LINKS <target>...])
 #
-# The floor <name> as the library lifering::<name> beside the core, with the header <lifering/<name>.hpp>. Its users get
+# The layer <name> as the library lifering::<name> beside the core, with the header <lifering/<name>.hpp>. Its users get
 # the macro LIFERING_<NAME>.
 function(lifering_companion name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" LINKS)

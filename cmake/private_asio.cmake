@@ -1,14 +1,14 @@
 # Keeps Asio private to lifering, so that a program may use another version of it. Both versions define the same names,
 # of which the linker would keep one for all.
 
-set(asio_floors lifering_net lifering_cluster)
+set(asio_layers lifering_net lifering_cluster)
 set(joined "")
 
 # Asio's own functions are compiled once, in lib/net/asio.cpp, and hidden like all that isn't marked as public. Tests that
-# link the floor itself share them.
+# link the layer itself share them.
 target_compile_definitions(lifering_net PUBLIC ASIO_SEPARATE_COMPILATION ASIO_DISABLE_VISIBILITY)
 
-# In a shared library that is enough. In an archive, hidden names still clash: there the floors that see Asio are
+# In a shared library that is enough. In an archive, hidden names still clash: there the layers that see Asio are
 # linked into one object, in which its names are local. It takes GNU ld, objcopy, and objects that hold machine code,
 # without the kind of symbol that g++ has for static data of templates and that can't be made local.
 string(TOUPPER "${CMAKE_BUILD_TYPE}" build_type)
@@ -19,9 +19,9 @@ set(all_flags "${CMAKE_CXX_FLAGS} ${CMAKE_CXX_FLAGS_${build_type}}")
 if(NOT BUILD_SHARED_LIBS AND NOT LIFERING_SANITIZE AND CMAKE_OBJCOPY AND linker_help MATCHES "force-group.*elf"
     AND NOT CMAKE_INTERPROCEDURAL_OPTIMIZATION AND NOT all_flags MATCHES "-flto")
   set(joined ${CMAKE_CURRENT_BINARY_DIR}/lifering_cluster.o)
-  list(TRANSFORM asio_floors REPLACE "(.+)" "$<TARGET_OBJECTS:\\1>" OUTPUT_VARIABLE objects)
-  foreach(floor IN LISTS asio_floors)
-    target_compile_options(${floor} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fno-gnu-unique>)
+  list(TRANSFORM asio_layers REPLACE "(.+)" "$<TARGET_OBJECTS:\\1>" OUTPUT_VARIABLE objects)
+  foreach(layer IN LISTS asio_layers)
+    target_compile_options(${layer} PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fno-gnu-unique>)
   endforeach()
   add_custom_command(OUTPUT ${joined}
     COMMAND ${join_objects} ${objects} -o ${joined}

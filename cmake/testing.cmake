@@ -4,17 +4,17 @@
 add_custom_target(all_tests)
 add_custom_target(short_tests)
 
-# lifering_test_program(<target> SOURCES <file>... [FLOORS <floor>...] [LINKS <target>...] [OPTIMIZED])
+# lifering_test_program(<target> SOURCES <file>... [LAYERS <layer>...] [LINKS <target>...] [OPTIMIZED])
 #
-# A Catch2 program. OBJECT libraries don't pass their objects on, so FLOORS names each floor that it needs, directly or
+# A Catch2 program. OBJECT libraries don't pass their objects on, so LAYERS names each layer that it needs, directly or
 # not; a test of the whole library says LINKS lifering::lifering instead.
 #
 # Optimizing Catch2's macros takes longer than running them, so g++ uses -Og unless the program must be OPTIMIZED.
 function(lifering_test_program target)
-  cmake_parse_arguments(PARSE_ARGV 1 arg "OPTIMIZED" "" "SOURCES;FLOORS;LINKS")
-  list(TRANSFORM arg_FLOORS PREPEND lifering_)
+  cmake_parse_arguments(PARSE_ARGV 1 arg "OPTIMIZED" "" "SOURCES;LAYERS;LINKS")
+  list(TRANSFORM arg_LAYERS PREPEND lifering_)
   add_executable(${target} ${arg_SOURCES})
-  target_link_libraries(${target} PRIVATE ${arg_FLOORS} ${arg_LINKS} lifering_test_support lifering_development)
+  target_link_libraries(${target} PRIVATE ${arg_LAYERS} ${arg_LINKS} lifering_test_support lifering_development)
   set_target_properties(${target} PROPERTIES CXX_EXTENSIONS OFF)
   if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND NOT arg_OPTIMIZED)
     target_compile_options(${target} PRIVATE -Og)
@@ -26,12 +26,12 @@ endfunction()
 # The program <name>_test and its ctest entry <name>; the label is `unit` unless others are given. A program that WAITS
 # gets one entry for each source file instead, <name>.<file>, so that the files wait side by side.
 function(lifering_test name)
-  cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS;OPTIMIZED" "" "SOURCES;FLOORS;LINKS;LABELS")
+  cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS;OPTIMIZED" "" "SOURCES;LAYERS;LINKS;LABELS")
   if(NOT arg_LABELS)
     set(arg_LABELS unit)
   endif()
   list(FILTER ARGN INCLUDE REGEX "^OPTIMIZED$")
-  lifering_test_program(${name}_test SOURCES ${arg_SOURCES} FLOORS ${arg_FLOORS} LINKS ${arg_LINKS} ${ARGN})
+  lifering_test_program(${name}_test SOURCES ${arg_SOURCES} LAYERS ${arg_LAYERS} LINKS ${arg_LINKS} ${ARGN})
   if(NOT arg_WAITS)
     lifering_add_cases(${name} ${name}_test "" "${arg_SOURCES}" LABELS ${arg_LABELS})
     return()

@@ -112,15 +112,15 @@ tell() {
   echo "$chapter:"
 }
 
-# check SENTENCE COMMAND...
+# check MESSAGE COMMAND...
 check() {
-  local sentence=$1
+  local message=$1
   shift
   if "$@"; then
-    echo "  held:    $sentence"
+    echo "  held:    $message"
   else
-    echo "  FAILED:  $sentence"
-    failures+=("$chapter: $sentence")
+    echo "  FAILED:  $message"
+    failures+=("$chapter: $message")
   fi
 }
 

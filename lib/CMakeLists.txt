@@ -1,19 +1,19 @@
-# The floors, from the ground up, and the one library that users link.
+# The layers, from the ground up, and the one library that users link.
 
-foreach(floor base ring swim wire net cluster)
-  add_subdirectory(${floor})
+foreach(layer base ring swim wire net cluster)
+  add_subdirectory(${layer})
 endforeach()
 
 add_library(lifering)
 add_library(lifering::lifering ALIAS lifering)
-get_property(floors GLOBAL PROPERTY LIFERING_FLOORS)
+get_property(layers GLOBAL PROPERTY LIFERING_LAYERS)
 include(../cmake/private_asio.cmake)
 if(joined)
   target_sources(lifering PRIVATE ${joined})
-  list(REMOVE_ITEM floors ${asio_floors})
+  list(REMOVE_ITEM layers ${asio_layers})
 endif()
-foreach(floor IN LISTS floors)
-  target_sources(lifering PRIVATE $<TARGET_OBJECTS:${floor}>)
+foreach(layer IN LISTS layers)
+  target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
 endforeach()
 
 foreach(header asio cluster config endpoint error event hash keyring lifering member metrics options placement ring transport weight)
@@ -26,8 +26,8 @@ target_compile_definitions(lifering PUBLIC
   ${asio_definitions}
   $<$<BOOL:${BUILD_SHARED_LIBS}>:LIFERING_SHARED>)
 
-# Asio and the threads show in the public headers; whatever else a floor links stays inside.
-get_property(links GLOBAL PROPERTY LIFERING_FLOOR_LINKS)
+# Asio and the threads show in the public headers; whatever else a layer links stays inside.
+get_property(links GLOBAL PROPERTY LIFERING_LAYER_LINKS)
 list(REMOVE_DUPLICATES links)
 list(REMOVE_ITEM links lifering::asio Threads::Threads)
 target_link_libraries(lifering

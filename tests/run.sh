@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what is missing, builds, and runs tests through one ctest, whose closing lines end the run.
 #
-#   bash tests/run.sh [ctest argument...]        one tree, and every floor's tests but the long ones: minutes
+#   bash tests/run.sh [ctest argument...]        one tree, and every layer's tests but the long ones: minutes
 #   bash tests/run.sh all [ctest argument...]    everything there is, in four trees
 #
 # CMakePresets.json says with what each tree is built; a warning stops the build in each of them. tests/README.md is the

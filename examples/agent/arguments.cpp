@@ -41,8 +41,8 @@ use Type=notify: the agent is ready when it has joined, or has found that it ser
   --peers-file F      keep addresses of peers there, to be asked beside the seeds after a restart
   --allow NETWORK     hear only this network, as 10.0.0.0/8; may be repeated
   --name-server IP    ask this name server for names instead of the system's
-  --key-file F        keys to seal with, one a line; mode 0600, or root's with mode 0440
-  --seal MODE         off (default), accept (send sealed, take both) or require
+  --key-file F        keys to encryption with, one a line; mode 0600, or root's with mode 0440
+  --encryption MODE         off (default), accept (send encrypted, take both) or require
   --profile P         lan (default), wan or local: the protocol's timing
   --weight W          share of the ring: 0, or 0.01 to 1000000 (default 1)
   --zone Z            failure domain
@@ -95,8 +95,8 @@ Commands, of which each is answered by one line, in order. After `@ID COMMAND`, 
   agreement           which peers have our ring, when each was last heard, and its round trip
   agreed MS           wait up to MS milliseconds until all members have our ring; names the others
   key add KEY|FILE    hold one more key, in hexadecimal or base64, or those of a file
-  key use ID          seal with this key; key remove ID: hold it no longer
-  keys                the ids of the keys, the one that seals first
+  key use ID          encryption with this key; key remove ID: hold it no longer
+  keys                the ids of the keys, the one that encrypts first
   seal MODE           off, accept or require
   leave               drain, wait until all members have the new ring, leave, then exit
   quit                exit at once, without leaving
@@ -219,10 +219,11 @@ problem_text read_log_format(std::string_view text, arguments& to) {
   return "--log-format takes text or json, not " + in_quotes(text);
 }
 
-problem_text read_seal_mode(std::string_view text, std::optional<lifering::seal_mode>& to) {
-  to = lifering::parse_seal_mode(text);
+problem_text read_encryption_mode(std::string_view text,
+                                  std::optional<lifering::encryption_mode>& to) {
+  to = lifering::parse_encryption_mode(text);
   if (to) return std::nullopt;
-  return "--seal takes off, accept or require, not " + in_quotes(text);
+  return "--encryption takes off, accept or require, not " + in_quotes(text);
 }
 
 problem_text read_named_service(std::string_view text, arguments& to) {
@@ -271,8 +272,8 @@ constexpr flag flags[] = {
     {"--control", read_control},
     {"--control-token-file", read_token_file},
     {"--log-format", read_log_format},
-    {"--seal",
-     [](std::string_view value, arguments& to) { return read_seal_mode(value, to.seal); }},
+    {"--encryption", [](std::string_view value,
+                        arguments& to) { return read_encryption_mode(value, to.encryption); }},
     {"--join", [](std::string_view value, arguments& to) { return read_seed(value, to.seeds); }},
     {"--zone",
      [](std::string_view value, arguments& to) { return read_text(to.options.zone, value); }},
@@ -405,10 +406,10 @@ std::variant<arguments, help_text, usage_error> read_arguments(std::span<const c
     if (!wrong) wrong = apply(given, result);
   }
   if (!wrong) wrong = check_required(all);
-  if (!wrong && result.seal && result.missing_secret.empty()) {
+  if (!wrong && result.encryption && result.missing_secret.empty()) {
     // After all key files, whichever came first.
-    if (const auto found = result.options.keys->set_mode(*result.seal)) {
-      wrong = "--seal " + std::string(to_string(*result.seal)) + ": " + found->text;
+    if (const auto found = result.options.keys->set_mode(*result.encryption)) {
+      wrong = "--encryption " + std::string(to_string(*result.encryption)) + ": " + found->text;
     }
   }
   if (!wrong) {

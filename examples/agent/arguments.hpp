@@ -16,7 +16,8 @@ struct arguments {
   bool quit_on_eof = false;
   bool logs_json = false;
   std::string missing_secret;  ///< A key or token file that the platform hasn't delivered yet.
-  std::optional<lifering::seal_mode> seal;  ///< The value of --seal, already set in the keyring.
+  std::optional<lifering::encryption_mode>
+      encryption;  ///< The value of --encryption, already set in the keyring.
 };
 
 /// Text to print instead of running.
@@ -24,9 +25,9 @@ struct help_text {
   std::string text;
 };
 
-/// Why nothing can be run, in one sentence.
+/// Why nothing can be run, in one message.
 struct usage_error {
-  std::string sentence;
+  std::string explanation;
 };
 
 /// Reads the words after the program's name, and checks all that can be checked before the start.

@@ -13,8 +13,8 @@
 
 namespace {
 
-std::string error_line(std::string_view sentence) {
-  return json_object().text("error", sentence).line();
+std::string error_line(std::string_view explanation) {
+  return json_object().text("error", explanation).line();
 }
 
 /// Quotes the input for an error message, unless it is so long that it might be a pasted key.
@@ -183,7 +183,7 @@ std::optional<std::string> answer_to(lifering::cluster& cluster, std::string_vie
   if (command == "agreement") return agreement_line(cluster);
   if (command == "agreed") return agreed_line(cluster, rest);
   if (command == "standing") {
-    return json_object().text("standing", to_string(cluster.standing())).line();
+    return json_object().text("standing", to_string(cluster.connectivity())).line();
   }
   if (command == "previous-owner") return previous_owner_line(cluster, rest);
   if (command == "owner") return owner_line(cluster, rest);

@@ -73,10 +73,12 @@ struct event_line {
     if (event.merged > 0) line.number("merged", event.merged);
     return line.line();
   }
-  std::string operator()(const lifering::standing_event& event) const {
+  std::string operator()(const lifering::connectivity_event& event) const {
     json_object line;
     line.text("event", "standing").raw("t", unix_seconds(event.time));
-    return line.text("standing", to_string(event.standing)).number("number", event.number).line();
+    return line.text("standing", to_string(event.connectivity))
+        .number("number", event.number)
+        .line();
   }
 };
 

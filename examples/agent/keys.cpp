@@ -64,8 +64,8 @@ std::string key_line(keyring& keys, std::string_view rest) {
       .line();
 }
 
-std::string seal_line(keyring& keys, std::string_view text) {
-  const auto mode = lifering::parse_seal_mode(text);
+std::string encryption_line(keyring& keys, std::string_view text) {
+  const auto mode = lifering::parse_encryption_mode(text);
   if (!mode) {
     return json_object().text("error", "seal takes off, accept or require" + not_word(text)).line();
   }
@@ -87,6 +87,6 @@ std::optional<std::string> answer_about_keys(keyring& keys, std::string_view com
                                              std::string_view rest) {
   if (command == "key") return key_line(keys, rest);
   if (command == "keys") return keys_line(keys);
-  if (command == "seal") return seal_line(keys, rest);
+  if (command == "seal") return encryption_line(keys, rest);
   return std::nullopt;
 }

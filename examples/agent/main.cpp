@@ -77,8 +77,8 @@ bool prepare_process() {
   return true;
 }
 
-int fail(int exit_code, std::string_view sentence) {
-  log_as_text(log_level::error, sentence);
+int fail(int exit_code, std::string_view explanation) {
+  log_as_text(log_level::error, explanation);
   return exit_code;
 }
 
@@ -95,10 +95,10 @@ class agent {
         log_(given.options.log ? given.options.log : log_as_text),
         placement_warnings_(given.options.placement),
         cluster_(given.options) {
-    if (warns_ && !given.seal && !keys_->ids().empty()) {
+    if (warns_ && !given.encryption && !keys_->ids().empty()) {
       log_(log_level::warning,
-           "there is a key, and nothing is sealed with it; --seal accept does that, "
-           "and --seal off says that it is meant so");
+           "there is a key, and nothing is encrypted with it; --encryption accept does that, "
+           "and --encryption off says that it is meant so");
     }
   }
 
@@ -129,9 +129,10 @@ class agent {
 };
 
 void agent::on_event(const lifering::event& event) {
-  if (const auto* now = std::get_if<lifering::standing_event>(&event)) {
-    const std::string ready = now->standing == lifering::standing::joined ? "READY=1\n" : "";
-    notify_service_manager(ready + "STATUS=" + std::string(to_string(now->standing)));
+  if (const auto* now = std::get_if<lifering::connectivity_event>(&event)) {
+    const std::string ready =
+        now->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
+    notify_service_manager(ready + "STATUS=" + std::string(to_string(now->connectivity)));
   }
   ready_.wait();
   out_.write(to_json(event));
@@ -146,8 +147,8 @@ void agent::on_event(const lifering::event& event) {
 }
 
 void agent::print_placement_warnings() {
-  for (const auto& sentence : placement_warnings_.new_for(cluster_.ring()))
-    log_(log_level::warning, sentence);
+  for (const auto& explanation : placement_warnings_.new_for(cluster_.ring()))
+    log_(log_level::warning, explanation);
 }
 
 void agent::on_message(const lifering::message& message) {
@@ -255,7 +256,7 @@ int main(int argc, char** argv) {
     return fail(exit_usage, "keygen takes no option");
   const auto given = read_arguments(words.subspan(is_keygen ? 2 : words.empty() ? 0 : 1));
   if (const auto* wrong = std::get_if<usage_error>(&given))
-    return fail(exit_usage, wrong->sentence);
+    return fail(exit_usage, wrong->explanation);
   if (const auto* text = std::get_if<help_text>(&given)) {
     output().write(text->text);
     return exit_ok;

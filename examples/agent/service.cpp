@@ -26,9 +26,9 @@ std::string utc_now() {
 
 }  // namespace
 
-void log_as_text(lifering::log_level level, std::string_view sentence) {
+void log_as_text(lifering::log_level level, std::string_view explanation) {
   std::string line = level == lifering::log_level::warning ? "warning: " : "";
-  for (const char c : sentence) {
+  for (const char c : explanation) {
     std::array<char, 8> escape{};
     const auto byte = static_cast<unsigned char>(c);
     std::snprintf(escape.data(), escape.size(), "\\x%02x", byte);
@@ -39,10 +39,10 @@ void log_as_text(lifering::log_level level, std::string_view sentence) {
 }
 
 lifering::log_sink json_log(std::string member_name) {
-  return [name = std::move(member_name)](lifering::log_level level, std::string_view sentence) {
+  return [name = std::move(member_name)](lifering::log_level level, std::string_view explanation) {
     json_object line;
     line.text("time", utc_now()).text("level", to_string(level)).text("member", name);
-    std::fputs(line.text("message", sentence).line().c_str(), stderr);
+    std::fputs(line.text("message", explanation).line().c_str(), stderr);
   };
 }
 

@@ -79,7 +79,7 @@ void set_option(arguments& into, const std::string& option, const std::string& v
                               "can't read the key file");
     into.member.keys = std::make_shared<lifering::keyring>();
     lifering::throw_if(into.member.keys->add_file(value));
-    lifering::throw_if(into.member.keys->set_mode(lifering::seal_mode::require));
+    lifering::throw_if(into.member.keys->set_mode(lifering::encryption_mode::require));
   } else if (option == "--control") {
 #if defined(LIFERING_CONTROL)
     into.member.control = value;

@@ -19,10 +19,10 @@ constexpr int exit_failed = 1;  ///< Trying again won't help.
 constexpr int exit_usage = 2;
 constexpr int exit_try_again = 75;  ///< EX_TEMPFAIL of sysexits.h
 
-/// Ends the program with that exit code and sentence.
+/// Ends the program with that exit code and message.
 struct failure : std::runtime_error {
-  failure(int code, const std::string& sentence, json answer = json::object())
-      : runtime_error(sentence), exit_code(code), details(std::move(answer)) {}
+  failure(int code, const std::string& explanation, json answer = json::object())
+      : runtime_error(explanation), exit_code(code), details(std::move(answer)) {}
   int exit_code;
   json details;  ///< The member's whole answer, for --json.
 };
@@ -77,8 +77,8 @@ std::string printable(std::string_view text);
 /// Aligned columns under the first row. A column that is empty in all other rows is left out.
 void print_table(const std::vector<std::vector<std::string>>& rows);
 
-/// Prints the answer with --json, and otherwise the sentence. Returns 0.
-int print(const invocation& call, const json& answer, const std::string& sentence);
+/// Prints the answer with --json, and otherwise the message. Returns 0.
+int print(const invocation& call, const json& answer, const std::string& explanation);
 
 /// The strings of an array, with commas between.
 std::string joined(const json& names);

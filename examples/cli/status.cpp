@@ -7,13 +7,13 @@ namespace {
 int list_keys(const invocation& call) {
   const auto answer = call.member.get("/keys");
   std::vector<std::vector<std::string>> rows{
-      {"NAME", "SEAL", "PRIMARY KEY", "OTHER KEYS", "PROBLEM"}};
+      {"NAME", "ENCRYPTION", "PRIMARY KEY", "OTHER KEYS", "PROBLEM"}};
   bool well = true;
   for (const auto& each : answer.at("members")) {
     auto others = each.at("keys");
     const std::string primary = others.empty() ? "" : others.front().get<std::string>();
     if (!others.empty()) others.erase(0);
-    rows.push_back({each.value("name", ""), each.value("seal", ""), primary, joined(others),
+    rows.push_back({each.value("name", ""), each.value("encryption", ""), primary, joined(others),
                     each.value("problem", "")});
     well = well && rows.back().back().empty();
   }
@@ -29,13 +29,13 @@ int rotate_keys(const invocation& call) {
   const auto answer = call.member.post(
       "/keys/rotate",
       {{"without_left", call.switches.contains("--without-left") ? "true" : "false"}});
-  auto sentence = "All " + answer.at("members").dump() + " members now have only the key " +
-                  answer.value("key", "") + ", in their key files too.";
+  auto explanation = "All " + answer.at("members").dump() + " members now have only the key " +
+                     answer.value("key", "") + ", in their key files too.";
   if (!answer.at("left").empty())
-    sentence +=
+    explanation +=
         " Members that have left need a copy of the file to return: " + joined(answer.at("left")) +
         '.';
-  return print(call, answer, sentence);
+  return print(call, answer, explanation);
 }
 
 }  // namespace
@@ -51,19 +51,19 @@ int run_status(const invocation& call) {
   const auto status = call.member.get("/status");
   const bool well = status.value("well", false);
   const auto present = std::to_string(status.at("members").size());
-  auto sentence = well ? "Well: all " + present + " members answer, and agree on the ring " +
-                             status.value("fingerprint", "") + '.'
-                       : "Not well, with " + present + " present: " + problems_of(status) + '.';
+  auto explanation = well ? "Well: all " + present + " members answer, and agree on the ring " +
+                                status.value("fingerprint", "") + '.'
+                          : "Not well, with " + present + " present: " + problems_of(status) + '.';
   auto idle = json::array();
   for (const auto& each : status.at("members"))
     if (each.at("phase") != "serving")
       idle.push_back(each.value("name", "") + " (" + each.value("phase", "") + ')');
-  if (!idle.empty()) sentence += " Not serving: " + joined(idle) + '.';
+  if (!idle.empty()) explanation += " Not serving: " + joined(idle) + '.';
   std::string suspect = status.at("members").size() < 2 ? "SEED:PORT" : status.value("self", "");
   for (const char* list : {"differing", "silent", "failed"})
     if (!status.at(list).empty()) suspect = status.at(list).front();
-  if (!well) sentence += " Try: lifering why " + suspect;
-  print(call, status, sentence);
+  if (!well) explanation += " Try: lifering why " + suspect;
+  print(call, status, explanation);
   return well ? 0 : exit_try_again;
 }
 
@@ -73,7 +73,7 @@ int run_why(const invocation& call) {
     print(call, answer, "");
   } else {
     for (const auto& finding : answer.at("findings"))
-      print(call, finding, finding.value("sentence", ""));
+      print(call, finding, finding.value("explanation", ""));
   }
   return answer.value("well", false) ? 0 : exit_failed;
 }

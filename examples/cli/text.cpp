@@ -45,8 +45,8 @@ void print_table(const std::vector<std::vector<std::string>>& rows) {
     std::cout << line << '\n';
 }
 
-int print(const invocation& call, const json& answer, const std::string& sentence) {
-  std::cout << (call.as_json ? answer.dump() : printable(sentence)) << std::endl;
+int print(const invocation& call, const json& answer, const std::string& explanation) {
+  std::cout << (call.as_json ? answer.dump() : printable(explanation)) << std::endl;
   return 0;
 }
 

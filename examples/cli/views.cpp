@@ -30,8 +30,8 @@ std::string event_text(const json& event) {
   if (kind == "ring") {
     line << text("fingerprint") << ", " << decimal(100 * event.value("moved", 0.0), 1, "%")
          << " of the keys moved";
-  } else if (kind == "standing") {
-    line << text("standing");
+  } else if (kind == "connectivity") {
+    line << text("connectivity");
   } else {
     line << text("name") << " at " << text("address");
     if (event.value("restarted", false)) line << ", restarted";

@@ -4,7 +4,7 @@ groups:
     rules:
       # Members that left are not missed. What a member without peers believes doesn't count.
       - alert: LiferingMembersMissing
-        expr: max by (job) (lifering_members_failed and ignoring (reason) lifering_standing{reason="joined"} == 1) > 0
+        expr: max by (job) (lifering_members_failed and ignoring (reason) lifering_connectivity{reason="joined"} == 1) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -14,7 +14,7 @@ groups:
       - alert: LiferingViewsDiffer
         expr: |
           count by (job) (count_values by (job) ("ring",
-            lifering_ring_fingerprint and ignoring (reason) lifering_standing{reason="joined"} == 1)) > 1
+            lifering_ring_fingerprint and ignoring (reason) lifering_connectivity{reason="joined"} == 1)) > 1
           unless max by (job) (lifering_members_failed) > 0
         for: 5m
         labels: {severity: critical}
@@ -32,17 +32,17 @@ groups:
           summary: "UDP or TCP is blocked in {{ $labels.job }}; the logs name the member, run lifering why NAME"
 
       - alert: LiferingMemberAlone
-        expr: max by (job, instance) (lifering_standing{reason="joined"}) == 0
+        expr: max by (job, instance) (lifering_connectivity{reason="joined"}) == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no peers; run lifering why with its gossip address on another host"
 
       # A single burst has left the window before the alert fires.
-      - alert: LiferingStrangers
+      - alert: LiferingDecoys
         expr: |
           sum by (job) (increase(lifering_dropped_total{
-            reason=~"wrong_cluster|wrong_version|wrong_placement|not_sealed|cannot_open|not_allowed"}[2m])) > 0
+            reason=~"wrong_cluster|wrong_version|wrong_placement|not_encrypted|cannot_decrypt|not_allowed"}[2m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -51,7 +51,7 @@ spec:
             - --join=lifering
             - --no-serve-alone
             - --key-file=/etc/lifering/cluster.key
-            - --seal=require
+            - --encryption=require
             - --control=0.0.0.0:7947
             - --log-format=json
           env:

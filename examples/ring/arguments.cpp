@@ -1,4 +1,4 @@
-// Reading flags, numbers and files, with one sentence for each way to get them wrong.
+// Reading flags, numbers and files, with one message for each way to get them wrong.
 #include "arguments.hpp"
 
 #include <algorithm>

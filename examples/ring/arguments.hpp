@@ -11,7 +11,7 @@
 
 namespace ring_tool {
 
-/// A mistake of the person at the keyboard: one sentence for stderr, and exit code 2.
+/// A mistake of the person at the keyboard: one message for stderr, and exit code 2.
 class usage_error : public std::runtime_error {
  public:
   using std::runtime_error::runtime_error;

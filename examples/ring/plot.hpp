@@ -16,7 +16,7 @@ struct summary {
   double theory;
 };
 
-/// Writes an SVG: the circle with the busiest node's arcs standing out, and all shares as bars
+/// Writes an SVG: the circle with the busiest node's arcs connectivity out, and all shares as bars
 /// against the fair one. Throws usage_error if the file can't be written.
 void plot(const std::string& file, const summary& report, const lifering::ring_table& ring);
 

@@ -48,9 +48,9 @@ std::string escape(std::string_view bytes) {
   return text;
 }
 
-std::string in_one_line(std::string_view sentence) {
+std::string in_one_line(std::string_view explanation) {
   std::string text;
-  for (const char c : sentence) {
+  for (const char c : explanation) {
     if (static_cast<unsigned char>(c) < ' ' || c == '\x7f') {
       text += "\\x";
       append_hex(text, c);

@@ -10,8 +10,8 @@ namespace ring_tool {
 /// Bytes outside 0x21..0x7e and the backslash become \xHH.
 std::string escape(std::string_view bytes);
 
-/// Control bytes become \xHH: a sentence stays one line, whatever it is about.
-std::string in_one_line(std::string_view sentence);
+/// Control bytes become \xHH: a message stays one line, whatever it is about.
+std::string in_one_line(std::string_view explanation);
 
 /// The inverse of escape(); nothing if a backslash doesn't begin \xHH.
 std::optional<std::string> unescape(std::string_view text);

@@ -73,7 +73,7 @@ struct asio_threads {
 /// The result of an operation such as join() or leave().
 struct outcome {
   std::error_code error{};
-  std::string reason{};   ///< A sentence about the error, if there is more to say than its code.
+  std::string reason{};   ///< A message about the error, if there is more to say than its code.
   std::size_t count = 0;  ///< Seeds that answered a join, or peers that acknowledged a leave.
   std::vector<std::string> lagging{};  ///< Members that lacked our ring at the deadline.
   query_result replies{};

@@ -100,7 +100,7 @@ class LIFERING_API cluster {
   /// How long join() and leave() wait unless told otherwise.
   static constexpr milliseconds default_timeout{10000};
 
-  /// A member that runs on threads of its own. Throws std::system_error with the sentence of
+  /// A member that runs on threads of its own. Throws std::system_error with the message of
   /// `options.validate()` if that finds something. Opens nothing yet.
   explicit cluster(lifering::options options);
 
@@ -151,7 +151,7 @@ class LIFERING_API cluster {
   void start(std::string_view towards = {});
   void start(std::error_code& error, std::string_view towards = {});
 
-  /// As start(), but returns the error with a sentence that names the wrong value.
+  /// As start(), but returns the error with a message that names the wrong value.
   std::optional<problem> try_start(std::string_view towards = {});
 
   // Joining and leaving.
@@ -253,7 +253,7 @@ class LIFERING_API cluster {
   std::optional<member> previous_owner(std::string_view key) const;
 
   /// Whether we are alone, have joined, are refused or are isolated. No lock.
-  lifering::standing standing() const noexcept;
+  lifering::connectivity connectivity() const noexcept;
 
   /// How often we have learned that peers had declared us failed and taken over our keys. It rises
   /// at that moment, even while a slow listener delays the `evicted` event, so the request path can
@@ -356,7 +356,7 @@ class LIFERING_API cluster {
 
   // Messages to the applications of other members. A payload holds any bytes and may be empty.
   //
-  // Errors: unknown_member, also for ourselves; message_too_large, whose sentence says how many
+  // Errors: unknown_member, also for ourselves; message_too_large, whose message says how many
   // bytes would fit; not_started; stopped, also after a leave.
 
   /// Sends one datagram, which may be lost or duplicated. The payload limit is about

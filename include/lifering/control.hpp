@@ -14,7 +14,8 @@
 //   - On TCP, GET /ready and GET /metrics answer anybody. The rest needs `options::control_token`,
 //     or a connection from loopback, which every user of the host can make.
 //   - Pages of other sites in a browser can neither read nor change anything.
-//   - Other members can drain this one, and rotate its key in seal mode `require`. In other modes
+//   - Other members can drain this one, and rotate its key in encryption mode `require`. In other
+//   modes
 //     anybody who reaches the gossip port can pose as a member.
 //
 // Threads: "lifering-http" serves all connections, and starts a short-lived thread for each
@@ -56,7 +57,7 @@ struct request {
 };
 
 struct response {
-  int status = 200;  ///< 503 means "try again", 4xx "give up"; both come with {"error": sentence}.
+  int status = 200;  ///< 503 means "try again", 4xx "give up"; both come with {"error": message}.
   std::string content_type = "application/json";
   std::string body{};
 

@@ -58,7 +58,7 @@ enum class errc {
   wrong_placement,   ///< The seed places keys by another placement or parameters.
   name_in_use,       ///< A running member already has this name. This one stops instead.
   too_many_members,  ///< The cluster is at its limit of members.
-  wrong_key,         ///< The seed holds no key of ours, or seals where we don't, or the reverse.
+  wrong_key,         ///< The seed holds no key of ours, or encrypts where we don't, or the reverse.
 
   // A member refused a message.
   not_listening,  ///< The receiving application has no message listener.
@@ -72,14 +72,14 @@ inline std::error_code make_error_code(errc e) noexcept {
   return {static_cast<int>(e), error_category()};
 }
 
-/// What a `validate()` found wrong: the kind, and one sentence that names the value and says what
+/// What a `validate()` found wrong: the kind, and one message that names the value and says what
 /// would be right, fit to be shown to a person.
 struct problem {
   errc code{};
   std::string text;
 };
 
-/// Throws std::system_error with the problem's code if there is one; its what() is the sentence.
+/// Throws std::system_error with the problem's code if there is one; its what() is the message.
 LIFERING_API void throw_if(const std::optional<problem>& found);
 
 }  // namespace lifering

@@ -12,7 +12,8 @@
 //   - A listener that falls further behind than `limits.event_queue` or `limits.ring_queue` allow
 //     gets merged events, which say so in `merged`. The last state is always right.
 //   - `evicted` overtakes all waiting events and messages, since stored data may be stale.
-//   - start() causes a ring event, if we own keys, and then a standing event, but no `joined`. Our
+//   - start() causes a ring event, if we own keys, and then a connectivity event, but no `joined`.
+//   Our
 //     own changes (metadata, weight, phase) are reported as `updated`.
 #pragma once
 
@@ -77,14 +78,14 @@ struct ring_event {
   std::uint32_t merged = 0;
 };
 
-/// Our standing in the cluster has changed. The first one, at start(), says `alone`.
-struct standing_event {
+/// Our connectivity in the cluster has changed. The first one, at start(), says `alone`.
+struct connectivity_event {
   std::uint64_t number = 0;
   std::chrono::system_clock::time_point time;
-  lifering::standing standing{};
+  lifering::connectivity connectivity{};
 };
 
-using event = std::variant<member_event, ring_event, standing_event>;
+using event = std::variant<member_event, ring_event, connectivity_event>;
 
 /// How a message was sent.
 enum class message_kind : std::uint8_t {

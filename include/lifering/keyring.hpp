@@ -1,14 +1,14 @@
-// The keys of a cluster, and whether its packets are sealed with them.
+// The keys of a cluster, and whether its packets are encrypted with them.
 //
 //     auto keys = std::make_shared<lifering::keyring>();
 //     throw_if(keys->add_file("/etc/shop/lifering.keys"));
-//     throw_if(keys->set_mode(lifering::seal_mode::require));
+//     throw_if(keys->set_mode(lifering::encryption_mode::require));
 //     options.keys = keys;
 //
-// Everything that a member sends is then sealed by XChaCha20-Poly1305 with one shared key: nobody
-// without a key can read it, forge it, change it or send it again. What the seal doesn't promise:
-// which of the key's holders made a packet; that lengths, times, addresses and the cluster id are
-// secret; that yesterday's packets stay so once a key is known.
+// Everything that a member sends is then encrypted by XChaCha20-Poly1305 with one shared key:
+// nobody without a key can read it, forge it, change it or send it again. What encryption doesn't
+// promise: which of the key's holders made a packet; that lengths, times, addresses and the cluster
+// id are secret; that yesterday's packets stay so once a key is known.
 #pragma once
 
 #include <cstddef>
@@ -28,18 +28,18 @@ namespace wire {
 class keyring;
 }
 
-/// Whether packets are sealed, and whether plain ones are accepted. Adjacent modes understand each
-/// other, so a running cluster can move through them member by member once all have the key.
-enum class seal_mode : std::uint8_t {
-  off,      ///< Sends plain; takes plain, and sealed if a key opens it.
-  accept,   ///< Sends sealed; takes both. A step of a rollout, which protects nothing yet.
-  require,  ///< Sends sealed; takes sealed only.
+/// Whether packets are encrypted, and whether plain ones are accepted. Adjacent modes understand
+/// each other, so a running cluster can move through them member by member once all have the key.
+enum class encryption_mode : std::uint8_t {
+  off,      ///< Sends plain; takes plain, and encrypted if a key opens it.
+  accept,   ///< Sends encrypted; takes both. A step of a rollout, which protects nothing yet.
+  require,  ///< Sends encrypted; takes encrypted only.
 };
 
-LIFERING_API std::string_view to_string(seal_mode mode) noexcept;
+LIFERING_API std::string_view to_string(encryption_mode mode) noexcept;
 
 /// Reads `off`, `accept` or `require`.
-LIFERING_API std::optional<seal_mode> parse_seal_mode(std::string_view text) noexcept;
+LIFERING_API std::optional<encryption_mode> parse_encryption_mode(std::string_view text) noexcept;
 
 /// The keys that a member holds and how it uses them. Given to `options::keys`, and changed at any
 /// time, before the start and while the member runs: a change holds from the next packet on, and no
@@ -54,8 +54,8 @@ LIFERING_API std::optional<seal_mode> parse_seal_mode(std::string_view text) noe
 /// a key by its id, 16 hexadecimal digits that tell nothing of the key.
 class LIFERING_API keyring {
  public:
-  /// Keys held at once. A sealed packet is tried with each of them, so their number bounds what a
-  /// stranger's packet costs.
+  /// Keys held at once. An encrypted packet is tried with each of them, so their number bounds what
+  /// a unknown sender's packet costs.
   static constexpr std::size_t keys_max = 8;
 
   /// No keys, mode `off`.
@@ -65,10 +65,10 @@ class LIFERING_API keyring {
   keyring& operator=(const keyring&) = delete;
 
   // Each function below returns nothing on success; otherwise nothing has changed, and the problem
-  // says why in one sentence. throw_if() turns it into an exception.
+  // says why in one message. throw_if() turns it into an exception.
 
   /// Adds a key, given as 64 hexadecimal digits or 44 characters of base64. Every key opens
-  /// packets; only the first seals them. A problem never repeats the text.
+  /// packets; only the first encrypts them. A problem never repeats the text.
   [[nodiscard]] std::optional<problem> add(std::string_view key);
 
   /// The keys of a file that aren't held yet, all or none: one a line, in hexadecimal or base64;
@@ -77,8 +77,9 @@ class LIFERING_API keyring {
   /// secrets with `fsGroup`, systemd credentials).
   [[nodiscard]] std::optional<problem> add_file(const std::string& path);
 
-  /// Reads the files of add_file() again, and holds exactly their keys; the first one seals. Files
-  /// after the first may have been deleted. Fails if a file still has a key that remove() took.
+  /// Reads the files of add_file() again, and holds exactly their keys; the first one encrypts.
+  /// Files after the first may have been deleted. Fails if a file still has a key that remove()
+  /// took.
   [[nodiscard]] std::optional<problem> reload();
 
   /// The path of the first file that add_file() has read, or empty.
@@ -92,18 +93,18 @@ class LIFERING_API keyring {
   /// Whether save() would succeed now. Leaves the file as it is.
   [[nodiscard]] std::optional<problem> check_save() const;
 
-  /// Seals with the key of this id from now on.
+  /// Encrypts with the key of this id from now on.
   [[nodiscard]] std::optional<problem> use(std::string_view id);
 
-  /// Forgets a key that doesn't seal, or the last one in mode `off`.
+  /// Forgets a key that doesn't encryption, or the last one in mode `off`.
   [[nodiscard]] std::optional<problem> remove(std::string_view id);
 
   /// Changes the mode. `accept` and `require` need at least one key.
-  [[nodiscard]] std::optional<problem> set_mode(seal_mode mode);
+  [[nodiscard]] std::optional<problem> set_mode(encryption_mode mode);
 
-  seal_mode mode() const;
+  encryption_mode mode() const;
 
-  /// The ids of the keys that are held; the first one's key seals.
+  /// The ids of the keys that are held; the first one's key encrypts.
   std::vector<std::string> ids() const;
 
   /// Derives a key for another protocol from the key of this id, by keyed BLAKE2b. Equal keys and

@@ -32,14 +32,14 @@ enum class member_phase : std::uint8_t {
 };
 
 /// Whether the other members count this process as one of them.
-enum class standing : std::uint8_t {
+enum class connectivity : std::uint8_t {
   alone,     ///< No present member has admitted us: not yet, or all others are gone.
   joined,    ///< The members that answer count us as a member.
   refused,   ///< They answer, but do not admit us. We follow their ring, which lacks us.
   isolated,  ///< We know two or more peers and hear none of them.
 };
 
-LIFERING_API std::string_view to_string(standing value) noexcept;
+LIFERING_API std::string_view to_string(connectivity value) noexcept;
 LIFERING_API std::string_view to_string(member_state state) noexcept;
 LIFERING_API std::string_view to_string(member_phase phase) noexcept;
 

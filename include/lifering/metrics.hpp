@@ -22,9 +22,9 @@ namespace lifering {
 ///   - foreign traffic: `not_ours`, `wrong_cluster`, `not_allowed`, `member_not_allowed` (a record
 ///     whose address is outside of `options::allow`);
 ///   - broken packets: `malformed`, `over_limit`, `too_large` (more than `limits.datagram`);
-///   - other settings: `wrong_version`, `wrong_placement`, `not_sealed`, `cannot_open`;
+///   - other settings: `wrong_version`, `wrong_placement`, `not_encrypted`, `cannot_decrypt`;
 ///   - replayed or late: `repeated`, `unknown_sequence`, `not_for_us` (for an earlier instance);
-///   - unknown senders: `unverified` (sealed, before the handshake; a few at each start) and
+///   - unknown senders: `unverified` (encrypted, before the handshake; a few at each start) and
 ///     `unanswered` (silent when probed for admission);
 ///   - invalid content: `from_self`, `bad_sender`, `bad_accuser`, `bad_record`, `beyond_window`,
 ///     `unexpected_frame`;
@@ -32,7 +32,7 @@ namespace lifering {
 struct metric {
   std::string_view name;    ///< Such as "datagrams_sent". Times end with "_microseconds".
   std::string_view reason;  ///< The label that tells metrics of one name apart, or empty.
-  std::string_view help;    ///< One sentence.
+  std::string_view help;    ///< One message.
   bool counter = true;      ///< True if the value only grows, false for a gauge.
   std::uint64_t value = 0;
 };

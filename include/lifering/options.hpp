@@ -217,9 +217,9 @@ struct LIFERING_API options {
 
   // Encryption and authentication.
 
-  /// The keys that packets are sealed with, and how; see lifering/keyring.hpp. Null: nothing is
-  /// sealed, and sealed packets are dropped. With a keyring, in every mode, a datagram has 113
-  /// bytes less to fill, so that the mode can be changed at run time.
+  /// The keys that packets are encrypted with, and how; see lifering/keyring.hpp. Null: nothing is
+  /// encrypted, and encrypted packets are dropped. With a keyring, in every mode, a datagram has
+  /// 113 bytes less to fill, so that the mode can be changed at run time.
   std::shared_ptr<keyring> keys{};
 
   // What peers learn about us.
@@ -233,9 +233,9 @@ struct LIFERING_API options {
 
   /// Whether we own keys before we have joined another member. True suits a cache, which is useful
   /// without peers. False suits tenants or locks, where two owners are worse than none: our phase
-  /// is `joining` until our standing has been `joined` once, or until a join() has found no seed
-  /// but ourselves, which founds a new cluster. So the first member of a new cluster whose seed
-  /// list names others too owns nothing until a second member has started.
+  /// is `joining` until our connectivity has been `joined` once, or until a join() has found no
+  /// seed but ourselves, which founds a new cluster. So the first member of a new cluster whose
+  /// seed list names others too owns nothing until a second member has started.
   bool serve_alone = true;
 
   // The rule that assigns keys to members. Members that differ here refuse each other.

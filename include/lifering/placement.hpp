@@ -125,7 +125,7 @@ struct LIFERING_API placement_options {
   static placement_options mixed();    ///< 150 points a node, mixed.
   static placement_options slots();    ///< 2^18 segments.
 
-  /// The first invalid parameter, as a sentence that names its value and the valid ones; or
+  /// The first invalid parameter, as a message that names its value and the valid ones; or
   /// nothing.
   std::optional<problem> validate() const;
 
@@ -135,7 +135,7 @@ struct LIFERING_API placement_options {
   /// because a cluster can't choose its members.
   std::optional<problem> validate(std::span<const ring_node> nodes) const;
 
-  /// A sentence for each surprise that the placement has with these nodes: labels that two nodes
+  /// A message for each surprise that the placement has with these nodes: labels that two nodes
   /// share, nodes that get no key. With `slots` it takes the time of a build.
   std::vector<std::string> warnings(std::span<const ring_node> nodes) const;
 

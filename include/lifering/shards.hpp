@@ -36,7 +36,7 @@
 // Shards are placed by the members' names, weights and zones. node::owner() equals cluster::owner()
 // only if the cluster's placement is `slots` with `segments` equal to `options::shard_bits`.
 // Every node connects to every other, which suits clusters of up to about a hundred. If the cluster
-// seals its packets, these connections are authenticated and encrypted with the same keyring.
+// encrypts its packets, these connections are authenticated and encrypted with the same keyring.
 #pragma once
 
 #include <chrono>

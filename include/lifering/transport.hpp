@@ -6,10 +6,10 @@
 //
 // tests/cluster/memory_network.cpp is one, for members in one process.
 //
-// A transport carries bytes and knows nothing of what is in them. Envelopes, seals, frames, limits,
-// deadlines and the allow list stay above it and are the same as over sockets; so a transport
-// needn't authenticate, order datagrams or deliver them at all, and may deliver one twice. It must
-// not change them: what is damaged is dropped.
+// A transport carries bytes and knows nothing of what is in them. Envelopes, encrypts, frames,
+// limits, deadlines and the allow list stay above it and are the same as over sockets; so a
+// transport needn't authenticate, order datagrams or deliver them at all, and may deliver one
+// twice. It must not change them: what is damaged is dropped.
 //
 // Addresses are endpoints: sixteen bytes and a port, which need mean nothing to IP. Each member of
 // a cluster has one of its own, the same for all senders. They are what seeds, `advertise`,
@@ -94,7 +94,7 @@ class LIFERING_API transport {
 
   /// Begins to listen. `bind` is what options::bind says, to be used or not. `local` becomes the
   /// address of this end, which is what others are told unless options::advertise is set. After a
-  /// problem, whose sentence start() reports, it may be tried again. Nothing that is told before
+  /// problem, whose message start() reports, it may be tried again. Nothing that is told before
   /// start() returns is lost.
   virtual std::optional<problem> open(const endpoint& bind, std::shared_ptr<listener> told,
                                       endpoint& local) = 0;

@@ -83,7 +83,7 @@ class category final : public std::error_category {
       case errc::too_many_members:
         return "the cluster is at its limit of members";
       case errc::wrong_key:
-        return "the peer holds no key of ours, or only one side seals its packets";
+        return "the peer holds no key of ours, or only one side encrypts its packets";
       case errc::not_listening:
         return "the application of that member takes no messages";
     }
@@ -91,7 +91,7 @@ class category final : public std::error_category {
   }
 };
 
-/// What throw_if() throws: its what() is the sentence alone, where std::system_error would add the
+/// What throw_if() throws: its what() is the message alone, where std::system_error would add the
 /// code's own words to it. Shared, as copying an exception must not throw.
 class problem_error final : public std::system_error {
  public:

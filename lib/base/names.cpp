@@ -19,15 +19,15 @@ std::string_view to_string(member_state state) noexcept {
   return "unknown";
 }
 
-std::string_view to_string(standing value) noexcept {
+std::string_view to_string(connectivity value) noexcept {
   switch (value) {
-    case standing::alone:
+    case connectivity::alone:
       return "alone";
-    case standing::joined:
+    case connectivity::joined:
       return "joined";
-    case standing::refused:
+    case connectivity::refused:
       return "refused";
-    case standing::isolated:
+    case connectivity::isolated:
       return "isolated";
   }
   return "unknown";

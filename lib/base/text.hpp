@@ -7,7 +7,7 @@
 namespace lifering::base {
 
 /// The text in double quotes; bytes outside printable ASCII, the quote and the backslash as \xHH,
-/// and after 64 bytes only how many there are. For sentences and logs, not for machines.
+/// and after 64 bytes only how many there are. For messages and logs, not for machines.
 std::string quoted(std::string_view text);
 
 /// As quoted(), without the length of a text that was cut.

@@ -242,8 +242,8 @@ bool cluster::owns(std::string_view key) const noexcept {
   return ring().owns(engine_->options().name, key);
 }
 
-lifering::standing cluster::standing() const noexcept {
-  return engine_->publisher().standing();
+lifering::connectivity cluster::connectivity() const noexcept {
+  return engine_->publisher().connectivity();
 }
 
 std::uint64_t cluster::evictions() const noexcept {

@@ -47,7 +47,7 @@ void dispatcher::remove_listener(listener_id id) {
 }
 
 void dispatcher::push(std::vector<member_change> members, std::optional<ring_event> ring,
-                      std::span<const standing_event> standings) {
+                      std::span<const connectivity_event> connectivity_events) {
   const std::lock_guard lock(mutex_);
   if (closed_ || event_listeners_.empty()) return;
   for (auto& change : members) {
@@ -55,7 +55,7 @@ void dispatcher::push(std::vector<member_change> members, std::optional<ring_eve
     events_.push(std::move(change));
   }
   if (ring) events_.push(std::move(*ring));
-  for (const auto& each : standings)
+  for (const auto& each : connectivity_events)
     events_.push(each);
   schedule();
 }

@@ -39,7 +39,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
 
   /// Queues the events of one batch, in the order of the arguments.
   void push(std::vector<member_change> members, std::optional<ring_event> ring = {},
-            std::span<const standing_event> standings = {});
+            std::span<const connectivity_event> connectivity_events = {});
 
   /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);

@@ -224,7 +224,7 @@ void engine::run(std::shared_ptr<net::driver> driver) {
   batch first;
   first.members = state_.members;
   first.ring_changes = roster_.take_ring_changes();
-  first.standings.push_back({0, std::chrono::system_clock::now(), standing::alone});
+  first.connectivity_events.push_back({0, std::chrono::system_clock::now(), connectivity::alone});
   first.urgent = true;
   publisher_->publish_now(std::move(first));
   driver_->protocol().set_ring_fingerprint(

@@ -168,7 +168,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void on_effects(std::span<const swim::effect> effects);
   void on_member_changed(const swim::member_changed& effect);
   void commit();
-  void collect_standing();
+  void collect_connectivity();
   void collect_own_record();
   void refresh_measurements();
   void refresh_tombstones();
@@ -235,7 +235,8 @@ class engine : public std::enable_shared_from_this<engine> {
   std::optional<pending_leave> leaving_;
   bool superseded_ = false;
   bool announcing_role_ = false;
-  lifering::standing collected_standing_ = standing::alone;  ///< May be ahead of the publisher's.
+  lifering::connectivity collected_connectivity_ =
+      connectivity::alone;                    ///< May be ahead of the publisher's.
   std::uint64_t announced_ring_version_ = 0;  ///< The ring whose fingerprint the protocol has.
   role requested_role_;                       ///< As the application asked.
   role role_;  ///< As the roster has it. The protocol gets it after the ring does.

@@ -63,7 +63,7 @@ void engine::on_member_changed(const swim::member_changed& effect) {
 }
 
 void engine::commit() {
-  collect_standing();
+  collect_connectivity();
   collect_own_record();
   batch next = std::exchange(batch_, {});
   next.members = roster_.publish();
@@ -76,11 +76,11 @@ void engine::commit() {
   publisher_->submit(std::move(next));
 }
 
-void engine::collect_standing() {
-  const auto current = driver_->protocol().standing();
-  if (std::exchange(collected_standing_, current) == current) return;
-  if (current == standing::joined) has_joined_ = true;
-  batch_.standings.push_back({0, system_clock::now(), current});
+void engine::collect_connectivity() {
+  const auto current = driver_->protocol().connectivity();
+  if (std::exchange(collected_connectivity_, current) == current) return;
+  if (current == connectivity::joined) has_joined_ = true;
+  batch_.connectivity_events.push_back({0, system_clock::now(), current});
   batch_.urgent = true;
 }
 
@@ -120,7 +120,8 @@ void engine::tick() {
   refresh_peers();
   publisher_->expire_history();
   if (state_.self->state != member_state::left) {
-    status_log_.standing(protocol.standing(), state_.self->address, protocol.seed_reports(), now);
+    status_log_.connectivity(protocol.connectivity(), state_.self->address, protocol.seed_reports(),
+                             now);
     status_log_.blocked_paths(protocol.blocked_paths(), state_.self->address, now);
   }
   if (peers_file_)
@@ -225,7 +226,7 @@ measurements engine::measure() const {
     ++(each->state == member_state::suspect ? result.suspect : result.alive);
   result.events = dispatcher_->count();
   result.publications = publisher_->count();
-  result.standing = publisher_->standing();
+  result.connectivity = publisher_->connectivity();
   result.evictions = evictions_;
   return result;
 }

@@ -91,7 +91,7 @@ void event_queue::push(ring_event change) {
   insert(entries_.end(), std::move(change));
 }
 
-void event_queue::push(standing_event change) {
+void event_queue::push(connectivity_event change) {
   if (size() >= events_max_) take_last_like(change);
   insert(entries_.end(), change);
 }
@@ -104,8 +104,8 @@ std::optional<event> event_queue::pop() {
     ring->number = number;
     return std::move(*ring);
   }
-  if (const auto* own = std::get_if<standing_event>(&first))
-    return standing_event{number, own->time, own->standing};
+  if (const auto* own = std::get_if<connectivity_event>(&first))
+    return connectivity_event{number, own->time, own->connectivity};
   const auto& [kind, time, before, after, merged] = std::get<member_change>(first);
   const bool restarted = before && after->present() && before->epoch != after->epoch;
   return member_event{kind, number, time, merged, swim::to_member(*after), restarted};

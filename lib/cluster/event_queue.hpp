@@ -34,7 +34,8 @@ constexpr bool is_notice(event_kind kind) noexcept {
 /// When it is full, a member's new event is merged with its last waiting one into the difference
 /// between what the application saw and what is true now. If the member came and went unseen, both
 /// events disappear. So the limit is exceeded by at most one event for each member and each kind of
-/// notice. Standing events replace each other likewise. Ring events have their own limit, in bytes.
+/// notice. Connectivity events replace each other likewise. Ring events have their own limit, in
+/// bytes.
 ///
 /// Events are numbered when they leave the queue, so the application sees no gap. Not thread-safe.
 class event_queue {
@@ -45,7 +46,7 @@ class event_queue {
   /// An `evicted` event goes to the front of the queue, every other event to the back.
   void push(member_change change);
   void push(ring_event change);
-  void push(standing_event change);
+  void push(connectivity_event change);
 
   std::optional<event> pop();
 
@@ -55,7 +56,7 @@ class event_queue {
   std::uint64_t merged() const noexcept { return merged_; }
 
  private:
-  using entry = std::variant<member_change, ring_event, standing_event>;
+  using entry = std::variant<member_change, ring_event, connectivity_event>;
   using position = std::list<entry>::iterator;
 
   /// Events with equal keys can be merged: {type of entry, kind of notice, member's name}.

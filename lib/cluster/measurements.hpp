@@ -28,7 +28,7 @@ struct measurements {
   std::uint64_t local_health = 0;
   std::uint64_t evictions = 0;
   bool unhealthy = false;
-  lifering::standing standing{};
+  lifering::connectivity connectivity{};
 };
 
 std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,

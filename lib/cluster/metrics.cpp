@@ -38,8 +38,10 @@ void add_gauges(const measurements& n, metric_table& to) {
   to.gauge("view_digest", "Digest of the present members; equal views have equal digests.",
            n.view_digest);
   to.gauge("local_health", "Lifeguard's local health score; 0 is healthy.", n.local_health);
-  for (const auto each : {standing::alone, standing::joined, standing::refused, standing::isolated})
-    to.gauge("standing", to_string(each), "1 for our current standing.", n.standing == each);
+  for (const auto each :
+       {connectivity::alone, connectivity::joined, connectivity::refused, connectivity::isolated})
+    to.gauge("connectivity", to_string(each), "1 for our current connectivity.",
+             n.connectivity == each);
   to.gauge("streams_open", "Streams open now.", n.transport_gauges.streams_open);
   to.gauge("stream_bytes_queued", "Bytes of streams that the system has not taken yet.",
            n.transport_gauges.stream_bytes_queued);
@@ -155,8 +157,8 @@ void add_dropped(const net::counters& transport, const swim::stats& protocol, me
   to.dropped("no_room", transport.dropped_no_room);
   to.dropped("not_allowed", transport.dropped_not_allowed);
   to.dropped("member_not_allowed", protocol.dropped_not_allowed);
-  to.dropped("not_sealed", transport.dropped_not_sealed);
-  to.dropped("cannot_open", transport.dropped_cannot_open);
+  to.dropped("not_encrypted", transport.dropped_not_encrypted);
+  to.dropped("cannot_decrypt", transport.dropped_cannot_decrypt);
   to.dropped("repeated", transport.dropped_repeated);
   to.dropped("unverified", transport.dropped_unverified);
   to.dropped("wrong_placement", protocol.dropped_wrong_placement);

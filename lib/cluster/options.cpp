@@ -1,4 +1,4 @@
-// The presets and the checks of `options`. Every check answers with one sentence that names the
+// The presets and the checks of `options`. Every check answers with one message that names the
 // option and its value, and says what would be right.
 #include <concepts>
 #include <lifering/options.hpp>
@@ -26,8 +26,8 @@ std::string to_text(milliseconds time) {
 /// Keeps the first problem that a sequence of checks finds.
 class checker {
  public:
-  void require(bool fine, errc code, auto&& sentence) {
-    if (!fine && !found_) found_ = problem{code, sentence()};
+  void require(bool fine, errc code, auto&& explanation) {
+    if (!fine && !found_) found_ = problem{code, explanation()};
   }
 
   void length(std::string_view what, std::string_view value, std::size_t max, errc too_long) {

@@ -25,7 +25,7 @@ void gather(batch& earlier, batch later) {
   earlier.ring_changes += later.ring_changes;
   earlier.urgent = earlier.urgent || later.urgent;
   append(earlier.changes, later.changes);
-  append(earlier.standings, later.standings);
+  append(earlier.connectivity_events, later.connectivity_events);
   append(earlier.when_published, later.when_published);
 }
 
@@ -196,11 +196,12 @@ void publisher::publish(batch& next) {
     records_ = next.members;
     old = std::exchange(members_, std::nullopt);
     incoming_ = nullptr;
-    if (!next.standings.empty()) standing_ = next.standings.back().standing;
+    if (!next.connectivity_events.empty())
+      connectivity_ = next.connectivity_events.back().connectivity;
     ++counts_.publications;
     changed_.notify_all();
   }
-  environment_->events->push(std::move(next.changes), std::move(ring), next.standings);
+  environment_->events->push(std::move(next.changes), std::move(ring), next.connectivity_events);
 }
 
 std::optional<ring_event> publisher::publish_ring(batch& next) {

@@ -26,7 +26,7 @@ namespace lifering::cluster_detail {
 struct batch {
   roster::list members;  ///< The present members after the changes.
   std::vector<member_change> changes;
-  std::vector<standing_event> standings;
+  std::vector<connectivity_event> connectivity_events;
   std::size_t ring_changes = 0;                       ///< How many changes affect the ring.
   std::vector<std::function<void()>> when_published;  ///< Run on the strand; must not submit().
   bool urgent = false;      ///< Concerns our own member, so `ring_gather` doesn't delay it.
@@ -49,7 +49,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   // For readers; the functions of lifering::cluster with the same names document these.
 
   ring_view ring() const noexcept { return ring_.view(); }
-  lifering::standing standing() const noexcept { return standing_; }
+  lifering::connectivity connectivity() const noexcept { return connectivity_; }
   roster::list records() const;
   member_list members() const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
@@ -119,7 +119,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   const base::duration history_time_;
   hash_ring ring_;
   std::optional<environment> environment_;
-  std::atomic<lifering::standing> standing_{standing::alone};
+  std::atomic<lifering::connectivity> connectivity_{connectivity::alone};
 
   mutable std::mutex mutex_;  ///< Guards this group.
   mutable std::condition_variable changed_;

@@ -24,7 +24,7 @@ std::string list_of(std::span<const std::string> names) {
 }
 
 void status_log::member_changed(event_kind kind, const swim::record& subject) const {
-  if (kind == event_kind::isolated) return;  // standing() logs it.
+  if (kind == event_kind::isolated) return;  // connectivity() logs it.
   if (kind == event_kind::superseded) {
     return log_(log_level::error, "Another process runs under our name, at " +
                                       subject.address.to_string() +
@@ -65,9 +65,9 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
                   : "Could not join: " + why;
   // Runbook: "Could not join"
   if (result.error == errc::name_in_use) return log_(log_level::error, line + '.');
-  line += standing_ == standing::joined ? ". Retrying."
-          : serves_alone                ? ". Serving alone and retrying."
-                                        : ". Owning no keys and retrying.";
+  line += connectivity_ == connectivity::joined ? ". Retrying."
+          : serves_alone                        ? ". Serving alone and retrying."
+                                                : ". Owning no keys and retrying.";
   // Runbook: "Could not join", "No seed has answered yet"
   log_(log_level::warning, line);
 }
@@ -84,22 +84,22 @@ void status_log::callback_threw(const std::string& what, base::time_point now) {
            [&] { return "A callback of the application threw: " + what; });
 }
 
-void status_log::standing(lifering::standing current, const endpoint& self,
-                          std::span<const swim::seed_report> seeds, base::time_point now) {
+void status_log::connectivity(lifering::connectivity current, const endpoint& self,
+                              std::span<const swim::seed_report> seeds, base::time_point now) {
   // Every member is alone at first, so that is only worth a line when it lasts.
-  if (std::exchange(standing_, current) != current)
-    standing_due_ = current == standing::alone ? now + repeat : now;
-  if (current == standing::joined || now < standing_due_) return;
-  standing_due_ = now + repeat;
+  if (std::exchange(connectivity_, current) != current)
+    connectivity_due_ = current == connectivity::alone ? now + repeat : now;
+  if (current == connectivity::joined || now < connectivity_due_) return;
+  connectivity_due_ = now + repeat;
   std::string line = "This member is still alone";
-  if (current == standing::isolated) line = "This member is isolated: no peer answers";
-  if (current == standing::refused) {
+  if (current == connectivity::isolated) line = "This member is isolated: no peer answers";
+  if (current == connectivity::refused) {
     line =
         "This member is refused by its peers and owns no keys; it advertises " + self.to_string();
   }
   for (const auto& each : seeds)
     line += "; seed " + each.seed + ": " + each.why;
-  const bool may_be_intended = current == standing::alone && seeds.empty();
+  const bool may_be_intended = current == connectivity::alone && seeds.empty();
   // Runbook: "This member is still alone", or isolated, or refused
   log_(may_be_intended ? log_level::info : log_level::warning, line + '.');
 }

@@ -35,8 +35,8 @@ class status_log {
 
   // The engine calls these once a second. `self` is our advertised address.
 
-  void standing(lifering::standing current, const endpoint& self,
-                std::span<const swim::seed_report> seeds, base::time_point now);
+  void connectivity(lifering::connectivity current, const endpoint& self,
+                    std::span<const swim::seed_report> seeds, base::time_point now);
   void blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
                      base::time_point now);
 
@@ -45,8 +45,9 @@ class status_log {
 
   const base::logger log_;
   base::limited_log<limited_line> limited_;
-  lifering::standing standing_ = standing::joined;  ///< At the previous call of standing().
-  base::time_point standing_due_{};
+  lifering::connectivity connectivity_ =
+      connectivity::joined;  ///< At the previous call of connectivity().
+  base::time_point connectivity_due_{};
   /// When the blocked paths of the last minute were logged, by peer name and protocol.
   std::map<std::pair<std::string, swim::transport_protocol>, base::time_point> paths_logged_;
 };

@@ -6,7 +6,7 @@
 
 #include "net/seed.hpp"
 #include "swim/message.hpp"
-#include "wire/seal.hpp"
+#include "wire/cipher.hpp"
 #include "wire/vouchers.hpp"
 
 namespace lifering::cluster_detail {
@@ -39,10 +39,11 @@ std::size_t datagram_needed(const options& given, swim::record_fields record) {
   leave.updates.back().name = given.name;
   leave.updates.back().accuser.clear();
   constexpr std::size_t envelope_max = 32;  // Beside the cluster id.
-  const std::size_t seal = given.keys ? wire::seal_overhead + wire::vouchers_size_max : 0;
+  const std::size_t encryption =
+      given.keys ? wire::encryption_overhead + wire::vouchers_size_max : 0;
   return std::max({swim::size_bound(alive), swim::size_bound(request), swim::size_bound(accusation),
                    swim::size_bound(leave)}) +
-         given.cluster.size() + envelope_max + seal;
+         given.cluster.size() + envelope_max + encryption;
 }
 
 }  // namespace

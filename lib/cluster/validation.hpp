@@ -19,7 +19,7 @@ swim::record_fields initial_record(const options& given);
 std::optional<problem> check_record(const options& given, const swim::record_fields& record,
                                     errc if_too_large);
 
-/// A problem whose sentence gives the size of a value and its limit.
+/// A problem whose message gives the size of a value and its limit.
 problem too_long(errc code, std::string_view what, std::size_t size, std::size_t max);
 
 /// The clause ", whose port is above 65535" if that is true of the address, else an empty string.

@@ -18,8 +18,8 @@ struct misconfiguration {
 };
 
 constexpr misconfiguration misconfigurations[] = {
-    {errc::wrong_key, "wrong_key", "has another key or seal mode",
-     "give it a member's key file and seal mode, and restart it"},
+    {errc::wrong_key, "wrong_key", "has another key or encryption mode",
+     "give it a member's key file and encryption mode, and restart it"},
     {errc::wrong_cluster, "wrong_cluster", "has another cluster id",
      "restart it with our cluster id, or with the seeds of its own cluster"},
     {errc::wrong_version, "wrong_version", "speaks another protocol version",
@@ -203,7 +203,8 @@ std::vector<finding> diagnose(const case_file& evidence) {
   if (auto wrong = compare_settings(evidence)) {
     if (!evidence.is_joined) {
       wrong->side = "unknown";
-      wrong->sentence += " This member has no peers either, so the wrong setting may be its own.";
+      wrong->explanation +=
+          " This member has no peers either, so the wrong setting may be its own.";
     }
     return {*wrong};
   }
@@ -213,10 +214,10 @@ std::vector<finding> diagnose(const case_file& evidence) {
                            check_protocol(evidence, &reach::tcp), check_membership(evidence)})
     if (each) all.push_back(*each);
   if (all.empty() && evidence.ignores_queries)
-    all.push_back(
-        {"no_queries", "there",
-         subject_of(evidence) + " is a member, but answers no queries: a listener of its "
-                                "application is blocked; look at its threads, or restart it."});
+    all.push_back({"no_queries", "there",
+                   subject_of(evidence) +
+                       " is a member, but answers no queries: a listener of its "
+                       "application is blocked; look at its threads, or restart it."});
   return all;
 }
 

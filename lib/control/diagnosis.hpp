@@ -13,9 +13,9 @@
 namespace lifering::control {
 
 struct finding {
-  std::string cause;     ///< Such as "wrong_key"; README.md lists them.
-  std::string side;      ///< Where to act: "there", "here", "between" or "unknown".
-  std::string sentence;  ///< Cause, side and remedy.
+  std::string cause;        ///< Such as "wrong_key"; README.md lists them.
+  std::string side;         ///< Where to act: "there", "here", "between" or "unknown".
+  std::string explanation;  ///< Cause, side and remedy.
 };
 
 /// The protocols over which one member has got an answer from another.

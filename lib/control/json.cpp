@@ -27,9 +27,9 @@ void add_fields(json& to, const ring_event& change) {
   to["moved"] = change.moved;
 }
 
-void add_fields(json& to, const standing_event& change) {
-  to["kind"] = "standing";
-  to["standing"] = to_string(change.standing);
+void add_fields(json& to, const connectivity_event& change) {
+  to["kind"] = "connectivity";
+  to["connectivity"] = to_string(change.connectivity);
 }
 
 }  // namespace
@@ -63,8 +63,8 @@ response reply(const json& body, int status) {
   return {.status = status, .body = serialize(body) + '\n'};
 }
 
-response error_reply(int status, const std::string& sentence) {
-  return reply({{"error", sentence}}, status);
+response error_reply(int status, const std::string& explanation) {
+  return reply({{"error", explanation}}, status);
 }
 
 }  // namespace control

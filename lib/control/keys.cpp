@@ -2,10 +2,10 @@
 //
 // A rotation is a series of steps, each of which all members must finish before the next begins:
 //
-//   check      seals with `require`, and could write its key file
+//   check      encrypts with `require`, and could write its key file
 //   install    holds the new key too
 //   verify     still holds it, and no other rotation has installed a key since
-//   use        seals with the new key
+//   use        encrypts with the new key
 //   confirm    still does; meanwhile the last packets under the old key arrive
 //   retire     holds the new key only
 //
@@ -34,9 +34,10 @@ std::string id_of(std::string_view key) {
 /// One member's part in a step. Throws the reason why it can't.
 void take_step(keyring& keys, std::string_view step, std::string_view argument,
                std::string& rotating_to) {
-  // In other modes the question may be a stranger's, and the new key would travel unsealed.
-  if (keys.mode() != seal_mode::require)
-    throw std::runtime_error("the seal mode is " + std::string(to_string(keys.mode())) +
+  // In other modes the question may be an unknown sender's, and the new key would travel
+  // unencrypted.
+  if (keys.mode() != encryption_mode::require)
+    throw std::runtime_error("the encryption mode is " + std::string(to_string(keys.mode())) +
                              ", not require");
   if (step == "check") {
     if (keys.ids().size() == keyring::keys_max)
@@ -59,7 +60,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
   } else if (step == "use") {
     throw_if(keys.use(argument));
   } else if (keys.ids().front() != argument) {
-    throw std::runtime_error("does not seal with the new key");
+    throw std::runtime_error("does not encrypt with the new key");
   } else if (step == "confirm") {
     return;
   } else if (step == "revert") {
@@ -74,7 +75,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
 }
 
 struct key_report {
-  std::vector<std::string> ids{};  ///< The first one's key seals.
+  std::vector<std::string> ids{};  ///< The first one's key encrypts.
   std::string mode{};
   std::string problem{};
 };
@@ -102,39 +103,39 @@ key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds
   return all;
 }
 
-/// Every member must hold each key that any member seals with.
+/// Every member must hold each key that any member encrypts with.
 void note_lacking_keys(key_reports& all) {
-  std::set<std::string> sealing;
+  std::set<std::string> primary_ids;
   for (const auto& [name, report] : all)
-    if (!report.ids.empty() && report.mode != "off") sealing.insert(report.ids.front());
+    if (!report.ids.empty() && report.mode != "off") primary_ids.insert(report.ids.front());
   for (auto& [name, report] : all) {
-    for (const auto& id : sealing)
+    for (const auto& id : primary_ids)
       if (report.problem.empty() && std::ranges::count(report.ids, id) == 0)
         report.problem = "lacks the key " + id;
   }
 }
 
-/// Throws a sentence that names the members with a problem, and ends with `consequence`.
+/// Throws a message that names the members with a problem, and ends with `consequence`.
 void require_no_problem(const key_reports& all, int status, const std::string& consequence) {
   std::map<std::string, std::vector<std::string>> names_by_problem;
   for (const auto& [name, report] : all)
     if (!report.problem.empty()) names_by_problem[report.problem].push_back(name);
-  std::string sentence;
+  std::string explanation;
   for (const auto& [problem, names] : names_by_problem)
-    sentence += name_list(names) + ": " + problem + "; ";
-  if (!sentence.empty()) throw http_error(status, sentence + consequence);
+    explanation += name_list(names) + ": " + problem + "; ";
+  if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
 void require_whole_cluster(cluster& asker) {
   auto found = survey(asker);
   found.has_owners = true;  // Members that are all drained can rotate too.
-  std::string sentence;
+  std::string explanation;
   for (const auto& problem : found.problems())
-    sentence += problem + "; ";
-  if (sentence.empty()) return;
-  sentence += "nothing was changed, since a member that misses a rotation can't rejoin";
-  if (!found.failed.empty()) sentence += " (lifering forget NAME gives one up)";
-  throw http_error(503, sentence);
+    explanation += problem + "; ";
+  if (explanation.empty()) return;
+  explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
+  if (!found.failed.empty()) explanation += " (lifering forget NAME gives one up)";
+  throw http_error(503, explanation);
 }
 
 struct new_key {
@@ -168,8 +169,10 @@ response get_keys(context& on, const request& asked) {
   note_lacking_keys(reports);
   auto members = json::array();
   for (const auto& [name, report] : reports)
-    members.push_back(
-        {{"name", name}, {"seal", report.mode}, {"keys", report.ids}, {"problem", report.problem}});
+    members.push_back({{"name", name},
+                       {"encryption", report.mode},
+                       {"keys", report.ids},
+                       {"problem", report.problem}});
   return reply({{"members", std::move(members)}});
 }
 

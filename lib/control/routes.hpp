@@ -32,9 +32,9 @@ struct context {
   } ring_cache;
 };
 
-/// Ends a route with that status and sentence.
+/// Ends a route with that status and message.
 struct http_error : std::runtime_error {
-  http_error(int code, const std::string& sentence) : runtime_error(sentence), status(code) {}
+  http_error(int code, const std::string& explanation) : runtime_error(explanation), status(code) {}
   int status;
 };
 

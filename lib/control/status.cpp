@@ -27,7 +27,7 @@ cluster_status survey_once(cluster& asker) {
   // Every reply carries its sender's fingerprint, also that of a member without this library.
   const auto rings = asker.agreement();
   cluster_status found;
-  found.standing = asker.standing();
+  found.connectivity = asker.connectivity();
   found.members = asker.members();
   found.fingerprint = rings.fingerprint;
   found.has_owners = asker.ring().size() > 0;
@@ -83,9 +83,9 @@ std::vector<std::string> cluster_status::problems() const {
   const auto add = [&all](const auto& names, const char* of_one, const char* of_several) {
     if (!names.empty()) all.push_back(name_list(names) + (names.size() == 1 ? of_one : of_several));
   };
-  // A seed's standing is `alone` until its first probe, although its peers already count it.
-  if (standing == standing::refused || standing == standing::isolated) {
-    all.push_back("this member is " + std::string(to_string(standing)));
+  // A seed's connectivity is `alone` until its first probe, although its peers already count it.
+  if (connectivity == connectivity::refused || connectivity == connectivity::isolated) {
+    all.push_back("this member is " + std::string(to_string(connectivity)));
   } else if (members.size() < 2) {
     all.emplace_back("this member is alone");
   }
@@ -108,7 +108,7 @@ response get_status(context& on, const request& asked) {
                 {"problems", problems},
                 {"cluster", on.cluster.settings().cluster},
                 {"self", on.cluster.settings().name},
-                {"standing", to_string(found.standing)},
+                {"connectivity", to_string(found.connectivity)},
                 {"fingerprint", fingerprint_text(found.fingerprint)},
                 {"failed", found.failed},
                 {"silent", found.silent},

@@ -8,7 +8,7 @@
 namespace lifering::control {
 
 struct cluster_status {
-  lifering::standing standing{};
+  lifering::connectivity connectivity{};
   member_list members;
   std::uint64_t fingerprint = 0;
   bool has_owners = false;

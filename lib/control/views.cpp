@@ -57,11 +57,11 @@ std::string_view reason_not_ready(const cluster& of) {
   if (!of.running()) return "not running";
   const auto self = of.self();
   if (!self.present()) return "out of the cluster";
-  const auto now = of.standing();
-  if (now == standing::refused || (now == standing::isolated && !of.settings().serve_alone))
+  const auto now = of.connectivity();
+  if (now == connectivity::refused || (now == connectivity::isolated && !of.settings().serve_alone))
     return to_string(now);
   // Its peers may be alive on the other side of a partition.
-  if (now == standing::alone && !of.settings().serve_alone &&
+  if (now == connectivity::alone && !of.settings().serve_alone &&
       std::ranges::count(of.tombstones(), member_state::failed, &member::state) > 0)
     return to_string(now);
   for (const auto& [name, report] : of.service_reports())
@@ -92,7 +92,7 @@ response get_members(context& on, const request& asked) {
   }
   return reply({{"cluster", settings.cluster},
                 {"self", settings.name},
-                {"standing", to_string(on.cluster.standing())},
+                {"connectivity", to_string(on.cluster.connectivity())},
                 {"running", on.cluster.running()},
                 {"now", unix_seconds(std::chrono::system_clock::now())},
                 {"members", std::move(rows)}});

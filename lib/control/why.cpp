@@ -15,7 +15,7 @@ namespace lifering::control {
 namespace {
 
 constexpr std::size_t witnesses_max = 2;
-constexpr std::size_t strangers_max = 4;  ///< Unreadable senders that one answer describes.
+constexpr std::size_t unknown_senders_max = 4;  ///< Unreadable senders that one answer describes.
 
 /// A refused process keeps trying, so older rejections are history, unless its name was in use.
 std::chrono::seconds relevance_of(const rejection& rejected) {
@@ -104,7 +104,7 @@ class investigation {
   void add_report(const reported_rejection& report, const std::string& remark);
   template <class Predicate>
   bool add_first_report(Predicate is_relevant);
-  void add_strangers();
+  void add_unknown_senders();
   void explain_member(const member& known);
   void explain_address(const endpoint& address);
 
@@ -154,7 +154,8 @@ std::vector<std::string> investigation::choose_witnesses(const std::string& subj
 }
 
 case_file investigation::examine(const endpoint& address, std::optional<member> expected) {
-  case_file evidence{cluster_.self(), cluster_.standing() == standing::joined, address, expected};
+  case_file evidence{cluster_.self(), cluster_.connectivity() == connectivity::joined, address,
+                     expected};
   examined_.push_back(address);
   for (const auto& each : cluster_.tombstones())
     if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
@@ -191,7 +192,7 @@ void investigation::add_report(const reported_rejection& report, const std::stri
     seen = diagnose(examine(address, std::nullopt));
   const bool is_confirmed = !seen.empty() && seen.front().cause == result.cause;
   if (is_confirmed) result = seen.front();
-  result.sentence += remark;
+  result.explanation += remark;
   if (is_confirmed) {
     findings_.insert(findings_.begin() + next_confirmed_++, std::move(result));
   } else {
@@ -207,7 +208,7 @@ bool investigation::add_first_report(Predicate is_relevant) {
 }
 
 /// Senders with another key, cluster id or version have no readable name, so any may be the target.
-void investigation::add_strangers() {
+void investigation::add_unknown_senders() {
   std::vector<endpoint> excluded = examined_;
   for (const auto& each : cluster_.members())
     excluded.push_back(each.address);
@@ -217,7 +218,7 @@ void investigation::add_strangers() {
     if (!each.what.name.empty() || std::ranges::any_of(excluded, is_sender)) continue;
     add_report(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
     excluded.push_back(each.what.address);
-    if (++added == strangers_max) break;
+    if (++added == unknown_senders_max) break;
   }
 }
 
@@ -231,8 +232,9 @@ void investigation::explain_member(const member& known) {
       return each.what.name == known.name && each.what.reason != errc::name_in_use &&
              !each.is_at(known.address);
     });
-    next_confirmed_ = std::ssize(findings_);  // A stranger may have nothing to do with this member.
-    add_strangers();
+    next_confirmed_ =
+        std::ssize(findings_);  // An unknown sender may have nothing to do with this member.
+    add_unknown_senders();
   } else if (findings_.empty()) {
     add_first_report([&](const auto& each) {
       // The namesake may have joined since, under another name.
@@ -269,7 +271,7 @@ std::vector<finding> investigation::run() {
   } else if (const auto address = resolve_target(target_, cluster_.self().address)) {
     explain_address(*address);
   } else {
-    add_strangers();
+    add_unknown_senders();
     if (next_confirmed_ == 0) findings_.insert(findings_.begin(), unheard_of(target_));
   }
   return findings_;
@@ -317,7 +319,8 @@ response get_why(context& on, const request& asked) {
   const auto all = investigation(on.cluster, target).run();
   auto findings = json::array();
   for (const auto& each : all)
-    findings.push_back({{"cause", each.cause}, {"side", each.side}, {"sentence", each.sentence}});
+    findings.push_back(
+        {{"cause", each.cause}, {"side", each.side}, {"explanation", each.explanation}});
   return reply({{"target", target},
                 {"well", all.front().cause == "none"},
                 {"findings", std::move(findings)}});

@@ -25,13 +25,13 @@ struct counters {
   std::uint64_t dropped_over_limit = 0;  ///< A field or count exceeds its limit.
   std::uint64_t dropped_wrong_cluster = 0;
   std::uint64_t dropped_wrong_version = 0;
-  std::uint64_t dropped_too_large = 0;    ///< A datagram beyond our limit.
-  std::uint64_t dropped_no_room = 0;      ///< The queue from a transport was full.
-  std::uint64_t dropped_not_allowed = 0;  ///< From or to outside the allowed networks.
-  std::uint64_t dropped_not_sealed = 0;   ///< Plain, where sealed is required.
-  std::uint64_t dropped_cannot_open = 0;  ///< Sealed, and no key of ours opens it.
-  std::uint64_t dropped_repeated = 0;     ///< A replayed sealed packet.
-  std::uint64_t dropped_unverified = 0;   ///< Sealed, but before its sender's handshake.
+  std::uint64_t dropped_too_large = 0;       ///< A datagram beyond our limit.
+  std::uint64_t dropped_no_room = 0;         ///< The queue from a transport was full.
+  std::uint64_t dropped_not_allowed = 0;     ///< From or to outside the allowed networks.
+  std::uint64_t dropped_not_encrypted = 0;   ///< Plain, where encrypted is required.
+  std::uint64_t dropped_cannot_decrypt = 0;  ///< Encrypted, and no key of ours opens it.
+  std::uint64_t dropped_repeated = 0;        ///< A replayed encrypted packet.
+  std::uint64_t dropped_unverified = 0;      ///< Encrypted, but before its sender's handshake.
 
   std::uint64_t challenges_sent = 0;   ///< Handshake challenges sent.
   std::uint64_t replies_withheld = 0;  ///< To non-members: too large, or under congestion.

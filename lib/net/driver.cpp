@@ -277,10 +277,10 @@ std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_vie
       return mismatch(count_.dropped_wrong_cluster, topic::cluster, errc::wrong_cluster);
     case wire::decode_error::wrong_version:
       return mismatch(count_.dropped_wrong_version, topic::version, errc::wrong_version);
-    case wire::decode_error::not_sealed:
-      return mismatch(count_.dropped_not_sealed, topic::not_sealed, errc::wrong_key);
-    case wire::decode_error::cannot_open:
-      return mismatch(count_.dropped_cannot_open, topic::key, errc::wrong_key);
+    case wire::decode_error::not_encrypted:
+      return mismatch(count_.dropped_not_encrypted, topic::not_encrypted, errc::wrong_key);
+    case wire::decode_error::cannot_decrypt:
+      return mismatch(count_.dropped_cannot_decrypt, topic::key, errc::wrong_key);
     case wire::decode_error::not_ours:
       ++count_.dropped_not_ours;
       return errc::not_a_member;

@@ -49,7 +49,7 @@ struct driver_options {
   /// The driver fills in `datagram_budget`, `vouching_room` and `allows`.
   swim::config protocol;
 
-  std::shared_ptr<const wire::keyring> keys;  ///< Null: nothing is sealed or opened.
+  std::shared_ptr<const wire::keyring> keys;  ///< Null: nothing is encrypted or opened.
   allow_list allow;                           ///< Traffic from and to other networks is dropped.
   swim::record_fields self;                   ///< The driver fills in the address.
   std::uint64_t seed = 0;                     ///< For the machine's random generator.
@@ -108,7 +108,17 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   enum class state : std::uint8_t { closed, open, running, stopped };
 
   /// The kinds of log lines that are rate-limited, each by itself.
-  enum class topic { not_allowed, cluster, version, not_sealed, key, send, accept, moved, count_ };
+  enum class topic {
+    not_allowed,
+    cluster,
+    version,
+    not_encrypted,
+    key,
+    send,
+    accept,
+    moved,
+    count_
+  };
 
   /// Hands one input to the machine and carries out its effects. Never reentered.
   template <class Input>
@@ -138,7 +148,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void datagram_failed(const endpoint& to, std::error_code error) override;
   void carry_out(const swim::send_datagram& effect);
   void send_reply(const endpoint& to, const swim::packet& reply);
-  bool has_room_for_stranger(const endpoint& to);
+  bool has_room_for_unknown_sender(const endpoint& to);
 
   // driver_streams.cpp
   void stream_opened(swim::stream_id id) override;

@@ -1,7 +1,7 @@
 // Datagrams between the carrier and the protocol machine.
 #include "net/address.hpp"
 #include "net/driver.hpp"
-#include "wire/seal.hpp"
+#include "wire/cipher.hpp"
 
 namespace lifering::net {
 
@@ -10,13 +10,13 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   const base::scratch<swim::packet> packet;
   if (const auto error = codec_.decode(bytes, *packet); error != wire::decode_error::none) {
     report_dropped(error, bytes, from, true);
-    if (error == wire::decode_error::cannot_open) apply(swim::packet_unopened{from});
+    if (error == wire::decode_error::cannot_decrypt) apply(swim::packet_unopened{from});
     return;
   }
   const auto [deliver, is_dropped, reply] = handshake_.receive(*packet, from, now());
   if (is_dropped) ++count_.dropped_unverified;
   if (!reply.empty() &&
-      (machine_->is_member_at(packet->from.name, from) || has_room_for_stranger(from))) {
+      (machine_->is_member_at(packet->from.name, from) || has_room_for_unknown_sender(from))) {
     const base::scratch<base::byte_buffer> out;
     if (handshake_.encode_reply(reply, from, bytes.size(), *machine_, now(), out->bytes)) {
       if (reply.challenge != 0) ++count_.challenges_sent;
@@ -48,17 +48,18 @@ void driver::datagram_failed(const endpoint& to, std::error_code error) {
 void driver::carry_out(const swim::send_datagram& effect) {
   using kind = swim::recipient;
   if (!check_allowed(effect.to)) return;
-  if (effect.recipient != kind::member && !has_room_for_stranger(effect.to)) return;
+  if (effect.recipient != kind::member && !has_room_for_unknown_sender(effect.to)) return;
   const auto& packet = (*effects_)->packet_at(effect.packet);
-  if (effect.recipient == kind::stranger_reply) return send_reply(effect.to, packet);
+  if (effect.recipient == kind::unknown_sender_reply) return send_reply(effect.to, packet);
 
   const auto numbers = handshake_.numbers_for(packet.body, effect.to, now());
   if (numbers.challenge != 0) ++count_.challenges_sent;
   const base::scratch<base::byte_buffer> out;
   codec_.encode(packet, out->bytes, numbers);
-  if (effect.recipient == kind::stranger && options_.keys && !codec_.seals()) {
-    // The peer may seal while we don't yet, and its reply may be no larger than this request.
-    const std::size_t padded = out->bytes.size() + wire::seal_overhead + wire::codec::padding_slack;
+  if (effect.recipient == kind::unknown_sender && options_.keys && !codec_.encrypts()) {
+    // The peer may encrypt while we don't yet, and its reply may be no larger than this request.
+    const std::size_t padded =
+        out->bytes.size() + wire::encryption_overhead + wire::codec::padding_slack;
     out->clear();
     if (!codec_.encode_within(packet, numbers, padded, out->bytes)) return;
   }
@@ -79,7 +80,7 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
 
 /// Under congestion, datagrams to non-members are dropped and counted, unless their host has a
 /// connection to us and so is known to exist.
-bool driver::has_room_for_stranger(const endpoint& to) {
+bool driver::has_room_for_unknown_sender(const endpoint& to) {
   const bool has_room =
       !carrier_->datagrams().is_congested() || streams_->has_accepted_from(source_of(to));
   if (!has_room) ++count_.replies_withheld;

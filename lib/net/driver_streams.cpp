@@ -44,9 +44,9 @@ void driver::frame_received(stream& on, wire::bytes_view frame) {
       apply(swim::stream_ended{on.id(), {}});
       break;
     case step::refuse:
-      apply(swim::stream_ended{
-          on.id(), errc::wrong_key,
-          "it lacks our key, or requires a seal that we don't apply; " + codec_.describe_keys()});
+      apply(swim::stream_ended{on.id(), errc::wrong_key,
+                               "it lacks our key, or requires encryption that we don't apply; " +
+                                   codec_.describe_keys()});
       break;
   }
   ++count_.dropped_unverified;
@@ -72,7 +72,8 @@ void driver::carry_out(const swim::open_stream& effect) {
     return;
   }
   stream& on = streams_->open(effect.stream, effect.to, effect.deadline);
-  if (codec_.seals()) send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().begin());
+  if (codec_.encrypts())
+    send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().begin());
 }
 
 void driver::carry_out(const swim::send_frame& effect) {

@@ -16,7 +16,7 @@ struct listening_sockets {
 };
 
 /// Binds both to `bind`. Port 0 takes a port that is free for both. [::] takes IPv4 as well. On a
-/// problem nothing is open, and the sentence names the address.
+/// problem nothing is open, and the message names the address.
 std::optional<problem> open_listening(const io::executor& executor, const endpoint& bind,
                                       std::optional<listening_sockets>& out);
 

@@ -129,7 +129,7 @@ void own_address::note_seed(std::span<const endpoint> addresses, base::time_poin
 bool own_address::refresh(const swim::protocol* machine, base::time_point now) {
   if (basis_ == basis::fixed || now < next_refresh_) return false;
   next_refresh_ = now + refresh_interval;
-  const bool is_joined = machine != nullptr && machine->standing() == standing::joined;
+  const bool is_joined = machine != nullptr && machine->connectivity() == connectivity::joined;
   if (basis_ == basis::route && is_joined && source_towards(followed_) == address_) return false;
   const bool is_valid = is_on_this_host();
   if (basis_ == basis::host_name && is_valid) return false;

@@ -41,7 +41,7 @@ stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration 
 void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) {
   const auto source = source_of(from);
   const bool is_full = accepted_ >= accepted_max() || streams_.size() >= settings_.streams_max;
-  if (is_full || (accepted_ >= strangers_max() && !handler_.has_member_at(source))) {
+  if (is_full || (accepted_ >= unknown_senders_max() && !handler_.has_member_at(source))) {
     ++count_.streams_refused_limit;
     return;
   }

@@ -82,7 +82,7 @@ class stream_set {
 
   void accepted_ended(const endpoint& from);
   std::size_t accepted_max() const noexcept { return settings_.streams_max * 3 / 4; }
-  std::size_t strangers_max() const noexcept { return settings_.streams_max * 5 / 8; }
+  std::size_t unknown_senders_max() const noexcept { return settings_.streams_max * 5 / 8; }
 
   io::executor executor_;
   const settings settings_;

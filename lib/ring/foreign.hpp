@@ -53,7 +53,7 @@ class foreign_rule {
   /// The first name or weight among the nodes that the system would not accept, if any.
   virtual std::optional<problem> refuse(node_span nodes) const = 0;
 
-  /// Appends a sentence for each surprise with these nodes, such as a node that gets no key.
+  /// Appends a message for each surprise with these nodes, such as a node that gets no key.
   virtual void warn(node_span nodes, std::vector<std::string>& found) const = 0;
 
   /// An upper bound of the number of points that build() makes.

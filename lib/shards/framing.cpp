@@ -37,7 +37,7 @@ std::array<std::uint8_t, 12> framing::direction::next_nonce() {
 
 framing::framing(const credentials& ours, bool dials) : ours_(ours), dials_(dials) {
   if (!dials) return;
-  key_id_ = sealing_key();
+  key_id_ = primary_key();
   send_greeting();
 }
 
@@ -46,16 +46,16 @@ framing::~framing() {
     sodium_memzero(each->key.data(), each->key.size());
 }
 
-std::string framing::sealing_key() const {
-  if (!ours_.keys || ours_.keys->mode() == seal_mode::off) return {};
+std::string framing::primary_key() const {
+  if (!ours_.keys || ours_.keys->mode() == encryption_mode::off) return {};
   const auto ids = ours_.keys->ids();
   return ids.empty() ? std::string() : ids.front();
 }
 
 bool framing::key_is_current() const {
-  if (dials_) return key_id_ == sealing_key();
+  if (dials_) return key_id_ == primary_key();
   if (!ours_.keys || !greeted_) return key_id_.empty();
-  if (key_id_.empty()) return ours_.keys->mode() != seal_mode::require;
+  if (key_id_.empty()) return ours_.keys->mode() != encryption_mode::require;
   return std::ranges::count(ours_.keys->ids(), key_id_) != 0;
 }
 
@@ -89,10 +89,11 @@ void framing::on_greeting(std::string_view theirs) {
     const auto purpose = std::string(sender).append(receiver).append(from_dialer ? ">" : "<");
     return !ours_.keys->derive(key_id_, purpose, into.key);
   };
-  sealed_ = !key_id_.empty();
-  if (!key_is_current() || (sealed_ && !(derive(greeting_, theirs, dials_, sending_) &&
-                                         derive(theirs, greeting_, !dials_, receiving_)))) {
-    fault_ = sealed_ ? "it seals with a key that we don't hold" : "it doesn't seal, as we require";
+  encrypted_ = !key_id_.empty();
+  if (!key_is_current() || (encrypted_ && !(derive(greeting_, theirs, dials_, sending_) &&
+                                            derive(theirs, greeting_, !dials_, receiving_)))) {
+    fault_ = encrypted_ ? "it encrypts with a key that we don't hold"
+                        : "it doesn't encrypt, as we require";
     return;
   }
   std::string hello;
@@ -103,7 +104,7 @@ void framing::on_greeting(std::string_view theirs) {
 void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
   std::string_view body(frame.data(), frame.size());
   if (!greeted_) return on_greeting(body);
-  if (sealed_) {
+  if (encrypted_) {
     auto* bytes = reinterpret_cast<std::uint8_t*>(frame.data());
     if (crypto_aead_chacha20poly1305_ietf_decrypt(bytes, nullptr, nullptr, bytes, frame.size(),
                                                   nullptr, 0, receiving_.next_nonce().data(),
@@ -152,10 +153,10 @@ std::size_t framing::consume(std::span<char> input, std::vector<message>& messag
 }
 
 void framing::send_frame(std::string_view body) {
-  append_number(output_, body.size() + (sealed_ ? tag_size : 0));
+  append_number(output_, body.size() + (encrypted_ ? tag_size : 0));
   const std::size_t start = output_.size();
   output_ += body;
-  if (!sealed_) return;
+  if (!encrypted_) return;
   output_.append(tag_size, '\0');
   auto* bytes = reinterpret_cast<std::uint8_t*>(output_.data() + start);
   crypto_aead_chacha20poly1305_ietf_encrypt(bytes, nullptr, bytes, body.size(), nullptr, 0, nullptr,

@@ -2,9 +2,9 @@
 //
 // A frame is a length of 8 bytes and a body. Each side first sends a greeting (protocol name,
 // random nonce, id of a key or none), the dialer first; then a hello (session id, settings). With a
-// key, all frames after the greetings are sealed by ChaCha20-Poly1305, with the frame's number as
-// nonce and a key for each direction that is derived from the cluster's key and both greetings. So
-// no frame can be replayed, reordered or reflected.
+// key, all frames after the greetings are encrypted by ChaCha20-Poly1305, with the frame's number
+// as nonce and a key for each direction that is derived from the cluster's key and both greetings.
+// So no frame can be replayed, reordered or reflected.
 #pragma once
 
 #include <array>
@@ -59,7 +59,7 @@ class framing {
   void on_greeting(std::string_view theirs);
   void on_frame(std::span<char> frame, std::vector<message>& messages);
   void send_frame(std::string_view body);
-  std::string sealing_key() const;
+  std::string primary_key() const;
   std::string compatibility() const;
 
   const credentials& ours_;
@@ -67,7 +67,7 @@ class framing {
   std::string key_id_;
   std::string greeting_;
   bool greeted_ = false;
-  bool sealed_ = false;
+  bool encrypted_ = false;
   direction sending_;
   direction receiving_;
   session_id peer_ = 0;

@@ -30,7 +30,8 @@ judged_sender admission::judge(const sender& from, bool holds_key) const noexcep
   if (id == shared_.self_row)
     return as(from.epoch == known ? sender_state::invalid : sender_state::namesake);
   if (from.epoch < known) return as(sender_state::replaced);
-  if (from.epoch > known) return as(holds_key ? sender_state::key_holder : sender_state::stranger);
+  if (from.epoch > known)
+    return as(holds_key ? sender_state::key_holder : sender_state::unknown_sender);
   return as(shared_.table.at(id).present() ? sender_state::member : sender_state::tombstone, id);
 }
 
@@ -92,9 +93,9 @@ void admission::mark_recipients(std::size_t first) {
     if (sent == nullptr) continue;
     const auto* probe = std::get_if<ping>(&shared_.out->packet_at(sent->packet).body);
     if (sent->to == unverified_source_) {
-      sent->recipient = recipient::stranger_reply;
+      sent->recipient = recipient::unknown_sender_reply;
     } else if (probe != nullptr && !is_member_at(probe->target, sent->to)) {
-      sent->recipient = recipient::stranger;
+      sent->recipient = recipient::unknown_sender;
     }
   }
   unverified_source_.reset();
@@ -138,7 +139,8 @@ bool admission::passes(const record_ptr& instance, const judged_sender& by) {
       shared_.now - shared_.started >= shared_.settings.timing.tombstone_time;
   if (by.rights.vouches && !(may_be_forgotten && shared_.table.find(instance->name()) == no_row))
     return true;
-  // While a cluster forms, most strangers are about to be members: their hearsay speeds that up.
+  // While a cluster forms, most unknown senders are about to be members: their hearsay speeds that
+  // up.
   if (by.rights.vouches || candidates_.size() < hearsay_max) {
     nominate(instance, by);
   } else {
@@ -249,7 +251,7 @@ std::optional<refusal> admission::check_request(const sender& from,
     return refusal{refusal_reason::busy, "a process of the same name has just started there"};
   }
   if (wants_our_name || (!request.fresh && known.present() && known.subject->epoch > from.epoch)) {
-    return refusal{refusal_reason::name_in_use, name_in_use_sentence(*known.subject)};
+    return refusal{refusal_reason::name_in_use, name_in_use_message(*known.subject)};
   }
   return std::nullopt;
 }

@@ -25,13 +25,13 @@ namespace lifering::swim {
 
 /// What the sender of a packet is to us.
 enum class sender_state : std::uint8_t {
-  invalid,     ///< Has another placement or no name, or is this very instance.
-  replaced,    ///< An older instance of a name in the table.
-  namesake,    ///< Another instance of our own name.
-  stranger,    ///< An instance that is not in the table.
-  key_holder,  ///< A stranger whose packet was sealed with a key of the cluster.
-  tombstone,   ///< Failed or left.
-  member,      ///< Alive or suspect.
+  invalid,         ///< Has another placement or no name, or is this very instance.
+  replaced,        ///< An older instance of a name in the table.
+  namesake,        ///< Another instance of our own name.
+  unknown_sender,  ///< An instance that is not in the table.
+  key_holder,      ///< An unknown sender whose packet was encrypted with a key of the cluster.
+  tombstone,       ///< Failed or left.
+  member,          ///< Alive or suspect.
 };
 
 struct sender_rights {
@@ -47,7 +47,7 @@ constexpr sender_rights rights_of(sender_state state) noexcept {
     case sender_state::invalid:    return {false,   false,  false,  false};
     case sender_state::replaced:   return {false,   false,  false,  false};
     case sender_state::namesake:   return {true,    false,  false,  false};
-    case sender_state::stranger:   return {true,    true,   false,  false};
+    case sender_state::unknown_sender:   return {true,    true,   false,  false};
     case sender_state::key_holder: return {true,    true,   true,   false};
     case sender_state::tombstone:  return {true,    true,   true,   true};
     case sender_state::member:     return {true,    true,   true,   true};
@@ -114,7 +114,7 @@ class admission {
   /// Merges a row of the sender's view. True if our row is newer, so that the sender should get it.
   bool take(const view_row& theirs, const judged_sender& by);
 
-  /// Rule 5: marks the datagrams to strangers among the effects from index `first` on.
+  /// Rule 5: marks the datagrams to unknown senders among the effects from index `first` on.
   void mark_recipients(std::size_t first);
   bool is_member_at(std::string_view name, const endpoint& address) const noexcept;
 
@@ -204,13 +204,13 @@ class admission {
   bool has_decided_ = false;
 
   static constexpr std::size_t candidates_max = 1024;
-  /// Hearsay of strangers is followed up only below this many candidates, so that invented members
-  /// cannot crowd out real ones.
+  /// Hearsay of unknown senders is followed up only below this many candidates, so that invented
+  /// members cannot crowd out real ones.
   static constexpr std::size_t hearsay_max = 64;
   static constexpr std::size_t unopened_max = 128;
 };
 
-/// The sentence for a newcomer whose name this member holds.
-std::string name_in_use_sentence(const record& holder);
+/// The message for a newcomer whose name this member holds.
+std::string name_in_use_message(const record& holder);
 
 }  // namespace lifering::swim

@@ -7,7 +7,7 @@
 
 namespace lifering::swim {
 
-std::string name_in_use_sentence(const record& holder) {
+std::string name_in_use_message(const record& holder) {
   // A refusal has room for name_max bytes.
   return "the name \"" + std::string(holder.name().substr(0, 64)) +
          "\" is in use by the member at " + holder.address.to_string() +
@@ -70,7 +70,7 @@ void admission::send_ping(candidate& waiting) {
     const auto timeout = static_cast<std::uint32_t>(shared_.settings.timing.probe_timeout.count());
     shared_.datagram(waiting.voucher->address).set_ping_request(waiting.sequence, target, timeout);
   }
-  // A stranger's datagram causes no connection, since it can be forged.
+  // An unknown sender's datagram causes no connection, since it can be forged.
   if (!waiting.tried_stream &&
       (asks_voucher || (waiting.stream && waiting.tries > tries_before_stream))) {
     waiting.tried_stream = ping_by_stream_(target, waiting.sequence);
@@ -134,8 +134,7 @@ bool admission::on_probe_ended(row_id id, bool answered) {
       if (shared_.table.at(id).subject->epoch == probed) admit(each);
       continue;
     }
-    refuse(each,
-           {refusal_reason::name_in_use, name_in_use_sentence(*shared_.table.at(id).subject)});
+    refuse(each, {refusal_reason::name_in_use, name_in_use_message(*shared_.table.at(id).subject)});
     if (each.stream && is_accepted(*each.stream)) continue;  // The refusal goes on that stream.
     packet& sent = shared_.datagram(each.instance->address);
     sent.body = refusal{refusal_reason::name_in_use, ""};

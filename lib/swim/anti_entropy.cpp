@@ -156,7 +156,7 @@ void anti_entropy::introduce_to(const endpoint& at) {
 }
 
 void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
-  // Its view_compare, if it sent one, was ignored while it was a stranger.
+  // Its view_compare, if it sent one, was ignored while it was an unknown sender.
   const bool knows_few = their_members > 0 && 2 * their_members <= shared_.table.present();
   if (!knows_few) return;
   on_compare(peer, their_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});

@@ -19,7 +19,7 @@ struct config {
   limit_options limits{};
 
   /// The placement's id goes into every packet, and a peer with another one is refused. The name
-  /// is for the sentence of that refusal.
+  /// is for the message of that refusal.
   std::uint64_t placement = 0;
   std::string placement_name;
 

@@ -22,11 +22,11 @@
 namespace lifering::swim {
 
 /// What admission knows of a datagram's destination. Source addresses can be forged, so the shell
-/// limits what goes to strangers.
+/// limits what goes to unknown senders.
 enum class recipient : std::uint8_t {
   member,          ///< No limit.
-  stranger,        ///< A ping to an unverified address: dropped if the socket is short of room.
-  stranger_reply,  ///< The same, and no more bytes in all than the datagram that is answered.
+  unknown_sender,  ///< A ping to an unverified address: dropped if the socket is short of room.
+  unknown_sender_reply,  ///< The same, and no more bytes in all than the datagram that is answered.
 };
 
 /// Send packet number `packet` of the buffer to this address.
@@ -76,12 +76,13 @@ struct member_renewed {
   member_state state;
 };
 
-/// protocol::standing() has changed. It starts as `alone`, without an effect.
-struct standing_changed {
-  lifering::standing standing;
+/// protocol::connectivity() has changed. It starts as `alone`, without an effect.
+struct connectivity_changed {
+  lifering::connectivity connectivity;
 };
 
-/// We have refused to admit an instance. For the log; strangers can cause any number of these.
+/// We have refused to admit an instance. For the log; unknown senders can cause any number of
+/// these.
 struct join_refused {
   std::string name;
   endpoint address;
@@ -128,7 +129,7 @@ struct inspection_ended {
 
 using effect =
     std::variant<send_datagram, open_stream, send_frame, close_stream, resolve_seed, member_changed,
-                 member_renewed, standing_changed, join_refused, completed, user_received,
+                 member_renewed, connectivity_changed, join_refused, completed, user_received,
                  query_received, query_ended, inspection_ended>;
 
 /// The caller's buffer of effects. Packets live in slots that are reused, so that a steady state

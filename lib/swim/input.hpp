@@ -37,10 +37,11 @@ enum class command_id : std::uint64_t {};
 struct packet_received {
   endpoint from;
   const packet& content;
-  bool is_verified = false;  ///< It was sealed, and its sender has passed the seal's handshake.
+  bool is_verified =
+      false;  ///< It was encrypted, and its sender has passed the encryption handshake.
 };
 
-/// A sealed datagram of our cluster arrived, and none of our keys opens it.
+/// An encrypted datagram of our cluster arrived, and none of our keys opens it.
 struct packet_unopened {
   endpoint from;
 };
@@ -67,7 +68,7 @@ struct stream_received {
 struct stream_ended {
   stream_id stream;
   std::error_code error;
-  std::string detail{};  ///< A sentence for people, if the shell knows more than the code says.
+  std::string detail{};  ///< A message for people, if the shell knows more than the code says.
 };
 
 /// The host at that address answered that nobody listens there (ICMP port unreachable).

@@ -50,7 +50,7 @@ void joiner::join(const join_command& asked) {
   made.id = asked.id;
   made.deadline = shared_.now + asked.deadline;
   made.resolving = asked.seeds;
-  made.was_member = shared_.standing == standing::joined;
+  made.was_member = shared_.connectivity == connectivity::joined;
   for (const std::string& seed : asked.seeds)
     shared_.out->push(resolve_seed{seed});
   try_more();

@@ -31,8 +31,8 @@ struct join_attempt {
   base::time_point introduce_at{};
   bool introduced = false;
   std::error_code refused;
-  std::string lookups;  ///< Sentences on why seeds have no addresses.
-  std::string answers;  ///< Sentences on why addresses did not admit us.
+  std::string lookups;  ///< Messages on why seeds have no addresses.
+  std::string answers;  ///< Messages on why addresses did not admit us.
 };
 
 class joiner {

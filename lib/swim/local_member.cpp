@@ -137,8 +137,8 @@ void local_member::on_answer(bool is_member) noexcept {
   }
 }
 
-void local_member::update_standing() {
-  const standing before = shared_.standing;
+void local_member::update_connectivity() {
+  const connectivity before = shared_.connectivity;
   // Our join takes time to spread, so only lasting denials count; longer while many members join.
   const base::duration patience = 4 * shared_.probe_interval();
   const base::time_point from =
@@ -148,19 +148,19 @@ void local_member::update_standing() {
   if (shared_.others() == 0 || !shared_.running()) {
     admitted_ = false;
     denials_ = 0;
-    shared_.standing = standing::alone;
+    shared_.connectivity = connectivity::alone;
   } else if (is_denied) {
     admitted_ = false;
-    shared_.standing = standing::refused;
+    shared_.connectivity = connectivity::refused;
   } else if (detector_.isolated()) {
-    shared_.standing = standing::isolated;
+    shared_.connectivity = connectivity::isolated;
   } else if (admitted_) {
-    shared_.standing = standing::joined;
+    shared_.connectivity = connectivity::joined;
   }
-  if (shared_.standing == before) return;
+  if (shared_.connectivity == before) return;
   if (shared_.is_refused()) leave_ring(shared_.self->incarnation);
-  if (before == standing::refused && shared_.running()) return_to_ring();
-  shared_.out->push(standing_changed{shared_.standing});
+  if (before == connectivity::refused && shared_.running()) return_to_ring();
+  shared_.out->push(connectivity_changed{shared_.connectivity});
 }
 
 // Other instances of our name.

@@ -37,8 +37,8 @@ class local_member {
 
   /// A peer has answered a probe or a join, and said whether it counts us as a member.
   void on_answer(bool is_member) noexcept;
-  /// Derives our standing from those answers. Called after each input.
-  void update_standing();
+  /// Derives our connectivity from those answers. Called after each input.
+  void update_connectivity();
 
   /// Marks our row as left and queues that update.
   void announce_leave();
@@ -81,7 +81,7 @@ class local_member {
   /// suspicion.
   base::time_point refute_from_{};
 
-  // Standing.
+  // Connectivity.
   bool admitted_ = false;  ///< A peer has said that we are a member.
   unsigned denials_ = 0;   ///< Consecutive answers that said that we are not.
   base::time_point denied_since_{};

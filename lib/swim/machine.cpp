@@ -43,7 +43,7 @@ void machine::finish() {
   if (shared_.table.tombstones() > tombstones_before_) joiner_.reconnect_soon();
   if (admission_.take_decisions()) streams_.resume_exchanges();
   prober_.start_urgent_probes();
-  local_.update_standing();
+  local_.update_connectivity();
   agreement_.check();
   disseminator_.schedule_urgent_round();
   admission_.mark_recipients(effects_before_);
@@ -53,7 +53,7 @@ void machine::finish() {
 
 void machine::stop_parts() {
   if (shared_.state == run_state::superseded) {
-    joiner_.stop(errc::name_in_use, name_in_use_sentence(local_.name_holder()));
+    joiner_.stop(errc::name_in_use, name_in_use_message(local_.name_holder()));
   }
   prober_.abandon();
   admission_.stop();
@@ -270,7 +270,7 @@ void machine::handle(const join_command& command) {
     return shared_.out->push(completed{command.id, errc::busy, 0, "leaving"});
   if (shared_.state == run_state::superseded) {
     return shared_.out->push(
-        completed{command.id, errc::name_in_use, 0, name_in_use_sentence(local_.name_holder())});
+        completed{command.id, errc::name_in_use, 0, name_in_use_message(local_.name_holder())});
   }
   if (shared_.state == run_state::left) {
     restart_detection(shared_.now - shared_.table.at(shared_.self_row).since);

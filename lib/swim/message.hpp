@@ -33,7 +33,7 @@ struct sender {
   std::uint64_t ring_fingerprint = 0;  ///< Over what decides ownership; 0 when not known.
   std::uint64_t known_members = 0;     ///< Present members in the sender's view, itself included.
 
-  /// False in packets of the seal's handshake, which carry no digest and no fingerprint.
+  /// False in packets of the encryption handshake, which carry no digest and no fingerprint.
   bool has_view() const noexcept { return known_members != 0; }
 
   friend bool operator==(const sender&, const sender&) = default;

@@ -86,8 +86,8 @@ class protocol {
   /// Order-independent digest over (name, epoch, incarnation) of the present members.
   std::uint64_t view_digest() const noexcept;
 
-  /// Whether other members count us as one of them; see the effect standing_changed.
-  lifering::standing standing() const noexcept;
+  /// Whether other members count us as one of them; see the effect connectivity_changed.
+  lifering::connectivity connectivity() const noexcept;
 
   /// Whether we are held down or refused. Our own row then says failed, and `failed` and `joined`
   /// events about ourselves frame that time.

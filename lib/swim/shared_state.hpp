@@ -47,7 +47,7 @@ struct shared_state {
   record_ptr self;
   row_id self_row = no_row;
   run_state state = run_state::running;
-  lifering::standing standing = standing::alone;
+  lifering::connectivity connectivity = connectivity::alone;
   bool held_down = false;  ///< We stay out of the ring for flapping (hold_down.hpp).
   /// A cluster has accepted our epoch. Until then a higher epoch of our name is taken for that of
   /// an earlier process, and we raise ours above it.
@@ -65,7 +65,7 @@ struct shared_state {
 
   bool running() const noexcept { return state == run_state::running; }
   bool active() const noexcept { return running() || state == run_state::leaving; }
-  bool is_refused() const noexcept { return standing == standing::refused; }
+  bool is_refused() const noexcept { return connectivity == connectivity::refused; }
   bool out_of_ring() const noexcept { return held_down || is_refused(); }
   bool is_self(std::string_view name) const noexcept { return name == self->name(); }
 

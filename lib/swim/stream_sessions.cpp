@@ -187,7 +187,8 @@ void stream_sessions::serve_ping(session& at, const packet& content, const judge
   const ping& request = std::get<ping>(content.body);
   if (shared_.find_instance(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
-    // By datagram the record may not have got through, since it is larger than a stranger's ping.
+    // By datagram the record may not have got through, since it is larger than an unknown sender's
+    // ping.
     if (local_.succeeds_target(request))
       shared_.frame(at.stream).updates.push_back(shared_.update_of(shared_.self_row));
     return close(at);

@@ -18,7 +18,7 @@ endforeach()
 lifering_floor(wire
   SOURCES
     challenger.cpp codec.cpp envelope.cpp frame_reader.cpp handshake.cpp key_file.cpp keyring.cpp public_keyring.cpp read_body.cpp
-    record.cpp replay_guard.cpp seal.cpp secret_key.cpp vouchers.cpp write_body.cpp ${messages}
+    record.cpp replay_guard.cpp cipher.cpp secret_key.cpp vouchers.cpp write_body.cpp ${messages}
   USES base swim
   LINKS lifering::protobuf lifering::sodium)
 # The generated files include each other by bare names. Warnings in them aren't ours.

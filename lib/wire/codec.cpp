@@ -8,7 +8,7 @@
 #include "base/text.hpp"
 #include "wire/body.hpp"
 #include "wire/challenger.hpp"
-#include "wire/seal.hpp"
+#include "wire/cipher.hpp"
 #include "wire/vouchers.hpp"
 
 namespace lifering::wire {
@@ -32,7 +32,7 @@ struct reusable_message {
 };
 
 /// Whether the handshake numbers are of the kind used on streams, or on datagrams. Every frame of a
-/// sealed stream has one, so no frame can be replayed as a datagram.
+/// encrypted stream has one, so no frame can be replayed as a datagram.
 bool suits(const handshake_numbers& numbers, bool is_stream) {
   const auto is_right = [is_stream](std::uint64_t number) {
     return number == 0 || challenger::is_for_stream(number) == is_stream;
@@ -49,7 +49,7 @@ codec::codec(std::string cluster_id, std::shared_ptr<const keyring> keys)
 
 std::size_t codec::overhead() const {
   return envelope_prefix_size + cluster_id_.size() +
-         (keys_ ? seal_overhead + vouchers_size_max : 0);
+         (keys_ ? encryption_overhead + vouchers_size_max : 0);
 }
 
 void codec::encode(const swim::packet& from, std::vector<std::uint8_t>& out,
@@ -86,20 +86,20 @@ bool codec::encode_within(const swim::packet& from, const handshake_numbers& wit
 bool codec::write(const swim::packet& from, const handshake_numbers& with, std::size_t vouchers_max,
                   std::optional<std::size_t> padded_size, std::vector<std::uint8_t>& out) {
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
-  const bool sealed = keys && keys->seals();
+  const bool encrypted = keys && keys->encrypts();
   const base::scratch<reusable_message> reused;
   auto& [message, body_size] = *reused;
   write_body(from, message);
   message.mutable_sender()->set_challenge(with.challenge);
   message.mutable_sender()->set_echo(with.echo);
-  if (sealed) {
-    message.mutable_sender()->set_counter(++packets_sealed_);
+  if (encrypted) {
+    message.mutable_sender()->set_counter(++packets_encrypted_);
     write_vouchers(from, guard_, vouchers_max, message);
   }
   body_size = message.ByteSizeLong();
 
   const std::size_t header_size = envelope_prefix_size + cluster_id_.size();
-  const std::size_t around_body = sealed ? seal_size : 0;
+  const std::size_t around_body = encrypted ? encryption_size : 0;
   if (padded_size) {
     constexpr std::size_t padding_max = 16'384;
     const std::size_t needed = header_size + around_body + body_size;
@@ -112,13 +112,13 @@ bool codec::write(const swim::packet& from, const handshake_numbers& with, std::
   const std::size_t begin = out.size();
   const std::size_t payload_size = around_body + body_size;
   out.reserve(begin + header_size + payload_size);
-  append_header(cluster_id_, sealed, payload_size, out);
+  append_header(cluster_id_, encrypted, payload_size, out);
   out.resize(out.size() + payload_size);
   const auto payload = std::span(out).last(payload_size);
-  std::uint8_t* const body = payload.data() + (sealed ? nonce_size : 0);
+  std::uint8_t* const body = payload.data() + (encrypted ? nonce_size : 0);
   LIFERING_CHECK(message.SerializeWithCachedSizesToArray(body) == body + body_size);
   const auto header = bytes_view(out).subspan(begin, header_size);
-  if (sealed) seal_payload(*keys->keys.front(), random_nonce(), header, payload);
+  if (encrypted) encrypt_payload(*keys->keys.front(), random_nonce(), header, payload);
   return true;
 }
 
@@ -129,12 +129,14 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   last_ = {};
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   const base::scratch<base::byte_buffer> opened;
-  if (!parts.sealed && keys && keys->mode == seal_mode::require) return decode_error::not_sealed;
-  if (parts.sealed && !(keys && open_payload(*keys, parts.header, parts.payload, opened->bytes))) {
-    return decode_error::cannot_open;
+  if (!parts.encrypted && keys && keys->mode == encryption_mode::require)
+    return decode_error::not_encrypted;
+  if (parts.encrypted &&
+      !(keys && open_payload(*keys, parts.header, parts.payload, opened->bytes))) {
+    return decode_error::cannot_decrypt;
   }
 
-  const bytes_view body = parts.sealed ? opened->bytes : parts.payload;
+  const bytes_view body = parts.encrypted ? opened->bytes : parts.payload;
   const base::scratch<reusable_message> reused;
   reused->encoded_size = body.size();
   auto& message = reused->message;
@@ -143,9 +145,9 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   }
   if (const auto error = read_body(message, to); error != decode_error::none) return error;
   last_.handshake = {message.sender().challenge(), message.sender().echo()};
-  if (!parts.sealed) return decode_error::none;
+  if (!parts.encrypted) return decode_error::none;
 
-  last_.sealed = true;
+  last_.encrypted = true;
   last_.verified = guard_.is_verified(to.from.name, to.from.epoch);
   last_.number = message.sender().counter();
   constexpr std::size_t vouchers_kept = 32;  // Enough for datagrams; a frame may have thousands.
@@ -157,7 +159,7 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
 
 decode_error codec::decode(bytes_view from, swim::packet& to) {
   const auto error = read(from, to);
-  if (error != decode_error::none || !last_.sealed) return error;
+  if (error != decode_error::none || !last_.encrypted) return error;
   const bool is_new =
       suits(last_.handshake, false) && guard_.accept(to.from.name, to.from.epoch, last_.number);
   return is_new ? decode_error::none : decode_error::repeated;
@@ -165,18 +167,18 @@ decode_error codec::decode(bytes_view from, swim::packet& to) {
 
 decode_error codec::decode_frame(bytes_view from, swim::packet& to) {
   const auto error = read(from, to);
-  if (error != decode_error::none || !last_.sealed) return error;
+  if (error != decode_error::none || !last_.encrypted) return error;
   return suits(last_.handshake, true) ? decode_error::none : decode_error::repeated;
 }
 
 void codec::mark_verified(const swim::sender& of) {
-  LIFERING_CHECK(last_.sealed);
+  LIFERING_CHECK(last_.encrypted);
   guard_.mark_verified(of.name, of.epoch, last_.number);
   last_.verified = true;
 }
 
 void codec::accept_vouchers(const swim::packet& decoded) {
-  LIFERING_CHECK(last_.sealed && last_.verified);
+  LIFERING_CHECK(last_.encrypted && last_.verified);
   wire::accept_vouchers(decoded, last_vouchers_, guard_);
 }
 
@@ -189,10 +191,10 @@ std::string codec::explain(decode_error error, bytes_view bytes) const {
              base::quoted(cluster_id_);
     case decode_error::wrong_version:
       return describe_versions(bytes);
-    case decode_error::not_sealed:
-      return "its packets are not sealed; " + describe_keys();
-    case decode_error::cannot_open:
-      return "its packets are sealed with a key that we don't hold; " + describe_keys();
+    case decode_error::not_encrypted:
+      return "its packets are not encrypted; " + describe_keys();
+    case decode_error::cannot_decrypt:
+      return "its packets are encrypted with a key that we don't hold; " + describe_keys();
     default:
       return {};
   }
@@ -201,7 +203,8 @@ std::string codec::explain(decode_error error, bytes_view bytes) const {
 std::string codec::describe_keys() const {
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   if (!keys || keys->keys.empty()) return "we have no key";
-  std::string text = "our seal mode is " + std::string(to_string(keys->mode)) + ", our key ids:";
+  std::string text =
+      "our encryption mode is " + std::string(to_string(keys->mode)) + ", our key ids:";
   for (const auto& key : keys->keys)
     text += ' ' + key->id();
   return text;

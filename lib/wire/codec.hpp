@@ -1,5 +1,5 @@
 // Packets to bytes and back. Every datagram and every stream frame is an envelope around one
-// Protobuf body, which may be sealed; README.md has the picture.
+// Protobuf body, which may be encrypted; README.md has the picture.
 #pragma once
 
 #include <cstddef>
@@ -32,26 +32,27 @@ inline constexpr std::size_t handshake_size_max = 18;
 
 /// What decoding has found out about a packet, apart from its content.
 struct receipt {
-  bool sealed = false;
-  bool verified = false;     ///< Sealed, by an instance that passed a handshake or was vouched for.
-  std::uint64_t number = 0;  ///< The sender's sequence number of a sealed packet.
+  bool encrypted = false;
+  bool verified = false;  ///< Encrypted, by an instance that passed a handshake or was vouched for.
+  std::uint64_t number = 0;  ///< The sender's sequence number of an encrypted packet.
   handshake_numbers handshake;
 };
 
-/// Encodes and decodes for one member of one cluster. Sealed packets are numbered here, so all
+/// Encodes and decodes for one member of one cluster. Encrypted packets are numbered here, so all
 /// packets of an instance must go through one codec. Not thread-safe, except that the keyring may
 /// change from any thread at any time.
 class codec {
  public:
-  /// `cluster_id`: 1 to `swim::cluster_id_max` bytes. Without keys nothing is sealed or opened.
+  /// `cluster_id`: 1 to `swim::cluster_id_max` bytes. Without keys nothing is encrypted or opened.
   explicit codec(std::string cluster_id, std::shared_ptr<const keyring> keys = nullptr);
 
   /// Bytes that a datagram may have beyond its packet's size bound and handshake numbers. With a
-  /// keyring that includes seal and vouchers in every mode, since the mode may change at any time.
+  /// keyring that includes encryption and vouchers in every mode, since the mode may change at any
+  /// time.
   std::size_t overhead() const;
 
-  /// Whether packets are sealed at this moment.
-  bool seals() const { return keys_ && keys_->snapshot()->seals(); }
+  /// Whether packets are encrypted at this moment.
+  bool encrypts() const { return keys_ && keys_->snapshot()->encrypts(); }
 
   /// Appends a datagram to `out`. The packet keeps the limits of swim/message.hpp and limits.hpp.
   void encode(const swim::packet& from, std::vector<std::uint8_t>& out,
@@ -96,7 +97,8 @@ class codec {
   /// difference with both sides' values; otherwise nothing.
   std::string explain(decode_error error, bytes_view bytes) const;
 
-  /// A clause with our seal mode and key ids. A peer's ids can't be known without a common key.
+  /// A clause with our encryption mode and key ids. A peer's ids can't be known without a common
+  /// key.
   std::string describe_keys() const;
 
  private:
@@ -107,7 +109,7 @@ class codec {
   std::string cluster_id_;
   std::shared_ptr<const keyring> keys_;
   replay_guard guard_{instances_max};
-  std::uint64_t packets_sealed_ = 0;
+  std::uint64_t packets_encrypted_ = 0;
   receipt last_;
   std::vector<std::uint64_t> last_vouchers_;
 };

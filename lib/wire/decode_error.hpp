@@ -15,8 +15,8 @@ enum class decode_error : std::uint8_t {
   malformed_body,  ///< Protobuf could not parse it.
   over_limit,      ///< A field, a count or the whole exceeds its limit.
   bad_field,       ///< A field has an impossible value (an empty name, an address of 5 bytes).
-  not_sealed,      ///< Plain, where sealed packets are required.
-  cannot_open,     ///< Sealed, and no key that we hold opens it.
+  not_encrypted,   ///< Plain, where encrypted packets are required.
+  cannot_decrypt,  ///< Encrypted, and no key that we hold opens it.
   repeated,        ///< A replay, or too old for the replay window.
 };
 

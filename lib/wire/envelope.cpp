@@ -10,7 +10,7 @@ namespace lifering::wire {
 namespace {
 
 constexpr std::array<std::uint8_t, 2> magic{'l', 'r'};
-constexpr std::uint8_t sealed_flag = 1;
+constexpr std::uint8_t encrypted_flag = 1;
 
 constexpr std::size_t version_at = 2;
 constexpr std::size_t oldest_reader_at = 3;
@@ -34,7 +34,7 @@ decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept {
   const bool is_readable =
       version >= oldest_version && reader != 0 && reader <= version && reader <= protocol_version;
   if (!is_readable) return decode_error::wrong_version;
-  if ((bytes[flags_at] & ~sealed_flag) != 0) return decode_error::bad_field;
+  if ((bytes[flags_at] & ~encrypted_flag) != 0) return decode_error::bad_field;
   const std::size_t id_size = bytes[id_size_at];
   if (id_size == 0) return decode_error::bad_field;
   if (id_size > swim::cluster_id_max) return decode_error::over_limit;
@@ -54,7 +54,7 @@ decode_error read_envelope(bytes_view bytes, envelope& out) noexcept {
   if (bytes.size() > total_size) return decode_error::trailing_bytes;
   const std::size_t id_size = bytes[id_size_at];
   const auto id = bytes.subspan(envelope_prefix_size, id_size);
-  out.sealed = (bytes[flags_at] & sealed_flag) != 0;
+  out.encrypted = (bytes[flags_at] & encrypted_flag) != 0;
   out.cluster_id = {reinterpret_cast<const char*>(id.data()), id.size()};
   out.header = bytes.first(envelope_prefix_size + id_size);
   out.payload = bytes.subspan(envelope_prefix_size + id_size);
@@ -69,14 +69,14 @@ std::string describe_versions(bytes_view bytes) {
          std::to_string(oldest_version);
 }
 
-void append_header(std::string_view cluster_id, bool sealed, std::size_t payload_size,
+void append_header(std::string_view cluster_id, bool encrypted, std::size_t payload_size,
                    std::vector<std::uint8_t>& out) {
   LIFERING_CHECK(!cluster_id.empty() && cluster_id.size() <= swim::cluster_id_max);
   LIFERING_CHECK(payload_size <= packet_max);
   out.insert(out.end(), magic.begin(), magic.end());
   out.push_back(protocol_version);
   out.push_back(oldest_reader);
-  out.push_back(sealed ? sealed_flag : 0);
+  out.push_back(encrypted ? encrypted_flag : 0);
   out.push_back(static_cast<std::uint8_t>(cluster_id.size()));
   for (unsigned shift = 32; shift != 0; shift -= 8) {
     out.push_back(static_cast<std::uint8_t>(payload_size >> (shift - 8)));

@@ -4,11 +4,11 @@
 //        0      2  "lr"
 //        2      1  version of the sender's protocol
 //        3      1  oldest version whose reader understands this packet
-//        4      1  flags: bit 0 is "sealed", the others are 0
+//        4      1  flags: bit 0 is "encrypted", the others are 0
 //        5      1  c, the length of the cluster id, 1 to 64
 //        6      4  n, the length of the payload, big-endian
 //       10      c  cluster id
-//   10 + c      n  payload: the body, or when sealed its nonce, its ciphertext and its tag
+//   10 + c      n  payload: the body, or when encrypted its nonce, its ciphertext and its tag
 //
 // The first ten bytes tell the length of the whole, so an envelope is its own frame on a stream.
 #pragma once
@@ -36,9 +36,9 @@ using bytes_view = std::span<const std::uint8_t>;
 
 /// The parts of an envelope; views into the bytes that were read.
 struct envelope {
-  bool sealed = false;
+  bool encrypted = false;
   std::string_view cluster_id;
-  bytes_view header;  ///< All bytes before the payload; the seal authenticates them too.
+  bytes_view header;  ///< All bytes before the payload; encryption authenticates them too.
   bytes_view payload;
 };
 
@@ -53,7 +53,7 @@ decode_error read_envelope(bytes_view bytes, envelope& out) noexcept;
 std::string describe_versions(bytes_view bytes);
 
 /// Appends the header of a payload of that size.
-void append_header(std::string_view cluster_id, bool sealed, std::size_t payload_size,
+void append_header(std::string_view cluster_id, bool encrypted, std::size_t payload_size,
                    std::vector<std::uint8_t>& out);
 
 }  // namespace lifering::wire

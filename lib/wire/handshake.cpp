@@ -62,12 +62,13 @@ datagram_handshake::verdict datagram_handshake::receive(const swim::packet& deco
   const bool has_content = about.handshake.empty() || !decoded.updates.empty() ||
                            !decoded.broadcasts.empty() ||
                            !std::holds_alternative<std::monostate>(decoded.body);
-  if (!about.sealed) return {.deliver = has_content};
+  if (!about.encrypted) return {.deliver = has_content};
 
   const swim::sender& by = decoded.from;
   if (challenger_.is_echo(echo, by.name, by.epoch, from, period_of(now))) codec_.mark_verified(by);
   if (about.verified) codec_.accept_vouchers(decoded);
-  if (about.verified || !codec_.seals()) return {.deliver = has_content, .reply = {0, challenge}};
+  if (about.verified || !codec_.encrypts())
+    return {.deliver = has_content, .reply = {0, challenge}};
 
   // Challenging every wrong echo could go back and forth for ever. A request is sent twice at most,
   // and its echo may honestly answer an earlier instance of ours at this address.
@@ -109,7 +110,7 @@ handshake_numbers datagram_handshake::numbers_for(const swim::body& content, con
                                                   base::time_point now) {
   expire(now);
   handshake_numbers made;
-  if (!codec_.seals()) return made;
+  if (!codec_.encrypts()) return made;
   for (const auto& each : echoes_) {
     if (each.peer == to) made.echo = each.value;
   }
@@ -130,24 +131,25 @@ handshake_numbers stream_handshake::begin() {
 stream_handshake::step stream_handshake::receive(codec& with, const swim::packet& decoded) {
   const receipt& frame = with.last_receipt();
   const bool has_challenged = ours_ != 0;
-  const step next = has_challenged ? after_challenge(frame) : before_challenge(frame, with.seals());
+  const step next =
+      has_challenged ? after_challenge(frame) : before_challenge(frame, with.encrypts());
   if (next == step::refuse) {
     // A peer without room for the stream says so before any handshake.
     const auto* refusal = std::get_if<swim::refusal>(&decoded.body);
     return refusal != nullptr && refusal->reason == swim::refusal_reason::busy ? step::retry : next;
   }
-  if (has_challenged && frame.sealed) {
+  if (has_challenged && frame.encrypted) {
     with.mark_verified(decoded.from);
     with.accept_vouchers(decoded);
   }
   return next;
 }
 
-stream_handshake::step stream_handshake::before_challenge(const receipt& frame, bool we_seal) {
+stream_handshake::step stream_handshake::before_challenge(const receipt& frame, bool we_encrypt) {
   const auto [challenge, echo] = frame.handshake;
-  const bool needs_handshake = frame.sealed && we_seal;
+  const bool needs_handshake = frame.encrypted && we_encrypt;
   if (is_opener_) {
-    if (needs_handshake) return step::retry;  // We opened the stream before we began to seal.
+    if (needs_handshake) return step::retry;  // We opened the stream before we began to encrypt.
     return echo == 0 ? step::deliver : step::refuse;
   }
   if (challenge == 0) return needs_handshake ? step::refuse : step::deliver;
@@ -160,7 +162,7 @@ stream_handshake::step stream_handshake::before_challenge(const receipt& frame, 
 
 stream_handshake::step stream_handshake::after_challenge(const receipt& frame) {
   const auto [challenge, echo] = frame.handshake;
-  if (frame.sealed) {
+  if (frame.encrypted) {
     if (echo != ours_ || frame.number <= last_number_) return step::refuse;
     last_number_ = frame.number;
   } else if (is_waiting() && challenge == 0 && echo != 0) {

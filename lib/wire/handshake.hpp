@@ -1,6 +1,6 @@
-// The handshake that makes recorded packets worthless. A seal shows that a key holder made a
-// packet, but not when. So an instance's sealed packets are dropped until it is *verified*: it has
-// echoed a fresh challenge of ours, or a verified instance has vouched for it (vouchers.hpp).
+// The handshake that makes recorded packets worthless. Encryption shows that a key holder made a
+// packet, but not when. So an instance's encrypted packets are dropped until it is *verified*: it
+// has echoed a fresh challenge of ours, or a verified instance has vouched for it (vouchers.hpp).
 // Nothing here touches a socket or a clock, and nothing is thread-safe.
 #pragma once
 
@@ -90,7 +90,7 @@ class stream_handshake {
 
   explicit stream_handshake(bool is_opener) : is_opener_(is_opener) {}
 
-  /// For an opener that seals: the numbers of its first frame.
+  /// For an opener that encrypts: the numbers of its first frame.
   handshake_numbers begin();
 
   /// Judges the frame that the codec has just decoded.
@@ -107,7 +107,7 @@ class stream_handshake {
   static handshake_numbers key_mismatch() { return {0, challenger::draw()}; }
 
  private:
-  step before_challenge(const receipt& frame, bool we_seal);
+  step before_challenge(const receipt& frame, bool we_encrypt);
   step after_challenge(const receipt& frame);
 
   bool is_opener_;

@@ -1,4 +1,4 @@
-// Files of keys: one key a line, the first seals.
+// Files of keys: one key a line, the first encrypts.
 #pragma once
 
 #include <lifering/error.hpp>
@@ -12,8 +12,8 @@
 
 namespace lifering::wire {
 
-/// Keys that a node may hold at once. A sealed packet is tried with each of them, so their number
-/// bounds what a stranger's packet costs.
+/// Keys that a node may hold at once. An encrypted packet is tried with each of them, so their
+/// number bounds what an unknown sender's packet costs.
 inline constexpr std::size_t keys_max = 8;
 
 inline constexpr std::size_t key_file_max = 4096;

@@ -44,7 +44,7 @@ found_problem unknown(std::string_view id) {
 
 }  // namespace
 
-keyring::keyring(seal_mode mode, std::vector<key_ptr> keys) {
+keyring::keyring(encryption_mode mode, std::vector<key_ptr> keys) {
   for (auto& key : keys)
     LIFERING_CHECK(!add(std::move(key)));
   LIFERING_CHECK(!set_mode(mode));
@@ -101,8 +101,8 @@ std::optional<problem> keyring::remove(std::string_view id) {
   return change([&](key_set& next) -> found_problem {
     const auto key = find(next.keys, id);
     if (key == next.keys.end()) return unknown(id);
-    if (next.seals() && key == next.keys.begin()) {
-      return wrong("the key " + (*key)->id() + " seals; use another one first");
+    if (next.encrypts() && key == next.keys.begin()) {
+      return wrong("the key " + (*key)->id() + " encrypts; use another one first");
     }
     if (next.removed.size() == keys_max) next.removed.erase(next.removed.begin());
     next.removed.emplace_back(id);
@@ -111,10 +111,10 @@ std::optional<problem> keyring::remove(std::string_view id) {
   });
 }
 
-std::optional<problem> keyring::set_mode(seal_mode mode) {
+std::optional<problem> keyring::set_mode(encryption_mode mode) {
   return change([&](key_set& next) -> found_problem {
-    if (mode != seal_mode::off && next.keys.empty()) {
-      return wrong("sealing needs a key, and none is held");
+    if (mode != encryption_mode::off && next.keys.empty()) {
+      return wrong("encryption needs a key, and none is held");
     }
     next.mode = mode;
     return std::nullopt;

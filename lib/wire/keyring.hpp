@@ -16,37 +16,37 @@
 
 namespace lifering::wire {
 
-using lifering::seal_mode;
+using lifering::encryption_mode;
 
 /// One state of a keyring: never changed, only replaced.
 struct key_set {
-  seal_mode mode = seal_mode::off;
-  std::vector<key_ptr> keys;           ///< The first seals, every one opens.
+  encryption_mode mode = encryption_mode::off;
+  std::vector<key_ptr> keys;           ///< The first encrypts, every one opens.
   std::vector<std::string> files{};    ///< The paths that keys were read from.
   std::vector<std::string> removed{};  ///< The ids of the latest `keys_max` keys that were removed.
 
-  bool seals() const noexcept { return mode != seal_mode::off; }
+  bool encrypts() const noexcept { return mode != encryption_mode::off; }
 };
 
 /// The implementation of lifering::keyring. Safe from any thread; readers see whole changes only.
 class keyring {
  public:
   /// Without keys the mode must be `off`; at most `keys_max` keys, all different.
-  explicit keyring(seal_mode mode = seal_mode::off, std::vector<key_ptr> keys = {});
+  explicit keyring(encryption_mode mode = encryption_mode::off, std::vector<key_ptr> keys = {});
 
   // A change that returns a problem has changed nothing.
 
-  /// Opens with this key too; it seals only if it is the first.
+  /// Opens with this key too; it encrypts only if it is the first.
   std::optional<problem> add(key_ptr key);
   /// Adds those of the keys that aren't held yet: all of them or none. Remembers their file.
   std::optional<problem> add_missing(std::vector<key_ptr> keys, const std::string& file = {});
   /// Holds exactly these keys, of which there must be at least one. Refuses removed ones.
   std::optional<problem> replace(std::vector<key_ptr> keys);
-  /// Seals with this key from now on.
+  /// Encrypts with this key from now on.
   std::optional<problem> use(std::string_view id);
-  /// Forgets a key that doesn't seal, or the last one when nothing is sealed.
+  /// Forgets a key that doesn't encryption, or the last one when nothing is encrypted.
   std::optional<problem> remove(std::string_view id);
-  std::optional<problem> set_mode(seal_mode mode);
+  std::optional<problem> set_mode(encryption_mode mode);
 
   std::shared_ptr<const key_set> snapshot() const {
     const std::lock_guard lock(mutex_);

@@ -14,20 +14,21 @@ namespace lifering {
 
 static_assert(keyring::keys_max == wire::keys_max);
 
-std::string_view to_string(seal_mode mode) noexcept {
+std::string_view to_string(encryption_mode mode) noexcept {
   switch (mode) {
-    case seal_mode::off:
+    case encryption_mode::off:
       return "off";
-    case seal_mode::accept:
+    case encryption_mode::accept:
       return "accept";
-    case seal_mode::require:
+    case encryption_mode::require:
       return "require";
   }
   return "unknown";
 }
 
-std::optional<seal_mode> parse_seal_mode(std::string_view text) noexcept {
-  for (const auto mode : {seal_mode::off, seal_mode::accept, seal_mode::require}) {
+std::optional<encryption_mode> parse_encryption_mode(std::string_view text) noexcept {
+  for (const auto mode :
+       {encryption_mode::off, encryption_mode::accept, encryption_mode::require}) {
     if (text == to_string(mode)) return mode;
   }
   return std::nullopt;
@@ -88,11 +89,11 @@ std::optional<problem> keyring::remove(std::string_view id) {
   return inside_->remove(id);
 }
 
-std::optional<problem> keyring::set_mode(seal_mode mode) {
+std::optional<problem> keyring::set_mode(encryption_mode mode) {
   return inside_->set_mode(mode);
 }
 
-seal_mode keyring::mode() const {
+encryption_mode keyring::mode() const {
   return inside_->snapshot()->mode;
 }
 

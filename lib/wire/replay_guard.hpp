@@ -12,7 +12,7 @@
 
 namespace lifering::wire {
 
-/// One sender's anti-replay window (RFC 4303, section 3.4.3): its latest numbers, and a floor up to
+/// One sender's anti-replay window (RFC 4303, section 3.4.3): its latest numbers, and a layer up to
 /// which all count as seen. Not a bitmap, since most of a sender's numbers go to other members.
 class replay_window {
  public:
@@ -35,8 +35,8 @@ class replay_window {
   void forget_smallest() noexcept;
 
   std::uint64_t highest_ = 0;
-  std::array<std::uint16_t, kept_max> kept_{};  // The low bits of numbers seen above the floor.
-  std::uint16_t span_ = 0;                      // highest_ minus the floor.
+  std::array<std::uint16_t, kept_max> kept_{};  // The low bits of numbers seen above the layer.
+  std::uint16_t span_ = 0;                      // highest_ minus the layer.
   std::uint8_t count_ = 0;                      // The entries of kept_ in use.
 };
 

@@ -12,4 +12,4 @@ lifering_test(base
     slot_index_test.cpp
     text_test.cpp
     wide_test.cpp
-  FLOORS base)
+  LAYERS base)

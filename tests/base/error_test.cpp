@@ -51,7 +51,7 @@ TEST_CASE("errors are of our category and convert to std::error_code by themselv
   CHECK(code != std::error_code(static_cast<int>(errc::name_in_use), std::generic_category()));
 }
 
-TEST_CASE("the throwing overload throws the code and the sentence, and nothing for no problem",
+TEST_CASE("the throwing overload throws the code and the message, and nothing for no problem",
           "[base]") {
   CHECK_NOTHROW(throw_if(std::nullopt));
   try {
@@ -59,7 +59,7 @@ TEST_CASE("the throwing overload throws the code and the sentence, and nothing f
     FAIL("nothing was thrown");
   } catch (const std::system_error& thrown) {
     CHECK(thrown.code() == errc::invalid_weight);
-    // One sentence, to which nothing is added.
+    // One message, to which nothing is added.
     CHECK(std::string(thrown.what()) == "the weight is 0.001");
     const std::system_error copy = thrown;
     CHECK(copy.code() == errc::invalid_weight);

@@ -26,12 +26,12 @@ TEST_CASE("log2 of a power of two is exact", "[base]") {
     CHECK(log2_q16(std::uint64_t{1} << power) == power << 16);
 }
 
-TEST_CASE("log2 in 1/65536 is never above the truth and at most one step below its floor",
+TEST_CASE("log2 in 1/65536 is never above the truth and at most one step below its layer",
           "[base]") {
   const auto check = [](std::uint64_t value) {
-    const auto floor = static_cast<std::uint32_t>(std::floor(log2_exactly(value) * 65536));
+    const auto layer = static_cast<std::uint32_t>(std::floor(log2_exactly(value) * 65536));
     const std::uint32_t ours = log2_q16(value);
-    return ours <= floor && ours + 1 >= floor;
+    return ours <= layer && ours + 1 >= layer;
   };
   for (std::uint64_t value = 1; value < 70'000; ++value) {
     if (!check(value)) FAIL_CHECK(value);

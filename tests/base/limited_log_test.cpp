@@ -1,4 +1,4 @@
-// How often what strangers cause is written down.
+// How often what unknown senders cause is written down.
 #include "base/limited_log.hpp"
 
 #include <string>

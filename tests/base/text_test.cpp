@@ -1,4 +1,4 @@
-// Values in sentences and lines of the log.
+// Values in messages and lines of the log.
 #include "base/text.hpp"
 
 #include "base/log.hpp"
@@ -16,7 +16,7 @@ TEST_CASE("a quoted value can't break out of its quotes, and a long one is cut",
   CHECK(quoted_start(std::string(65, 'x')) == '"' + std::string(64, 'x') + "...\"");
 }
 
-TEST_CASE("what is logged is one line, whatever a stranger put into it", "[base]") {
+TEST_CASE("what is logged is one line, whatever an unknown sender put into it", "[base]") {
   std::string heard;
   const logger log([&](log_level, std::string_view line) { heard = line; }, log_level::info);
   log(log_level::info, "refused: a\nb\x1b[2J\t\x7f \xc3\xa4");

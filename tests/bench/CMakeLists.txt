@@ -1,19 +1,19 @@
 # Benchmarks on Google Benchmark. Figures that are quoted anywhere come from a Release build on a quiet machine.
 
-# lifering_benchmark(<name> <floor>...)
+# lifering_benchmark(<name> <layer>...)
 #
-# The program <name> out of <name>.cpp, in <build>/bin. Like a test, it names each floor that it needs.
+# The program <name> out of <name>.cpp, in <build>/bin. Like a test, it names each layer that it needs.
 function(lifering_benchmark name)
-  list(TRANSFORM ARGN PREPEND lifering_ OUTPUT_VARIABLE floors)
-  foreach(floor IN LISTS floors)
-    if(NOT TARGET ${floor})
-      message(STATUS "Benchmark ${name} left out: no target ${floor}")
+  list(TRANSFORM ARGN PREPEND lifering_ OUTPUT_VARIABLE layers)
+  foreach(layer IN LISTS layers)
+    if(NOT TARGET ${layer})
+      message(STATUS "Benchmark ${name} left out: no target ${layer}")
       return()
     endif()
   endforeach()
   add_executable(${name} ${name}.cpp)
   target_include_directories(${name} PRIVATE ${PROJECT_SOURCE_DIR}/tests)
-  target_link_libraries(${name} PRIVATE ${floors} benchmark::benchmark lifering_development)
+  target_link_libraries(${name} PRIVATE ${layers} benchmark::benchmark lifering_development)
   set_target_properties(${name} PROPERTIES
     CXX_EXTENSIONS OFF
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)

@@ -221,18 +221,18 @@ void measure_large(loop& app, std::size_t members, unsigned rounds) {
 void measure_small(loop& app, unsigned rounds) {
   const auto keys = std::make_shared<lifering::keyring>();
   lifering::throw_if(keys->add(new_key()));
-  lifering::throw_if(keys->set_mode(lifering::seal_mode::require));
-  const auto sealed = [&](const std::string& name) {
+  lifering::throw_if(keys->set_mode(lifering::encryption_mode::require));
+  const auto encrypted = [&](const std::string& name) {
     auto options = options_of(name);
     options.protocol = lifering::options::local().protocol;
     options.keys = keys;
     return options;
   };
-  lifering::cluster subject(app.context, sealed("subject"));
+  lifering::cluster subject(app.context, encrypted("subject"));
   app.begin("start, the call itself");
   app.call([&] { subject.start(); });
   const std::vector<std::string> seeds{subject.local_address().to_string()};
-  lifering::cluster other(sealed("other"));
+  lifering::cluster other(encrypted("other"));
   other.start();
 
   app.begin("joins and leaves");
@@ -244,7 +244,7 @@ void measure_small(loop& app, unsigned rounds) {
   first.get();
   for (unsigned i = 0; i < rounds; ++i) {
     auto visit = std::async([&] {
-      lifering::cluster visitor(sealed("visitor"));
+      lifering::cluster visitor(encrypted("visitor"));
       visitor.start();
       visitor.join(seeds);
       visitor.leave();
@@ -278,7 +278,7 @@ void measure_small(loop& app, unsigned rounds) {
     app.run_for(20ms);
   }
 
-  app.begin("idle, sealed");
+  app.begin("idle, encrypted");
   app.run_for(2s);
 
   app.begin("stop of few");

@@ -2,10 +2,10 @@
 // as a program on hashicorp/memberlist does; bench_cluster.sh runs both and puts them side by side.
 //
 //     bench_cluster [-n 100] [-idle 15] [-kills 3] [-mute 0] [-mass 0] [-port 20000] [-limit 120]
-//     [-seal 0]
+//     [-encryption 0]
 //
-// All members join the first; with `-seal 1` every packet is sealed, by the keys of one keyring, as
-// an application shares it among the clusters that it is in. One JSON object a line:
+// All members join the first; with `-encryption 1` every packet is encrypted, by the keys of one
+// keyring, as an application shares it among the clusters that it is in. One JSON object a line:
 //
 //     join   seconds from the first join to the moment when every member lists all n, and how many
 //            rings each has published by then, its own first one included
@@ -50,8 +50,8 @@ struct plan {
   unsigned mute = 0;   ///< Further crashes, whose hosts are silent afterwards.
   unsigned mass = 0;
   unsigned port = 20000;
-  unsigned limit = 120;  ///< Seconds, for anything that is waited for.
-  unsigned seal = 0;     ///< Whether packets are sealed.
+  unsigned limit = 120;     ///< Seconds, for anything that is waited for.
+  unsigned encryption = 0;  ///< Whether packets are encrypted.
 };
 
 double seconds_since(clock_type::time_point then) {
@@ -170,7 +170,7 @@ class testbed {
 std::shared_ptr<lifering::keyring> keys_with(std::string_view key) {
   auto keys = std::make_shared<lifering::keyring>();
   lifering::throw_if(keys->add(key));
-  lifering::throw_if(keys->set_mode(lifering::seal_mode::require));
+  lifering::throw_if(keys->set_mode(lifering::encryption_mode::require));
   return keys;
 }
 
@@ -186,7 +186,7 @@ testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
     options.bind = "127.0.0.1:" + std::to_string(plan_.port + i);
     options.level = lifering::log_level::off;
     options.limits.streams_per_source = options.limits.streams;  // All come from one address.
-    if (plan_.seal != 0) options.keys = keys;
+    if (plan_.encryption != 0) options.keys = keys;
     auto& one = members_[i];
     one.cluster = std::make_unique<lifering::cluster>(context_, options);
     one.cluster->on_event([sees = one.sees.get()](const lifering::event& e) { sees->note(e); });
@@ -320,11 +320,13 @@ void testbed::end() {
   std::fflush(stdout);  // A thousand members take a while to go.
 }
 
-/// False, with a sentence on stderr, if the arguments are wrong.
+/// False, with a message on stderr, if the arguments are wrong.
 bool read_plan(int argc, char** argv, plan& plan) {
   const std::map<std::string_view, unsigned*> flags{
-      {"-n", &plan.n},       {"-idle", &plan.idle}, {"-kills", &plan.kills}, {"-mute", &plan.mute},
-      {"-mass", &plan.mass}, {"-port", &plan.port}, {"-limit", &plan.limit}, {"-seal", &plan.seal}};
+      {"-n", &plan.n},         {"-idle", &plan.idle},
+      {"-kills", &plan.kills}, {"-mute", &plan.mute},
+      {"-mass", &plan.mass},   {"-port", &plan.port},
+      {"-limit", &plan.limit}, {"-encryption", &plan.encryption}};
   for (int i = 1; i < argc; i += 2) {
     const std::string_view word = argv[i];
     const std::string_view value = i + 1 < argc ? argv[i + 1] : "";
@@ -334,7 +336,7 @@ bool read_plan(int argc, char** argv, plan& plan) {
         value.empty()) {
       std::fprintf(stderr,
                    "bench_cluster: %s wants a whole number after one of -n -idle -kills "
-                   "-mute -mass -port -limit -seal\n",
+                   "-mute -mass -port -limit -encryption\n",
                    argv[i]);
       return false;
     }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Clusters in one process, ours (sealed) and one of hashicorp/memberlist (in the clear, as it is by default), in turn on
+# Clusters in one process, ours (encrypted) and one of hashicorp/memberlist (in the clear, as it is by default), in turn on
 # this machine; a table of both, and a picture.
 #
 #   tests/bench/bench_cluster.sh [--tree BUILD] [--members N] [--kills K] [--idle S] [--loss PERCENT] [--limit S]
@@ -66,7 +66,7 @@ run() {
 }
 flags=(-n "$members" -idle "$idle" -kills "$kills" -mute "$kills" -limit "$limit")
 # A join that isn't complete within the limit is a result, not a reason to stop.
-run "$ours" "${flags[@]}" -seal 1 >"$work/lifering.txt" || [[ -s $work/lifering.txt ]]
+run "$ours" "${flags[@]}" -encryption 1 >"$work/lifering.txt" || [[ -s $work/lifering.txt ]]
 run "$work/memberlist" "${flags[@]}" >"$work/memberlist.txt" || [[ -s $work/memberlist.txt ]]
 
 python3 "$root/tests/bench/compare_clusters.py" "$work/lifering.txt" "$work/memberlist.txt" "$members" "$loss" "$plot"

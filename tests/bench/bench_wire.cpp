@@ -57,15 +57,16 @@ swim::packet full_packet(content kind, std::size_t budget) {
   }
 }
 
-wire::codec make_codec(bool sealed) {
-  if (!sealed) return wire::codec("production");
+wire::codec make_codec(bool encrypted) {
+  if (!encrypted) return wire::codec("production");
   std::array<std::uint8_t, wire::secret_key::size> bytes{};
   const std::vector<wire::key_ptr> keys{wire::secret_key::from_bytes(bytes)};
-  return wire::codec("production", std::make_shared<wire::keyring>(wire::seal_mode::require, keys));
+  return wire::codec("production",
+                     std::make_shared<wire::keyring>(wire::encryption_mode::require, keys));
 }
 
-void encode(benchmark::State& state, content kind, bool sealed) {
-  auto with = make_codec(sealed);
+void encode(benchmark::State& state, content kind, bool encrypted) {
+  auto with = make_codec(encrypted);
   const auto packet = full_packet(kind, datagram - with.overhead());
   std::vector<std::uint8_t> out;
   for (auto _ : state) {
@@ -77,20 +78,20 @@ void encode(benchmark::State& state, content kind, bool sealed) {
   state.counters["updates"] = static_cast<double>(packet.updates.size());
 }
 
-void decode(benchmark::State& state, content kind, bool sealed) {
-  auto with = make_codec(sealed);
+void decode(benchmark::State& state, content kind, bool encrypted) {
+  auto with = make_codec(encrypted);
   const auto packet = full_packet(kind, datagram - with.overhead());
   // Enough different packets that none comes twice in a round; a new receiver for each round.
   std::vector<std::vector<std::uint8_t>> sent(4'000);
   for (auto& each : sent)
     with.encode(packet, each);
-  auto receiver = make_codec(sealed);
+  auto receiver = make_codec(encrypted);
   swim::packet received;
   std::size_t next = 0;
   for (auto _ : state) {
     if (next == sent.size()) {
       state.PauseTiming();
-      receiver = make_codec(sealed);
+      receiver = make_codec(encrypted);
       next = 0;
       state.ResumeTiming();
     }
@@ -100,13 +101,13 @@ void decode(benchmark::State& state, content kind, bool sealed) {
 }
 
 BENCHMARK_CAPTURE(encode, suspicions_plain, content::suspicions, false);
-BENCHMARK_CAPTURE(encode, suspicions_sealed, content::suspicions, true);
+BENCHMARK_CAPTURE(encode, suspicions_encrypted, content::suspicions, true);
 BENCHMARK_CAPTURE(encode, records_plain, content::records, false);
-BENCHMARK_CAPTURE(encode, records_sealed, content::records, true);
+BENCHMARK_CAPTURE(encode, records_encrypted, content::records, true);
 BENCHMARK_CAPTURE(decode, suspicions_plain, content::suspicions, false);
-BENCHMARK_CAPTURE(decode, suspicions_sealed, content::suspicions, true);
+BENCHMARK_CAPTURE(decode, suspicions_encrypted, content::suspicions, true);
 BENCHMARK_CAPTURE(decode, records_plain, content::records, false);
-BENCHMARK_CAPTURE(decode, records_sealed, content::records, true);
+BENCHMARK_CAPTURE(decode, records_encrypted, content::records, true);
 
 }  // namespace
 

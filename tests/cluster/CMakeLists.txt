@@ -1,23 +1,23 @@
 # The public interface on loopback sockets, and lifering-agent and the examples as separate processes.
 
-set(all_floors base swim ring wire net cluster)
+set(all_layers base swim ring wire net cluster)
 
 if(LIFERING_COMPAT)
   set(compat foreign_placement_test.cpp)
-  list(APPEND all_floors compat)
+  list(APPEND all_layers compat)
 endif()
 lifering_test(cluster_parts
   SOURCES
     dispatcher_test.cpp event_queue_test.cpp health_test.cpp metrics_test.cpp options_test.cpp peers_file_test.cpp publisher_test.cpp
     roster_test.cpp status_log_test.cpp
     ${compat}
-  FLOORS ${all_floors})
+  LAYERS ${all_layers})
 # These give names of their own to what the others name too, and are compiled apart.
 set_source_files_properties(foreign_placement_test.cpp publisher_test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 lifering_test(cluster_facade
-  SOURCES async_test.cpp callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp sentences_test.cpp
-    handover_test.cpp query_test.cpp standing_test.cpp thread_test.cpp
+  SOURCES async_test.cpp callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp
+    handover_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp
     addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
   LINKS lifering::lifering
   WAITS)
@@ -58,7 +58,7 @@ function(runs_programs test)
 endfunction()
 
 lifering_test(process
-  SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp pause_test.cpp restart_test.cpp seal_test.cpp
+  SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
   LINKS lifering_stories
   LABELS process
   WAITS)

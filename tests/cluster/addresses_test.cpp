@@ -190,7 +190,7 @@ TEST_CASE("a member elsewhere isn't admitted through an allowed peer", "[cluster
   CHECK_FALSE(closed.find("far"));
 }
 
-TEST_CASE("addresses that can't be are refused with a sentence that names them",
+TEST_CASE("addresses that can't be are refused with a message that names them",
           "[cluster][addresses]") {
   const auto wrong = [](auto change) {
     auto options = member_options("n");

@@ -347,7 +347,7 @@ namespace {
 struct trap {
   agent::words placement;
   std::string first, second;  ///< Names that it can't tell apart.
-  std::string sentence;       ///< What is said of them.
+  std::string explanation;    ///< What is said of them.
 };
 
 std::vector<trap> all_traps() {
@@ -365,13 +365,13 @@ std::vector<trap> all_traps() {
 }
 
 /// How often the agent has logged the warning, once that is `wanted` times or the wait is over.
-std::size_t await_times(agent& of, const std::string& sentence, std::size_t wanted) {
+std::size_t await_times(agent& of, const std::string& explanation, std::size_t wanted) {
   const auto end = process::clock::now() + agent_patience;
   for (;;) {
     of.ask("fingerprint");
     const std::string& said = of.own().errors();
     std::size_t times = 0;
-    for (auto at = said.find(sentence); at != said.npos; at = said.find(sentence, at + 1))
+    for (auto at = said.find(explanation); at != said.npos; at = said.find(explanation, at + 1))
       ++times;
     if (times >= wanted || process::clock::now() > end) return times;
   }
@@ -380,7 +380,7 @@ std::size_t await_times(agent& of, const std::string& sentence, std::size_t want
 }  // namespace
 
 TEST_CASE("members that the placement can't tell apart are warned of, once each time", "[agent]") {
-  for (const auto& [placement, first, second, sentence] : all_traps()) {
+  for (const auto& [placement, first, second, explanation] : all_traps()) {
     CAPTURE(first);
     agent one(first, {}, placement);
     agent other("10.0.0.2:1", {one.address()}, placement);
@@ -388,7 +388,7 @@ TEST_CASE("members that the placement can't tell apart are warned of, once each 
     auto words = placement;
     words.push_back("--log=error");
     agent duplicate(second, {one.address()}, words);
-    CHECK(await_times(one, sentence, 1) == 1);
+    CHECK(await_times(one, explanation, 1) == 1);
     CHECK(one.own().errors().find("lifering-agent: warning: ") != std::string::npos);
 
     // Later rings don't repeat the warning; a ring without the duplicate resets it.
@@ -397,10 +397,10 @@ TEST_CASE("members that the placement can't tell apart are warned of, once each 
     one.wait_for_event("updated", other.name(), since);
     CHECK(duplicate.ask("drain")["ok"].boolean());
     one.wait_for_event("updated", duplicate.name(), since);
-    CHECK(await_times(one, sentence, 1) == 1);
+    CHECK(await_times(one, explanation, 1) == 1);
     CHECK(duplicate.ask("ready")["ok"].boolean());
-    CHECK(await_times(one, sentence, 2) == 2);
-    CHECK(await_times(duplicate, sentence, 0) == 0);  // Its log has no warnings.
+    CHECK(await_times(one, explanation, 2) == 2);
+    CHECK(await_times(duplicate, explanation, 0) == 0);  // Its log has no warnings.
   }
 }
 

@@ -201,7 +201,7 @@ TEST_CASE("an object may be stopped inside its own handler", "[callback]") {
     std::promise<void> stopped;
     member.on_event([&](const event& value) {
       member.stop();
-      if (std::holds_alternative<lifering::standing_event>(value)) stopped.set_value();
+      if (std::holds_alternative<lifering::connectivity_event>(value)) stopped.set_value();
     });
     member.start();
     REQUIRE(stopped.get_future().wait_for(patience) == std::future_status::ready);

@@ -96,18 +96,18 @@ TEST_CASE("a clock that is set back or forward for one changes nothing", "[clock
 TEST_CASE("a clock that jumps during handshakes keeps nobody out", "[clock]") {
   if (!can_set_clocks()) return;
   const key_file keys;
-  const auto sealed = keys.required();
+  const auto encrypted = keys.required();
   const settable_clock clock;
-  auto all = form_cluster(2, sealed);
+  auto all = form_cluster(2, encrypted);
   const agent::words first{all[0]->address()};
-  all.push_back(std::make_unique<agent>("n2", first, sealed, any_port(), clock.runner(true)));
+  all.push_back(std::make_unique<agent>("n2", first, encrypted, any_port(), clock.runner(true)));
   await_agreement(all, 3);
   const agent::words jumping{all[2]->address()};
   agent::words guests;
   // Only forward, as after the migration of a virtual machine: a monotonic clock never goes back.
   for (const std::string offset : {"+6", "+15", "+30", "+1h", "+3d"}) {
     INFO(offset);
-    all.push_back(std::make_unique<agent>("late" + offset, jumping, sealed));
+    all.push_back(std::make_unique<agent>("late" + offset, jumping, encrypted));
     clock.set(offset);
     await_agreement(all, 4);
     all[3]->own().write("leave\n");

@@ -84,7 +84,7 @@ TEST_CASE("operations out of turn are refused and change nothing", "[cluster]") 
   CHECK(member.members().size() == 1);  // the last view
 }
 
-TEST_CASE("options that are wrong are refused by the constructor, in a sentence", "[cluster]") {
+TEST_CASE("options that are wrong are refused by the constructor, in a explanation", "[cluster]") {
   auto options = member_options("");
   CHECK_THROWS_WITH(cluster(options), Catch::Matchers::ContainsSubstring("the name is empty"));
 }

@@ -55,7 +55,7 @@ TEST_CASE("help and version are printed and end well", "[conversation]") {
   CHECK(version.out == std::vector<std::string>{"lifering-agent 0.1.0"});
 }
 
-TEST_CASE("a wrong command line is one sentence that names the value, and exit code 2",
+TEST_CASE("a wrong command line is one message that names the value, and exit code 2",
           "[conversation]") {
   const std::string long_name(256, 'n');
   const std::vector<std::pair<std::vector<std::string>, std::string>> rows{
@@ -116,7 +116,7 @@ TEST_CASE("a wrong command line is one sentence that names the value, and exit c
   }
 }
 
-TEST_CASE("an address that may work later is one sentence that names it, and exit code 75",
+TEST_CASE("an address that may work later is one message that names it, and exit code 75",
           "[conversation]") {
   agent holder("holder");
   const std::string option = GENERATE("--bind", "--advertise");

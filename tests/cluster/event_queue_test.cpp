@@ -234,12 +234,13 @@ TEST_CASE("ring events stay a chain, and only their own limit merges them", "[ev
   CHECK(version == 21);
 }
 
-TEST_CASE("a member whose standing keeps changing doesn't overfill the queue", "[event_queue]") {
+TEST_CASE("a member whose connectivity keeps changing doesn't overfill the queue",
+          "[event_queue]") {
   auto queue = full_queue();
   for (int i = 0; i < 100; ++i) {
     for (const auto kind : {event_kind::isolated, event_kind::evicted})
       queue.push({kind, {}, {}, make("me", member_state::alive)});
-    queue.push(lifering::standing_event{});
+    queue.push(lifering::connectivity_event{});
   }
   CHECK(queue.size() == 4 + 3);
 }

@@ -44,14 +44,14 @@ TEST_CASE("hello_cluster names the owner of a key as members join and leave", "[
   CHECK(process({HELLO_CLUSTER}).wait(patience) == 2);
 }
 
-TEST_CASE("an example that is given something wrong says so in one sentence and ends with 2",
+TEST_CASE("an example that is given something wrong says so in one message and ends with 2",
           "[examples]") {
   const std::vector<std::pair<words, std::string>> rows{
       {{HELLO_CLUSTER, "a", "nonsense"}, "cannot listen on \"nonsense\""},
       {{HELLO_CLUSTER, "", "127.0.0.1:0"}, "the name is empty"},
       {{HELLO_CLUSTER, "a", "127.0.0.1:0", "no seed"}, "\"no seed\" is no seed"},
   };
-  for (const auto& [command, sentence] : rows) {
+  for (const auto& [command, explanation] : rows) {
     process wrong(command);
     wrong.close_input();
     CHECK(wrong.wait(patience) == 2);
@@ -59,6 +59,6 @@ TEST_CASE("an example that is given something wrong says so in one sentence and 
     const auto last = wrong.errors().substr(0, wrong.errors().find_last_not_of('\n') + 1);
     const auto line = last.substr(last.rfind('\n') + 1);
     INFO(wrong.errors());
-    CHECK(line.find(": " + sentence) != std::string::npos);
+    CHECK(line.find(": " + explanation) != std::string::npos);
   }
 }

@@ -1,4 +1,4 @@
-// Sealed members on a network that loses, duplicates and reorders datagrams, while an attacker
+// Encrypted members on a network that loses, duplicates and reorders datagrams, while an attacker
 // replays them to any member from any address. The application must notice none of it.
 #include <algorithm>
 #include <cstdlib>
@@ -129,7 +129,7 @@ void talk(dwellers& all, int round) {
 
 }  // namespace
 
-TEST_CASE("on a faulty network sealed members find each other, and hear nothing twice",
+TEST_CASE("on a faulty network encrypted members find each other, and hear nothing twice",
           "[replay][long]") {
   const char* more = std::getenv("LIFERING_SEEDS");
   const unsigned seeds = more != nullptr ? static_cast<unsigned>(std::atoi(more)) : 2;

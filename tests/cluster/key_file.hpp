@@ -40,7 +40,7 @@ class key_file {
   std::string path() const { return path_; }
 
   /// The words of an agent that holds it and hears nobody who doesn't.
-  agent::words required() const { return {"--key-file", path(), "--seal", "require"}; }
+  agent::words required() const { return {"--key-file", path(), "--encryption", "require"}; }
 
  private:
   std::filesystem::path path_;

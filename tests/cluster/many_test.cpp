@@ -30,7 +30,7 @@ std::shared_ptr<lifering::keyring> one_key() {
   std::array<char, lifering::key_text_size> text{};
   lifering::generate_key(text);
   lifering::throw_if(keys->add({text.data(), text.size()}));
-  lifering::throw_if(keys->set_mode(lifering::seal_mode::require));
+  lifering::throw_if(keys->set_mode(lifering::encryption_mode::require));
   return keys;
 }
 
@@ -95,16 +95,16 @@ class crowd {
 }  // namespace
 
 TEST_CASE("hundreds that join one seed at once all see each other in seconds", "[many]") {
-  const bool sealed = GENERATE(false, true);
-  CAPTURE(sealed);
+  const bool encrypted = GENERATE(false, true);
+  CAPTURE(encrypted);
   auto took = bound;
   for (int i = 0; i < tries && took >= bound; ++i) {
-    crowd all(sealed ? one_key() : nullptr);
+    crowd all(encrypted ? one_key() : nullptr);
     const auto begin = std::chrono::steady_clock::now();
     all.join();
     CHECK(eventually([&] { return all.all_see_all(); }));
     took = std::chrono::steady_clock::now() - begin;
-    std::cout << count << (sealed ? " sealed" : "") << " members saw each other after "
+    std::cout << count << (encrypted ? " encrypted" : "") << " members saw each other after "
               << took.count() << " s\n";
     std::this_thread::sleep_for(3s);  // A failure that was found in the crush would show by now.
     CHECK(all.joined() == count * (count - 1));

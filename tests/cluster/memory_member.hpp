@@ -22,13 +22,13 @@ inline lifering::endpoint host_address(std::uint8_t number) {
   return lifering::endpoint::v4({10, 0, 0, number}, 7946);
 }
 
-/// A key of its own each time, and everything sealed.
+/// A key of its own each time, and everything encrypted.
 inline std::shared_ptr<lifering::keyring> one_key() {
   auto keys = std::make_shared<lifering::keyring>();
   std::array<char, lifering::key_text_size> text{};
   lifering::generate_key(text);
   REQUIRE_FALSE(keys->add({text.data(), text.size()}));
-  REQUIRE_FALSE(keys->set_mode(lifering::seal_mode::require));
+  REQUIRE_FALSE(keys->set_mode(lifering::encryption_mode::require));
   return keys;
 }
 

@@ -15,7 +15,7 @@ using lifering::to_prometheus;
 using lifering::cluster_detail::measurements;
 using lifering::cluster_detail::to_metrics;
 
-TEST_CASE("every metric has a name of its own and a sentence", "[metrics]") {
+TEST_CASE("every metric has a name of its own and a explanation", "[metrics]") {
   std::set<std::pair<std::string_view, std::string_view>> seen;
   for (const auto& row : to_metrics(measurements{}, lifering::ring_snapshot(), {})) {
     INFO(row.name << ' ' << row.reason);
@@ -25,7 +25,7 @@ TEST_CASE("every metric has a name of its own and a sentence", "[metrics]") {
   }
 }
 
-TEST_CASE("no counter of the floors below is left out", "[metrics]") {
+TEST_CASE("no counter of the layers below is left out", "[metrics]") {
   // Each counter gets another value, by its place in its struct, and each value must come out.
   measurements all;
   std::uint64_t next = 1'000;

@@ -1,4 +1,4 @@
-// The checks of options: every fault is one sentence that names the value.
+// The checks of options: every fault is one message that names the value.
 #include <functional>
 #include <lifering/options.hpp>
 #include <string>
@@ -23,7 +23,7 @@ struct fault {
   std::string what;
   std::function<void(options&)> make;
   errc code;
-  std::string named;  ///< What the sentence must contain.
+  std::string named;  ///< What the message must contain.
 };
 
 void check(const std::vector<fault>& faults) {
@@ -100,7 +100,7 @@ TEST_CASE("names may hold any bytes and reach their limit", "[options]") {
   CHECK_FALSE(given.validate().has_value());
 }
 
-TEST_CASE("a sentence shows bytes that can't be printed in hexadecimal", "[options]") {
+TEST_CASE("a message shows bytes that can't be printed in hexadecimal", "[options]") {
   auto given = valid();
   given.bind = "\x01\xff";
   const auto found = given.validate();

@@ -204,13 +204,13 @@ void tell(const proxy_story& story) {
 
   // A member name that would inject configuration is never written to the file.
   const std::string before = contents(servers);
-  agent stranger("127.0.0.1:1 down; include /etc/passwd", {all[0]->member().address()},
+  agent outsider("127.0.0.1:1 down; include /etc/passwd", {all[0]->member().address()},
                  {"--placement", story.placement});
   CHECK(eventually([&writer] {
     return writer.errors().find("a member isn't named by its address") != std::string::npos;
   }));
   CHECK(contents(servers) == before);
-  stranger.kill();
+  outsider.kill();
 
   const std::string gone = all.back()->name();
   CHECK(contents(servers).find(gone) != std::string::npos);

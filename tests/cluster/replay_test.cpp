@@ -1,5 +1,5 @@
-// Replay attacks: an attacker without a key records sealed traffic and sends it again, to the same
-// members or to others. Nothing may change.
+// Replay attacks: an attacker without a key records encrypted traffic and sends it again, to the
+// same members or to others. Nothing may change.
 #include <algorithm>
 #include <array>
 #include <span>
@@ -81,7 +81,7 @@ std::vector<std::vector<std::uint8_t>> frames_of(std::span<const std::uint8_t> s
 
 }  // namespace
 
-TEST_CASE("replayed sealed traffic changes nothing", "[replay][long]") {
+TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   const auto keys = one_key();
   const auto network = std::make_shared<memory_network>();
   witness one(network, 1, keys);

@@ -40,7 +40,7 @@ struct plan {
   double growth = 8;  ///< MiB that a member may grow, beside what it remembers of ended lives.
 };
 
-/// What a sealed member keeps of each instance that it heard, up to 32768 of them.
+/// What an encrypted member keeps of each instance that it heard, up to 32768 of them.
 constexpr double kib_per_life = 1;
 constexpr std::size_t lives_max = 32768;
 
@@ -179,8 +179,8 @@ void soak::start(participant& at) {
       seeds.push_back(participants_[i].living->address());
     }
   }
-  const words options{"--profile", plan_.profile, "--quit-on-eof", "--key-file",
-                      key_path_,   "--seal",      "require"};
+  const words options{"--profile", plan_.profile,  "--quit-on-eof", "--key-file",
+                      key_path_,   "--encryption", "require"};
   if (below(2) == 0) at.address = anywhere;
   try {
     at.living = std::make_unique<agent>(at.name, seeds, options, at.address);

@@ -5,7 +5,7 @@
 #include "support/log_memory.hpp"
 
 using namespace std::chrono_literals;
-using lifering::standing;
+using lifering::connectivity;
 
 namespace {
 
@@ -22,18 +22,18 @@ struct logged_status {
 TEST_CASE("a member that stays alone logs each seed's error once a minute", "[status_log]") {
   logged_status at;
   const std::vector<lifering::swim::seed_report> seeds{{"one", "no address"}, {"two", "refused"}};
-  const auto lines_after = [&](standing current, std::chrono::seconds time) {
-    at.status.standing(current, at.self, seeds, at.start + time);
+  const auto lines_after = [&](connectivity current, std::chrono::seconds time) {
+    at.status.connectivity(current, at.self, seeds, at.start + time);
     return at.log.lines().size();
   };
-  CHECK(lines_after(standing::alone, 0s) == 0);
-  CHECK(lines_after(standing::alone, 59s) == 0);
-  CHECK(lines_after(standing::alone, 60s) == 1);
+  CHECK(lines_after(connectivity::alone, 0s) == 0);
+  CHECK(lines_after(connectivity::alone, 59s) == 0);
+  CHECK(lines_after(connectivity::alone, 60s) == 1);
   CHECK(at.log.says("still alone; seed one: no address; seed two: refused."));
-  CHECK(lines_after(standing::alone, 119s) == 1);
-  CHECK(lines_after(standing::alone, 120s) == 2);
-  CHECK(lines_after(standing::joined, 200s) == 2);
-  CHECK(lines_after(standing::refused, 201s) == 3);
+  CHECK(lines_after(connectivity::alone, 119s) == 1);
+  CHECK(lines_after(connectivity::alone, 120s) == 2);
+  CHECK(lines_after(connectivity::joined, 200s) == 2);
+  CHECK(lines_after(connectivity::refused, 201s) == 3);
   CHECK(at.log.says("owns no keys; it advertises 10.0.0.1:7946"));
 }
 

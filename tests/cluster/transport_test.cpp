@@ -34,8 +34,8 @@ std::size_t open_sockets() {
 
 TEST_CASE("members find, hear and miss each other over a transport without a socket",
           "[transport]") {
-  const bool is_sealed = GENERATE(false, true);
-  const auto keys = is_sealed ? one_key() : nullptr;
+  const bool is_encrypted = GENERATE(false, true);
+  const auto keys = is_encrypted ? one_key() : nullptr;
   const auto sockets_before = open_sockets();
   const auto network = std::make_shared<memory_network>();
   memory_member one(network, 1, keys);
@@ -113,7 +113,8 @@ TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") 
   }
 }
 
-TEST_CASE("what strangers send over a transport is judged as over sockets", "[transport][long]") {
+TEST_CASE("what unknown senders send over a transport is judged as over sockets",
+          "[transport][long]") {
   const auto network = std::make_shared<memory_network>();
   auto options = memory_member::options_of(network, 1);
   options.allow = {"10.0.0.0/24"};

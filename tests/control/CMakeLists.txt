@@ -7,7 +7,7 @@ endif()
 
 lifering_test(control
   SOURCES operations_test.cpp cli_test.cpp server_test.cpp service_test.cpp
-  FLOORS base control
+  LAYERS base control
   LINKS lifering_agents
   LABELS process
   WAITS)

@@ -15,7 +15,7 @@ using Catch::Contains;
 
 namespace {
 
-/// A sealed member with a key file of its own.
+/// An encrypted member with a key file of its own.
 struct operated_member {
   explicit operated_member(lifering::options options, char key_digit = 'a')
       : file(std::filesystem::temp_directory_path() /
@@ -24,7 +24,7 @@ struct operated_member {
     std::ofstream(file) << std::string(64, key_digit);
     std::filesystem::permissions(file, std::filesystem::perms{0600});
     throw_if(keys->add_file(file));
-    throw_if(keys->set_mode(lifering::seal_mode::require));
+    throw_if(keys->set_mode(lifering::encryption_mode::require));
     member.start();
   }
   ~operated_member() { std::filesystem::remove(file); }
@@ -130,7 +130,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
     after_step("check", make_read_only);
   }
   SECTION("plain packets are accepted") {
-    throw_if(c.keys->set_mode(lifering::seal_mode::accept));
+    throw_if(c.keys->set_mode(lifering::encryption_mode::accept));
   }
   SECTION("the key is taken away again") {
     after_step("install", [this] {

@@ -106,7 +106,7 @@ TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer")
   CHECK(eventually([] { return status_for(http("GET /events")) == 200; }));
 }
 
-TEST_CASE("web pages and proxied strangers can't use a loopback address") {
+TEST_CASE("web pages and proxied unknown senders can't use a loopback address") {
   auto options = controlled();
   options.control_token = "secret";
   lifering::cluster member(options);

@@ -12,19 +12,19 @@ using namespace lifering_test;
 TEST_CASE("SIGHUP replaces the keys by those of the file, unless that is broken") {
   const key_file file;
   agent member("a", {}, file.required());
-  const auto sealing_key = [&] { return member.ask("keys")["keys"][0].text(); };
-  const auto before = sealing_key();
+  const auto primary_key = [&] { return member.ask("keys")["keys"][0].text(); };
+  const auto before = primary_key();
   std::ofstream(file.path()) << "half a k";
   member.own().signal(SIGHUP);
   CHECK(eventually_logs(member, "the keys stay as they were"));
-  CHECK(sealing_key() == before);
+  CHECK(primary_key() == before);
   std::ofstream(file.path()) << new_key();
   member.own().signal(SIGHUP);
-  CHECK(eventually([&] { return sealing_key() != before; }));
+  CHECK(eventually([&] { return primary_key() != before; }));
   CHECK(member.ask("keys")["keys"].size() == 1);
 
   // A key that was removed doesn't come back from a file that nobody has updated.
-  const auto revoked = sealing_key();
+  const auto revoked = primary_key();
   member.ask("key add " + key_file().path());
   member.ask("key use " + member.ask("keys")["keys"][1].text());
   member.ask("key remove " + revoked);
@@ -33,8 +33,9 @@ TEST_CASE("SIGHUP replaces the keys by those of the file, unless that is broken"
 }
 
 TEST_CASE("a key file that isn't there yet is worth another try, a wrong option is not") {
-  agent::words words{LIFERING_AGENT,       "--name=a",       "--cluster=c",
-                     "--bind=127.0.0.1:0", "--seal=require", "--key-file=/nonexistent/key"};
+  agent::words words{LIFERING_AGENT,         "--name=a",
+                     "--cluster=c",          "--bind=127.0.0.1:0",
+                     "--encryption=require", "--key-file=/nonexistent/key"};
   CHECK(run_to_end(words).code == 75);
   words.push_back("--log-format=xml");
   CHECK(run_to_end(words).code == 2);

@@ -1,4 +1,4 @@
-// A file for the simulator: a sentence with a line number, or a scenario that reads back as itself.
+// A file for the simulator: a message with a line number, or a scenario that reads back as itself.
 #include "sim/scenario.hpp"
 
 #include "fuzz/fuzz_target.hpp"

@@ -68,19 +68,19 @@ TEST_CASE("a member whose seed is down knows that it is alone, and owns no keys 
           "[hosts][alone]") {
   if (!can_make_hosts()) return;
   network net(3);
-  const auto standing_of = [](agent& of) { return of.ask("standing")["standing"].text(); };
+  const auto connectivity_of = [](agent& of) { return of.ask("standing")["standing"].text(); };
   const auto owns_key = [](agent& of) { return !of.ask("owner key")["owner"].is_null(); };
   agents all;
   all.push_back(start_unbound(net, 1, "cache", {net.address(0)}));
   all.push_back(start_unbound(net, 2, "tenants", {net.address(0)}, {"--no-serve-alone"}));
   for (const auto& each : all) {
     check_logged(*each, {net.address(0)});
-    CHECK(standing_of(*each) == "alone");
+    CHECK(connectivity_of(*each) == "alone");
   }
   CHECK(owns_key(*all[0]));
   CHECK_FALSE(owns_key(*all[1]));
   all.push_back(start_unbound(net, 0, "seed", {}));
   check_agreement_within(all, 3, heal_bound);
   for (const auto& each : all)
-    CHECK(eventually([&] { return standing_of(*each) == "joined"; }));
+    CHECK(eventually([&] { return connectivity_of(*each) == "joined"; }));
 }

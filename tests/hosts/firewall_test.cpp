@@ -29,7 +29,7 @@ TEST_CASE("with TCP reset, a cluster forms and no member fails at 10 % loss",
   if (can_make_hosts()) check_cluster_without_tcp("reject with tcp reset", {});
 }
 
-TEST_CASE("with TCP refused by ICMP, a sealed cluster forms and no member fails at 10 % loss",
+TEST_CASE("with TCP refused by ICMP, an encrypted cluster forms and no member fails at 10 % loss",
           "[hosts][tcp-icmp]") {
   if (can_make_hosts()) check_cluster_without_tcp("reject", key_file().required());
 }

@@ -16,7 +16,7 @@ namespace lifering_test {
 /// Up to 1400 random bytes, of which half begin as a packet of ours does.
 void append_noise(lifering::base::rng& random, std::vector<std::uint8_t>& packet);
 
-/// Makes packets of strangers that nobody can tell from those of members but by the names.
+/// Makes packets of unknown senders that nobody can tell from those of members but by the names.
 class packet_maker {
  public:
   /// All invented members are said to be at `address`, and so is the sender; unless a name is

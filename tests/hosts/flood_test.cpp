@@ -201,20 +201,22 @@ TEST_CASE("packets of another cluster are dropped", "[flood][foreign]") {
   CHECK(stand("foreign", with_profile(), "dropped_wrong_cluster") < 8);
 }
 
-TEST_CASE("a sealed cluster drops members that somebody invents", "[flood][invented-sealed]") {
+TEST_CASE("an encrypted cluster drops members that somebody invents",
+          "[flood][invented-encryptioned]") {
   const key_file keys;
-  CHECK(stand("invented", with_profile(keys.required()), "dropped_not_sealed") < 8);
+  CHECK(stand("invented", with_profile(keys.required()), "dropped_not_encrypted") < 8);
 }
 
 TEST_CASE("a non-member can't invent members", "[flood][invented]") {
   CHECK(stand("invented", with_profile(), "dropped_bad_sender") < 8);
 }
 
-TEST_CASE("a cluster that isn't sealed keeps its members among those invented in a member's name",
-          "[flood][invented]") {
+TEST_CASE(
+    "a cluster that isn't encrypted keeps its members among those invented in a member's name",
+    "[flood][invented]") {
   auto all = form_cluster(4, with_profile());
   const auto epoch = all[0]->ask("members")["members"][0]["epoch"].number();
-  // Without a seal any sender can pose as a member. What bounds the harm is the limit of
+  // Without encryption any sender can pose as a member. What bounds the harm is the limit of
   // members, 16384: a row, its record and its node of the ring take less than 4 KiB of memory.
   flood under_way(all, "invented-by:n0:" + std::to_string(static_cast<std::uint64_t>(epoch)));
   under_way.go_on();
@@ -245,7 +247,7 @@ bool can_have_a_network() {
 
 }  // namespace
 
-TEST_CASE("a sealed cluster drops what was recorded from it", "[flood][raw][replay]") {
+TEST_CASE("an encrypted cluster drops what was recorded from it", "[flood][raw][replay]") {
   if (!can_have_a_network()) return;
   const key_file keys;
   CHECK(stand("replay", with_profile(keys.required()), "dropped_repeated") < 8);

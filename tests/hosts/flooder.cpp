@@ -4,7 +4,7 @@
 //
 //     noise       random bytes of random lengths
 //     foreign     well-formed packets of another cluster
-//     invented    well-formed packets of cluster "test", not sealed, each of which tells of ten
+//     invented    well-formed packets of cluster "test", not encrypted, each of which tells of ten
 //                 members that don't exist, under names never told before
 //     invented-by:NAME:EPOCH  the same, as if that member told of them
 //     nowhere     members that don't exist, each of which tells of itself alone, at addresses that

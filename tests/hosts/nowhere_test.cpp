@@ -13,8 +13,8 @@ TEST_CASE("join requests for addresses without a host delay no member", "[hosts]
   if (!can_make_hosts()) return;
   network net(4);
   auto all = populate(net);
-  const auto strangers = net.add_host();
-  auto command = net.at(strangers);
+  const auto unknown_senders = net.add_host();
+  auto command = net.at(unknown_senders);
   command.insert(command.end(), {LIFERING_FLOODER, "nowhere", "2000", "600"});
   for (const auto& each : all)
     command.push_back(each->address());

@@ -18,7 +18,7 @@ agent::words concatenated(agent::words first, const agent::words& second) {
   return first;
 }
 
-/// A sealed cluster on the first hosts of a network. The operator works on host 0.
+/// An encrypted cluster on the first hosts of a network. The operator works on host 0.
 struct site {
   site(std::size_t members, std::size_t hosts) : net(hosts) {
     const auto key = new_key();
@@ -62,7 +62,7 @@ struct site {
       first = ask({"why", target})["findings"][0];
       return first["cause"].text() == cause && first["side"].text() == side;
     });
-    CAPTURE(target, cause, side, first["sentence"].text());
+    CAPTURE(target, cause, side, first["explanation"].text());
     REQUIRE(found);
   }
 
@@ -230,9 +230,9 @@ TEST_CASE("each fault fires its alert and no other", "[hosts][alerts]") {
   check_alert(at, 5, "LiferingViewsDiffer");
   others.clear();
 
-  check_alert(at, 3, "LiferingStrangers", [&] {
-    const auto stranger = at.start(3, {"--cluster", "other"});
-    check_logged(*stranger, {"another cluster"});
+  check_alert(at, 3, "LiferingDecoys", [&] {
+    const auto outsider = at.start(3, {"--cluster", "other"});
+    check_logged(*outsider, {"another cluster"});
   });
 
   check_alert(at, 3, "LiferingProtocolBlocked", [&] {

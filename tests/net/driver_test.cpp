@@ -222,13 +222,13 @@ TEST_CASE("A seed of another cluster refuses, and the reason reaches the joiner"
 TEST_CASE("Datagrams that aren't ours are dropped and counted") {
   asio::io_context context;
   peer ours(context, "ours");
-  wire::codec stranger("another");
+  wire::codec outsider("another");
   swim::packet packet;
-  packet.from.name = "stranger";
+  packet.from.name = "outsider";
   packet.from.epoch = 1;
   packet.body = swim::ping{1, "ours", 1};
   std::vector<std::uint8_t> bytes;
-  stranger.encode(packet, bytes);
+  outsider.encode(packet, bytes);
   const std::string junk = "GET / HTTP/1.1";
   const std::string endless{"lr\1\1\0\4\xff\xff\xff\xfftest", 14};
 
@@ -247,7 +247,7 @@ TEST_CASE("Datagrams that aren't ours are dropped and counted") {
   CHECK(count.datagrams_sent == 0);
 }
 
-TEST_CASE("A port in use is a sentence that names it, and the next try may succeed") {
+TEST_CASE("A port in use is a message that names it, and the next try may succeed") {
   asio::io_context context;
   auto first = std::make_unique<peer>(context, "first");
   peer second(context, quick_options("second", first->address()));
@@ -319,9 +319,9 @@ TEST_CASE("A family without a route doesn't wear a member down that is heard ove
 }
 
 /// A non-member that sends requests from its own socket, which stands for a victim's address.
-class stranger {
+class outsider {
  public:
-  explicit stranger(asio::io_context& context)
+  explicit outsider(asio::io_context& context)
       : socket_(context, asio::ip::udp::endpoint(asio::ip::address_v4::loopback(), 0)) {
     socket_.non_blocking(true);
   }
@@ -368,7 +368,7 @@ TEST_CASE("An unverified address gets no more bytes than came from it") {
     return digest(0) == digest(1) && digest(1) == digest(2) &&
            all[0].driver().protocol().queued_updates() == 0;
   }));
-  stranger victim(all.context);
+  outsider victim(all.context);
   auto self = all[0].driver().protocol().self();
   std::uint64_t withheld = 0;
 
@@ -428,10 +428,10 @@ TEST_CASE("A program that is executed inherits no socket of a member") {
   };
   asio::io_context context;
   asio::ip::tcp::acceptor silent(context, {asio::ip::address_v4::loopback(), 0});
-  asio::ip::tcp::socket stranger(context, asio::ip::tcp::v4());
+  asio::ip::tcp::socket outsider(context, asio::ip::tcp::v4());
   const auto of_others = open_sockets();
   peer ours(context, "ours");
-  stranger.connect(to_asio<asio::ip::tcp>(ours.driver().local_address(), false));
+  outsider.connect(to_asio<asio::ip::tcp>(ours.driver().local_address(), false));
   ours.join({"127.0.0.1:" + std::to_string(silent.local_endpoint().port())});
   REQUIRE(run_until(context, [&] { return ours.driver().gauges().streams_open == 2; }));
 

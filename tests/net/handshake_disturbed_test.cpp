@@ -1,83 +1,84 @@
 // What may come between a challenge and its echo: other modes, and a flood of other challenges.
 #include <lifering/error.hpp>
 
-#include "net/sealed_group.hpp"
+#include "net/encrypted_group.hpp"
 
 namespace lifering::net {
 namespace {
 
+using test::encrypted_group;
 using test::forger;
 using test::has_ack;
 using test::peer;
 using test::ring_of;
 using test::run_until;
-using test::sealed_group;
 
 TEST_CASE("An instance that is challenged in one mode is verified by its echo in every mode",
-          "[seal]") {
-  const auto before = GENERATE(seal_mode::accept, seal_mode::require);
-  const auto after = GENERATE(seal_mode::off, seal_mode::accept, seal_mode::require);
-  sealed_group all;
+          "[encryption]") {
+  const auto before = GENERATE(encryption_mode::accept, encryption_mode::require);
+  const auto after =
+      GENERATE(encryption_mode::off, encryption_mode::accept, encryption_mode::require);
+  encrypted_group all;
   peer& ours = all.add(before);
-  forger stranger(all.context, ring_of(seal_mode::accept, {1}));
-  stranger.send(ours, stranger.ping_of("stranger", 9, ours));
-  auto got = stranger.await();
+  forger outsider(all.context, ring_of(encryption_mode::accept, {1}));
+  outsider.send(ours, outsider.ping_of("outsider", 9, ours));
+  auto got = outsider.await();
   REQUIRE(got);
   const auto challenge = got->receipt.handshake.challenge;
   REQUIRE(challenge != 0);
   REQUIRE_FALSE(all.rings[0]->set_mode(after));
-  stranger.send(ours, stranger.ping_of("stranger", 9, ours, {0, challenge}));
-  got = stranger.await(has_ack);
+  outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}));
+  got = outsider.await(has_ack);
   REQUIRE(got);
-  CHECK(got->receipt.sealed == (after != seal_mode::off));
+  CHECK(got->receipt.encrypted == (after != encryption_mode::off));
   CHECK(ours.driver().count().challenges_sent == 1);
 
   // The instance stays verified, in whichever mode its echo came.
-  REQUIRE_FALSE(all.rings[0]->set_mode(seal_mode::require));
-  stranger.send(ours, stranger.ping_of("stranger", 9, ours));
-  REQUIRE(stranger.await(has_ack));
+  REQUIRE_FALSE(all.rings[0]->set_mode(encryption_mode::require));
+  outsider.send(ours, outsider.ping_of("outsider", 9, ours));
+  REQUIRE(outsider.await(has_ack));
   CHECK(ours.driver().count().challenges_sent == 1);
 }
 
 TEST_CASE(
-    "An instance that was heard without a handshake, since nothing was sealed, needs one later",
-    "[seal]") {
-  sealed_group all;
-  peer& ours = all.add(seal_mode::off);
-  forger stranger(all.context, ring_of(seal_mode::accept, {1}));
-  stranger.send(ours, stranger.ping_of("stranger", 9, ours));
-  REQUIRE(stranger.await(has_ack));
-  REQUIRE_FALSE(all.rings[0]->set_mode(seal_mode::require));
-  stranger.send(ours, stranger.ping_of("stranger", 9, ours));
-  const auto got = stranger.await([](const auto& each) { return each.receipt.sealed; });
+    "An instance that was heard without a handshake, since nothing was encrypted, needs one later",
+    "[encryption]") {
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::off);
+  forger outsider(all.context, ring_of(encryption_mode::accept, {1}));
+  outsider.send(ours, outsider.ping_of("outsider", 9, ours));
+  REQUIRE(outsider.await(has_ack));
+  REQUIRE_FALSE(all.rings[0]->set_mode(encryption_mode::require));
+  outsider.send(ours, outsider.ping_of("outsider", 9, ours));
+  const auto got = outsider.await([](const auto& each) { return each.receipt.encrypted; });
   REQUIRE(got);
   CHECK_FALSE(has_ack(*got));
   CHECK(got->receipt.handshake.challenge != 0);
 }
 
 TEST_CASE("A member that joins while a mode changes to the next one comes in all the same",
-          "[seal]") {
+          "[encryption]") {
   struct rollout {
-    seal_mode seed, joiner;
+    encryption_mode seed, joiner;
     std::size_t index;
-    seal_mode then;
+    encryption_mode then;
   };
   const auto change = GENERATE(values<rollout>({
-      {seal_mode::off, seal_mode::off, 0, seal_mode::accept},
-      {seal_mode::off, seal_mode::off, 1, seal_mode::accept},
-      {seal_mode::accept, seal_mode::off, 1, seal_mode::accept},
-      {seal_mode::off, seal_mode::accept, 0, seal_mode::accept},
-      {seal_mode::accept, seal_mode::accept, 0, seal_mode::require},
-      {seal_mode::accept, seal_mode::accept, 1, seal_mode::require},
-      {seal_mode::require, seal_mode::require, 0, seal_mode::accept},
-      {seal_mode::require, seal_mode::accept, 1, seal_mode::require},
-      {seal_mode::accept, seal_mode::accept, 0, seal_mode::off},
-      {seal_mode::accept, seal_mode::accept, 1, seal_mode::off},
+      {encryption_mode::off, encryption_mode::off, 0, encryption_mode::accept},
+      {encryption_mode::off, encryption_mode::off, 1, encryption_mode::accept},
+      {encryption_mode::accept, encryption_mode::off, 1, encryption_mode::accept},
+      {encryption_mode::off, encryption_mode::accept, 0, encryption_mode::accept},
+      {encryption_mode::accept, encryption_mode::accept, 0, encryption_mode::require},
+      {encryption_mode::accept, encryption_mode::accept, 1, encryption_mode::require},
+      {encryption_mode::require, encryption_mode::require, 0, encryption_mode::accept},
+      {encryption_mode::require, encryption_mode::accept, 1, encryption_mode::require},
+      {encryption_mode::accept, encryption_mode::accept, 0, encryption_mode::off},
+      {encryption_mode::accept, encryption_mode::accept, 1, encryption_mode::off},
   }));
   for (int turns = 0; turns < 20; ++turns) {
     INFO(to_string(change.seed) << " and " << to_string(change.joiner) << ", " << change.index
                                 << " to " << to_string(change.then) << " after " << turns);
-    sealed_group all;
+    encrypted_group all;
     peer& seed = all.add(change.seed);
     peer& joiner = all.add(change.joiner);
     const auto asked = joiner.join({seed.address()});
@@ -93,10 +94,10 @@ TEST_CASE("A member that joins while a mode changes to the next one comes in all
 }
 
 TEST_CASE("A flood of distinct challenges is answered byte for byte and makes no member fail",
-          "[seal]") {
-  sealed_group all;
-  peer& ours = all.add(seal_mode::require);
-  all.add_joined(seal_mode::require);
+          "[encryption]") {
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::require);
+  all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
   REQUIRE(all.live_for(3));
   const auto before = ours.driver().count();

@@ -1,28 +1,28 @@
-// The handshake on real sockets: sealed packets change nothing until their sender is verified.
+// The handshake on real sockets: encrypted packets change nothing until their sender is verified.
 #include <asio/ip/tcp.hpp>
 #include <asio/write.hpp>
 
-#include "net/sealed_group.hpp"
+#include "net/encrypted_group.hpp"
 
 namespace lifering::net {
 namespace {
 
+using test::encrypted_group;
 using test::forger;
 using test::has_ack;
 using test::peer;
 using test::ring_of;
 using test::run_until;
-using test::sealed_group;
 
 TEST_CASE("An instance that is not known changes nothing before it has echoed a fresh number",
-          "[seal]") {
-  sealed_group all;
-  peer& ours = all.add(seal_mode::require);
-  forger stranger(all.context, all.rings[0]);
+          "[encryption]") {
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::require);
+  forger outsider(all.context, all.rings[0]);
 
-  const auto asked = stranger.ping_of("stranger", 9, ours);
-  stranger.send(ours, asked);
-  auto got = stranger.await();
+  const auto asked = outsider.ping_of("outsider", 9, ours);
+  outsider.send(ours, asked);
+  auto got = outsider.await();
   REQUIRE(got);
   CHECK(std::holds_alternative<std::monostate>(got->packet.body));  // Not answered, but challenged,
   const auto challenge = got->receipt.handshake.challenge;
@@ -32,29 +32,29 @@ TEST_CASE("An instance that is not known changes nothing before it has echoed a 
   CHECK(ours.present() == 1);
 
   SECTION("the echo makes it heard") {
-    stranger.send(ours, stranger.echo_of("stranger", 9, challenge));
-    stranger.send(ours, stranger.ping_of("stranger", 9, ours));
-    got = stranger.await();
+    outsider.send(ours, outsider.echo_of("outsider", 9, challenge));
+    outsider.send(ours, outsider.ping_of("outsider", 9, ours));
+    got = outsider.await();
     REQUIRE(got);
     CHECK(has_ack(*got));
     CHECK(ours.driver().count().dropped_unverified == 1);
     CHECK(ours.present() == 2);  // Now its updates count.
 
     // Packets from before the handshake now count as replays.
-    stranger.send(ours, asked);
+    outsider.send(ours, asked);
     CHECK(run_until(all.context, [&] { return ours.driver().count().dropped_repeated == 1; }));
   }
   SECTION("what it says beside the echo counts, and is passed on with our own echoes") {
-    stranger.send(ours, stranger.ping_of("stranger", 9, ours, {0, challenge}));
-    got = stranger.await();
+    outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}));
+    got = outsider.await();
     REQUIRE(got);
     CHECK(has_ack(*got));
     CHECK(ours.present() == 2);
 
     for (const std::size_t room : {std::size_t{130}, std::size_t{1000}}) {
-      const auto request = stranger.challenge_of("another", 9, 4710, room);
-      stranger.send(ours, request);
-      got = stranger.await();
+      const auto request = outsider.challenge_of("another", 9, 4710, room);
+      outsider.send(ours, request);
+      got = outsider.await();
       REQUIRE(got);
       CHECK(got->receipt.handshake.echo == 4710);
       CHECK(got->size <= request.size());
@@ -64,58 +64,59 @@ TEST_CASE("An instance that is not known changes nothing before it has echoed a 
     }
   }
   SECTION("another number doesn't") {
-    stranger.send(ours, stranger.echo_of("stranger", 9, challenge + 1));
-    stranger.send(ours, stranger.ping_of("stranger", 9, ours));
-    got = stranger.await();
+    outsider.send(ours, outsider.echo_of("outsider", 9, challenge + 1));
+    outsider.send(ours, outsider.ping_of("outsider", 9, ours));
+    got = outsider.await();
     REQUIRE(got);
     CHECK(got->receipt.handshake.challenge != 0);
     CHECK(ours.driver().count().dropped_unverified == 2);
   }
   SECTION("nor does it make another instance heard") {
-    stranger.send(ours, stranger.echo_of("stranger", 9, challenge));
-    stranger.send(ours, stranger.ping_of("stranger", 10, ours));
-    got = stranger.await();
+    outsider.send(ours, outsider.echo_of("outsider", 9, challenge));
+    outsider.send(ours, outsider.ping_of("outsider", 10, ours));
+    got = outsider.await();
     REQUIRE(got);
     CHECK(got->receipt.handshake.challenge != 0);
     CHECK(ours.driver().count().dropped_unverified == 2);
   }
 }
 
-TEST_CASE("A wrong echo is asked for anew beside a question, and never else", "[seal]") {
+TEST_CASE("A wrong echo is asked for anew beside a question, and never else", "[encryption]") {
   // The sender may be echoing a challenge of an earlier instance of ours, or a replay of one.
-  sealed_group all;
-  peer& ours = all.add(seal_mode::require);
-  forger stranger(all.context, all.rings[0]);
-  stranger.send(ours, stranger.echo_of("stranger", 9, 4710));
-  stranger.send(ours, stranger.handshake_of("stranger", 9, {4712, 4710}));
-  auto got = stranger.await();
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::require);
+  forger outsider(all.context, all.rings[0]);
+  outsider.send(ours, outsider.echo_of("outsider", 9, 4710));
+  outsider.send(ours, outsider.handshake_of("outsider", 9, {4712, 4710}));
+  auto got = outsider.await();
   REQUIRE(got);
   CHECK(got->receipt.handshake.echo == 4712);
   CHECK(got->receipt.handshake.challenge == 0);
   CHECK(ours.driver().count().challenges_sent == 0);
 
-  const auto asked = stranger.ping_of("stranger", 9, ours, {0, 4710});
-  stranger.send(ours, asked);
-  got = stranger.await();
+  const auto asked = outsider.ping_of("outsider", 9, ours, {0, 4710});
+  outsider.send(ours, asked);
+  got = outsider.await();
   REQUIRE(got);
   CHECK(std::holds_alternative<std::monostate>(got->packet.body));
   CHECK(got->size <= asked.size());
   const auto challenge = got->receipt.handshake.challenge;
   REQUIRE(challenge != 0);
-  stranger.send(ours, stranger.ping_of("stranger", 9, ours, {0, challenge}));
-  got = stranger.await();
+  outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}));
+  got = outsider.await();
   REQUIRE(got);
   CHECK(has_ack(*got));
 }
 
-TEST_CASE("A member answers a challenge at once, with no more bytes than it came with", "[seal]") {
-  sealed_group all;
-  peer& ours = all.add(seal_mode::require, {1}, std::string(200, 'n'));
-  forger stranger(all.context, all.rings[0]);
+TEST_CASE("A member answers a challenge at once, with no more bytes than it came with",
+          "[encryption]") {
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::require, {1}, std::string(200, 'n'));
+  forger outsider(all.context, all.rings[0]);
   // The member's name is longer than the sender's, so an echo may not fit into a short challenge.
-  const auto small = stranger.ping_of("s", 9, ours, {4710, 0});
-  stranger.send(ours, small);
-  const auto got = stranger.await();
+  const auto small = outsider.ping_of("s", 9, ours, {4710, 0});
+  outsider.send(ours, small);
+  const auto got = outsider.await();
   REQUIRE(got);
   CHECK(got->receipt.handshake.echo == 4710);
   CHECK(got->receipt.handshake.challenge != 0);
@@ -127,46 +128,47 @@ TEST_CASE("A member answers a challenge at once, with no more bytes than it came
   wire::codec other("test", all.rings[0]);
   std::vector<std::uint8_t> tiny;
   other.encode(bare, tiny, {4712, 0});
-  stranger.send(ours, tiny);
+  outsider.send(ours, tiny);
   CHECK(run_until(all.context, [&] { return ours.driver().count().replies_withheld == 1; }));
 }
 
 TEST_CASE(
     "The first ping to an instance comes with a challenge, and again when it is dropped for a "
     "handshake",
-    "[seal]") {
-  sealed_group all;
-  peer& ours = all.add(seal_mode::require);
-  forger stranger(all.context, all.rings[0]);
+    "[encryption]") {
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::require);
+  forger outsider(all.context, all.rings[0]);
   const auto is_probe = [](const forger::answer& got) {
     const auto* asked = std::get_if<swim::ping>(&got.packet.body);
     return asked != nullptr && asked->target == "invented";
   };
 
-  // A member that the stranger tells of lives where the stranger does, so it will be probed there.
-  const auto told = stranger.ping_of("stranger", 9, ours, {}, stranger.address());
-  stranger.send(ours, told);
-  auto got = stranger.await([](const auto& each) { return each.receipt.handshake.challenge != 0; });
+  // A member that the unknown sender tells of lives where the unknown sender does, so it will be
+  // probed there.
+  const auto told = outsider.ping_of("outsider", 9, ours, {}, outsider.address());
+  outsider.send(ours, told);
+  auto got = outsider.await([](const auto& each) { return each.receipt.handshake.challenge != 0; });
   REQUIRE(got);
-  stranger.send(ours, stranger.ping_of("stranger", 9, ours, {0, got->receipt.handshake.challenge},
-                                       stranger.address()));
-  got = stranger.await(is_probe);
+  outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, got->receipt.handshake.challenge},
+                                       outsider.address()));
+  got = outsider.await(is_probe);
   REQUIRE(got);
   const auto challenge = got->receipt.handshake.challenge;
   const auto sequence = std::get<swim::ping>(got->packet.body).sequence;
   REQUIRE(challenge != 0);
 
   // The peer drops the ping and challenges in turn: the same ping comes again with the echo.
-  stranger.send(ours, stranger.handshake_of("invented", 7, {4710, challenge}));
-  got = stranger.await([](const auto& each) { return each.receipt.handshake.echo == 4710; });
+  outsider.send(ours, outsider.handshake_of("invented", 7, {4710, challenge}));
+  got = outsider.await([](const auto& each) { return each.receipt.handshake.echo == 4710; });
   REQUIRE(got);
   REQUIRE(is_probe(*got));
   CHECK(std::get<swim::ping>(got->packet.body).sequence == sequence);
   CHECK(got->receipt.handshake.challenge == 0);
 
   // Should the echo have been lost: the next packet has it too.
-  stranger.send(ours, stranger.ack_of("invented", 7, sequence));
-  got = stranger.await([&](const auto& each) {
+  outsider.send(ours, outsider.ack_of("invented", 7, sequence));
+  got = outsider.await([&](const auto& each) {
     return is_probe(each) && std::get<swim::ping>(each.packet.body).sequence > sequence;
   });
   REQUIRE(got);
@@ -177,9 +179,9 @@ TEST_CASE(
 
 TEST_CASE(
     "An instance that a verified one vouches for is heard at once, but nothing that it sent before",
-    "[seal]") {
-  sealed_group group;
-  peer& ours = group.add(seal_mode::require);
+    "[encryption]") {
+  encrypted_group group;
+  peer& ours = group.add(encryption_mode::require);
   forger teller(group.context, group.rings[0]);
   forger invented(group.context, group.rings[0]);
   const auto recorded = invented.ping_of("invented", 7, ours);
@@ -203,13 +205,13 @@ TEST_CASE(
 }
 
 TEST_CASE("A packet of a known member that was recorded in its earlier instance is worth nothing",
-          "[seal]") {
-  sealed_group all;
-  peer& ours = all.add(seal_mode::require);
-  peer& theirs = all.add_joined(seal_mode::require);
+          "[encryption]") {
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::require);
+  peer& theirs = all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
   REQUIRE(all.live_for(2));
-  // As if recorded in an instance before: another epoch of the same name, sealed with the right
+  // As if recorded in an instance before: another epoch of the same name, encrypted with the right
   // key.
   forger recorder(all.context, all.rings[0]);
   const auto old_epoch = theirs.driver().protocol().self()->epoch - 1;
@@ -221,13 +223,14 @@ TEST_CASE("A packet of a known member that was recorded in its earlier instance 
   CHECK(all.count_events(event_kind::suspected) == 0);
 }
 
-TEST_CASE("The frame that refuses a stranger's stream is worth nothing as a datagram", "[seal]") {
-  sealed_group all;
-  peer& ours = all.add(seal_mode::require);
-  // A sealed frame that no key of ours opens.
-  wire::codec junk("test", ring_of(seal_mode::require, {9}));
+TEST_CASE("The frame that refuses an unknown sender's stream is worth nothing as a datagram",
+          "[encryption]") {
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::require);
+  // An encrypted frame that no key of ours opens.
+  wire::codec junk("test", ring_of(encryption_mode::require, {9}));
   swim::packet request;
-  request.from.name = "stranger";
+  request.from.name = "outsider";
   request.from.epoch = 5;
   std::vector<std::uint8_t> bytes;
   junk.encode(request, bytes, {4711, 0});
@@ -247,9 +250,10 @@ TEST_CASE("The frame that refuses a stranger's stream is worth nothing as a data
   CHECK(std::holds_alternative<std::monostate>(said.body));
 }
 
-TEST_CASE("Frames that were recorded on one sealed stream are refused on another", "[seal]") {
-  sealed_group all;
-  peer& ours = all.add(seal_mode::require);
+TEST_CASE("Frames that were recorded on one encrypted stream are refused on another",
+          "[encryption]") {
+  encrypted_group all;
+  peer& ours = all.add(encryption_mode::require);
   // An attacker opens a stream and sends frames that don't echo our challenge.
   wire::codec recorded("test", all.rings[0]);
   swim::packet request;

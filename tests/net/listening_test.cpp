@@ -23,7 +23,7 @@ TEST_CASE("UDP and TCP share the port, also when the system chooses it") {
   CHECK(sockets->tcp.local_endpoint().port() == sockets->local.port);
 }
 
-TEST_CASE("A port in use by either protocol is refused in one sentence that names it") {
+TEST_CASE("A port in use by either protocol is refused in one message that names it") {
   asio::io_context context;
   std::optional<listening_sockets> first;
   REQUIRE_FALSE(try_open(context, "127.0.0.1:0", first));

@@ -233,9 +233,9 @@ TEST_CASE("Streams that together queue more than the bound fail instead of takin
 TEST_CASE("Bytes that can't begin a frame are refused at once") {
   asio::io_context context;
   node server(context);
-  asio::ip::tcp::socket stranger(context);
-  stranger.connect(to_asio<asio::ip::tcp>(server.address, false));
-  asio::write(stranger, asio::buffer(std::string("GET / HTTP/1.1\r\n\r\n")));
+  asio::ip::tcp::socket outsider(context);
+  outsider.connect(to_asio<asio::ip::tcp>(server.address, false));
+  asio::write(outsider, asio::buffer(std::string("GET / HTTP/1.1\r\n\r\n")));
   REQUIRE(run_until(context, [&] { return server.junk.size() == 1; }));
   CHECK(server.junk[0] == wire::decode_error::not_ours);
   CHECK(server.streams->size() == 0);

@@ -13,7 +13,7 @@ lifering_test(ring
     replicas_test.cpp
     set_function_test.cpp
     weight_test.cpp
-  FLOORS base ring)
+  LAYERS base ring)
 if(TARGET ring_test)
   target_compile_definitions(ring_test PRIVATE LIFERING_RING_ORACLES="${CMAKE_CURRENT_SOURCE_DIR}/oracles")
   target_include_directories(ring_test PRIVATE ${PROJECT_SOURCE_DIR}/tests)
@@ -22,7 +22,7 @@ endif()
 # Takes the place of operator new, so it is a program of its own.
 lifering_test(ring_allocation
   SOURCES allocation_test.cpp
-  FLOORS base ring)
+  LAYERS base ring)
 if(TARGET ring_allocation_test)
   target_include_directories(ring_allocation_test PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 endif()

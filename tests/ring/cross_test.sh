@@ -47,11 +47,11 @@ if [[ $arch == i686 ]]; then
 fi
 
 # Other systems' placements need xxHash, which is a header.
-floor=("$root"/lib/ring/*.cpp "$root"/lib/base/{check,error,layout,text}.cpp)
+layer=("$root"/lib/ring/*.cpp "$root"/lib/base/{check,error,layout,text}.cpp)
 tests=("$root"/tests/ring/*_test.cpp)
 if [[ -e /usr/include/xxhash.h ]]; then
   ln -sfn /usr/include/xxhash.h "$work/include/xxhash.h"
-  floor+=("$root"/lib/compat/*.cpp "$root"/lib/base/endpoint.cpp)
+  layer+=("$root"/lib/compat/*.cpp "$root"/lib/base/endpoint.cpp)
   tests+=("$root"/tests/compat/*.cpp)
 fi
 
@@ -62,9 +62,9 @@ build() {
   printf '#include "%s"\n' "$@" >"$work/$name.cpp"
   "${cache[@]}" "$compiler" "${flags[@]}" "$level" -c "$work/$name.cpp" -o "$work/$name.o"
 }
-build floor -O2 "${floor[@]}"
+build layer -O2 "${layer[@]}"
 build tests -Og "${tests[@]/*\/balance_test.cpp/cstdint}"  # Statistics are the same everywhere.
 build main -O0 "$root"/tests/support/catch_main.cpp
-"$compiler" -static -o "$work/ring_test" "$work"/{floor,tests,main}.o -lpthread
+"$compiler" -static -o "$work/ring_test" "$work"/{layer,tests,main}.o -lpthread
 
 "$emulator" "$work/ring_test"

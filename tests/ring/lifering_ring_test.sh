@@ -27,7 +27,7 @@ says() {
   fi
 }
 
-# refuses SENTENCE ARGUMENT...: exit code 2, that one line on stderr, nothing on stdout.
+# refuses MESSAGE ARGUMENT...: exit code 2, that one line on stderr, nothing on stdout.
 refuses() {
   local expected="lifering-ring: $1"
   shift

@@ -56,7 +56,7 @@ TEST_CASE("points that would fill memory are refused with their number before a 
   CHECK_FALSE(placement_options::slots().validate(nodes));
 }
 
-TEST_CASE("what is wrong with a placement is one sentence with the value and the right ones",
+TEST_CASE("what is wrong with a placement is one message with the value and the right ones",
           "[ring][placement]") {
   placement_options options;
   options.vnodes = 65'537;

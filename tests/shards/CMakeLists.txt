@@ -7,7 +7,7 @@ endif()
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(shards_machine
     SOURCES framing_test.cpp memory_store_test.cpp simulation_test.cpp simulator.cpp
-    FLOORS base ring swim wire shards_machine)
+    LAYERS base ring swim wire shards_machine)
 endif()
 
 lifering_test(shards SOURCES cache_test.cpp node_test.cpp LINKS lifering::shards LABELS long WAITS)

@@ -1,4 +1,4 @@
-// The handshake, the seal and the codec, between two ends in memory.
+// The handshake, encryption and the codec, between two ends in memory.
 #include "shards/framing.hpp"
 
 #include "base/rng.hpp"
@@ -10,7 +10,7 @@
 namespace lifering::shards::detail {
 namespace {
 
-std::shared_ptr<keyring> keyring_of(char digit, seal_mode mode = seal_mode::require) {
+std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryption_mode::require) {
   auto keys = std::make_shared<keyring>();
   throw_if(keys->add(std::string(64, digit)));
   throw_if(keys->set_mode(mode));
@@ -40,12 +40,13 @@ struct two_ends {
   std::string transcript;
 };
 
-TEST_CASE("a sealed connection hides its messages, and takes none that was changed or replayed") {
+TEST_CASE(
+    "an encrypted connection hides its messages, and takes none that was changed or replayed") {
   two_ends ends(keyring_of('a'), keyring_of('a'));
   ends.dialer.send({1, response{.body = "a secret"}});
   std::string frame = ends.dialer.output();
   CHECK(frame.find("a secret") == std::string::npos);
-  framing stranger(ends.second, false);
+  framing outsider(ends.second, false);
   framing* receiver = &ends.acceptor;
 
   SECTION("twice") {
@@ -60,7 +61,7 @@ TEST_CASE("a sealed connection hides its messages, and takes none that was chang
   }
   SECTION("on a new connection") {
     frame = ends.transcript + frame;
-    receiver = &stranger;
+    receiver = &outsider;
   }
   CHECK(ends.deliver(frame, *receiver).empty());
   CHECK(receiver->fault() == "a frame failed authentication");
@@ -68,9 +69,9 @@ TEST_CASE("a sealed connection hides its messages, and takes none that was chang
 
 TEST_CASE("a connection needs matching keys and settings") {
   CHECK(two_ends(nullptr, nullptr).acceptor.peer() == 1);
-  CHECK(two_ends(nullptr, keyring_of('a', seal_mode::accept)).acceptor.peer() == 1);
-  CHECK(two_ends(keyring_of('a'), keyring_of('a', seal_mode::off)).dialer.peer() == 2);
-  CHECK(two_ends(nullptr, keyring_of('a')).acceptor.fault() == "it doesn't seal, as we require");
+  CHECK(two_ends(nullptr, keyring_of('a', encryption_mode::accept)).acceptor.peer() == 1);
+  CHECK(two_ends(keyring_of('a'), keyring_of('a', encryption_mode::off)).dialer.peer() == 2);
+  CHECK(two_ends(nullptr, keyring_of('a')).acceptor.fault() == "it doesn't encrypt, as we require");
   CHECK(two_ends(keyring_of('a'), nullptr).dialer.peer() == 0);
   CHECK(two_ends(keyring_of('a'), keyring_of('b')).acceptor.peer() == 0);
   CHECK_THAT(two_ends(nullptr, nullptr, {.replicas = 2}).dialer.fault(),

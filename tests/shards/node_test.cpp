@@ -62,7 +62,7 @@ TEST_CASE("requests are linearizable while members join, drain, leave and rotate
   const auto keys = std::make_shared<lifering::keyring>();
   throw_if(keys->add(std::string(64, 'a')));
   throw_if(keys->add(std::string(64, 'b')));
-  throw_if(keys->set_mode(lifering::seal_mode::require));
+  throw_if(keys->set_mode(lifering::encryption_mode::require));
   service a("a", nullptr, settings, keys);
   service b("b", &a, settings, keys);
   recorder record;

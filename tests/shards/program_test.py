@@ -92,9 +92,9 @@ def protocol():
         ("set a 0 0 1 noreply|x|flush_all noreply|get a|", "END|"),
     ]
     with Instances() as instances:
-        with socket.create_connection((HOST, 11310), PATIENCE) as stranger:
-            stranger.sendall(b"GET / HTTP/1.0\r\n\r\n")
-            expect(stranger.recv(1), b"")
+        with socket.create_connection((HOST, 11310), PATIENCE) as unknown sender:
+            unknown_sender.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            expect(unknown_sender.recv(1), b"")
         for n in instances:
             for commands, replies in dialogues:
                 expect(talk(n, commands.replace("|", "\r\n")), replies.replace("|", "\r\n"))
@@ -152,7 +152,7 @@ def hits(n, value):
 
 
 def rolling_restart():
-    """Sealed, without pauses, and while counters are incremented: no miss, no old value, no lost write."""
+    """Encrypted, without pauses, and while counters are incremented: no miss, no old value, no lost write."""
     finished = threading.Event()
 
     def count():

@@ -269,8 +269,8 @@ TEST_CASE("a cold owner gets keys at the configured rate, however many send them
 TEST_CASE("the simulator notices an entry that is left behind") {
   shard_simulator world(1, simulated(1), 2);
   world.submit(0, "key", "value");
-  auto& stranger = world.hosts[1 - world.owner_of("key")].entries;
-  stranger.put(detail::shard_of("key", world.settings), "key", "old");
+  auto& outsider = world.hosts[1 - world.owner_of("key")].entries;
+  outsider.put(detail::shard_of("key", world.settings), "key", "old");
   CHECK_THROWS_WITH(world.verify(loss::allowed), "a store differs from what its node should hold");
 }
 

@@ -1,7 +1,7 @@
 # The simulator: the real machine and the real codec in a world whose clock and network are simulated.
 
-foreach(floor base ring swim wire)
-  if(NOT TARGET lifering_${floor})
+foreach(layer base ring swim wire)
+  if(NOT TARGET lifering_${layer})
     return()
   endif()
 endforeach()
@@ -55,7 +55,7 @@ endif()
 # The simulator's own parts.
 lifering_test(sim
   SOURCES checkers_test.cpp query_test.cpp scenario_test.cpp simulation_test.cpp streams_test.cpp world_test.cpp
-  FLOORS base ring swim wire sim)
+  LAYERS base ring swim wire sim)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
 # What clusters do: each scenario is one test. Those of a thousand members and more, and those of an hour, are left to

@@ -236,7 +236,7 @@ std::span<const std::uint8_t> cluster::encode(node_id from, const swim::packet& 
 void cluster::send(node_id from, const endpoint& to, const swim::packet& what,
                    swim::recipient recipient) {
   auto bytes = encode(from, what, options_.profile.machine.limits.datagram);
-  if (recipient == swim::recipient::stranger_reply) {
+  if (recipient == swim::recipient::unknown_sender_reply) {
     encoded_.clear();
     if (!codec_.encode_trimmed(what, reply_budget_, encoded_)) return;
     bytes = encoded_;

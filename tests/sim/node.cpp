@@ -119,7 +119,7 @@ bool node::carry_out(const swim::effect& effect) {
                           return what.kind == event_kind::superseded;
                         },
                         [&](const swim::member_renewed&) { return false; },
-                        [&](const swim::standing_changed&) { return false; },
+                        [&](const swim::connectivity_changed&) { return false; },
                         [&](const swim::join_refused&) { return false; },
                         [&](const swim::completed& what) {
                           cluster_.completed(id_, what);

@@ -168,14 +168,14 @@ TEST_CASE("queries and inspections don't amplify traffic to a forged source", "[
     const auto sent = handle(swim::answer_command{query.ticket, std::string(1000, 'x')});
     CHECK(std::get<swim::send_datagram>(sent).to == all.net.hosts.address(2));
   }
-  SECTION("a stranger's query is ignored") {
-    forged.from.name = "stranger";
+  SECTION("an unknown sender's query is ignored") {
+    forged.from.name = "outsider";
     CHECK_FALSE(std::holds_alternative<swim::query_received>(
         handle(swim::packet_received{victim, forged})));
   }
   SECTION("the reply to an inspection is limited to the request's size") {
     forged.body = swim::inspect_request{1};
     const auto sent = handle(swim::packet_received{victim, forged});
-    CHECK(std::get<swim::send_datagram>(sent).recipient == swim::recipient::stranger_reply);
+    CHECK(std::get<swim::send_datagram>(sent).recipient == swim::recipient::unknown_sender_reply);
   }
 }

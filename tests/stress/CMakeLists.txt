@@ -2,13 +2,13 @@
 
 if(LIFERING_COMPAT)
   set(compat compat_stress.cpp)
-  set(compat_floor compat)
+  set(compat_layer compat)
 endif()
 lifering_test(stress
   SOURCES
     publication_stress.cpp
     ring_stress.cpp
     ${compat}
-  FLOORS base ring ${compat_floor}
+  LAYERS base ring ${compat_layer}
   LINKS Threads::Threads
   OPTIMIZED)

@@ -187,7 +187,8 @@ TEST_CASE("members on other hosts never hear of a member on loopback, whichever 
   CHECK(v.count(1, event_kind::joined, "local") == 0);
   CHECK(v.count(0, event_kind::joined, "local") == (local_first ? 1 : 0));
   CHECK(v.machine(0).view_digest() == v.machine(1).view_digest());
-  CHECK(v.machine(local).standing() == (local_first ? standing::refused : standing::alone));
+  CHECK(v.machine(local).connectivity() ==
+        (local_first ? connectivity::refused : connectivity::alone));
   REQUIRE_FALSE(v.machine(local).seed_reports().empty());
   CHECK(v.machine(local).seed_reports().front().why.find("loopback") != std::string::npos);
 }
@@ -213,12 +214,12 @@ TEST_CASE("a cluster that is older than its tombstones admits a partly reachable
   CHECK(v.run_until([&] { return v.all_see(9); }, 10s));
 }
 
-TEST_CASE("a stranger's datagram does not stop a member by saying that its name is in use",
+TEST_CASE("an unknown sender's datagram does not stop a member by saying that its name is in use",
           "[swim]") {
   test_cluster v(1);
   const record_ptr holder = v.machine(v.add(v.name(0))).self();
   packet forged;
-  forged.from.name = "stranger";
+  forged.from.name = "outsider";
   forged.from.epoch = 1;
   forged.body = refusal{refusal_reason::name_in_use, ""};
   forged.updates.emplace_back().subject = holder;

@@ -198,7 +198,7 @@ TEST_CASE("an instance that another member vouches for needn't answer us", "[swi
   CHECK(welcomed(s));
 }
 
-TEST_CASE("a stranger that gossips its own record is pinged before admission", "[swim]") {
+TEST_CASE("an unknown sender that gossips its own record is pinged before admission", "[swim]") {
   const bool newer_instance = GENERATE(false, true);
   fixture s = quiet_fixture();
   record_fields instance = newcomer();

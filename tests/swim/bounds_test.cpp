@@ -1,4 +1,4 @@
-// What strangers, crowds and long names may cost, and what a leave waits for.
+// What unknown senders, crowds and long names may cost, and what a leave waits for.
 #include <algorithm>
 #include <lifering/error.hpp>
 #include <set>

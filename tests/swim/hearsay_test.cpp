@@ -1,4 +1,4 @@
-// Updates about third parties are trusted from members, but not from strangers.
+// Updates about third parties are trusted from members, but not from unknown senders.
 #include <algorithm>
 
 #include "fixture.hpp"
@@ -9,8 +9,10 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("an instance reported by a stranger must answer a ping; one reported by a member needn't",
-          "[swim]") {
+TEST_CASE(
+    "an instance reported by an unknown sender must answer a ping; one reported by a member "
+    "needn't",
+    "[swim]") {
   fixture s = quiet_fixture();
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   const update item = update_of(other);
@@ -29,7 +31,7 @@ TEST_CASE("an instance reported by a stranger must answer a ping; one reported b
   CHECK(s.count(event_kind::joined, "other") == 1);
 }
 
-TEST_CASE("a member's next instance is a stranger until it is admitted", "[swim]") {
+TEST_CASE("a member's next instance is an unknown sender until it is admitted", "[swim]") {
   fixture s = quiet_fixture();
   record_fields next = newcomer();
   next.name = s.part(2)->name();
@@ -41,7 +43,7 @@ TEST_CASE("a member's next instance is a stranger until it is admitted", "[swim]
   CHECK(s.events.empty());
 }
 
-TEST_CASE("a stranger that invents members causes few pings and no admission", "[swim]") {
+TEST_CASE("an unknown sender that invents members causes few pings and no admission", "[swim]") {
   fixture s = quiet_fixture();
   s.datagrams.clear();
   std::size_t asked = 0;
@@ -57,8 +59,10 @@ TEST_CASE("a stranger that invents members causes few pings and no admission", "
   CHECK(s.events.empty());
 }
 
-TEST_CASE("an instance reported by a stranger isn't pinged if it is invalid or already a candidate",
-          "[swim]") {
+TEST_CASE(
+    "an instance reported by an unknown sender isn't pinged if it is invalid or already a "
+    "candidate",
+    "[swim]") {
   fixture s = quiet_fixture();
   record_fields other = newcomer("other", "10.0.0.78:7946");
   const bool is_asked = GENERATE(false, true);
@@ -76,7 +80,7 @@ TEST_CASE("an instance reported by a stranger isn't pinged if it is invalid or a
   CHECK(s.machine.stats().dropped_bad_record == (is_asked ? 0 : 1));
 }
 
-TEST_CASE("a stranger's gossip on a stream admits no member either", "[swim]") {
+TEST_CASE("an unknown sender's gossip on a stream admits no member either", "[swim]") {
   fixture s = quiet_fixture();
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   request_by_stream(s, newcomer());

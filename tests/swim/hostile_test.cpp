@@ -1,4 +1,4 @@
-// What a stranger, a sick member or a late copy can do: nothing beyond named limits.
+// What an unknown sender, a sick member or a late copy can do: nothing beyond named limits.
 #include <lifering/error.hpp>
 #include <limits>
 #include <string>
@@ -405,7 +405,7 @@ TEST_CASE("invalid records are refused", "[swim][hostile]") {
 TEST_CASE("probes are relayed for members only, and only so many at once", "[swim][hostile]") {
   fixture s(9, papers());
   packet asked = s.saying(1, ping_request{5, "m9", s.part(9)->epoch, s.part(9)->address, 60'000});
-  asked.from.name = "stranger";
+  asked.from.name = "outsider";
   s.hear(1, asked);
   CHECK(s.with<ping>().empty());
   s.silence();
@@ -433,7 +433,7 @@ TEST_CASE("frames out of their order are dropped and change nothing", "[swim][ho
   CHECK(s.machine.self()->epoch == make_epoch(1, 0));
 }
 
-TEST_CASE("streams of strangers are bounded", "[swim][hostile]") {
+TEST_CASE("streams of unknown senders are bounded", "[swim][hostile]") {
   config settings = papers();
   settings.limits.streams = 8;
   fixture s(9, settings);

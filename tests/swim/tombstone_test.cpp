@@ -30,7 +30,7 @@ view_delta telling(const fixture& s, std::size_t actor, member_state state, std:
   return delta;
 }
 
-record_ptr stranger(const std::string& name, std::uint8_t host) {
+record_ptr outsider(const std::string& name, std::uint8_t host) {
   record_fields made;
   made.name = name;
   made.epoch = make_epoch(1, 77);
@@ -116,7 +116,7 @@ TEST_CASE("an unknown instance past the tombstones is admitted once it has answe
           "[swim][tombstone]") {
   fixture s(5, with_tombstones_of(10s));
   s.run_for(11s);
-  const record_ptr instance = stranger("new", 1);
+  const record_ptr instance = outsider("new", 1);
   s.datagrams.clear();
   s.hear(1, alive_update(instance));
   CHECK(s.count(event_kind::joined, "new") == 0);
@@ -142,7 +142,7 @@ TEST_CASE("a lost ping to an unknown instance is repeated, and silence ends it",
           "[swim][tombstone]") {
   fixture s(5, with_tombstones_of(10s));
   s.run_for(11s);
-  const record_ptr instance = stranger("new", 1);
+  const record_ptr instance = outsider("new", 1);
   s.datagrams.clear();
   s.hear(1, alive_update(instance));
   s.run_for(20s);
@@ -157,7 +157,7 @@ TEST_CASE("before any tombstone can have ended an unknown instance joins at once
           "[swim][tombstone]") {
   fixture s(5, with_tombstones_of(10s));
   s.run_for(9s);
-  s.hear(1, alive_update(stranger("new", 1)));
+  s.hear(1, alive_update(outsider("new", 1)));
   CHECK(s.count(event_kind::joined, "new") == 1);
 }
 
@@ -165,7 +165,7 @@ TEST_CASE("the number of candidates for admission is bounded", "[swim][tombstone
   fixture s(5, with_tombstones_of(10s));
   s.run_for(11s);
   for (int i = 0; i < 1100; ++i)
-    s.hear(1, alive_update(stranger("n" + std::to_string(i), static_cast<std::uint8_t>(i % 250))));
+    s.hear(1, alive_update(outsider("n" + std::to_string(i), static_cast<std::uint8_t>(i % 250))));
   CHECK(s.machine.stats().dropped_unanswered == 1100 - 1024);
 }
 

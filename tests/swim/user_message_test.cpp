@@ -240,17 +240,17 @@ TEST_CASE("a member that has left sends no messages", "[swim]") {
   CHECK(v.at(1).messages.empty());
 }
 
-TEST_CASE("messages of strangers are dropped, by datagram and by stream", "[swim]") {
+TEST_CASE("messages of unknown senders are dropped, by datagram and by stream", "[swim]") {
   test_cluster v(2);
   v.form();
-  const std::size_t stranger = v.add("stranger");
+  const std::size_t outsider = v.add("outsider");
   packet strange;
-  strange.from.name = "stranger";
-  strange.from.epoch = v.machine(stranger).self()->epoch;
+  strange.from.name = "outsider";
+  strange.from.epoch = v.machine(outsider).self()->epoch;
   strange.body = user_message{5, "boo"};
-  v.inject(0, v.at(stranger).address, strange);
+  v.inject(0, v.at(outsider).address, strange);
   const stream_id stream{accepted_stream_bit | 999};
-  v.command(0, stream_accepted{stream, v.at(stranger).address});
+  v.command(0, stream_accepted{stream, v.at(outsider).address});
   v.command(0, stream_received{stream, strange});
   CHECK(v.at(0).messages.empty());
   CHECK(v.machine(0).stats().dropped_bad_sender >= 1);

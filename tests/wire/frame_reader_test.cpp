@@ -128,7 +128,8 @@ TEST_CASE("A frame may claim 4 GiB and gets no room for it", "[wire]") {
   CHECK(reader.buffered() == 0);
 }
 
-TEST_CASE("A stranger's first byte ends a stream, and nothing after it is looked at", "[wire]") {
+TEST_CASE("An unknown sender's first byte ends a stream, and nothing after it is looked at",
+          "[wire]") {
   frame_reader reader;
   const std::string request = "GET / HTTP/1.1\r\n";
   reader.feed(bytes_view(reinterpret_cast<const std::uint8_t*>(request.data()), 1));

@@ -13,11 +13,11 @@
 #include <vector>
 
 #include "support/catch.hpp"
+#include "wire/cipher.hpp"
 #include "wire/codec.hpp"
 #include "wire/frame_reader.hpp"
 #include "wire/keys.hpp"
 #include "wire/raw.hpp"
-#include "wire/seal.hpp"
 
 using lifering::endpoint;
 using lifering::member_phase;
@@ -205,29 +205,29 @@ bytes challenge() {
   return made;
 }
 
-/// A ping as it was sealed with the key of 32 times 0x2a and the nonce 0, 1, 2, ...
-bytes sealed_ping() {
+/// A ping as it was encrypted with the key of 32 times 0x2a and the nonce 0, 1, 2, ...
+bytes encrypted_ping() {
   const auto body = raw_bytes(1, raw_bytes(1, "a") + raw_number(2, 5) + raw_fixed64(8, 77)) +
                     raw_bytes(4, raw_number(1, 1) + raw_bytes(2, "b"));
-  wire::seal_nonce nonce;
+  wire::encryption_nonce nonce;
   std::iota(nonce.begin(), nonce.end(), std::uint8_t{0});
   bytes made;
-  wire::append_header(cluster, true, body.size() + wire::seal_size, made);
+  wire::append_header(cluster, true, body.size() + wire::encryption_size, made);
   const std::size_t header_size = made.size();
-  made.resize(header_size + body.size() + wire::seal_size);
+  made.resize(header_size + body.size() + wire::encryption_size);
   const auto payload = std::span(made).subspan(header_size);
   std::copy(body.begin(), body.end(), payload.begin() + wire::nonce_size);
-  wire::seal_payload(*test_key(0x2a), nonce, wire::bytes_view(made).first(header_size), payload);
+  wire::encrypt_payload(*test_key(0x2a), nonce, wire::bytes_view(made).first(header_size), payload);
   return made;
 }
 
 std::shared_ptr<const wire::keyring> one_key() {
-  return std::make_shared<wire::keyring>(wire::seal_mode::require,
+  return std::make_shared<wire::keyring>(wire::encryption_mode::require,
                                          std::vector<wire::key_ptr>{test_key(0x2a)});
 }
 
-/// A sealed stream with every packet of the list, as frames one after the other.
-bytes sealed_stream() {
+/// An encrypted stream with every packet of the list, as frames one after the other.
+bytes encrypted_stream() {
   codec with(cluster, one_key());
   bytes made;
   for (const auto& [name, packet] : packets())
@@ -272,10 +272,10 @@ TEST_CASE("Packets encode to the bytes that were recorded", "[wire][golden]") {
   }
 }
 
-TEST_CASE("A recorded sealed packet opens, and is sealed to the same bytes",
-          "[wire][golden][seal]") {
+TEST_CASE("A recorded encrypted packet opens, and is encrypted to the same bytes",
+          "[wire][golden][encryption]") {
   const auto recorded = read_golden("v1-sealed-ping");
-  CHECK(to_hex(sealed_ping()) == to_hex(recorded));
+  CHECK(to_hex(encrypted_ping()) == to_hex(recorded));
   codec with(cluster, one_key());
   swim::packet received;
   REQUIRE(with.decode(recorded, received) == decode_error::none);
@@ -291,7 +291,7 @@ TEST_CASE("Of every kind of packet there is a recorded one", "[wire][golden]") {
   CHECK(kinds.size() == std::variant_size_v<swim::body>);
 }
 
-TEST_CASE("A recorded sealed stream is read frame by frame", "[wire][golden][seal]") {
+TEST_CASE("A recorded encrypted stream is read frame by frame", "[wire][golden][encryption]") {
   const auto recorded = read_golden("v1-sealed-stream");
   wire::frame_reader frames;
   frames.feed(recorded);
@@ -349,7 +349,7 @@ TEST_CASE("Record golden bytes", "[.record]") {
     record(name, out);
   }
   record("v1-challenge", challenge());
-  record("v1-sealed-ping", sealed_ping());
-  record("v1-sealed-stream", sealed_stream());
+  record("v1-sealed-ping", encrypted_ping());
+  record("v1-sealed-stream", encrypted_stream());
   record("v2-newer-node", from_a_newer_node());
 }

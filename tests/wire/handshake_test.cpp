@@ -25,7 +25,7 @@ swim::body ping(std::uint64_t sequence) {
   return swim::ping{sequence, "peer", 1};
 }
 
-/// A member that requires the seal.
+/// A member that requires encryption.
 struct party {
   explicit party(const std::string& name) : machine({}, fields(name), base::rng(1), start) {}
 
@@ -69,13 +69,14 @@ struct party {
   }
 
   swim::protocol machine;
-  codec with{"c", std::make_shared<keyring>(seal_mode::require, std::vector{testing::test_key(1)})};
+  codec with{
+      "c", std::make_shared<keyring>(encryption_mode::require, std::vector{testing::test_key(1)})};
   datagram_handshake datagrams{with, 1400};
   swim::packet last;
 };
 
 TEST_CASE("A first ping is delivered with the third packet, and both sides are verified",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   party us("us");
   party peer("peer");
   const auto first = us.encode(ping(7), us.datagrams.numbers_for(ping(7), host(2), start));
@@ -97,7 +98,7 @@ TEST_CASE("A first ping is delivered with the third packet, and both sides are v
 }
 
 TEST_CASE("An echo counts from the challenged address only, and for ten seconds at most",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   party us("us");
   party peer("peer");
   const auto challenge = us.receive(peer.encode(ping(1), {}), host(2), start).reply.challenge;
@@ -107,7 +108,7 @@ TEST_CASE("An echo counts from the challenged address only, and for ten seconds 
   CHECK(us.receive(echo(), host(2), start + delay).deliver == (delay < 10s));
 }
 
-TEST_CASE("Packets echo their peer's latest challenge for two seconds", "[wire][seal]") {
+TEST_CASE("Packets echo their peer's latest challenge for two seconds", "[wire][encryption]") {
   party us("us");
   CHECK(us.echo_for(host(1), start) == 0);
   us.answer_challenge(host(1), start, 12);
@@ -121,7 +122,7 @@ TEST_CASE("Packets echo their peer's latest challenge for two seconds", "[wire][
   CHECK(us.echo_for(host(1), start + 3501ms) == 0);
 }
 
-TEST_CASE("The 32 latest requests and challenges are kept", "[wire][seal]") {
+TEST_CASE("The 32 latest requests and challenges are kept", "[wire][encryption]") {
   party us("us");
   for (unsigned i = 1; i <= 33; ++i)
     us.datagrams.numbers_for(ping(i), host(i), start);
@@ -132,7 +133,7 @@ TEST_CASE("The 32 latest requests and challenges are kept", "[wire][seal]") {
 }
 
 TEST_CASE("Requests are sent again with an echo in their order, once each, within a second",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   party us("us");
   const auto record = swim::make_record({});
   us.datagrams.numbers_for(ping(1), host(1), start);
@@ -146,7 +147,7 @@ TEST_CASE("Requests are sent again with an echo in their order, once each, withi
   CHECK(record->owners() == 1);
 }
 
-TEST_CASE("Acks, nacks and user messages are never sent again", "[wire][seal]") {
+TEST_CASE("Acks, nacks and user messages are never sent again", "[wire][encryption]") {
   party us("us");
   us.datagrams.numbers_for(swim::ack{1}, host(1), start);
   us.datagrams.numbers_for(swim::nack{1}, host(1), start);
@@ -155,7 +156,7 @@ TEST_CASE("Acks, nacks and user messages are never sent again", "[wire][seal]") 
 }
 
 TEST_CASE("A stream delivers a frame once, and a replay of the whole stream delivers nothing",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   party us("us");
   party peer("peer");
   stream_handshake opener(true);

@@ -17,11 +17,11 @@
 #include "wire/keys.hpp"
 
 using lifering::base::secret_text;
+using lifering::wire::encryption_mode;
 using lifering::wire::key_ptr;
 using lifering::wire::keyring;
 using lifering::wire::load_keys;
 using lifering::wire::parse_keys;
-using lifering::wire::seal_mode;
 using lifering::wire::secret_key;
 using lifering::wire::testing::test_key;
 namespace wire = lifering::wire;
@@ -65,9 +65,9 @@ class key_file {
 
 }  // namespace
 
-TEST_CASE("A key is added to open, used to seal, and removed when it no longer seals",
-          "[wire][seal]") {
-  keyring ring(seal_mode::require, {test_key(1)});
+TEST_CASE("A key is added to open, used to encrypt, and removed when it no longer encrypts",
+          "[wire][encryption]") {
+  keyring ring(encryption_mode::require, {test_key(1)});
   const auto first = test_key(1)->id();
   const auto second = test_key(2)->id();
 
@@ -75,7 +75,7 @@ TEST_CASE("A key is added to open, used to seal, and removed when it no longer s
   REQUIRE_FALSE(ring.add(test_key(2)));
   CHECK(ring.add(test_key(2)));
   CHECK(ids_of(ring) == std::vector{first, second});
-  CHECK(ring.remove(first));  // It seals.
+  CHECK(ring.remove(first));  // It encrypts.
   REQUIRE_FALSE(ring.use(second));
   CHECK(ids_of(ring) == std::vector{second, first});
   REQUIRE_FALSE(ring.remove(first));
@@ -83,19 +83,20 @@ TEST_CASE("A key is added to open, used to seal, and removed when it no longer s
   CHECK(ids_of(ring) == std::vector{second});
 }
 
-TEST_CASE("A keyring without keys can't seal, and the sealing key can't go", "[wire][seal]") {
+TEST_CASE("A keyring without keys can't encryption, and the primary key can't go",
+          "[wire][encryption]") {
   keyring ring;
-  CHECK(ring.set_mode(seal_mode::accept)->text == "sealing needs a key, and none is held");
-  CHECK(ring.snapshot()->mode == seal_mode::off);
+  CHECK(ring.set_mode(encryption_mode::accept)->text == "encryption needs a key, and none is held");
+  CHECK(ring.snapshot()->mode == encryption_mode::off);
   REQUIRE_FALSE(ring.add(test_key(1)));
-  REQUIRE_FALSE(ring.set_mode(seal_mode::require));
+  REQUIRE_FALSE(ring.set_mode(encryption_mode::require));
   CHECK(ring.remove(test_key(1)->id()));
-  REQUIRE_FALSE(ring.set_mode(seal_mode::off));
+  REQUIRE_FALSE(ring.set_mode(encryption_mode::off));
   REQUIRE_FALSE(ring.remove(test_key(1)->id()));
   CHECK(ring.snapshot()->keys.empty());
 }
 
-TEST_CASE("A keyring holds at most eight keys", "[wire][seal]") {
+TEST_CASE("A keyring holds at most eight keys", "[wire][encryption]") {
   keyring ring;
   for (std::uint8_t i = 0; i < wire::keys_max; ++i)
     REQUIRE_FALSE(ring.add(test_key(i)));
@@ -103,8 +104,8 @@ TEST_CASE("A keyring holds at most eight keys", "[wire][seal]") {
   CHECK(ring.snapshot()->keys.size() == wire::keys_max);
 }
 
-TEST_CASE("A snapshot stays as it was while the keyring changes", "[wire][seal]") {
-  keyring ring(seal_mode::accept, {test_key(1)});
+TEST_CASE("A snapshot stays as it was while the keyring changes", "[wire][encryption]") {
+  keyring ring(encryption_mode::accept, {test_key(1)});
   const auto before = ring.snapshot();
   REQUIRE_FALSE(ring.add(test_key(2)));
   REQUIRE_FALSE(ring.use(test_key(2)->id()));
@@ -113,8 +114,8 @@ TEST_CASE("A snapshot stays as it was while the keyring changes", "[wire][seal]"
   CHECK(before->keys.front()->id() == test_key(1)->id());
 }
 
-TEST_CASE("Readers never see half of a change", "[wire][seal][threads]") {
-  keyring ring(seal_mode::require, {test_key(1)});
+TEST_CASE("Readers never see half of a change", "[wire][encryption][threads]") {
+  keyring ring(encryption_mode::require, {test_key(1)});
   const auto first = test_key(1);
   const auto second = test_key(2);
   std::atomic<bool> done = false;
@@ -124,7 +125,7 @@ TEST_CASE("Readers never see half of a change", "[wire][seal][threads]") {
     readers.emplace_back([&] {
       while (!done) {
         const auto now = ring.snapshot();
-        const bool is_whole = now->mode == seal_mode::require &&
+        const bool is_whole = now->mode == encryption_mode::require &&
                               (now->keys.size() == 1 || now->keys.size() == 2) &&
                               now->keys.front()->id().size() == 16;
         if (!is_whole) ++torn;
@@ -144,7 +145,7 @@ TEST_CASE("Readers never see half of a change", "[wire][seal][threads]") {
   CHECK(torn == 0);
 }
 
-TEST_CASE("Made keys differ, and their ids tell nothing of them", "[wire][seal]") {
+TEST_CASE("Made keys differ, and their ids tell nothing of them", "[wire][encryption]") {
   const auto a = secret_key::generate();
   const auto b = secret_key::generate();
   CHECK(a->id() != b->id());
@@ -157,7 +158,7 @@ TEST_CASE("Made keys differ, and their ids tell nothing of them", "[wire][seal]"
   static_assert(!std::is_copy_constructible_v<secret_text>);
 }
 
-TEST_CASE("Texts that are no keys are refused", "[wire][seal]") {
+TEST_CASE("Texts that are no keys are refused", "[wire][encryption]") {
   const auto good = text_of(*test_key(7));
   CHECK(secret_key::from_text(good));
   for (const auto& bad :
@@ -169,7 +170,7 @@ TEST_CASE("Texts that are no keys are refused", "[wire][seal]") {
   }
 }
 
-TEST_CASE("A key file has a key a line, with comments and blanks", "[wire][seal]") {
+TEST_CASE("A key file has a key a line, with comments and blanks", "[wire][encryption]") {
   const auto first = text_of(*test_key(1));
   const auto second = std::string(64, '2');
   std::vector<key_ptr> keys;
@@ -180,7 +181,7 @@ TEST_CASE("A key file has a key a line, with comments and blanks", "[wire][seal]
   CHECK(keys[1]->id() == test_key(0x22)->id());
 }
 
-TEST_CASE("What is wrong in a key file is said by line, and never quoted", "[wire][seal]") {
+TEST_CASE("What is wrong in a key file is said by line, and never quoted", "[wire][encryption]") {
   const auto good = text_of(*test_key(1));
   std::vector<key_ptr> keys{test_key(9)};
   const auto said = [&](const std::string& text) {
@@ -201,7 +202,7 @@ TEST_CASE("What is wrong in a key file is said by line, and never quoted", "[wir
   CHECK(keys.size() == 1);  // Unchanged throughout.
 }
 
-TEST_CASE("A key file that others may read or write is refused", "[wire][seal]") {
+TEST_CASE("A key file that others may read or write is refused", "[wire][encryption]") {
   key_file file(text_of(*test_key(1)) + "\n");
   std::vector<key_ptr> keys;
   CHECK_FALSE(load_keys(file.path(), keys));
@@ -228,7 +229,8 @@ TEST_CASE("A key file that others may read or write is refused", "[wire][seal]")
   }
 }
 
-TEST_CASE("A key file that can't be read, is a folder or has no end is refused", "[wire][seal]") {
+TEST_CASE("A key file that can't be read, is a folder or has no end is refused",
+          "[wire][encryption]") {
   const key_file file(std::string(wire::key_file_max + 1, '#'));
   std::vector<key_ptr> keys;
   CHECK(load_keys(file.path(), keys)->text.find("has more than the 4096 bytes") !=
@@ -239,7 +241,7 @@ TEST_CASE("A key file that can't be read, is a folder or has no end is refused",
   CHECK(load_keys("/dev/zero", keys)->text.find("is no regular file") != std::string::npos);
 }
 
-TEST_CASE("Secret text is wiped where it is cut and when it moves", "[wire][seal]") {
+TEST_CASE("Secret text is wiped where it is cut and when it moves", "[wire][encryption]") {
   secret_text text(4);
   std::string("abcd").copy(text.data(), 4);
   text.shrink(2);

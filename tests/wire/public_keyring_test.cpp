@@ -10,8 +10,8 @@
 
 #include "support/catch.hpp"
 
+using lifering::encryption_mode;
 using lifering::keyring;
-using lifering::seal_mode;
 namespace fs = std::filesystem;
 
 namespace {
@@ -24,26 +24,26 @@ std::string new_key() {
 
 }  // namespace
 
-TEST_CASE("A key that was generated can be added, and none comes twice", "[wire][seal]") {
+TEST_CASE("A key that was generated can be added, and none comes twice", "[wire][encryption]") {
   const auto key = new_key();
   CHECK(key != new_key());
   keyring keys;
-  CHECK(keys.mode() == seal_mode::off);
-  CHECK(keys.set_mode(seal_mode::require));  // A problem: without a key.
+  CHECK(keys.mode() == encryption_mode::off);
+  CHECK(keys.set_mode(encryption_mode::require));  // A problem: without a key.
   REQUIRE_FALSE(keys.add(key));
-  REQUIRE_FALSE(keys.set_mode(seal_mode::require));
-  CHECK(keys.mode() == seal_mode::require);
+  REQUIRE_FALSE(keys.set_mode(encryption_mode::require));
+  CHECK(keys.mode() == encryption_mode::require);
   REQUIRE(keys.ids().size() == 1);
   CHECK(keys.ids()[0].size() == 16);
   CHECK(keys.add(key));
-  CHECK(keys.remove(keys.ids()[0]));  // It seals.
+  CHECK(keys.remove(keys.ids()[0]));  // It encrypts.
   REQUIRE_FALSE(keys.add(new_key()));
   REQUIRE_FALSE(keys.use(keys.ids()[1]));
   REQUIRE_FALSE(keys.remove(keys.ids()[1]));
   CHECK(keys.ids().size() == 1);
 }
 
-TEST_CASE("What is no key is refused without being repeated", "[wire][seal]") {
+TEST_CASE("What is no key is refused without being repeated", "[wire][encryption]") {
   keyring keys;
   const std::string almost = new_key().substr(0, 43);
   const auto found = keys.add(almost);
@@ -51,7 +51,7 @@ TEST_CASE("What is no key is refused without being repeated", "[wire][seal]") {
   CHECK(found->text.find(almost) == std::string::npos);
 }
 
-TEST_CASE("A key file adds what isn't held, all of it or nothing", "[wire][seal]") {
+TEST_CASE("A key file adds what isn't held, all of it or nothing", "[wire][encryption]") {
   const auto path =
       fs::temp_directory_path() / ("lifering-public-keys-" + std::to_string(::getpid()));
   const auto first = new_key();
@@ -82,13 +82,13 @@ TEST_CASE("A key file adds what isn't held, all of it or nothing", "[wire][seal]
   fs::remove(path);
 }
 
-TEST_CASE("Modes have their names as words", "[wire][seal]") {
-  for (const auto mode : {seal_mode::off, seal_mode::accept, seal_mode::require})
-    CHECK(lifering::parse_seal_mode(to_string(mode)) == mode);
-  CHECK_FALSE(lifering::parse_seal_mode("on"));
+TEST_CASE("Modes have their names as words", "[wire][encryption]") {
+  for (const auto mode : {encryption_mode::off, encryption_mode::accept, encryption_mode::require})
+    CHECK(lifering::parse_encryption_mode(to_string(mode)) == mode);
+  CHECK_FALSE(lifering::parse_encryption_mode("on"));
 }
 
-TEST_CASE("A secret that was wiped is gone", "[wire][seal]") {
+TEST_CASE("A secret that was wiped is gone", "[wire][encryption]") {
   auto key = new_key();
   lifering::wipe(key);
   CHECK(key == std::string(lifering::key_text_size, '\0'));

@@ -39,7 +39,7 @@ class plain_window {
 
 }  // namespace
 
-TEST_CASE("The window says what one says that keeps whole numbers", "[wire][seal]") {
+TEST_CASE("The window says what one says that keeps whole numbers", "[wire][encryption]") {
   for (std::uint64_t seed = 0; seed < 20; ++seed) {
     rng random(seed);
     replay_window window;
@@ -58,7 +58,7 @@ TEST_CASE("The window says what one says that keeps whole numbers", "[wire][seal
 }
 
 TEST_CASE("A packet that 15 later ones have overtaken is taken, once, and no later",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   for (const std::uint64_t later : {replay_window::kept_max - 1, replay_window::kept_max}) {
     replay_window window;
     for (std::uint64_t i = 1; i <= later; ++i)
@@ -70,7 +70,7 @@ TEST_CASE("A packet that 15 later ones have overtaken is taken, once, and no lat
   }
 }
 
-TEST_CASE("The last number there is can be used, once", "[wire][seal]") {
+TEST_CASE("The last number there is can be used, once", "[wire][encryption]") {
   replay_window window;
   CHECK(window.accept(1));
   CHECK(window.accept(UINT64_MAX));
@@ -80,7 +80,8 @@ TEST_CASE("The last number there is can be used, once", "[wire][seal]") {
   CHECK_FALSE(window.accept(UINT64_MAX - replay_window::width));
 }
 
-TEST_CASE("Instances don't share their numbers, whether of one name or of two", "[wire][seal]") {
+TEST_CASE("Instances don't share their numbers, whether of one name or of two",
+          "[wire][encryption]") {
   replay_guard guard(10);
   CHECK(guard.accept("a", 1, 5));
   CHECK(guard.accept("a", 2, 5));
@@ -91,7 +92,7 @@ TEST_CASE("Instances don't share their numbers, whether of one name or of two", 
   CHECK(guard.size() == 3);
 }
 
-TEST_CASE("The instance that was heard longest ago is forgotten first", "[wire][seal]") {
+TEST_CASE("The instance that was heard longest ago is forgotten first", "[wire][encryption]") {
   replay_guard guard(3);
   guard.accept("a", 1, 1);
   guard.accept("b", 1, 1);
@@ -104,7 +105,7 @@ TEST_CASE("The instance that was heard longest ago is forgotten first", "[wire][
   CHECK(guard.accept("b", 1, 1));
 }
 
-TEST_CASE("Unverified instances evict no verified one", "[wire][seal]") {
+TEST_CASE("Unverified instances evict no verified one", "[wire][encryption]") {
   replay_guard guard(3);
   guard.mark_verified("a", 1, 10);
   guard.mark_verified("b", 1, 10);
@@ -126,7 +127,7 @@ TEST_CASE("Unverified instances evict no verified one", "[wire][seal]") {
 }
 
 TEST_CASE("A voucher verifies an instance from its number on, and makes no verified one forgotten",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   replay_guard guard(3);
   CHECK(guard.last_verified("a", 1) == 0);
   guard.accept("a", 1, 20);
@@ -150,7 +151,7 @@ TEST_CASE("A voucher verifies an instance from its number on, and makes no verif
   CHECK_FALSE(guard.is_verified("e", 1));
 }
 
-TEST_CASE("A flood of instances takes no more room than its limit", "[wire][seal]") {
+TEST_CASE("A flood of instances takes no more room than its limit", "[wire][encryption]") {
   replay_guard guard(100);
   for (std::uint64_t i = 0; i < 10'000; ++i) {
     REQUIRE(guard.accept("instance " + std::to_string(i), i, 1));
@@ -158,7 +159,8 @@ TEST_CASE("A flood of instances takes no more room than its limit", "[wire][seal
   }
 }
 
-TEST_CASE("A window that begins after a number takes what is above it, once", "[wire][seal]") {
+TEST_CASE("A window that begins after a number takes what is above it, once",
+          "[wire][encryption]") {
   for (const std::uint64_t begin :
        {1ULL, 63ULL, 64ULL, 65ULL, 127ULL, 4'095ULL, 4'096ULL, 100'000ULL}) {
     replay_window window;
@@ -173,7 +175,8 @@ TEST_CASE("A window that begins after a number takes what is above it, once", "[
   }
 }
 
-TEST_CASE("A window that begins after an old number keeps what is beyond it", "[wire][seal]") {
+TEST_CASE("A window that begins after an old number keeps what is beyond it",
+          "[wire][encryption]") {
   replay_window window;
   REQUIRE(window.accept(200));
   window.begin_after(150);

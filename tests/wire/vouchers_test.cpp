@@ -8,16 +8,16 @@
 #include <vector>
 
 #include "support/catch.hpp"
+#include "wire/cipher.hpp"
 #include "wire/codec.hpp"
 #include "wire/keys.hpp"
-#include "wire/seal.hpp"
 
 using lifering::endpoint;
 using lifering::member_state;
 using lifering::wire::codec;
 using lifering::wire::decode_error;
+using lifering::wire::encryption_mode;
 using lifering::wire::keyring;
-using lifering::wire::seal_mode;
 using lifering::wire::testing::test_key;
 namespace swim = lifering::swim;
 namespace wire = lifering::wire;
@@ -47,7 +47,7 @@ struct node {
   std::string name;
   codec with;
 
-  explicit node(std::string called, seal_mode mode = seal_mode::require)
+  explicit node(std::string called, encryption_mode mode = encryption_mode::require)
       : name(std::move(called)),
         with("cluster", std::make_shared<keyring>(mode, std::vector{test_key(1)})) {}
 
@@ -116,7 +116,7 @@ std::vector<swim::packet> packets_about(const std::string& subject, const node& 
 TEST_CASE(
     "A member that gossips about an instance vouches for it, up to the last packet that it knows "
     "of",
-    "[wire][seal]") {
+    "[wire][encryption]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
     scene all;
@@ -146,7 +146,7 @@ TEST_CASE(
 }
 
 TEST_CASE("Nobody vouches for an instance that isn't verified to it, nor for one that is gone",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
     scene all;
@@ -174,7 +174,8 @@ TEST_CASE("Nobody vouches for an instance that isn't verified to it, nor for one
   }
 }
 
-TEST_CASE("What vouches in vain: a teller that isn't believed, and plain packets", "[wire][seal]") {
+TEST_CASE("What vouches in vain: a teller that isn't believed, and plain packets",
+          "[wire][encryption]") {
   scene all;
   auto& [instance, teller, listener] = all;
   teller.believes(instance.speaks());
@@ -182,19 +183,19 @@ TEST_CASE("What vouches in vain: a teller that isn't believed, and plain packets
   REQUIRE(listener.takes(teller.sends(gossip)) == decode_error::none);
   CHECK_FALSE(listener.has_verified("instance"));
 
-  node plain("plain", seal_mode::off);
+  node plain("plain", encryption_mode::off);
   plain.believes(instance.speaks());
   const auto in_clear = plain.sends(packets_about("instance", plain, member_state::alive).front());
-  node open("open", seal_mode::accept);
+  node open("open", encryption_mode::accept);
   CHECK(open.takes(in_clear) == decode_error::none);
-  node ignorant("plain", seal_mode::off);
+  node ignorant("plain", encryption_mode::off);
   CHECK(in_clear ==
         ignorant.sends(packets_about("instance", ignorant, member_state::alive).front()));
   CHECK_FALSE(open.has_verified("instance"));
 }
 
 TEST_CASE("A voucher for another instance of the name is worth nothing to this one",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   scene all;
   auto& [instance, teller, listener] = all;
   teller.believes(instance.speaks());
@@ -205,7 +206,8 @@ TEST_CASE("A voucher for another instance of the name is worth nothing to this o
   CHECK_FALSE(listener.with.last_receipt().verified);
 }
 
-TEST_CASE("A datagram vouches for as many as its room allows, a frame for all", "[wire][seal]") {
+TEST_CASE("A datagram vouches for as many as its room allows, a frame for all",
+          "[wire][encryption]") {
   const std::size_t spoken = GENERATE(std::size_t{1}, std::size_t{300});  // One or two bytes each.
   constexpr std::size_t count = 200;
   node teller("teller");
@@ -245,7 +247,7 @@ TEST_CASE("A datagram vouches for as many as its room allows, a frame for all", 
 }
 
 TEST_CASE("Vouchers verify the instances of present records, whatever else they may be",
-          "[wire][seal]") {
+          "[wire][encryption]") {
   swim::update doubted = alive("doubted");
   doubted.kind = swim::update_kind::suspect;
   swim::packet told;

@@ -10,7 +10,7 @@ function conditionOf({ state, phase, differs }) {
   return state === 'suspect' ? 'no answer' : state;
 }
 
-// A column without values is left out. A `common` one in which all values are equal becomes a sentence.
+// A column without values is left out. A `common` one in which all values are equal becomes a message.
 const columns = [
   { title: 'State', value: m => isTroubled(m) ? styled('alarm', conditionOf(m)) : conditionOf(m) },
   { title: 'Keys', value: m => percent(m.share), style: 'number' },

@@ -1,4 +1,4 @@
-// The sentence on top. A verdict is {alarm, calm, detail}; the gravest one that applies is shown.
+// The message on top. A verdict is {alarm, calm, detail}; the gravest one that applies is shown.
 
 const isPresent = member => member.state === 'alive' || member.state === 'suspect';
 
@@ -8,15 +8,15 @@ function lastChange(members, now) {
   return isFinite(age) && html('time', {}, age < 3 ? ' just now' : ` ${duration(age)} ago`);
 }
 
-function aboutSelf({ self, standing, running, present, failed }) {
+function aboutSelf({ self, connectivity, running, present, failed }) {
   const frozen = 'Below is what it knew last.';
   if (!running) return { alarm: 'This member has stopped.', detail: frozen };
   if (self.state === 'left') return { alarm: 'This member has left.', detail: frozen };
-  if (standing === 'refused') {
+  if (connectivity === 'refused') {
     return { alarm: 'The others do not admit this member.',
       detail: `It has no keys. Check that they can reach it at ${self.address}.` };
   }
-  if (standing === 'isolated') {
+  if (connectivity === 'isolated') {
     return { alarm: 'This member is cut off:', calm: 'no other member answers.',
       detail: 'The others may have taken over its keys. Check the network of this host.' };
   }
@@ -70,7 +70,7 @@ const verdictOn = view => aboutSelf(view) || aboutRing(view) || aboutFailures(vi
 function showVerdict({ alarm, calm, detail }) {
   show('headline', alarm && [styled('alarm', alarm), calm && ' '], calm);
   show('detail', detail);
-  // Without its age, the sentence is read aloud once and not every second.
+  // Without its age, the message is read aloud once and not every second.
   const timeless = byId('headline').cloneNode(true);
   timeless.querySelector('time')?.remove();
   show('announcement', timeless.textContent);

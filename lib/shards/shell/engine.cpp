@@ -216,14 +216,14 @@ void engine::on_messages(session_id from, std::vector<message>& messages) {
   });
 }
 
-void engine::on_fault(const std::string& sentence) {
+void engine::on_fault(const std::string& explanation) {
   if (clock_now() < next_fault_log_) return;
   next_fault_log_ = clock_now() + fault_log_interval;
-  warn(sentence);
+  warn(explanation);
 }
 
-void engine::warn(const std::string& sentence) const try {
-  const std::string line = base::in_one_line(settings().name + ": " + sentence);
+void engine::warn(const std::string& explanation) const try {
+  const std::string line = base::in_one_line(settings().name + ": " + explanation);
   // Runbook: closed a connection with, behind a firewall, other nodes have served without us
   constexpr log_level level = log_level::warning;
   if (settings().log) {

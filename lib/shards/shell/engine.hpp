@@ -51,7 +51,7 @@ class engine final : effects, network::listener {
   void on_disconnected(session_id to) override;
   void on_refused(const std::string& address, instant dialed) override;
   void on_messages(session_id from, std::vector<message>& messages) override;
-  void on_fault(const std::string& sentence) override;
+  void on_fault(const std::string& explanation) override;
 
   void feed(auto input);
   void schedule_turn(std::unique_lock<std::mutex> lock);
@@ -65,7 +65,7 @@ class engine final : effects, network::listener {
   void shut_down();
   void set_timer(instant at);
   std::string own_address() const;
-  void warn(const std::string& sentence) const;
+  void warn(const std::string& explanation) const;
 
   cluster& cluster_;
   store& store_;

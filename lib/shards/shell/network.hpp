@@ -29,7 +29,7 @@ class network {
     virtual void on_disconnected(session_id to) = 0;
     virtual void on_refused(const std::string& address, instant dialed) = 0;
     virtual void on_messages(session_id from, std::vector<message>& messages) = 0;
-    virtual void on_fault(const std::string& sentence) = 0;
+    virtual void on_fault(const std::string& explanation) = 0;
 
    protected:
     ~listener() = default;

@@ -1,4 +1,4 @@
-// A member's standing (alone, joined, refused, isolated), and its ring while it isn't admitted.
+// A member's connectivity (alone, joined, refused, isolated), and its ring while it isn't admitted.
 #include <algorithm>
 #include <lifering/error.hpp>
 
@@ -10,22 +10,22 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("a member knows whether it is alone, joined or isolated", "[swim][standing]") {
+TEST_CASE("a member knows whether it is alone, joined or isolated", "[swim][connectivity]") {
   test_cluster v(4);
-  CHECK(v.machine(3).standing() == standing::alone);
+  CHECK(v.machine(3).connectivity() == connectivity::alone);
   v.form();
   for (std::size_t member_index = 0; member_index < 4; ++member_index)
-    CHECK(v.machine(member_index).standing() == standing::joined);
+    CHECK(v.machine(member_index).connectivity() == connectivity::joined);
   v.cut_off(3);
-  CHECK(v.run_until([&] { return v.machine(3).standing() == standing::isolated; }, 30s));
+  CHECK(v.run_until([&] { return v.machine(3).connectivity() == connectivity::isolated; }, 30s));
   v.run_for(10s);
-  CHECK(v.machine(0).standing() == standing::joined);
+  CHECK(v.machine(0).connectivity() == connectivity::joined);
   v.mend();
-  CHECK(v.run_until([&] { return v.machine(3).standing() == standing::joined; }, 30s));
+  CHECK(v.run_until([&] { return v.machine(3).connectivity() == connectivity::joined; }, 30s));
 }
 
 TEST_CASE("a member that the others refuse holds their ring, which is without it",
-          "[swim][standing]") {
+          "[swim][connectivity]") {
   test_cluster v(5);
   v.form();
   v.crash(4);
@@ -37,7 +37,7 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   v.run_for(20s);
   REQUIRE(v.at(4).done.size() == 1);
   CHECK(v.at(4).done.front().error == errc::invalid_address);
-  CHECK(v.machine(4).standing() == standing::refused);
+  CHECK(v.machine(4).connectivity() == connectivity::refused);
   CHECK(v.machine(4).out_of_ring());
   const auto agrees = [&] { return v.machine(4).view_digest() == v.machine(0).view_digest(); };
   CHECK(agrees());
@@ -52,14 +52,14 @@ TEST_CASE("a member that the others refuse holds their ring, which is without it
   there.id = command_id{77};
   there.address = v.at(4).address;
   v.command(4, there);
-  CHECK(v.run_until([&] { return v.machine(4).standing() == standing::joined; }, 20s));
+  CHECK(v.run_until([&] { return v.machine(4).connectivity() == connectivity::joined; }, 20s));
   v.run_for(5s);
   CHECK(v.machine(0).present_members() == 4);
   CHECK(agrees());
   CHECK(v.count(4, event_kind::joined, "m5") == 1);
 }
 
-TEST_CASE("an ack says whether the asker is a member", "[swim][standing]") {
+TEST_CASE("an ack says whether the asker is a member", "[swim][connectivity]") {
   fixture s(3);
   s.hear(1, s.failed(3, 1, 3));
   for (const std::size_t by : {std::size_t{2}, std::size_t{3}}) {
@@ -71,7 +71,7 @@ TEST_CASE("an ack says whether the asker is a member", "[swim][standing]") {
 }
 
 TEST_CASE("a seed that refuses is reported with its reason until it lets us in",
-          "[swim][standing]") {
+          "[swim][connectivity]") {
   test_cluster v(2);
   v.crash(0);
   v.join(1, 0);
@@ -87,7 +87,7 @@ TEST_CASE("a seed that refuses is reported with its reason until it lets us in",
 }
 
 TEST_CASE("a peer reachable by only one protocol is reported, with the blocked protocol",
-          "[swim][standing]") {
+          "[swim][connectivity]") {
   const bool datagrams = GENERATE(true, false);
   test_cluster v(3);
   v.form();
@@ -108,7 +108,7 @@ TEST_CASE("a peer reachable by only one protocol is reported, with the blocked p
   CHECK(v.count(0, event_kind::failed, "m3") == 0);
 }
 
-TEST_CASE("a crashed member is not reported as a blocked path", "[swim][standing]") {
+TEST_CASE("a crashed member is not reported as a blocked path", "[swim][connectivity]") {
   test_cluster v(3);
   v.form();
   v.crash(2);
@@ -120,12 +120,12 @@ TEST_CASE("a crashed member is not reported as a blocked path", "[swim][standing
 }
 
 TEST_CASE("a member that still sends, but is gone from its address, fails once and knows it",
-          "[swim][standing]") {
+          "[swim][connectivity]") {
   test_cluster v(GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{8}));
   v.form();
   v.at(1).address = *endpoint::parse("10.9.9.9:7946");
   REQUIRE(v.run_until([&] { return v.everywhere("m2", member_state::failed); }, 15s));
   v.run_for(120s);
   CHECK(v.count(0, event_kind::joined, "m2") == 1);
-  CHECK(v.machine(1).standing() == standing::refused);
+  CHECK(v.machine(1).connectivity() == connectivity::refused);
 }

@@ -4,33 +4,33 @@
 
 using namespace lifering_test;
 using lifering::cluster;
+using lifering::connectivity;
 using lifering::errc;
 using lifering::event_kind;
-using lifering::standing;
 
-TEST_CASE("the standing is an event from the start, a field and a metric", "[standing]") {
+TEST_CASE("the connectivity is an event from the start, a field and a metric", "[connectivity]") {
   cluster first(member_options("a"));
   first.start();
   event_memory seen;
   cluster second(member_options("b"));
   seen.attach(second);
   second.start();
-  CHECK(second.standing() == standing::alone);
-  CHECK(stat(second, "standing", "alone") == 1);
+  CHECK(second.connectivity() == connectivity::alone);
+  CHECK(stat(second, "connectivity", "alone") == 1);
   second.join(seeds_of(first));
-  CHECK(second.standing() == standing::joined);
-  CHECK(stat(second, "standing", "alone") == 0);
-  CHECK(stat(second, "standing", "joined") == 1);
+  CHECK(second.connectivity() == connectivity::joined);
+  CHECK(stat(second, "connectivity", "alone") == 0);
+  CHECK(stat(second, "connectivity", "joined") == 1);
   first.leave();
-  CHECK(eventually([&] { return second.standing() == standing::alone; }));
+  CHECK(eventually([&] { return second.connectivity() == connectivity::alone; }));
   second.stop();
-  std::vector<standing> reported;
-  for (const auto& each : seen.all_of<lifering::standing_event>())
-    reported.push_back(each.standing);
-  CHECK(reported == std::vector{standing::alone, standing::joined, standing::alone});
+  std::vector<connectivity> reported;
+  for (const auto& each : seen.all_of<lifering::connectivity_event>())
+    reported.push_back(each.connectivity);
+  CHECK(reported == std::vector{connectivity::alone, connectivity::joined, connectivity::alone});
 }
 
-TEST_CASE("a member that must not serve alone owns nothing until it has joined", "[standing]") {
+TEST_CASE("a member that must not serve alone owns nothing until it has joined", "[connectivity]") {
   auto options = member_options("a");
   options.serve_alone = false;
   cluster first(options);
@@ -54,12 +54,12 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
     CHECK(second.ring().find("b") != nullptr);
     CHECK(eventually([&] { return first.ring().size() == 2 && second.ring().size() == 2; }));
     second.leave();
-    CHECK(eventually([&] { return first.standing() == standing::alone; }));
+    CHECK(eventually([&] { return first.connectivity() == connectivity::alone; }));
     CHECK(first.owns("key"));
   }
 }
 
-TEST_CASE("a refused member knows it, and has the ring of the others", "[standing][long]") {
+TEST_CASE("a refused member knows it, and has the ring of the others", "[connectivity][long]") {
   cluster first(member_options("a"));
   first.start();
   auto options = member_options("b");
@@ -75,7 +75,7 @@ TEST_CASE("a refused member knows it, and has the ring of the others", "[standin
   cluster second(options);
   second.start();
   second.async_join(seeds_of(first), [](std::error_code, std::size_t) {});
-  REQUIRE(eventually([&] { return second.standing() == standing::refused; }));
+  REQUIRE(eventually([&] { return second.connectivity() == connectivity::refused; }));
   CHECK(second.ring().fingerprint() == first.ring().fingerprint());
   CHECK_FALSE(second.owns("key"));
 }

@@ -1,4 +1,4 @@
-// Members that seal, and packets of our own making beside theirs.
+// Members that encrypt, and packets of our own making beside theirs.
 #pragma once
 
 #include <algorithm>
@@ -23,7 +23,8 @@ inline wire::key_ptr key_of(std::uint8_t byte) {
   return wire::secret_key::from_bytes(bytes);
 }
 
-inline std::shared_ptr<wire::keyring> ring_of(seal_mode mode, std::vector<std::uint8_t> bytes) {
+inline std::shared_ptr<wire::keyring> ring_of(encryption_mode mode,
+                                              std::vector<std::uint8_t> bytes) {
   std::vector<wire::key_ptr> keys;
   for (const auto byte : bytes)
     keys.push_back(key_of(byte));
@@ -31,9 +32,9 @@ inline std::shared_ptr<wire::keyring> ring_of(seal_mode mode, std::vector<std::u
 }
 
 /// Members, each with a keyring of its own.
-class sealed_group {
+class encrypted_group {
  public:
-  peer& add(seal_mode mode, std::vector<std::uint8_t> keys = {1}, std::string name = {}) {
+  peer& add(encryption_mode mode, std::vector<std::uint8_t> keys = {1}, std::string name = {}) {
     if (name.empty()) name = "member-" + std::to_string(members.size());
     auto options = quick_options(name, "127.0.0.1:0");
     rings.push_back(ring_of(mode, std::move(keys)));
@@ -46,7 +47,7 @@ class sealed_group {
   }
 
   /// Adds a member that joins through the first one.
-  peer& add_joined(seal_mode mode) {
+  peer& add_joined(encryption_mode mode) {
     peer& added = add(mode);
     if (members.size() > 1) added.join({members.front()->address()});
     return added;

@@ -17,7 +17,7 @@ struct refusal {
   std::string what;
   std::function<void()> call;
   errc code;
-  std::string sentence;  ///< A part of it.
+  std::string explanation;  ///< A part of it.
 };
 
 void check(const std::vector<refusal>& refusals) {
@@ -30,7 +30,7 @@ void check(const std::vector<refusal>& refusals) {
       const std::string said = error.what();
       INFO(said);
       CHECK(error.code() == each.code);
-      CHECK(said.find(each.sentence) != std::string::npos);
+      CHECK(said.find(each.explanation) != std::string::npos);
       // The code's own words, which std::system_error adds, would say it twice.
       CHECK(said.find(": " + error.code().message()) == std::string::npos);
     }
@@ -39,7 +39,7 @@ void check(const std::vector<refusal>& refusals) {
 
 }  // namespace
 
-TEST_CASE("a refused call throws one sentence that names the value", "[cluster]") {
+TEST_CASE("a refused call throws one message that names the value", "[cluster]") {
   cluster first(member_options("a"));
   first.start();
   cluster second(member_options("b"));

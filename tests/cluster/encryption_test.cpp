@@ -1,4 +1,5 @@
-// Sealed clusters of separate processes: rolled out and back, rotated, and closed to strangers.
+// Encrypted clusters of separate processes: rolled out and back, rotated, and closed to unknown
+// senders.
 #include <chrono>
 #include <csignal>
 #include <filesystem>
@@ -54,7 +55,7 @@ void live_on() {
 }  // namespace
 
 TEST_CASE("off, accept, require and back, rolled node by node under load, lose no member",
-          "[agent][seal][long]") {
+          "[agent][encryption][long]") {
   const std::string key = new_key();
   auto all = form_cluster(4);
   for (auto& each : all)
@@ -82,15 +83,15 @@ TEST_CASE("off, accept, require and back, rolled node by node under load, lose n
   }
   for (auto& each : all) {
     INFO(each->name());
-    CHECK(each->stat("dropped_not_sealed") == 0);
-    CHECK(each->stat("dropped_cannot_open") == 0);
+    CHECK(each->stat("dropped_not_encrypted") == 0);
+    CHECK(each->stat("dropped_cannot_decrypt") == 0);
   }
   check_stories(all, "late", {"joined", "updated", "left"});
   check_updates_alone(all, {"late"});
 }
 
-TEST_CASE("an agent whom nobody reaches where it says is refused in words, sealed or not",
-          "[agent][seal][long]") {
+TEST_CASE("an agent whom nobody reaches where it says is refused in words, encrypted or not",
+          "[agent][encryption][long]") {
   // Rolled out node by node, the newcomer may be a step ahead.
   const auto modes = GENERATE(table<std::string, std::string>({{"plain", "plain"},
                                                                {"off", "off"},
@@ -100,27 +101,27 @@ TEST_CASE("an agent whom nobody reaches where it says is refused in words, seale
   const auto& [mode, its_mode] = modes;
   const std::string where = GENERATE("a closed port", "no way to", "another's address");
   const key_file file(new_key());
-  const auto sealed = [&](const std::string& how, agent::words more) {
+  const auto encrypted = [&](const std::string& how, agent::words more) {
     if (how == "plain") return more;
-    more.insert(more.end(), {"--key-file", file.path(), "--seal", how});
+    more.insert(more.end(), {"--key-file", file.path(), "--encryption", how});
     return more;
   };
   CAPTURE(std::get<0>(modes), std::get<1>(modes), where);
-  const auto all = form_cluster(2, sealed(mode, {}));
+  const auto all = form_cluster(2, encrypted(mode, {}));
   std::string address = "192.0.2.1:7946";  // for documentation; bound to loopback, none is sent
   if (where == "another's address") address = all[1]->address();
   if (where == "a closed port") {
     agent brief("brief");
     address = brief.address();
   }
-  agent lost("lost", {all[0]->address()}, sealed(its_mode, {"--advertise", address}));
+  agent lost("lost", {all[0]->address()}, encrypted(its_mode, {"--advertise", address}));
   const auto said = [&] { return lost.own().errors(); };
   eventually([&] { return said().find("we can't reach") != std::string::npos; });
   CHECK_THAT(said(), Catch::Matchers::ContainsSubstring("we can't reach " + address + ": nobody "));
   CHECK_THAT(said(),
              Catch::Matchers::ContainsSubstring("advertise an address that members can reach"));
   CHECK(lost.member_count() == 1);
-  agent right("right", {all[1]->address()}, sealed(its_mode, {}));
+  agent right("right", {all[1]->address()}, encrypted(its_mode, {}));
   for (const auto& each : all) {
     right.wait_for_event("joined", each->name());
     each->wait_for_event("joined", "right");
@@ -131,10 +132,10 @@ TEST_CASE("an agent whom nobody reaches where it says is refused in words, seale
 }
 
 TEST_CASE("a key is rotated every 100 ms under load, and neither a member nor a packet is lost",
-          "[agent][seal]") {
+          "[agent][encryption]") {
   const std::string first = new_key();
   const key_file file(first);
-  auto all = form_cluster(4, {"--key-file", file.path(), "--seal", "require"});
+  auto all = form_cluster(4, {"--key-file", file.path(), "--encryption", "require"});
   std::string old_id = first_id(*all[0]);
   constexpr int turns = 30;
   for (int turn = 0; turn < turns; ++turn) {
@@ -163,8 +164,8 @@ TEST_CASE("a key is rotated every 100 ms under load, and neither a member nor a 
     INFO(each->name());
     CHECK(each->ask("keys")["keys"].size() == 1);
     CHECK(first_id(*each) == old_id);
-    CHECK(each->stat("dropped_not_sealed") == 0);
-    CHECK(each->stat("dropped_cannot_open") == 0);
+    CHECK(each->stat("dropped_not_encrypted") == 0);
+    CHECK(each->stat("dropped_cannot_decrypt") == 0);
     CHECK(each->stat("dropped_repeated") == 0);
   }
   all[1]->wait_for_event("updated", "n0");
@@ -172,29 +173,29 @@ TEST_CASE("a key is rotated every 100 ms under load, and neither a member nor a 
 }
 
 TEST_CASE("a node with the wrong key is refused and counted, and so is one without any",
-          "[agent][seal]") {
+          "[agent][encryption]") {
   const key_file right(new_key());
   const key_file wrong(new_key());
-  auto all = form_cluster(2, {"--key-file", right.path(), "--seal", "require"});
-  agent stranger("stranger", {all[0]->address()},
-                 {"--key-file", wrong.path(), "--seal", "require"});
+  auto all = form_cluster(2, {"--key-file", right.path(), "--encryption", "require"});
+  agent outsider("outsider", {all[0]->address()},
+                 {"--key-file", wrong.path(), "--encryption", "require"});
   agent plain("plain", {all[0]->address()});
-  CHECK(eventually([&] { return all[0]->stat("dropped_cannot_open") > 0; }));
-  CHECK(eventually([&] { return all[0]->stat("dropped_not_sealed") > 0; }));
-  CHECK(stranger.member_count() == 1);
+  CHECK(eventually([&] { return all[0]->stat("dropped_cannot_decrypt") > 0; }));
+  CHECK(eventually([&] { return all[0]->stat("dropped_not_encrypted") > 0; }));
+  CHECK(outsider.member_count() == 1);
   CHECK(plain.member_count() == 1);
   await_agreement(all, 2);
   for (auto& each : all) {
-    CHECK(each->count_events("joined", "stranger") == 0);
+    CHECK(each->count_events("joined", "outsider") == 0);
     CHECK(each->count_events("joined", "plain") == 0);
   }
 }
 
-TEST_CASE("no answer, log line or refusal ever shows a key", "[agent][seal]") {
+TEST_CASE("no answer, log line or refusal ever shows a key", "[agent][encryption]") {
   const std::string key = new_key();
   const std::string other = new_key();
   const key_file file(key);
-  agent one("n0", {}, {"--key-file", file.path(), "--seal", "require", "--log", "debug"});
+  agent one("n0", {}, {"--key-file", file.path(), "--encryption", "require", "--log", "debug"});
   obey(one, "key add " + other);
   const std::vector<std::string> commands{"key add " + other,
                                           "key add " + key,
@@ -216,15 +217,16 @@ TEST_CASE("no answer, log line or refusal ever shows a key", "[agent][seal]") {
   CHECK(one.own().errors().find(other.substr(0, 40)) == std::string::npos);
 }
 
-TEST_CASE("a key file that others may read is refused, and so is sealing without a key",
-          "[agent][seal]") {
+TEST_CASE("a key file that others may read is refused, and so is encrypting without a key",
+          "[agent][encryption]") {
   const key_file file(new_key());
   fs::permissions(file.path(), fs::perms::others_read, fs::perm_options::add);
-  const std::vector<std::string> words{LIFERING_AGENT, "--name", "n",      "--bind", "127.0.0.1:0",
-                                       "--cluster",    "test",   "--seal", "require"};
+  const std::vector<std::string> words{LIFERING_AGENT, "--name",       "n",
+                                       "--bind",       "127.0.0.1:0",  "--cluster",
+                                       "test",         "--encryption", "require"};
   process without(words);
   CHECK(without.wait(agent_patience) == 2);
-  CHECK(without.errors().find("--seal require") != std::string::npos);
+  CHECK(without.errors().find("--encryption require") != std::string::npos);
   auto with_file = words;
   with_file.insert(with_file.end(), {"--key-file", file.path()});
   process open_to_others(with_file);
@@ -232,8 +234,8 @@ TEST_CASE("a key file that others may read is refused, and so is sealing without
   CHECK(open_to_others.errors().find(file.path()) != std::string::npos);
 }
 
-TEST_CASE("an agent with a key that seals nothing says so, unless it was told to",
-          "[agent][seal]") {
+TEST_CASE("an agent with a key that encrypts nothing says so, unless it was told to",
+          "[agent][encryption]") {
   const key_file file(new_key());
   const auto warning_of = [&](std::vector<std::string> more) {
     more.insert(more.end(), {"--key-file", file.path(), "--log", "warning"});
@@ -242,7 +244,7 @@ TEST_CASE("an agent with a key that seals nothing says so, unless it was told to
     REQUIRE(one.own().wait(agent_patience) == 0);
     return one.own().errors();
   };
-  CHECK(warning_of({}).find("nothing is sealed") != std::string::npos);
-  CHECK(warning_of({"--seal", "off"}).empty());
-  CHECK(warning_of({"--seal", "accept"}).empty());
+  CHECK(warning_of({}).find("nothing is encrypted") != std::string::npos);
+  CHECK(warning_of({"--encryption", "off"}).empty());
+  CHECK(warning_of({"--encryption", "accept"}).empty());
 }

@@ -1,28 +1,28 @@
-// Sealed clusters: which peers are accepted, and that none is lost while keys and modes change.
+// Encrypted clusters: which peers are accepted, and that none is lost while keys and modes change.
 #include <lifering/error.hpp>
 
-#include "net/sealed_group.hpp"
+#include "net/encrypted_group.hpp"
 #include "wire/vouchers.hpp"
 
 namespace lifering::net {
 namespace {
 
+using test::encrypted_group;
 using test::key_of;
 using test::peer;
-using test::sealed_group;
 
 TEST_CASE(
-    "Members that require the seal come to see each other, verify each other, and detect a crash",
-    "[seal]") {
-  sealed_group all;
+    "Members that require encryption come to see each other, verify each other, and detect a crash",
+    "[encryption]") {
+  encrypted_group all;
   for (int i = 0; i < 4; ++i)
-    all.add_joined(seal_mode::require);
+    all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(4));
   REQUIRE(all.live_for(10));
   CHECK(all.count_events(event_kind::suspected) == 0);
   for (const auto& each : all.members) {
-    CHECK(each->driver().count().dropped_not_sealed == 0);
-    CHECK(each->driver().count().dropped_cannot_open == 0);
+    CHECK(each->driver().count().dropped_not_encrypted == 0);
+    CHECK(each->driver().count().dropped_cannot_decrypt == 0);
     CHECK(each->driver().protocol().local_health() == 0);
   }
   all.members[3]->kill();
@@ -31,10 +31,10 @@ TEST_CASE(
     CHECK(each->hears(event_kind::failed, "member-3"));
 }
 
-TEST_CASE("A reliable message crosses a sealed stream", "[seal]") {
-  sealed_group all;
-  all.add_joined(seal_mode::require);
-  all.add_joined(seal_mode::require);
+TEST_CASE("A reliable message crosses an encrypted stream", "[encryption]") {
+  encrypted_group all;
+  all.add_joined(encryption_mode::require);
+  all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
   const std::string large(300'000, 'x');
   const auto* done = all.members[0]->completion(all.members[0]->send("member-1", large, true));
@@ -45,14 +45,14 @@ TEST_CASE("A reliable message crosses a sealed stream", "[seal]") {
 }
 
 TEST_CASE("From off through accept to require and back, member by member, nobody is lost",
-          "[seal]") {
-  sealed_group all;
+          "[encryption]") {
+  encrypted_group all;
   all.placement = 7;
   for (int i = 0; i < 4; ++i)
-    all.add_joined(seal_mode::off);
+    all.add_joined(encryption_mode::off);
   REQUIRE(all.all_see(4));
-  for (const auto mode :
-       {seal_mode::accept, seal_mode::require, seal_mode::accept, seal_mode::off}) {
+  for (const auto mode : {encryption_mode::accept, encryption_mode::require,
+                          encryption_mode::accept, encryption_mode::off}) {
     for (const auto& ring : all.rings) {
       REQUIRE_FALSE(ring->set_mode(mode));
       REQUIRE(all.live_for(2));
@@ -66,13 +66,13 @@ TEST_CASE("From off through accept to require and back, member by member, nobody
     CHECK(each->driver().protocol().stats().dropped_wrong_placement == 0);
 }
 
-TEST_CASE("A member in one mode joins through one in a neighbouring mode", "[seal]") {
-  using pair = std::pair<seal_mode, seal_mode>;
-  const auto modes = GENERATE(values<pair>({{seal_mode::off, seal_mode::accept},
-                                            {seal_mode::accept, seal_mode::off},
-                                            {seal_mode::accept, seal_mode::require},
-                                            {seal_mode::require, seal_mode::accept}}));
-  sealed_group all;
+TEST_CASE("A member in one mode joins through one in a neighbouring mode", "[encryption]") {
+  using pair = std::pair<encryption_mode, encryption_mode>;
+  const auto modes = GENERATE(values<pair>({{encryption_mode::off, encryption_mode::accept},
+                                            {encryption_mode::accept, encryption_mode::off},
+                                            {encryption_mode::accept, encryption_mode::require},
+                                            {encryption_mode::require, encryption_mode::accept}}));
+  encrypted_group all;
   peer& seed = all.add(modes.first);
   peer& joiner = all.add(modes.second);
   const auto* done = joiner.completion(joiner.join({seed.address()}));
@@ -83,36 +83,37 @@ TEST_CASE("A member in one mode joins through one in a neighbouring mode", "[sea
   CHECK(all.count_events(event_kind::failed) == 0);
 }
 
-TEST_CASE("A member with another key is refused and counted, and told why", "[seal]") {
-  sealed_group all;
-  peer& seed = all.add(seal_mode::require, {1});
-  peer& wrong = all.add(GENERATE(seal_mode::require, seal_mode::accept), {2});
+TEST_CASE("A member with another key is refused and counted, and told why", "[encryption]") {
+  encrypted_group all;
+  peer& seed = all.add(encryption_mode::require, {1});
+  peer& wrong = all.add(GENERATE(encryption_mode::require, encryption_mode::accept), {2});
   const auto* done = wrong.completion(wrong.join({seed.address()}));
   REQUIRE(done);
   CHECK(done->error == errc::wrong_key);
   CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("our key ids: " + key_of(2)->id()));
-  CHECK(seed.driver().count().dropped_cannot_open > 0);
+  CHECK(seed.driver().count().dropped_cannot_decrypt > 0);
   CHECK(seed.present() == 1);
   CHECK(wrong.present() == 1);
 }
 
-TEST_CASE("A member without any key is refused where the seal is required, and told why",
-          "[seal]") {
-  sealed_group all;
-  peer& seed = all.add(seal_mode::require, {1});
+TEST_CASE("A member without any key is refused where encryption is required, and told why",
+          "[encryption]") {
+  encrypted_group all;
+  peer& seed = all.add(encryption_mode::require, {1});
   peer plain(all.context, "plain");
   const auto* done = plain.completion(plain.join({seed.address()}));
   REQUIRE(done);
   CHECK(done->error == errc::wrong_key);
   CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("we have no key"));
-  CHECK(seed.driver().count().dropped_not_sealed > 0);
+  CHECK(seed.driver().count().dropped_not_encrypted > 0);
   CHECK(seed.present() == 1);
 }
 
-TEST_CASE("Keys are rotated again and again while members talk, and nothing is dropped", "[seal]") {
-  sealed_group all;
+TEST_CASE("Keys are rotated again and again while members talk, and nothing is dropped",
+          "[encryption]") {
+  encrypted_group all;
   for (int i = 0; i < 3; ++i)
-    all.add_joined(seal_mode::require);
+    all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(3));
   for (std::uint8_t next = 2; next < 8; ++next) {
     const auto old_id = key_of(static_cast<std::uint8_t>(next - 1))->id();
@@ -122,34 +123,34 @@ TEST_CASE("Keys are rotated again and again while members talk, and nothing is d
       REQUIRE_FALSE(ring->use(key_of(next)->id()));
       REQUIRE(all.live_for(1));
     }
-    // What the old key sealed must have arrived.
+    // What the old key encrypted must have arrived.
     REQUIRE(all.live_for(1));
     for (const auto& ring : all.rings)
       REQUIRE_FALSE(ring->remove(old_id));
   }
   CHECK(all.count_events(event_kind::suspected) == 0);
   for (const auto& each : all.members)
-    CHECK(each->driver().count().dropped_cannot_open == 0);
+    CHECK(each->driver().count().dropped_cannot_decrypt == 0);
 }
 
-TEST_CASE("A join between modes that don't meet fails for its true reason", "[seal]") {
-  sealed_group all;
-  const auto [ours, theirs] = GENERATE(std::pair{seal_mode::require, seal_mode::off},
-                                       std::pair{seal_mode::off, seal_mode::accept});
+TEST_CASE("A join between modes that don't meet fails for its true reason", "[encryption]") {
+  encrypted_group all;
+  const auto [ours, theirs] = GENERATE(std::pair{encryption_mode::require, encryption_mode::off},
+                                       std::pair{encryption_mode::off, encryption_mode::accept});
   // The second pair differs in its keys besides.
   peer& seed = all.add(ours, {1});
-  peer& joiner = all.add(theirs, {static_cast<std::uint8_t>(ours == seal_mode::off ? 2 : 1)});
+  peer& joiner = all.add(theirs, {static_cast<std::uint8_t>(ours == encryption_mode::off ? 2 : 1)});
   const auto id = joiner.join({seed.address()});
   const auto* done = joiner.completion(id);
   REQUIRE(done != nullptr);
-  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("our seal mode is " +
+  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring("our encryption mode is " +
                                                               std::string(to_string(theirs))));
 }
 
-TEST_CASE("A member whose packets can't be opened any more stays for a while", "[seal]") {
-  sealed_group all;
-  peer& a = all.add_joined(seal_mode::require);
-  peer& b = all.add_joined(seal_mode::require);
+TEST_CASE("A member whose packets can't be opened any more stays for a while", "[encryption]") {
+  encrypted_group all;
+  peer& a = all.add_joined(encryption_mode::require);
+  peer& b = all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
   REQUIRE(all.live_for(3));
   // The mistake: each goes to a key that the other doesn't have.
@@ -160,7 +161,7 @@ TEST_CASE("A member whose packets can't be opened any more stays for a while", "
     REQUIRE_FALSE(all.rings[i]->remove(key_of(1)->id()));
   }
   REQUIRE(all.live_for(20));
-  CHECK(a.driver().count().dropped_cannot_open > 0);
+  CHECK(a.driver().count().dropped_cannot_decrypt > 0);
   CHECK(a.driver().protocol().stats().presumed_acks > 0);
   CHECK_FALSE(a.heard(event_kind::failed, "member-1"));
   CHECK_FALSE(b.heard(event_kind::failed, "member-0"));
@@ -173,10 +174,11 @@ TEST_CASE("A member whose packets can't be opened any more stays for a while", "
   CHECK(b.present() == 2);
 }
 
-TEST_CASE("A message to a member may fill its datagram, since it vouches for nobody", "[seal]") {
-  sealed_group all;
-  peer& from = all.add(seal_mode::require);
-  peer& to = all.add_joined(seal_mode::require);
+TEST_CASE("A message to a member may fill its datagram, since it vouches for nobody",
+          "[encryption]") {
+  encrypted_group all;
+  peer& from = all.add(encryption_mode::require);
+  peer& to = all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
   const auto& settings = from.driver().protocol().settings();
   const std::size_t largest = from.driver().protocol().direct_payload_max();
@@ -191,10 +193,10 @@ TEST_CASE("A message to a member may fill its datagram, since it vouches for nob
   CHECK(to.messages.front().second.size() == largest);
 }
 
-TEST_CASE("Datagrams keep their limit in every mode", "[seal]") {
-  sealed_group all;
+TEST_CASE("Datagrams keep their limit in every mode", "[encryption]") {
+  encrypted_group all;
   for (int i = 0; i < 2; ++i)
-    all.add(seal_mode::require);
+    all.add(encryption_mode::require);
   for (const auto& each : all.members) {
     const auto& settings = each->driver().protocol().settings();
     CHECK(settings.vouching_room == wire::vouchers_size_max);

@@ -1,4 +1,4 @@
-// Sealed packets: what is sent, what is taken, and from when to when.
+// Encrypted packets: what is sent, what is taken, and from when to when.
 #include <algorithm>
 #include <cstdint>
 #include <memory>
@@ -9,10 +9,10 @@
 #include "base/rng.hpp"
 #include "support/catch.hpp"
 #include "wire/challenger.hpp"
+#include "wire/cipher.hpp"
 #include "wire/codec.hpp"
 #include "wire/keys.hpp"
 #include "wire/random_packet.hpp"
-#include "wire/seal.hpp"
 #include "wire/vouchers.hpp"
 
 using lifering::endpoint;
@@ -21,8 +21,8 @@ using lifering::wire::bytes_view;
 using lifering::wire::challenger;
 using lifering::wire::codec;
 using lifering::wire::decode_error;
+using lifering::wire::encryption_mode;
 using lifering::wire::keyring;
-using lifering::wire::seal_mode;
 using lifering::wire::testing::as_received;
 using lifering::wire::testing::extent;
 using lifering::wire::testing::random_packet;
@@ -48,15 +48,16 @@ swim::packet ping_from(std::string name, std::uint64_t epoch = 1) {
   return made;
 }
 
-/// A node with keys of these bytes, the first of which seals.
+/// A node with keys of these bytes, the first of which encrypts.
 struct node {
   std::shared_ptr<keyring> keys;
   codec with;
 
-  explicit node(seal_mode mode, const std::vector<std::uint8_t>& key_bytes)
+  explicit node(encryption_mode mode, const std::vector<std::uint8_t>& key_bytes)
       : keys(make(mode, key_bytes)), with("cluster", keys) {}
 
-  static std::shared_ptr<keyring> make(seal_mode mode, const std::vector<std::uint8_t>& key_bytes) {
+  static std::shared_ptr<keyring> make(encryption_mode mode,
+                                       const std::vector<std::uint8_t>& key_bytes) {
     std::vector<wire::key_ptr> held;
     for (const auto byte : key_bytes)
       held.push_back(test_key(byte));
@@ -75,9 +76,10 @@ bool contains(const bytes& where, std::string_view what) {
 
 }  // namespace
 
-TEST_CASE("A sealed packet is what it was, hides its content and keeps its bound", "[wire][seal]") {
-  node sender(seal_mode::require, {1});
-  node receiver(seal_mode::require, {1});
+TEST_CASE("An encrypted packet is what it was, hides its content and keeps its bound",
+          "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
+  node receiver(encryption_mode::require, {1});
   swim::packet received;
   rng random(11);
   for (int i = 0; i < 2'000; ++i) {
@@ -89,27 +91,27 @@ TEST_CASE("A sealed packet is what it was, hides its content and keeps its bound
     sent.from.epoch = static_cast<std::uint64_t>(i);  // Each from an instance of its own.
     REQUIRE(receiver.with.decode(encoded(sender.with, sent), received) == decode_error::none);
     REQUIRE((received == as_received(sent)));
-    REQUIRE(receiver.with.last_receipt().sealed);
+    REQUIRE(receiver.with.last_receipt().encrypted);
   }
 }
 
-TEST_CASE("With a keyring the overhead leaves room for the seal and for vouchers in every mode",
-          "[wire][seal]") {
-  node one(seal_mode::off, {1});
+TEST_CASE("With a keyring the overhead leaves room for encryption and for vouchers in every mode",
+          "[wire][encryption]") {
+  node one(encryption_mode::off, {1});
   const std::size_t header = 10 + std::string("cluster").size();
   CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::vouchers_size_max);
-  CHECK_FALSE(one.with.seals());
-  REQUIRE_FALSE(one.keys->set_mode(seal_mode::accept));
+  CHECK_FALSE(one.with.encrypts());
+  REQUIRE_FALSE(one.keys->set_mode(encryption_mode::accept));
   CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::vouchers_size_max);
-  CHECK(one.with.seals());
+  CHECK(one.with.encrypts());
   CHECK(codec("cluster").overhead() == header);
-  CHECK_FALSE(codec("cluster").seals());
+  CHECK_FALSE(codec("cluster").encrypts());
 }
 
-TEST_CASE("No bit of a sealed packet can be changed, none be cut off and none added",
-          "[wire][seal]") {
-  node sender(seal_mode::require, {1});
-  node receiver(seal_mode::require, {1});
+TEST_CASE("No bit of an encrypted packet can be changed, none be cut off and none added",
+          "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
+  node receiver(encryption_mode::require, {1});
   swim::packet received;
   auto out = encoded(sender.with, ping_from("a"));
   for (std::size_t bit = 0; bit < out.size() * 8; ++bit) {
@@ -127,38 +129,39 @@ TEST_CASE("No bit of a sealed packet can be changed, none be cut off and none ad
   CHECK(receiver.with.decode(out, received) == decode_error::none);
 }
 
-TEST_CASE("The header is authenticated: a higher version can't be put on a sealed packet",
-          "[wire][seal]") {
-  node sender(seal_mode::accept, {1});
-  node receiver(seal_mode::accept, {1});
+TEST_CASE("The header is authenticated: a higher version can't be put on an encrypted packet",
+          "[wire][encryption]") {
+  node sender(encryption_mode::accept, {1});
+  node receiver(encryption_mode::accept, {1});
   swim::packet received;
   auto out = encoded(sender.with, ping_from("a"));
-  out[2] = 200;  // Readable still, were it not for the seal.
-  CHECK(receiver.with.decode(out, received) == decode_error::cannot_open);
+  out[2] = 200;  // Readable still, were it not for encryption.
+  CHECK(receiver.with.decode(out, received) == decode_error::cannot_decrypt);
 }
 
-TEST_CASE("Each mode takes what it says, and neighbours understand each other", "[wire][seal]") {
-  node plain(seal_mode::off, {});
-  node off(seal_mode::off, {1});
-  node accept(seal_mode::accept, {1});
-  node require(seal_mode::require, {1});
-  node stranger(seal_mode::require, {2});
+TEST_CASE("Each mode takes what it says, and neighbours understand each other",
+          "[wire][encryption]") {
+  node plain(encryption_mode::off, {});
+  node off(encryption_mode::off, {1});
+  node accept(encryption_mode::accept, {1});
+  node require(encryption_mode::require, {1});
+  node outsider(encryption_mode::require, {2});
 
   CHECK(off.takes_from(plain) == decode_error::none);
   CHECK(off.takes_from(accept) == decode_error::none);
   CHECK(accept.takes_from(off) == decode_error::none);
   CHECK(accept.takes_from(require) == decode_error::none);
   CHECK(require.takes_from(accept) == decode_error::none);
-  CHECK(require.takes_from(off) == decode_error::not_sealed);
-  CHECK(plain.takes_from(require) == decode_error::cannot_open);
-  CHECK(require.takes_from(stranger) == decode_error::cannot_open);
-  CHECK(off.takes_from(stranger) == decode_error::cannot_open);
+  CHECK(require.takes_from(off) == decode_error::not_encrypted);
+  CHECK(plain.takes_from(require) == decode_error::cannot_decrypt);
+  CHECK(require.takes_from(outsider) == decode_error::cannot_decrypt);
+  CHECK(off.takes_from(outsider) == decode_error::cannot_decrypt);
 }
 
-TEST_CASE("A key is rotated without a packet lost: everywhere, then sealing, then gone",
-          "[wire][seal]") {
-  node a(seal_mode::require, {1});
-  node b(seal_mode::require, {1});
+TEST_CASE("A key is rotated without a packet lost: everywhere, then encrypting, then gone",
+          "[wire][encryption]") {
+  node a(encryption_mode::require, {1});
+  node b(encryption_mode::require, {1});
   const auto both_ways = [&] {
     swim::packet received;
     CHECK(b.with.decode(encoded(a.with, ping_from("a")), received) == decode_error::none);
@@ -180,9 +183,10 @@ TEST_CASE("A key is rotated without a packet lost: everywhere, then sealing, the
   }
 }
 
-TEST_CASE("A repeated packet is dropped, a late one within the window isn't", "[wire][seal]") {
-  node sender(seal_mode::require, {1});
-  node receiver(seal_mode::require, {1});
+TEST_CASE("A repeated packet is dropped, a late one within the window isn't",
+          "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
+  node receiver(encryption_mode::require, {1});
   swim::packet received;
   std::vector<bytes> sent;
   for (int i = 0; i < 5'000; ++i)
@@ -197,32 +201,32 @@ TEST_CASE("A repeated packet is dropped, a late one within the window isn't", "[
   CHECK(receiver.with.decode(sent[4'999 - 4'096], received) == decode_error::repeated);
 }
 
-TEST_CASE("A restart under the same name begins its numbers anew", "[wire][seal]") {
-  node receiver(seal_mode::require, {1});
+TEST_CASE("A restart under the same name begins its numbers anew", "[wire][encryption]") {
+  node receiver(encryption_mode::require, {1});
   swim::packet received;
   for (std::uint64_t epoch = 1; epoch <= 3; ++epoch) {
-    node instance(seal_mode::require, {1});
+    node instance(encryption_mode::require, {1});
     const auto out = encoded(instance.with, ping_from("a", epoch));
     CHECK(receiver.with.decode(out, received) == decode_error::none);
     CHECK(receiver.with.decode(out, received) == decode_error::repeated);
   }
 }
 
-TEST_CASE("A packet that no key opens uses up no number", "[wire][seal]") {
-  node sender(seal_mode::require, {1});
-  node receiver(seal_mode::require, {2});
+TEST_CASE("A packet that no key opens uses up no number", "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
+  node receiver(encryption_mode::require, {2});
   swim::packet received;
   const auto out = encoded(sender.with, ping_from("a"));
-  CHECK(receiver.with.decode(out, received) == decode_error::cannot_open);
+  CHECK(receiver.with.decode(out, received) == decode_error::cannot_decrypt);
   REQUIRE_FALSE(receiver.keys->add(test_key(1)));
   CHECK(receiver.with.decode(out, received) == decode_error::none);
 }
 
 TEST_CASE(
     "An instance is verified by the packet that says so, and what it sent before counts no more",
-    "[wire][seal]") {
-  node sender(seal_mode::require, {1});
-  node receiver(seal_mode::require, {1});
+    "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
+  node receiver(encryption_mode::require, {1});
   swim::packet received;
   std::vector<bytes> sent;
   for (int i = 0; i < 200; ++i)
@@ -247,10 +251,10 @@ TEST_CASE(
   CHECK_FALSE(receiver.with.last_receipt().verified);
 }
 
-TEST_CASE("A challenge and its echo travel under the seal, with the number of their packet",
-          "[wire][seal]") {
-  node sender(seal_mode::require, {1});
-  node receiver(seal_mode::require, {1});
+TEST_CASE("A challenge and its echo travel under encryption, with the number of their packet",
+          "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
+  node receiver(encryption_mode::require, {1});
   swim::packet received;
   bytes out;
   sender.with.encode(ping_from("a"), out, {0x1234'5678'9abc'def1, 77});
@@ -266,9 +270,10 @@ TEST_CASE("A challenge and its echo travel under the seal, with the number of th
   CHECK(receiver.with.last_receipt().handshake.echo == 0);
 }
 
-TEST_CASE("What was sealed for a stream is no datagram, nor the other way round", "[wire][seal]") {
-  node sender(seal_mode::require, {1});
-  node receiver(seal_mode::require, {1});
+TEST_CASE("What was encrypted for a stream is no datagram, nor the other way round",
+          "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
+  node receiver(encryption_mode::require, {1});
   swim::packet received;
   const auto both = [&](const wire::handshake_numbers& with, decode_error as_frame,
                         decode_error as_datagram) {
@@ -294,9 +299,9 @@ TEST_CASE("What was sealed for a stream is no datagram, nor the other way round"
 }
 
 TEST_CASE("A packet is filled up to the size that it may have, and never beyond it",
-          "[wire][seal]") {
-  node sender(seal_mode::require, {1});
-  node receiver(seal_mode::require, {1});
+          "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
+  node receiver(encryption_mode::require, {1});
   swim::packet received;
   swim::packet bare;
   bare.from.name = "a";
@@ -318,8 +323,8 @@ TEST_CASE("A packet is filled up to the size that it may have, and never beyond 
   }
 }
 
-TEST_CASE("No two nonces are alike", "[wire][seal]") {
-  node sender(seal_mode::require, {1});
+TEST_CASE("No two nonces are alike", "[wire][encryption]") {
+  node sender(encryption_mode::require, {1});
   std::vector<bytes> nonces;
   const std::size_t at = 10 + std::string("cluster").size();
   for (int i = 0; i < 1'000; ++i) {
