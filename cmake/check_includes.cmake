@@ -9,7 +9,8 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net cluster shards    the headers of that layer of lib/
+#   base ring compat swim wire net cluster control shards    the headers of that layer of lib/
+#   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
 #   asio protobuf spdlog sodium xxhash    the libraries from outside
@@ -25,26 +26,29 @@ set(rules
   "include/lifering/shards.hpp   : std public"
   "include                       : std value"
   "lib/base                      : std impure system value base spdlog"
-  "lib/compat/xxhash.cpp         : compat xxhash"
+  "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
-  "lib/control                   : std impure system public base local sodium"
+  "lib/control                   : std impure system public base control local sodium"
   "lib/ring                      : std impure system value base ring"
   "lib/shards/shell              : std impure system public base shards asio"
   "lib/shards/framing.cpp        : std value base shards sodium"
   "lib/shards/memory_store.cpp   : std impure value shards"
   "lib/shards                    : std value base shards"
+  "lib/swim/values               : std value base swim_values"
+  "lib/swim/state                : std value base swim_values swim_state"
+  "lib/swim/membership           : std value base swim_values swim_state swim_membership"
   "lib/swim                      : std value base swim"
-  "lib/wire/keyring.hpp          : std impure value base wire"
+  "lib/wire/encryption/keyring.hpp          : std impure value base wire"
   "lib/wire                      : std value base swim wire protobuf sodium"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure public asio"
-  "tests/support                 : std impure system local support catch"
+  "tests/support                 : std impure system value local support catch"
   "tests/base                    : std impure system value base local support catch"
   "tests/ring                    : std impure system value base ring local support catch"
   "tests/compat                  : std impure system value base ring compat compat_api local support catch"
-  "tests/control                 : std impure system public cluster local support catch"
+  "tests/control                 : std impure system public cluster control local support catch"
   "tests/stress                  : std impure system value base ring compat_api local support catch"
   "tests/model                   : std impure system value base ring local support catch"
   "tests/swim                    : std impure system value base swim local support catch"
@@ -54,7 +58,8 @@ set(rules
   "tests/sim                     : std impure system value base ring swim wire sim local support catch"
   "tests/fuzz                    : std impure system value base ring swim wire net sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
-  "tests/hosts                   : std impure system public base swim wire cluster local support catch"
+  "tests/programs                : std impure system public local support catch"
+  "tests/hosts                   : std impure system public base swim wire local support catch"
   "tests/bench/bench_cluster.cpp : std impure system public asio"
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
@@ -87,7 +92,9 @@ function(kind_of include own_folder out)
     set(kind "xxhash")
   elseif(path MATCHES "^catch2/" OR path STREQUAL "support/catch.hpp")
     set(kind "catch")
-  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|cluster|shards|support|sim)/")
+  elseif(path MATCHES "^swim/(values|state|membership)/")
+    set(kind swim_${CMAKE_MATCH_1})
+  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|cluster|control|shards|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")
@@ -117,6 +124,9 @@ function(kinds_allowed_in file out)
         if(NOT file MATCHES "^lib/")
           list(APPEND kinds compat_api)
         endif()
+      endif()
+      if("swim" IN_LIST kinds)
+        list(APPEND kinds swim_values swim_state swim_membership)
       endif()
       if("ring" IN_LIST kinds)
         list(APPEND kinds ring_interface)

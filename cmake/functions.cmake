@@ -12,7 +12,7 @@ if(CMAKE_SIZEOF_VOID_P EQUAL 4 AND CMAKE_SYSTEM_PROCESSOR MATCHES "86|AMD64")
   list(APPEND LIFERING_EXACT_FLOATS -msse2 -mfpmath=sse)
 endif()
 
-# lifering_floor(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
+# lifering_layer(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
 #
 # One folder of lib/ as the OBJECT library lifering_<name>. USES names the layers whose headers it includes; LINKS the
 # libraries from outside. The layers are merged into the one library that users link, see lib/CMakeLists.txt.

@@ -1,12 +1,12 @@
 # Programs on the public interface alone. README.md says what each of them shows.
 
-add_subdirectory(agent)
-add_subdirectory(ring)
+add_subdirectory(programs/agent)
+add_subdirectory(programs/ring)
 
 lifering_program(hello_cluster SOURCES hello_cluster.cpp)
 
 if(LIFERING_SHARDS)
-  add_subdirectory(cache)
+  add_subdirectory(programs/cache)
 endif()
 
 if(LIFERING_COMPAT)
@@ -27,7 +27,7 @@ endif()
 
 find_package(nlohmann_json QUIET)
 if(lifering_httplib_FOUND AND nlohmann_json_FOUND)
-  add_subdirectory(cli)
+  add_subdirectory(programs/cli)
   lifering_program(ring_from_consul SOURCES ring_from_consul.cpp LINKS PkgConfig::lifering_httplib nlohmann_json::nlohmann_json)
 else()
   message(STATUS "lifering and ring_from_consul left out: they need pkg-config, cpp-httplib and nlohmann-json")

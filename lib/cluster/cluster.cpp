@@ -4,7 +4,7 @@
 #include "base/text.hpp"
 #include "cluster/request.hpp"
 #include "cluster/validation.hpp"
-#include "net/seed.hpp"
+#include "net/dns/seed.hpp"
 
 namespace lifering {
 namespace {

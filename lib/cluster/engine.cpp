@@ -12,9 +12,9 @@
 #include "net/advertise.hpp"
 #include "net/allow_list.hpp"
 #include "net/asio_threads.hpp"
-#include "net/seed.hpp"
-#include "swim/record.hpp"
-#include "wire/public_keyring.hpp"
+#include "net/dns/seed.hpp"
+#include "swim/values/record.hpp"
+#include "wire/encryption/public_keyring.hpp"
 
 namespace lifering::cluster_detail {
 namespace {

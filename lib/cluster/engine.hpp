@@ -19,14 +19,14 @@
 #include <vector>
 
 #include "base/log.hpp"
-#include "cluster/dispatcher.hpp"
+#include "cluster/events/dispatcher.hpp"
+#include "cluster/events/publisher.hpp"
+#include "cluster/events/roster.hpp"
 #include "cluster/forked.hpp"
 #include "cluster/health.hpp"
 #include "cluster/loop_thread.hpp"
 #include "cluster/measurements.hpp"
 #include "cluster/peers_file.hpp"
-#include "cluster/publisher.hpp"
-#include "cluster/roster.hpp"
 #include "cluster/status_log.hpp"
 #include "net/driver.hpp"
 

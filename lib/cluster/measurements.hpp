@@ -5,10 +5,10 @@
 #include <lifering/metrics.hpp>
 #include <vector>
 
-#include "cluster/dispatcher.hpp"
-#include "cluster/publisher.hpp"
+#include "cluster/events/dispatcher.hpp"
+#include "cluster/events/publisher.hpp"
 #include "net/counters.hpp"
-#include "swim/stats.hpp"
+#include "swim/values/stats.hpp"
 
 namespace lifering::cluster_detail {
 

@@ -8,7 +8,7 @@
 #include "net/address.hpp"
 #include "net/advertise.hpp"
 #include "net/allow_list.hpp"
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 
 namespace lifering {
 namespace {

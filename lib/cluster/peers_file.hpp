@@ -9,9 +9,9 @@
 #include <vector>
 
 #include "base/log.hpp"
+#include "cluster/events/roster.hpp"
 #include "cluster/loop_thread.hpp"
-#include "cluster/roster.hpp"
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 
 namespace lifering::cluster_detail {
 

@@ -9,8 +9,8 @@
 #include <utility>
 
 #include "base/limited_log.hpp"
-#include "swim/effect.hpp"
-#include "swim/stats.hpp"
+#include "swim/values/effect.hpp"
+#include "swim/values/stats.hpp"
 
 namespace lifering::cluster_detail {
 

@@ -4,10 +4,10 @@
 #include <charconv>
 #include <cstdint>
 
-#include "net/seed.hpp"
-#include "swim/message.hpp"
-#include "wire/cipher.hpp"
-#include "wire/vouchers.hpp"
+#include "net/dns/seed.hpp"
+#include "swim/values/message.hpp"
+#include "wire/encryption/cipher.hpp"
+#include "wire/encryption/vouchers.hpp"
 
 namespace lifering::cluster_detail {
 namespace {

@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-#include "swim/record.hpp"
+#include "swim/values/record.hpp"
 
 namespace lifering::cluster_detail {
 

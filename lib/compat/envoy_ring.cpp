@@ -4,10 +4,10 @@
 
 #include "base/text.hpp"
 #include "compat/envoy.hpp"
-#include "compat/murmur.hpp"
+#include "compat/hashes/murmur.hpp"
+#include "compat/hashes/xxhash.hpp"
 #include "compat/system_rule.hpp"
 #include "compat/wide_circle.hpp"
-#include "compat/xxhash.hpp"
 
 namespace lifering::compat {
 

@@ -6,10 +6,10 @@
 
 #include "base/check.hpp"
 #include "base/text.hpp"
-#include "compat/haproxy_hash.hpp"
+#include "compat/hashes/haproxy_hash.hpp"
+#include "compat/hashes/xxhash.hpp"
 #include "compat/servers.hpp"
 #include "compat/system_rule.hpp"
-#include "compat/xxhash.hpp"
 
 namespace lifering::compat {
 

@@ -4,7 +4,7 @@
 #include <lifering/hash.hpp>
 
 #include "compat/even_slots.hpp"
-#include "compat/murmur.hpp"
+#include "compat/hashes/murmur.hpp"
 #include "compat/servers.hpp"
 #include "compat/system_rule.hpp"
 

@@ -3,8 +3,8 @@
 
 #include "base/text.hpp"
 #include "compat/even_slots.hpp"
-#include "compat/md5.hpp"
-#include "compat/memcached_hash.hpp"
+#include "compat/hashes/md5.hpp"
+#include "compat/hashes/memcached_hash.hpp"
 #include "compat/servers.hpp"
 #include "compat/system_rule.hpp"
 

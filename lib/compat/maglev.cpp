@@ -3,8 +3,8 @@
 
 #include "compat/envoy.hpp"
 #include "compat/even_slots.hpp"
+#include "compat/hashes/xxhash.hpp"
 #include "compat/system_rule.hpp"
-#include "compat/xxhash.hpp"
 
 namespace lifering::compat {
 

@@ -2,8 +2,8 @@
 #include <algorithm>
 #include <set>
 
-#include "compat/crc16.hpp"
 #include "compat/even_slots.hpp"
+#include "compat/hashes/crc16.hpp"
 #include "compat/servers.hpp"
 #include "compat/system_rule.hpp"
 

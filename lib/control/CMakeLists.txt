@@ -8,22 +8,11 @@ endforeach()
 string(CONFIGURE "${page.html}" page @ONLY)
 configure_file(page.cpp.in page.cpp @ONLY)
 
-lifering_floor(control
+lifering_layer(control
   SOURCES
-    access.cpp
-    changes.cpp
-    diagnosis.cpp
-    exchange.cpp
-    handler.cpp
-    history.cpp
-    json.cpp
-    keys.cpp
-    listener.cpp
-    peer_service.cpp
-    server.cpp
-    status.cpp
-    views.cpp
-    why.cpp
+    changes.cpp diagnosis.cpp exchange.cpp handler.cpp history.cpp json.cpp keys.cpp peer_service.cpp status.cpp
+    views.cpp why.cpp
+    server/access.cpp server/listener.cpp server/server.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp
   LINKS lifering lifering::microhttpd lifering::sodium nlohmann_json::nlohmann_json)
 # Nothing here is on the path of a lookup, and -O3 takes half as long again to compile.

@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "control/listener.hpp"
+#include "control/server/listener.hpp"
 
 namespace lifering::control {
 namespace {

@@ -5,7 +5,7 @@
 
 #include <lifering/control.hpp>
 
-#include "control/access.hpp"
+#include "control/server/access.hpp"
 
 namespace lifering::control {
 

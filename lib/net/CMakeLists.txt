@@ -1,9 +1,11 @@
 # The shell: sockets, streams, resolver, and the driver that joins them to the machine.
 
-lifering_floor(net
+lifering_layer(net
   SOURCES
-    acceptor.cpp advertise.cpp allow_list.cpp asio.cpp driver.cpp driver_datagrams.cpp driver_streams.cpp listening.cpp
-    name_service.cpp operations.cpp own_address.cpp resolver.cpp seed.cpp socket_carrier.cpp stream.cpp stream_set.cpp
-    tcp_connection.cpp transport_carrier.cpp udp_socket.cpp
+    advertise.cpp allow_list.cpp asio.cpp driver.cpp driver_datagrams.cpp driver_streams.cpp operations.cpp
+    own_address.cpp stream.cpp stream_set.cpp transport_carrier.cpp
+    dns/name_service.cpp dns/resolver.cpp dns/seed.cpp
+    sockets/acceptor.cpp sockets/listening.cpp sockets/socket_carrier.cpp sockets/tcp_connection.cpp
+    sockets/udp_socket.cpp
   USES base swim wire
   LINKS lifering::asio Threads::Threads)

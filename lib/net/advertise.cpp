@@ -6,7 +6,7 @@
 
 #include "base/text.hpp"
 #include "net/address.hpp"
-#include "net/seed.hpp"
+#include "net/dns/seed.hpp"
 
 namespace lifering::net {
 std::optional<advertise_text> advertise_text::parse(std::string_view text) {

@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "net/name_service.hpp"
+#include "net/dns/name_service.hpp"
 
 namespace lifering::net {
 

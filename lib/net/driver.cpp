@@ -8,7 +8,7 @@
 #include "base/check.hpp"
 #include "base/rng.hpp"
 #include "net/advertise.hpp"
-#include "wire/vouchers.hpp"
+#include "wire/encryption/vouchers.hpp"
 
 namespace lifering::net {
 namespace {

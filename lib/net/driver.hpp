@@ -17,17 +17,17 @@
 #include <variant>
 #include <vector>
 
+#include "base/containers/scratch.hpp"
 #include "base/limited_log.hpp"
-#include "base/scratch.hpp"
 #include "net/allow_list.hpp"
 #include "net/carrier.hpp"
+#include "net/dns/resolver.hpp"
 #include "net/own_address.hpp"
 #include "net/rejection_log.hpp"
-#include "net/resolver.hpp"
 #include "net/stream_set.hpp"
 #include "swim/protocol.hpp"
 #include "wire/codec.hpp"
-#include "wire/handshake.hpp"
+#include "wire/encryption/handshake.hpp"
 
 namespace lifering::net {
 

@@ -1,7 +1,7 @@
 // Datagrams between the carrier and the protocol machine.
 #include "net/address.hpp"
 #include "net/driver.hpp"
-#include "wire/cipher.hpp"
+#include "wire/encryption/cipher.hpp"
 
 namespace lifering::net {
 

@@ -15,9 +15,9 @@
 #include "base/time.hpp"
 #include "net/connection.hpp"
 #include "net/io.hpp"
-#include "swim/input.hpp"
+#include "swim/values/input.hpp"
+#include "wire/encryption/handshake.hpp"
 #include "wire/frame_reader.hpp"
-#include "wire/handshake.hpp"
 
 namespace lifering::net {
 

@@ -15,7 +15,7 @@
 #include "net/io.hpp"
 #include "net/operations.hpp"
 #include "net/stream.hpp"
-#include "swim/input.hpp"
+#include "swim/values/input.hpp"
 #include "wire/decode_error.hpp"
 
 namespace lifering::net {

@@ -10,7 +10,7 @@
 
 #include "base/check.hpp"
 #include "base/text.hpp"
-#include "ring/publication.hpp"
+#include "ring/publication/publication.hpp"
 #include "ring/snapshot.hpp"
 
 namespace lifering {

@@ -14,8 +14,8 @@
 #include <string>
 #include <vector>
 
-#include "ring/crc32.hpp"
-#include "ring/mix64.hpp"
+#include "ring/hashing/crc32.hpp"
+#include "ring/hashing/mix64.hpp"
 #include "ring/point.hpp"
 
 namespace lifering::ring_detail {

@@ -16,7 +16,7 @@
 #include <cstdint>
 
 #include "base/wide.hpp"
-#include "ring/mix64.hpp"
+#include "ring/hashing/mix64.hpp"
 
 namespace lifering::ring_detail {
 

@@ -10,7 +10,7 @@
 #include <utility>
 
 #include "base/check.hpp"
-#include "base/pages.hpp"
+#include "base/containers/pages.hpp"
 #include "base/text.hpp"
 #include "ring/placement_rule.hpp"
 #include "ring/rendezvous.hpp"

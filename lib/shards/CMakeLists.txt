@@ -1,11 +1,11 @@
 # lifering::shards, entries that follow their keys: a library of its own on top of lifering::lifering.
 
 # All that needs no socket and no thread. The simulator links this alone.
-lifering_floor(shards_machine
+lifering_layer(shards_machine
   SOURCES codec.cpp framing.cpp group.cpp lru_table.cpp machine.cpp memory_store.cpp options.cpp replicator.cpp router.cpp server.cpp
   LINKS lifering::sodium)
 
-lifering_floor(shards
+lifering_layer(shards
   SOURCES shell/cache.cpp shell/engine.cpp shell/network.cpp shell/node.cpp
   LINKS lifering)
 

@@ -1,7 +1,12 @@
-lifering_floor(swim
+lifering_layer(swim
   SOURCES
-    admission.cpp admission_candidates.cpp agreement_tracker.cpp anti_entropy.cpp broadcast_queue.cpp broadcaster.cpp
-    disseminator.cpp failure_detector.cpp gossip_queue.cpp joiner.cpp leaver.cpp local_member.cpp machine.cpp
-    member_table.cpp membership.cpp message.cpp metadata_puller.cpp prober.cpp protocol.cpp record.cpp
-    inspector.cpp querier.cpp shared_state.cpp stream_sessions.cpp suspicion.cpp
+    machine.cpp protocol.cpp
+    membership/admission.cpp membership/admission_candidates.cpp membership/anti_entropy.cpp
+    membership/disseminator.cpp membership/failure_detector.cpp membership/joiner.cpp membership/leaver.cpp
+    membership/local_member.cpp membership/membership.cpp membership/metadata_puller.cpp membership/prober.cpp
+    membership/stream_sessions.cpp
+    services/agreement_tracker.cpp services/broadcaster.cpp services/inspector.cpp services/querier.cpp
+    state/broadcast_queue.cpp state/gossip_queue.cpp state/member_table.cpp state/shared_state.cpp
+    state/suspicion.cpp
+    values/message.cpp values/record.cpp
   USES base)

@@ -19,11 +19,11 @@
 
 #include "base/rng.hpp"
 #include "base/time.hpp"
-#include "swim/config.hpp"
-#include "swim/effect.hpp"
-#include "swim/input.hpp"
-#include "swim/record.hpp"
-#include "swim/stats.hpp"
+#include "swim/values/config.hpp"
+#include "swim/values/effect.hpp"
+#include "swim/values/input.hpp"
+#include "swim/values/record.hpp"
+#include "swim/values/stats.hpp"
 
 namespace lifering::swim {
 

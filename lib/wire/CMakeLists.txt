@@ -15,10 +15,13 @@ foreach(name lifering record)
   list(APPEND messages ${outputs})
 endforeach()
 
-lifering_floor(wire
+lifering_layer(wire
   SOURCES
-    challenger.cpp codec.cpp envelope.cpp frame_reader.cpp handshake.cpp key_file.cpp keyring.cpp public_keyring.cpp read_body.cpp
-    record.cpp replay_guard.cpp cipher.cpp secret_key.cpp vouchers.cpp write_body.cpp ${messages}
+    codec.cpp envelope.cpp frame_reader.cpp read_body.cpp record.cpp write_body.cpp
+    encryption/challenger.cpp encryption/cipher.cpp encryption/handshake.cpp encryption/key_file.cpp
+    encryption/keyring.cpp encryption/public_keyring.cpp encryption/replay_guard.cpp encryption/secret_key.cpp
+    encryption/vouchers.cpp
+    ${messages}
   USES base swim
   LINKS lifering::protobuf lifering::sodium)
 # The generated files include each other by bare names. Warnings in them aren't ours.

@@ -1,7 +1,7 @@
 // Conversion between swim's packets and Protobuf messages.
 #pragma once
 
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 #include "wire/decode_error.hpp"
 #include "wire/lifering.pb.h"
 

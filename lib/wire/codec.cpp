@@ -4,12 +4,12 @@
 #include <utility>
 
 #include "base/check.hpp"
-#include "base/scratch.hpp"
+#include "base/containers/scratch.hpp"
 #include "base/text.hpp"
 #include "wire/body.hpp"
-#include "wire/challenger.hpp"
-#include "wire/cipher.hpp"
-#include "wire/vouchers.hpp"
+#include "wire/encryption/challenger.hpp"
+#include "wire/encryption/cipher.hpp"
+#include "wire/encryption/vouchers.hpp"
 
 namespace lifering::wire {
 namespace {

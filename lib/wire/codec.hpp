@@ -10,12 +10,12 @@
 #include <string_view>
 #include <vector>
 
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 #include "wire/decode_error.hpp"
+#include "wire/encryption/keyring.hpp"
+#include "wire/encryption/replay_guard.hpp"
 #include "wire/envelope.hpp"
-#include "wire/keyring.hpp"
 #include "wire/limits.hpp"
-#include "wire/replay_guard.hpp"
 
 namespace lifering::wire {
 

@@ -3,7 +3,7 @@
 #include <array>
 
 #include "base/check.hpp"
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 #include "wire/limits.hpp"
 
 namespace lifering::wire {

@@ -3,7 +3,7 @@
 
 #include <cstddef>
 
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 
 namespace lifering::wire {
 

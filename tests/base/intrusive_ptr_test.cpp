@@ -1,4 +1,4 @@
-#include "base/intrusive_ptr.hpp"
+#include "base/containers/intrusive_ptr.hpp"
 
 #include <utility>
 

@@ -1,4 +1,4 @@
-#include "base/scratch.hpp"
+#include "base/containers/scratch.hpp"
 
 #include <atomic>
 #include <memory>

@@ -1,5 +1,5 @@
 // The index of slots, against a map.
-#include "base/slot_index.hpp"
+#include "base/containers/slot_index.hpp"
 
 #include <cstdint>
 #include <map>

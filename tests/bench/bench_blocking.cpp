@@ -28,7 +28,7 @@
 
 #include "base/check.hpp"
 #include "net/driver.hpp"
-#include "swim/record.hpp"
+#include "swim/values/record.hpp"
 
 namespace {
 

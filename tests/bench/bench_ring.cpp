@@ -12,7 +12,7 @@
 #include <thread>
 #include <vector>
 
-#include "ring/crc32.hpp"
+#include "ring/hashing/crc32.hpp"
 
 namespace {
 

@@ -1,7 +1,7 @@
 // libmemcached and twemproxy.
 #include <lifering/compat.hpp>
 
-#include "compat/md5.hpp"
+#include "compat/hashes/md5.hpp"
 #include "ring/oracle_rows.hpp"
 
 using namespace ring_test;

@@ -6,8 +6,8 @@
 #include <lifering/cluster.hpp>
 #include <list>
 
-#include "control/access.hpp"
-#include "control/listener.hpp"
+#include "control/server/access.hpp"
+#include "control/server/listener.hpp"
 #include "support.hpp"
 
 namespace {

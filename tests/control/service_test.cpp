@@ -3,9 +3,9 @@
 
 #include <csignal>
 
-#include "cluster/key_file.hpp"
-#include "control/listener.hpp"
+#include "control/server/listener.hpp"
 #include "support.hpp"
+#include "support/key_file.hpp"
 
 using namespace lifering_test;
 

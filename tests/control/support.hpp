@@ -5,7 +5,7 @@
 #include <filesystem>
 #include <string>
 
-#include "cluster/agent.hpp"
+#include "support/agent.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {

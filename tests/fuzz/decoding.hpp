@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "fuzz/fuzz_target.hpp"
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 #include "wire/codec.hpp"
 
 namespace lifering::fuzz {

@@ -1,5 +1,5 @@
 // Any bytes as the answer of a name server: no record reaches out of it.
-#include "net/dns_answer.hpp"
+#include "net/dns/dns_answer.hpp"
 
 #include "fuzz/fuzz_target.hpp"
 

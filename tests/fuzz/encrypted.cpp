@@ -4,7 +4,7 @@
 #include <memory>
 
 #include "fuzz/decoding.hpp"
-#include "wire/cipher.hpp"
+#include "wire/encryption/cipher.hpp"
 
 namespace lifering::fuzz {
 namespace {

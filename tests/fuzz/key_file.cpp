@@ -1,5 +1,5 @@
 // Any text as a key file: read or refused in words, and never quoted.
-#include "wire/key_file.hpp"
+#include "wire/encryption/key_file.hpp"
 
 #include <string>
 

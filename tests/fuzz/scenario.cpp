@@ -1,5 +1,5 @@
 // A file for the simulator: a message with a line number, or a scenario that reads back as itself.
-#include "sim/scenario.hpp"
+#include "sim/language/scenario.hpp"
 
 #include "fuzz/fuzz_target.hpp"
 

@@ -1,5 +1,5 @@
 // Any text as a seed, as an allowed network and as what to advertise.
-#include "net/seed.hpp"
+#include "net/dns/seed.hpp"
 
 #include "fuzz/fuzz_target.hpp"
 #include "net/advertise.hpp"

@@ -2,9 +2,9 @@
 #include <memory>
 #include <string>
 
-#include "cluster/key_file.hpp"
 #include "hosts/network.hpp"
 #include "support/catch.hpp"
+#include "support/key_file.hpp"
 
 using namespace lifering_test;
 

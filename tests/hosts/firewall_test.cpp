@@ -1,9 +1,9 @@
 // One protocol or one path is blocked while others work. All members are bound to 0.0.0.0.
 #include <string>
 
-#include "cluster/key_file.hpp"
 #include "hosts/network.hpp"
 #include "support/catch.hpp"
+#include "support/key_file.hpp"
 
 using namespace lifering_test;
 using std::chrono::seconds;

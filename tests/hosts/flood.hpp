@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "base/rng.hpp"
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 #include "wire/codec.hpp"
 
 namespace lifering_test {

@@ -9,10 +9,10 @@
 #include <sstream>
 #include <thread>
 
-#include "cluster/key_file.hpp"
-#include "cluster/resources.hpp"
 #include "hosts/network.hpp"
 #include "support/catch.hpp"
+#include "support/key_file.hpp"
+#include "support/resources.hpp"
 
 using namespace lifering_test;
 

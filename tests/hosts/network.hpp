@@ -6,7 +6,7 @@
 #include <string_view>
 #include <vector>
 
-#include "cluster/stories.hpp"
+#include "support/stories.hpp"
 
 namespace lifering_test {
 

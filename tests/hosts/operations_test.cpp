@@ -5,9 +5,9 @@
 #include <fstream>
 #include <iostream>
 
-#include "cluster/key_file.hpp"
 #include "hosts/network.hpp"
 #include "support/catch.hpp"
+#include "support/key_file.hpp"
 
 using namespace lifering_test;
 

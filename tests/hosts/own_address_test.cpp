@@ -2,9 +2,9 @@
 // themselves where others reach them.
 #include <string>
 
-#include "cluster/key_file.hpp"
 #include "hosts/network.hpp"
 #include "support/catch.hpp"
+#include "support/key_file.hpp"
 
 using namespace lifering_test;
 using std::chrono::seconds;

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "net/seed.hpp"
+#include "net/dns/seed.hpp"
 #include "support/catch.hpp"
 
 namespace lifering::net {

@@ -13,8 +13,8 @@
 #include <thread>
 
 #include "net/address.hpp"
-#include "net/listening.hpp"
 #include "net/peer.hpp"
+#include "net/sockets/listening.hpp"
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
 #include "wire/codec.hpp"

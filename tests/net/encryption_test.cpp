@@ -2,7 +2,7 @@
 #include <lifering/error.hpp>
 
 #include "net/encrypted_group.hpp"
-#include "wire/vouchers.hpp"
+#include "wire/encryption/vouchers.hpp"
 
 namespace lifering::net {
 namespace {

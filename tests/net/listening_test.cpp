@@ -1,4 +1,4 @@
-#include "net/listening.hpp"
+#include "net/sockets/listening.hpp"
 
 #include <asio/io_context.hpp>
 

@@ -1,10 +1,10 @@
 // Names and services, asked of a name server of our own.
-#include "net/name_service.hpp"
+#include "net/dns/name_service.hpp"
 
 #include <asio/error.hpp>
 
 #include "net/advertise.hpp"
-#include "net/seed.hpp"
+#include "net/dns/seed.hpp"
 #include "support/catch.hpp"
 #include "support/name_server.hpp"
 

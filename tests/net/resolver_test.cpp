@@ -1,4 +1,4 @@
-#include "net/resolver.hpp"
+#include "net/dns/resolver.hpp"
 
 #include <signal.h>
 
@@ -12,8 +12,8 @@
 #include <thread>
 #include <vector>
 
+#include "net/dns/name_service.hpp"
 #include "net/loop.hpp"
-#include "net/name_service.hpp"
 #include "support/catch.hpp"
 
 namespace lifering::net {

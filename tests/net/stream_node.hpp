@@ -13,11 +13,11 @@
 #include <utility>
 #include <vector>
 
-#include "net/acceptor.hpp"
-#include "net/listening.hpp"
 #include "net/loop.hpp"
+#include "net/sockets/acceptor.hpp"
+#include "net/sockets/listening.hpp"
+#include "net/sockets/tcp_connection.hpp"
 #include "net/stream_set.hpp"
-#include "net/tcp_connection.hpp"
 #include "support/catch.hpp"
 #include "wire/envelope.hpp"
 

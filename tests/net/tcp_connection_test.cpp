@@ -1,5 +1,5 @@
 // How a connection is made when the network loses what makes it.
-#include "net/tcp_connection.hpp"
+#include "net/sockets/tcp_connection.hpp"
 
 #include <netinet/tcp.h>
 #include <algorithm>

@@ -1,11 +1,11 @@
-#include "net/udp_socket.hpp"
+#include "net/sockets/udp_socket.hpp"
 
 #include <array>
 #include <string>
 #include <vector>
 
-#include "net/listening.hpp"
 #include "net/loop.hpp"
+#include "net/sockets/listening.hpp"
 #include "support/catch.hpp"
 
 namespace lifering::net {

@@ -30,14 +30,14 @@ set(rows
   "lib/net/driver.cpp           | \"ring/builder.hpp\"    | must not include \"ring/builder.hpp\" (ring)"
   "lib/net/driver.cpp           | \"lifering.pb.h\"       | must not include \"lifering.pb.h\" (protobuf)"
   "lib/cluster/facade.cpp       | \"net/driver.hpp\"      | "
-  "examples/agent/main.cpp      | <lifering/cluster.hpp>  | "
-  "examples/agent/main.cpp      | \"swim/message.hpp\"    | must not include \"swim/message.hpp\" (swim)"
-  "examples/agent/main.cpp      | \"../lib/x.hpp\"        | must not include \"../lib/x.hpp\" (relative)"
+  "examples/programs/agent/main.cpp      | <lifering/cluster.hpp>  | "
+  "examples/programs/agent/main.cpp      | \"swim/message.hpp\"    | must not include \"swim/message.hpp\" (swim)"
+  "examples/programs/agent/main.cpp      | \"../lib/x.hpp\"        | must not include \"../lib/x.hpp\" (relative)"
   "tests/fuzz/stream.cpp        | \"target.hpp\"          | "
   "tests/fuzz/stream.cpp        | \"fuzz/target.hpp\"     | "
   "tests/swim/paper_test.cpp    | \"fuzz/target.hpp\"     | must not include \"fuzz/target.hpp\" (foreign)"
-  "tests/sim/world.cpp          | \"wire/codec.hpp\"      | "
-  "tests/sim/world.cpp          | \"net/driver.hpp\"      | must not include \"net/driver.hpp\" (net)"
+  "tests/sim/world/world.cpp          | \"wire/codec.hpp\"      | "
+  "tests/sim/world/world.cpp          | \"net/driver.hpp\"      | must not include \"net/driver.hpp\" (net)"
   "lib/attic/new.cpp            | <vector>                | no rule says what this file may include")
 
 foreach(row IN LISTS rows)

@@ -2,7 +2,7 @@
 #include <lifering/hash.hpp>
 #include <memory>
 
-#include "ring/crc32.hpp"
+#include "ring/hashing/crc32.hpp"
 #include "ring_support.hpp"
 #include "support/catch.hpp"
 

@@ -1,6 +1,6 @@
 // Values that may never change: peers of different versions and machines must agree on them. A
 // change of rule raises `revision` in placement.cpp, and then these.
-#include "ring/mix64.hpp"
+#include "ring/hashing/mix64.hpp"
 #include "ring_support.hpp"
 #include "support/catch.hpp"
 

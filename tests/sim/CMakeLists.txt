@@ -7,33 +7,33 @@ foreach(layer base ring swim wire)
 endforeach()
 
 add_library(lifering_sim OBJECT
-  checkers.cpp
-  run_history.cpp
-  cluster.cpp
-  disagreement.cpp
-  expectations.cpp
-  faults.cpp
-  hosts.cpp
+  checks/checkers.cpp
+  checks/run_history.cpp
+  world/cluster.cpp
+  checks/disagreement.cpp
+  checks/expectations.cpp
+  world/faults.cpp
+  world/hosts.cpp
   json.cpp
-  line_reader.cpp
-  network.cpp
-  node.cpp
-  node_set.cpp
-  profile.cpp
-  quantity.cpp
-  random_scenario.cpp
-  record_pool.cpp
+  language/line_reader.cpp
+  world/network.cpp
+  world/node.cpp
+  language/node_set.cpp
+  language/profile.cpp
+  language/quantity.cpp
+  language/random_scenario.cpp
+  world/record_pool.cpp
   report.cpp
-  scenario_parser.cpp
-  scenario_text.cpp
+  language/scenario_parser.cpp
+  language/scenario_text.cpp
   simulation.cpp
-  streams.cpp
+  world/streams.cpp
   sweep.cpp
-  tally.cpp
-  trace.cpp
-  traffic.cpp
-  views.cpp
-  world.cpp)
+  checks/tally.cpp
+  checks/trace.cpp
+  world/traffic.cpp
+  checks/views.cpp
+  world/world.cpp)
 target_include_directories(lifering_sim PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(lifering_sim
   PUBLIC lifering_base lifering_ring lifering_swim lifering_wire
@@ -54,7 +54,7 @@ endif()
 
 # The simulator's own parts.
 lifering_test(sim
-  SOURCES checkers_test.cpp query_test.cpp scenario_test.cpp simulation_test.cpp streams_test.cpp world_test.cpp
+  SOURCES self_tests/checkers_test.cpp self_tests/query_test.cpp self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
   LAYERS base ring swim wire sim)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
@@ -146,41 +146,49 @@ endif()
 set(long_scenarios
   blocked crash-10-of-1000 everything flip-flop idle-1000 lossy-receiver lossy-senders loss-20 one-change-1000
   partition-half partition-three troubled)
+
+# The scenarios are sorted into folders by topic, and their names are unique.
+file(GLOB_RECURSE scenario_files scenarios/*.scenario)
+foreach(file IN LISTS scenario_files)
+  cmake_path(GET file STEM scenario)
+  set(file_of_${scenario} ${file})
+endforeach()
+
 foreach(scenario IN LISTS scenarios)
   set(long)
   if(scenario IN_LIST long_scenarios)
     set(long long)
   endif()
   lifering_add_test(sim.${scenario}
-    COMMAND lifering-sim run ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/${scenario}.scenario
+    COMMAND lifering-sim run ${file_of_${scenario}}
     LABELS ${long})
 endforeach()
 
 if(NOT LIFERING_SANITIZE)
   # Regressions that at most one seed in ten showed.
   lifering_add_test(sim.jerky-waking
-    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/jerky-waking.scenario --seeds 1..40 --jobs 1
+    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/failure/jerky-waking.scenario --seeds 1..40 --jobs 1
     LABELS long)
 
   # A regression that every seed showed before the local profile allowed for it.
   lifering_add_test(sim.jerky-local
-    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/jerky-local.scenario --seeds 1..20 --jobs 1
+    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/failure/jerky-local.scenario --seeds 1..20 --jobs 1
     LABELS long)
 
   # Members that remember instances with higher epochs than the running ones.
   foreach(scenario few-survivors leave-unheard lone-survivor seeds-move-again zone-restarts)
     lifering_add_test(sim.${scenario}.sweep
-      COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/${scenario}.scenario --seeds 2..21 --jobs 1
+      COMMAND lifering-sim sweep ${file_of_${scenario}} --seeds 2..21 --jobs 1
       LABELS long)
   endforeach()
 endif()
 
 # Random scenarios. Sanitizers make a step an order of magnitude slower, so fewer seeds have to do there.
 lifering_add_test(sim.sweep
-  COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/random.scenario --seeds 1..10 --jobs 1)
+  COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 1..10 --jobs 1)
 if(NOT LIFERING_SANITIZE)
   lifering_add_test(sim.sweep.long
-    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/random.scenario --seeds 11..200 --jobs 1
+    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 11..200 --jobs 1
     LABELS long)
 endif()
 

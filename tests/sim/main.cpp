@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "sim/random_scenario.hpp"
+#include "sim/language/random_scenario.hpp"
 #include "sim/report.hpp"
 #include "sim/simulation.hpp"
 #include "sim/sweep.hpp"

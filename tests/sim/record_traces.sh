@@ -6,18 +6,9 @@
 set -eu
 program=$1
 folder=$(dirname "$0")
-while read -r name seed; do
+while read -r name seed _; do
   trace=$("$program" run "$folder/scenarios/$name.scenario" --seed "$seed" --json |
     sed 's/.*"trace":"0*\([0-9a-f]*\)".*/\1/')
   echo "$name $seed $trace"
-done > "$folder/traces.txt.new" << 'END'
-form-5 1
-crash 2
-everything 3
-leave 4
-pause 5
-random 6
-random 7
-restart-moved 8
-END
+done > "$folder/traces.txt.new" < "$folder/traces.txt"
 mv "$folder/traces.txt.new" "$folder/traces.txt"

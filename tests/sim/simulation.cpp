@@ -4,7 +4,7 @@
 #include <set>
 #include <utility>
 
-#include "sim/random_scenario.hpp"
+#include "sim/language/random_scenario.hpp"
 
 namespace lifering::sim {
 namespace {

@@ -8,15 +8,15 @@
 #include <string>
 #include <vector>
 
-#include "sim/checkers.hpp"
-#include "sim/cluster.hpp"
-#include "sim/disagreement.hpp"
-#include "sim/expectations.hpp"
-#include "sim/run_history.hpp"
-#include "sim/scenario.hpp"
-#include "sim/tally.hpp"
-#include "sim/traffic.hpp"
-#include "sim/views.hpp"
+#include "sim/checks/checkers.hpp"
+#include "sim/checks/disagreement.hpp"
+#include "sim/checks/expectations.hpp"
+#include "sim/checks/run_history.hpp"
+#include "sim/checks/tally.hpp"
+#include "sim/checks/views.hpp"
+#include "sim/language/scenario.hpp"
+#include "sim/world/cluster.hpp"
+#include "sim/world/traffic.hpp"
 
 namespace lifering::sim {
 

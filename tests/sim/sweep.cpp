@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "base/check.hpp"
-#include "sim/random_scenario.hpp"
+#include "sim/language/random_scenario.hpp"
 #include "sim/report.hpp"
 #include "sim/simulation.hpp"
 

@@ -6,9 +6,9 @@
 #include <map>
 #include <string>
 
-#include "sim/scenario.hpp"
-#include "sim/tally.hpp"
-#include "sim/traffic.hpp"
+#include "sim/checks/tally.hpp"
+#include "sim/language/scenario.hpp"
+#include "sim/world/traffic.hpp"
 
 namespace lifering::sim {
 

@@ -8,7 +8,7 @@
 #include <thread>
 #include <vector>
 
-#include "ring/publication.hpp"
+#include "ring/publication/publication.hpp"
 #include "support/catch.hpp"
 
 namespace {

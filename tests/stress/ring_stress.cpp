@@ -11,7 +11,7 @@
 #include <thread>
 #include <vector>
 
-#include "ring/hazard_pointers.hpp"
+#include "ring/publication/hazard_pointers.hpp"
 #include "support/catch.hpp"
 
 namespace {

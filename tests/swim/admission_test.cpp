@@ -1,14 +1,14 @@
 // Admission: an unknown instance must answer a ping at its advertised address before it
 // is gossiped.
-#include "swim/admission.hpp"
+#include "swim/membership/admission.hpp"
 
 #include <lifering/error.hpp>
 #include <set>
 
-#include "fixture.hpp"
-#include "newcomer.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/newcomer.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

@@ -4,11 +4,11 @@
 #include <string>
 #include <vector>
 
-#include "allocation_counter.hpp"
 #include "base/check.hpp"
 #include "support/catch.hpp"
-#include "swim/gossip_queue.hpp"
 #include "swim/protocol.hpp"
+#include "swim/state/gossip_queue.hpp"
+#include "swim/support/allocation_counter.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

@@ -1,5 +1,5 @@
 // Which of two updates about one member wins: the whole order, pair by pair.
-#include "swim/evidence.hpp"
+#include "swim/values/evidence.hpp"
 
 #include <algorithm>
 #include <array>

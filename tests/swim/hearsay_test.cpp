@@ -1,9 +1,9 @@
 // Updates about third parties are trusted from members, but not from unknown senders.
 #include <algorithm>
 
-#include "fixture.hpp"
-#include "newcomer.hpp"
 #include "support/catch.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/newcomer.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

@@ -1,12 +1,12 @@
 // A flapping member stays failed for a growing, bounded time. All views agree, because the member
 // enforces its own hold-down from the count in the failure update.
-#include "swim/hold_down.hpp"
+#include "swim/state/hold_down.hpp"
 
 #include <algorithm>
 
-#include "fixture.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

@@ -3,8 +3,8 @@
 #include <limits>
 #include <string>
 
-#include "fixture.hpp"
 #include "support/catch.hpp"
+#include "swim/support/fixture.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

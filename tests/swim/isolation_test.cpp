@@ -2,9 +2,9 @@
 // deaf or isolated member removes no peer. Clusters of two and three are special cases.
 #include <algorithm>
 
-#include "fixture.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

@@ -2,10 +2,10 @@
 #include <lifering/error.hpp>
 #include <set>
 
-#include "fixture.hpp"
-#include "newcomer.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/newcomer.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

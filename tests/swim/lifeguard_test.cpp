@@ -4,8 +4,8 @@
 #include <set>
 #include <string>
 
-#include "papers.hpp"
 #include "support/catch.hpp"
+#include "swim/support/papers.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

@@ -1,9 +1,9 @@
 // Joining, failing, refuting, leaving, restarting: what every member sees of it.
 #include <lifering/error.hpp>
 
-#include "fixture.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

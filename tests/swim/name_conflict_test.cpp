@@ -2,10 +2,10 @@
 // run, the newer one does.
 #include <lifering/error.hpp>
 
-#include "fixture.hpp"
-#include "newcomer.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/newcomer.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

@@ -4,9 +4,9 @@
 #include <lifering/error.hpp>
 #include <vector>
 
-#include "fixture.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

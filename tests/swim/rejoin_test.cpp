@@ -2,7 +2,7 @@
 #include <lifering/error.hpp>
 
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

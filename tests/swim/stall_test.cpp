@@ -2,9 +2,9 @@
 // suspicions of itself, and comes back by itself.
 #include <algorithm>
 
-#include "fixture.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

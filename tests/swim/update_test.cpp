@@ -1,9 +1,9 @@
 // How updates from gossip and from views are applied, and how long they are retransmitted.
 #include <algorithm>
 
-#include "fixture.hpp"
 #include "support/catch.hpp"
-#include "test_cluster.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/test_cluster.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;

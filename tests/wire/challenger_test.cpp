@@ -1,5 +1,5 @@
 // Challenges can't be guessed, and expire.
-#include "wire/challenger.hpp"
+#include "wire/encryption/challenger.hpp"
 
 #include <algorithm>
 #include <set>

@@ -8,12 +8,12 @@
 
 #include "base/rng.hpp"
 #include "support/catch.hpp"
-#include "wire/challenger.hpp"
-#include "wire/cipher.hpp"
 #include "wire/codec.hpp"
+#include "wire/encryption/challenger.hpp"
+#include "wire/encryption/cipher.hpp"
+#include "wire/encryption/vouchers.hpp"
 #include "wire/keys.hpp"
 #include "wire/random_packet.hpp"
-#include "wire/vouchers.hpp"
 
 using lifering::endpoint;
 using lifering::base::rng;

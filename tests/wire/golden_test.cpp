@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "support/catch.hpp"
-#include "wire/cipher.hpp"
 #include "wire/codec.hpp"
+#include "wire/encryption/cipher.hpp"
 #include "wire/frame_reader.hpp"
 #include "wire/keys.hpp"
 #include "wire/raw.hpp"

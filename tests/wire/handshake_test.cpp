@@ -1,5 +1,5 @@
 // The handshake by itself, in virtual time. tests/net has it between members on sockets.
-#include "wire/handshake.hpp"
+#include "wire/encryption/handshake.hpp"
 
 #include <chrono>
 #include <memory>

@@ -1,5 +1,5 @@
 // Keys: how they are changed, read from files and kept to themselves.
-#include "wire/keyring.hpp"
+#include "wire/encryption/keyring.hpp"
 
 #include <unistd.h>
 
@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "support/catch.hpp"
-#include "wire/key_file.hpp"
+#include "wire/encryption/key_file.hpp"
 #include "wire/keys.hpp"
 
 using lifering::base::secret_text;

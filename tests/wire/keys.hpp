@@ -4,7 +4,7 @@
 #include <array>
 #include <cstdint>
 
-#include "wire/secret_key.hpp"
+#include "wire/encryption/secret_key.hpp"
 
 namespace lifering::wire::testing {
 

@@ -1,5 +1,5 @@
 // <lifering/keyring.hpp>: the keys as users hold them.
-#include "wire/public_keyring.hpp"
+#include "wire/encryption/public_keyring.hpp"
 
 #include <unistd.h>
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "base/rng.hpp"
-#include "swim/message.hpp"
+#include "swim/values/message.hpp"
 
 namespace lifering::wire::testing {
 

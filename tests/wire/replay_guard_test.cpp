@@ -1,5 +1,5 @@
 // The replay window, compared with a simple reference model.
-#include "wire/replay_guard.hpp"
+#include "wire/encryption/replay_guard.hpp"
 
 #include <algorithm>
 #include <cstdint>

@@ -1,5 +1,5 @@
 // Instances that count as verified because a verified peer vouches for them.
-#include "wire/vouchers.hpp"
+#include "wire/encryption/vouchers.hpp"
 
 #include <cstdint>
 #include <memory>
@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "support/catch.hpp"
-#include "wire/cipher.hpp"
 #include "wire/codec.hpp"
+#include "wire/encryption/cipher.hpp"
 #include "wire/keys.hpp"
 
 using lifering::endpoint;

@@ -1,0 +1,208 @@
+#include "cluster/events/dispatcher.hpp"
+
+#include <asio/post.hpp>
+#include <tuple>
+#include <utility>
+
+#include "base/check.hpp"
+
+namespace lifering::cluster_detail {
+
+/// The bytes that a queued message is counted with beyond its payload.
+constexpr std::size_t message_overhead = 128;
+
+dispatcher::dispatcher(asio::any_io_executor executor, const limit_options& limits,
+                       std::function<void(const std::string&)> on_exception)
+    : strand_(asio::make_strand(std::move(executor))),
+      on_exception_(std::move(on_exception)),
+      message_bytes_max_(limits.message_queue),
+      events_(limits.event_queue, limits.ring_queue) {}
+
+template <class Value>
+listener_id dispatcher::add(listeners<Value>& to, std::function<void(const Value&)> listener) {
+  const std::lock_guard lock(mutex_);
+  const listener_id id{++last_listener_};
+  if (listener) to.emplace(id, std::make_shared<decltype(listener)>(std::move(listener)));
+  return id;
+}
+
+listener_id dispatcher::on_event(cluster::event_handler listener) {
+  return add(event_listeners_, std::move(listener));
+}
+
+listener_id dispatcher::on_message(cluster::message_handler listener) {
+  return add(message_listeners_, std::move(listener));
+}
+
+listener_id dispatcher::on_query(cluster::query_handler listener) {
+  return add(query_listeners_, std::move(listener));
+}
+
+void dispatcher::remove_listener(listener_id id) {
+  unique_lock lock(mutex_);
+  const auto removed = std::tuple(event_listeners_.extract(id), message_listeners_.extract(id),
+                                  query_listeners_.extract(id));
+  progressed_.wait(lock, [&] { return called_listener_ != id || !is_calling_elsewhere(); });
+  lock.unlock();  // The listener's destructor is code of the application.
+}
+
+void dispatcher::push(std::vector<member_change> members, std::optional<ring_event> ring,
+                      std::span<const connectivity_event> connectivity_events) {
+  const std::lock_guard lock(mutex_);
+  if (closed_ || event_listeners_.empty()) return;
+  for (auto& change : members) {
+    if (change.kind == event_kind::evicted) message_is_next_ = false;
+    events_.push(std::move(change));
+  }
+  if (ring) events_.push(std::move(*ring));
+  for (const auto& each : connectivity_events)
+    events_.push(each);
+  schedule();
+}
+
+void dispatcher::push(message value) {
+  const std::lock_guard lock(mutex_);
+  if (!fits(value.payload.size())) {
+    ++counts_.messages_dropped;
+    return;
+  }
+  counts_.message_bytes += value.payload.size() + message_overhead;
+  messages_.push_back(std::move(value));
+  schedule();
+}
+
+void dispatcher::push(incoming_query query) {
+  asio::post(strand_, [self = shared_from_this(), query = std::move(query)] {
+    unique_lock lock(self->mutex_);
+    self->deliver(lock, self->query_listeners_, query);
+  });
+}
+
+bool dispatcher::takes_queries() const {
+  const std::lock_guard lock(mutex_);
+  return !query_listeners_.empty();
+}
+
+bool dispatcher::takes_messages() const {
+  const std::lock_guard lock(mutex_);
+  return !message_listeners_.empty();
+}
+
+bool dispatcher::has_room(std::size_t payload) {
+  const std::lock_guard lock(mutex_);
+  const bool room = fits(payload);
+  if (!room) ++counts_.messages_refused;
+  return room;
+}
+
+bool dispatcher::fits(std::size_t payload) const noexcept {
+  return !closed_ && !message_listeners_.empty() &&
+         counts_.message_bytes + payload + message_overhead <= message_bytes_max_;
+}
+
+bool dispatcher::is_calling_elsewhere() const noexcept {
+  return calling_thread_ != std::thread::id() && calling_thread_ != std::this_thread::get_id();
+}
+
+void dispatcher::schedule() {
+  const bool has_work = !closed_ && (events_.size() > 0 || !messages_.empty());
+  if (!has_work || std::exchange(scheduled_, true)) return;
+  asio::post(strand_, [self = shared_from_this()] { self->deliver_some(); });
+}
+
+void dispatcher::deliver_some() {
+  constexpr int deliveries_max = 64;  // Then other work on the application's executor gets a turn.
+  unique_lock lock(mutex_);
+  for (int i = 0; i < deliveries_max && !closed_; ++i) {
+    const bool prefers_message = std::exchange(message_is_next_, !message_is_next_);
+    if (!messages_.empty() && (prefers_message || events_.size() == 0)) {
+      const message first = std::move(messages_.front());
+      messages_.pop_front();
+      counts_.message_bytes -= first.payload.size() + message_overhead;
+      ++counts_.messages_delivered;
+      deliver(lock, message_listeners_, first);
+    } else if (const auto first = events_.pop()) {
+      ++counts_.delivered;
+      deliver(lock, event_listeners_, *first);
+    } else {
+      message_is_next_ = false;
+      break;
+    }
+  }
+  scheduled_ = false;
+  schedule();
+  progressed_.notify_all();
+}
+
+template <class Value>
+void dispatcher::deliver(unique_lock& lock, const listeners<Value>& to, const Value& value) {
+  // Listeners may be added and removed during a call, so no iterator is kept over one.
+  const listener_id last{last_listener_};
+  for (auto next = to.begin(); next != to.end() && next->first <= last;) {
+    const auto id = next->first;
+    auto listener = next->second;
+    call_unlocked(lock, id, [&] { (*std::exchange(listener, nullptr))(value); });
+    next = to.upper_bound(id);
+  }
+}
+
+void dispatcher::call_unlocked(unique_lock& lock, listener_id id,
+                               const std::function<void()>& function) {
+  if (closed_) return;
+  LIFERING_CHECK(calling_thread_ == std::thread::id());
+  calling_thread_ = std::this_thread::get_id();
+  called_listener_ = id;
+  lock.unlock();
+  try {
+    function();
+  } catch (...) {
+    report_exception(std::current_exception());
+  }
+  lock.lock();
+  calling_thread_ = {};
+  progressed_.notify_all();
+}
+
+void dispatcher::invoke(std::function<void()> function) {
+  asio::post(strand_, [self = shared_from_this(), function = std::move(function)] {
+    unique_lock lock(self->mutex_);
+    self->call_unlocked(lock, {}, function);
+  });
+}
+
+void dispatcher::report_exception(std::exception_ptr thrown) {
+  {
+    const std::lock_guard lock(mutex_);
+    ++counts_.thrown;
+  }
+  try {
+    std::rethrow_exception(thrown);
+  } catch (const std::exception& error) {
+    on_exception_(error.what());
+  } catch (...) {
+    on_exception_("something that is not a std::exception");
+  }
+}
+
+void dispatcher::close() {
+  unique_lock lock(mutex_);
+  closed_ = true;
+  progressed_.notify_all();
+  progressed_.wait(lock, [this] { return !is_calling_elsewhere(); });
+}
+
+void dispatcher::await_idle() {
+  unique_lock lock(mutex_);
+  LIFERING_CHECK(calling_thread_ != std::this_thread::get_id());
+  progressed_.wait(lock, [this] { return !is_calling_elsewhere() && (closed_ || !scheduled_); });
+}
+
+dispatcher::counts dispatcher::count() const {
+  const std::lock_guard lock(mutex_);
+  counts result = counts_;
+  result.queued = events_.size();
+  result.merged = events_.merged();
+  return result;
+}
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,121 @@
+// Calls the application's listeners: in order, one call at a time, never under a lock.
+#pragma once
+
+#include <asio/any_io_executor.hpp>
+#include <asio/strand.hpp>
+#include <condition_variable>
+#include <cstdint>
+#include <exception>
+#include <functional>
+#include <lifering/cluster.hpp>
+#include <list>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <span>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "cluster/events/event_queue.hpp"
+
+namespace lifering::cluster_detail {
+
+/// Listeners run on a strand of their own, so a slow one delays nothing but later calls. Events and
+/// messages alternate, so that neither starves the other.
+///
+/// Held by shared_ptr: posted work keeps the dispatcher alive. Thread-safe.
+class dispatcher : public std::enable_shared_from_this<dispatcher> {
+ public:
+  /// `on_exception` receives the text of each exception that the application throws.
+  dispatcher(asio::any_io_executor executor, const limit_options& limits,
+             std::function<void(const std::string&)> on_exception);
+
+  listener_id on_event(cluster::event_handler listener);
+  listener_id on_message(cluster::message_handler listener);
+  listener_id on_query(cluster::query_handler listener);
+  void remove_listener(listener_id id);
+
+  /// Queues the events of one batch, in the order of the arguments.
+  void push(std::vector<member_change> members, std::optional<ring_event> ring = {},
+            std::span<const connectivity_event> connectivity_events = {});
+
+  /// Queues a message, or drops it if the queue is full or there is no listener.
+  void push(message value);
+
+  /// Posts a query to its listeners. The protocol limits the number of unanswered ones.
+  void push(incoming_query query);
+
+  bool takes_messages() const;
+  bool takes_queries() const;
+
+  /// Whether push() would accept a payload of that size. Counts a refusal if not.
+  bool has_room(std::size_t payload);
+
+  /// Calls a function of the application once, under the same rules as a listener.
+  void invoke(std::function<void()> function);
+
+  /// Begins no further call, and waits for a call that runs on another thread.
+  void close();
+
+  /// Waits until the queues are empty and no call runs. Not for listeners (checked).
+  void await_idle();
+
+  asio::any_io_executor executor() const { return strand_; }
+
+  /// Counts and logs an exception that the application threw.
+  void report_exception(std::exception_ptr thrown);
+
+  struct counts {
+    std::size_t queued = 0;
+    std::uint64_t delivered = 0;
+    std::uint64_t merged = 0;
+    std::uint64_t thrown = 0;
+    std::size_t message_bytes = 0;  ///< Of the messages in the queue.
+    std::uint64_t messages_delivered = 0;
+    std::uint64_t messages_dropped = 0;
+    std::uint64_t messages_refused = 0;
+  };
+  counts count() const;
+
+ private:
+  using unique_lock = std::unique_lock<std::mutex>;
+
+  /// Shared pointers, so that a listener may remove itself while it runs.
+  template <class Value>
+  using listeners = std::map<listener_id, std::shared_ptr<std::function<void(const Value&)>>>;
+
+  template <class Value>
+  listener_id add(listeners<Value>& to, std::function<void(const Value&)> listener);
+  void deliver_some();
+
+  // The caller of these functions holds the mutex.
+  template <class Value>
+  void deliver(unique_lock& lock, const listeners<Value>& to, const Value& value);
+  void call_unlocked(unique_lock& lock, listener_id id, const std::function<void()>& function);
+  void schedule();
+  bool fits(std::size_t payload) const noexcept;
+  bool is_calling_elsewhere() const noexcept;
+
+  const asio::strand<asio::any_io_executor> strand_;
+  const std::function<void(const std::string&)> on_exception_;
+  const std::size_t message_bytes_max_;
+
+  mutable std::mutex mutex_;  ///< Guards all that follows.
+  std::condition_variable progressed_;
+  listeners<event> event_listeners_;
+  listeners<message> message_listeners_;
+  listeners<incoming_query> query_listeners_;
+  std::uint64_t last_listener_ = 0;
+  event_queue events_;
+  std::list<message> messages_;
+  bool message_is_next_ = false;
+  bool scheduled_ = false;  ///< deliver_some() is posted or running.
+  bool closed_ = false;
+  std::thread::id calling_thread_;  ///< The thread that is in the application's code, if any.
+  listener_id called_listener_{};
+  counts counts_;
+};
+
+}  // namespace lifering::cluster_detail

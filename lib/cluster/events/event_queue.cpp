@@ -1,0 +1,114 @@
+#include "cluster/events/event_queue.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.hpp"
+
+namespace lifering::cluster_detail {
+namespace {
+
+/// The kind of event that leads from `before` to `after`; none if the member is absent in both.
+std::optional<event_kind> kind_between(const swim::record_ptr& before, const swim::record& after) {
+  if (!before) {
+    return after.present() ? std::optional(event_kind::joined) : std::nullopt;
+  }
+  switch (after.state) {
+    case member_state::failed:
+      return event_kind::failed;
+    case member_state::left:
+      return event_kind::left;
+    case member_state::suspect:
+      if (before->state == member_state::alive) return event_kind::suspected;
+      break;
+    case member_state::alive:
+      if (before->state == member_state::suspect && before->epoch == after.epoch) {
+        return event_kind::recovered;
+      }
+      break;
+  }
+  return event_kind::updated;
+}
+
+}  // namespace
+
+event_queue::merge_key event_queue::key_of(const entry& value) {
+  const auto* change = std::get_if<member_change>(&value);
+  if (change == nullptr) return {value.index(), event_kind{}, {}};
+  return {value.index(), is_notice(change->kind) ? change->kind : event_kind{},
+          change->after->name()};
+}
+
+void event_queue::insert(position before, entry value) {
+  if (const auto* ring = std::get_if<ring_event>(&value)) ring_bytes_ += ring->after.bytes();
+  const auto at = entries_.insert(before, std::move(value));
+  last_.erase(key_of(*at));
+  last_.emplace(key_of(*at), at);
+}
+
+event_queue::entry event_queue::take(position at) {
+  if (const auto* ring = std::get_if<ring_event>(&*at)) ring_bytes_ -= ring->after.bytes();
+  const auto last = last_.find(key_of(*at));
+  if (last != last_.end() && last->second == at) last_.erase(last);
+  entry result = std::move(*at);
+  entries_.erase(at);
+  LIFERING_CHECK(!entries_.empty() || (last_.empty() && ring_bytes_ == 0));
+  return result;
+}
+
+/// Removes the last waiting event that `newer` can be merged with, if there is one.
+template <class Event>
+std::optional<Event> event_queue::take_last_like(const Event& newer) {
+  const auto last = last_.find(key_of(newer));
+  if (last == last_.end()) return std::nullopt;
+  ++merged_;
+  return std::get<Event>(take(last->second));
+}
+
+void event_queue::push(member_change change) {
+  if (const auto older = size() >= events_max_ ? take_last_like(change) : std::nullopt) {
+    const auto kind =
+        is_notice(change.kind) ? change.kind : kind_between(older->before, *change.after);
+    if (!kind) {
+      ++merged_;
+      return;
+    }
+    change.kind = *kind;
+    change.before = older->before;
+    change.merged = older->merged + 1;
+  }
+  const auto where = change.kind == event_kind::evicted ? entries_.begin() : entries_.end();
+  insert(where, std::move(change));
+}
+
+void event_queue::push(ring_event change) {
+  const bool is_full = ring_bytes_ + change.after.bytes() > ring_bytes_max_;
+  if (const auto older = is_full ? take_last_like(change) : std::nullopt) {
+    change.before = older->before;
+    change.moved = std::min(1.0, change.moved + older->moved);
+    change.merged = older->merged + 1;
+  }
+  insert(entries_.end(), std::move(change));
+}
+
+void event_queue::push(connectivity_event change) {
+  if (size() >= events_max_) take_last_like(change);
+  insert(entries_.end(), change);
+}
+
+std::optional<event> event_queue::pop() {
+  if (entries_.empty()) return std::nullopt;
+  entry first = take(entries_.begin());
+  const auto number = ++last_number_;
+  if (auto* ring = std::get_if<ring_event>(&first)) {
+    ring->number = number;
+    return std::move(*ring);
+  }
+  if (const auto* own = std::get_if<connectivity_event>(&first))
+    return connectivity_event{number, own->time, own->connectivity};
+  const auto& [kind, time, before, after, merged] = std::get<member_change>(first);
+  const bool restarted = before && after->present() && before->epoch != after->epoch;
+  return member_event{kind, number, time, merged, swim::to_member(*after), restarted};
+}
+
+}  // namespace lifering::cluster_detail

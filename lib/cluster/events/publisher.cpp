@@ -1,0 +1,265 @@
+#include "cluster/events/publisher.hpp"
+
+#include <algorithm>
+#include <asio/post.hpp>
+#include <iterator>
+#include <new>
+#include <system_error>
+#include <utility>
+
+#include "base/check.hpp"
+#include "cluster/events/ring_builder.hpp"
+#include "ring/change_time.hpp"
+
+namespace lifering::cluster_detail {
+namespace {
+
+constexpr std::size_t history_max = 8;
+
+void append(auto& to, auto& from) {
+  std::move(from.begin(), from.end(), std::back_inserter(to));
+}
+
+void gather(batch& earlier, batch later) {
+  earlier.members = std::move(later.members);
+  earlier.ring_changes += later.ring_changes;
+  earlier.urgent = earlier.urgent || later.urgent;
+  append(earlier.changes, later.changes);
+  append(earlier.connectivity_events, later.connectivity_events);
+  append(earlier.when_published, later.when_published);
+}
+
+}  // namespace
+
+// --- Readers ---
+
+roster::list publisher::records() const {
+  const std::lock_guard lock(mutex_);
+  return records_;
+}
+
+member_list publisher::members() const {
+  roster::list present;
+  {
+    const std::lock_guard lock(mutex_);
+    if (members_) return *members_;
+    present = records_;
+  }
+  std::vector<member> copies;
+  copies.reserve(present->size());
+  for (const auto& each : *present)
+    copies.push_back(swim::to_member(*each));
+  member_list result(std::move(copies));
+  const std::lock_guard lock(mutex_);
+  if (records_ == present) members_ = result;
+  return result;
+}
+
+std::vector<member> publisher::owners(std::string_view key, std::size_t n) const {
+  std::vector<member> result;
+  // Under the lock the ring is that of `records_`, or already that of `incoming_`.
+  const std::lock_guard lock(mutex_);
+  const auto view = ring_.view();
+  for (const ring_node* node : view.owners(key, n)) {
+    auto found = find_member(*records_, node->name);
+    if (!found && incoming_) found = find_member(*incoming_, node->name);
+    if (found) result.push_back(swim::to_member(*found));
+  }
+  return result;
+}
+
+std::optional<member> publisher::previous_owner(std::string_view key) const {
+  const std::lock_guard lock(mutex_);
+  const auto view = ring_.view();
+  const ring_node* current = view.owner(key);
+  for (const auto& old : history_) {
+    if (old.expires <= environment_->now()) break;
+    const ring_node* owner = old.ring.owner(key);
+    if (owner == nullptr || (current != nullptr && current->name == owner->name)) continue;
+    auto found = find_member(*records_, owner->name);
+    if (!found || found->epoch != owner->epoch) found = find_member(*old.members, owner->name);
+    if (found) return swim::to_member(*found);
+  }
+  return std::nullopt;
+}
+
+bool publisher::wait_for(std::size_t n, std::chrono::milliseconds timeout) const {
+  std::unique_lock lock(mutex_);
+  changed_.wait_for(lock, timeout, [&] { return disconnected_ || records_->size() >= n; });
+  return records_->size() >= n;
+}
+
+publisher::counts publisher::count() const {
+  const std::lock_guard lock(mutex_);
+  return counts_;
+}
+
+// --- The writer ---
+
+void publisher::bind(environment given) {
+  LIFERING_CHECK(!environment_);
+  environment_.emplace(std::move(given));
+}
+
+void publisher::expect_join() {
+  if (!handed_over_ && !pending_) start_gathering({});  // A waiting batch isn't delayed further.
+}
+
+/// While changes keep coming, builds get a tenth of the time, unless rings would become too old.
+/// Otherwise hundreds of members that start on one machine would spend its time on building rings.
+void publisher::start_gathering(base::duration last_build) {
+  const auto now = environment_->now();
+  earliest_due_ = now + gather_;
+  latest_due_ = std::max(latest_due_, now + std::clamp(10 * last_build, gather_, 10 * gather_));
+}
+
+/// The gathered batch is due when changes have paused, within the bounds of start_gathering().
+base::time_point publisher::due() const {
+  return std::clamp(last_ring_change_ + gather_ / 3, earliest_due_, latest_due_);
+}
+
+void publisher::submit(batch next) {
+  const auto now = environment_->now();
+  if (next.ring_changes > 0) last_ring_change_ = now;
+  const bool too_soon = next.ring_changes > 0 && next.can_wait() && now < due();
+  {
+    const std::lock_guard lock(mutex_);
+    if (too_soon || handed_over_ || pending_) ++counts_.gathered;
+    gather(pending_ ? *pending_ : pending_.emplace(), std::move(next));
+  }
+  advance();
+}
+
+void publisher::advance() {
+  if (disconnected_ || handed_over_ || !pending_) return;
+  if (pending_->ring_changes > 0) {
+    if (pending_->can_wait() && environment_->now() < due()) return environment_->wake_at(due());
+    const auto estimate = ring_detail::estimated_change(
+        ring_.placement(), ring_.points(), pending_->members->size(), pending_->ring_changes);
+    if (estimate > environment_->inline_build_max && hand_to_builder()) return;
+  }
+  publish_now(*std::exchange(pending_, std::nullopt));
+}
+
+void publisher::publish_now(batch next) {
+  LIFERING_CHECK(!handed_over_ || disconnected_);
+  build_began_ = environment_->now();
+  publish(next);
+  conclude(next);
+}
+
+/// The builder takes the pending batch when its turn comes, with all that was gathered until then.
+bool publisher::hand_to_builder() try {
+  asio::post(ring_builder::of(environment_->strand.get_inner_executor()).executor(),
+             [weak = weak_from_this()] {
+               if (auto self = weak.lock()) build_pending(std::move(self));
+             });
+  build_began_ = environment_->now();
+  handed_over_ = true;
+  return true;
+} catch (const std::system_error& error) {
+  environment_->log(
+      log_level::warning,
+      std::string("Building a ring on the event loop, as no thread can be started: ") +
+          error.what());
+  return false;
+}
+
+/// Runs on the builder's thread. `self` moves on to the strand, so that the publisher isn't
+/// destroyed here after its executors.
+void publisher::build_pending(std::shared_ptr<publisher> self) {
+  auto& me = *self;
+  std::unique_lock lock(me.mutex_);
+  if (me.disconnected_) return;
+  LIFERING_CHECK(me.pending_ && !me.builder_running_);
+  batch work = *std::exchange(me.pending_, std::nullopt);
+  me.builder_running_ = true;
+  ++me.counts_.long_builds;
+  lock.unlock();
+  me.publish(work);
+  lock.lock();
+  asio::post(me.environment_->strand, [self = std::move(self), work = std::move(work)] {
+    self->handed_over_ = false;
+    self->conclude(work);
+    self->advance();
+  });
+  me.builder_running_ = false;
+  me.changed_.notify_all();
+}
+
+/// Runs on the strand or on the builder's thread, never on both at once.
+void publisher::publish(batch& next) {
+  auto ring = next.ring_changes > 0 ? publish_ring(next) : std::nullopt;
+  std::optional<member_list> old;  // Freed outside of the lock.
+  {
+    const std::lock_guard lock(mutex_);
+    records_ = next.members;
+    old = std::exchange(members_, std::nullopt);
+    incoming_ = nullptr;
+    if (!next.connectivity_events.empty())
+      connectivity_ = next.connectivity_events.back().connectivity;
+    ++counts_.publications;
+    changed_.notify_all();
+  }
+  environment_->events->push(std::move(next.changes), std::move(ring), next.connectivity_events);
+}
+
+std::optional<ring_event> publisher::publish_ring(batch& next) {
+  const auto before = ring_.snapshot();
+  {
+    // Readers may see the new ring at any moment of the build, and then need both of these.
+    const std::lock_guard lock(mutex_);
+    LIFERING_CHECK(!incoming_);
+    incoming_ = next.members;
+    if (history_time_ > base::duration::zero()) {
+      if (history_.size() == history_max) history_.pop_back();
+      history_.insert(history_.begin(), {before, records_, environment_->now() + history_time_});
+    }
+  }
+  ring_change change;
+  try {
+    change = ring_.assign(ring_nodes(*next.members), next.error);
+  } catch (const std::bad_alloc&) {
+    next.error = std::make_error_code(std::errc::not_enough_memory);
+  }
+  if (next.error || !change.changed) return std::nullopt;
+  return ring_event{.time = std::chrono::system_clock::now(),
+                    .version = change.version,
+                    .fingerprint = change.fingerprint,
+                    .members = change.nodes,
+                    .moved = change.moved_share(),
+                    .before = before,
+                    .after = ring_.snapshot()};
+}
+
+void publisher::conclude(const batch& done) {
+  if (done.error)
+    environment_->log(log_level::error, "The ring stays as it was: " + done.error.message());
+  if (done.ring_changes > 0) {
+    environment_->on_ring(ring_.view());
+    if (done.can_wait()) start_gathering(environment_->now() - build_began_);
+  }
+  for (const auto& each : done.when_published)
+    each();
+}
+
+void publisher::expire_history() {
+  const std::lock_guard lock(mutex_);
+  while (!history_.empty() && history_.back().expires <= environment_->now())
+    history_.pop_back();
+}
+
+void publisher::close() {
+  const bool has_readers = !disconnected_;
+  disconnect();
+  if (has_readers && pending_) publish_now(*std::exchange(pending_, std::nullopt));
+}
+
+void publisher::disconnect() {
+  std::unique_lock lock(mutex_);
+  disconnected_ = true;
+  changed_.notify_all();
+  changed_.wait(lock, [this] { return !builder_running_; });
+}
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,44 @@
+// The present members, as immutable lists that the protocol's updates are applied to.
+#pragma once
+
+#include <lifering/ring.hpp>
+#include <memory>
+#include <string_view>
+#include <vector>
+
+#include "swim/values/record.hpp"
+
+namespace lifering::cluster_detail {
+
+/// Member records with their current state, sorted by name.
+using record_list = std::vector<swim::record_ptr>;
+
+/// Copy on write: a published list never changes, and the first change after publish() copies its
+/// pointers. Not thread-safe.
+class roster {
+ public:
+  using list = std::shared_ptr<const record_list>;
+
+  /// Inserts, replaces or removes a member. Returns its previous record, or null.
+  swim::record_ptr apply(swim::record_ptr subject);
+
+  /// The current list; the same pointer as before if nothing was applied since.
+  list publish();
+
+  /// How many changes since the last call affect the ring: its nodes, their weights, zones or
+  /// epochs.
+  std::size_t take_ring_changes() noexcept;
+
+ private:
+  list published_ = std::make_shared<const record_list>();
+  std::shared_ptr<record_list> draft_;  ///< The next list; null until something changes.
+  std::size_t ring_changes_ = 0;
+};
+
+/// The member of that name, or null.
+swim::record_ptr find_member(const record_list& in, std::string_view name);
+
+/// The ring nodes of the serving members.
+std::vector<ring_node> ring_nodes(const record_list& members);
+
+}  // namespace lifering::cluster_detail

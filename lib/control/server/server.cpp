@@ -1,0 +1,365 @@
+// The HTTP server behind `options::control`.
+//
+// One thread runs libmicrohttpd's event loop and answers probes itself. A connection that waits for
+// a worker or for the next event is suspended, and holds no thread. So no number of idle, slow or
+// streaming clients keeps /ready from being answered.
+#include <poll.h>
+#include <pthread.h>
+#include <sys/eventfd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <cerrno>
+#include <csignal>
+#include <list>
+#include <thread>
+
+#include "base/check.hpp"
+#include "base/text.hpp"
+#include "control/exchange.hpp"
+#include "control/json.hpp"
+#include "control/server/listener.hpp"
+#include "control/subscription.hpp"
+
+namespace lifering::control {
+namespace {
+
+/// One more connection closes the one that has been idle for longest.
+constexpr std::size_t connections_max = 384;
+/// Connections that have been evicted, and end in the next turn of the loop.
+constexpr std::size_t closing_max = 16;
+/// Further requests of these kinds get 503.
+constexpr std::size_t workers_max = 160;
+constexpr std::size_t streams_max = 128;
+static_assert(workers_max + streams_max + closing_max < connections_max, "probes always find room");
+
+constexpr std::size_t header_bytes_max = 32 << 10;
+constexpr std::size_t body_bytes_max = 16 << 10;
+constexpr std::size_t token_bytes_max = 255;
+constexpr unsigned idle_seconds_max = 30;
+
+/// A comment on every stream keeps proxies from closing it, and finds clients that are gone.
+constexpr std::chrono::milliseconds heartbeat_interval{2000};
+
+/// A connection and its current request. Only `answer` and `answered` are written by its worker.
+struct connection {
+  enum class stage { idle, receiving, working, sending, streaming, evicted };
+
+  explicit connection(MHD_Connection* of) : handle(of) {}
+
+  void suspend() {
+    LIFERING_CHECK(!std::exchange(suspended, true));
+    MHD_suspend_connection(handle);
+  }
+  void resume() {
+    if (std::exchange(suspended, false)) MHD_resume_connection(handle);
+  }
+
+  MHD_Connection* const handle;
+  stage at = stage::idle;
+  bool suspended = false;
+  std::chrono::steady_clock::time_point used = std::chrono::steady_clock::now();
+  request asked;
+  response answer;
+  std::atomic<bool> answered = false;
+  std::jthread worker;
+};
+
+class server {
+ public:
+  explicit server(cluster& member);
+  ~server();
+
+ private:
+  using stage = connection::stage;
+
+  MHD_Daemon* start_daemon();
+  void run();
+  bool accept_waiting();
+  void wait_for_work(bool accepting);
+  void resume_ready();
+  void finish_requests();
+  void wake() const { ::eventfd_write(wakeup_.get(), 1); }
+
+  void on_connection(MHD_Connection* handle, void*& slot, bool opened);
+  void evict_one();
+  MHD_Result on_headers(connection& client, const char* method, const char* path);
+  MHD_Result on_request(connection& client);
+  MHD_Result on_answer(connection& client);
+  MHD_Result advance(connection& client, std::string_view body);
+  std::size_t count(stage at) const {
+    return static_cast<std::size_t>(std::ranges::count(connections_, at, &connection::at));
+  }
+
+  const std::string token_;
+  const listener listener_;
+  const descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
+  const handler handler_;
+  const subscription wake_on_event_;  ///< After the handler, whose listener stores the event.
+  std::atomic<bool> stopping_ = false;
+  std::list<connection> connections_;
+  std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
+  std::thread thread_;
+};
+
+connection& connection_of(MHD_Connection* handle) {
+  return *static_cast<connection*>(
+      MHD_get_connection_info(handle, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context);
+}
+
+/// Hands the pending part of a stream to libmicrohttpd, or suspends the stream.
+ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) noexcept {
+  auto& client = *static_cast<connection*>(context);
+  auto& pending = client.answer.body;
+  if (pending.empty() && !client.answer.more) return MHD_CONTENT_READER_END_OF_STREAM;
+  if (pending.empty()) pending = client.answer.more({});
+  if (pending.empty()) client.suspend();
+  const auto size = pending.copy(to, room);
+  pending.erase(0, size);
+  client.used = std::chrono::steady_clock::now();
+  return static_cast<ssize_t>(size);
+}
+
+/// Blocks all signals for a scope. Threads that are started meanwhile inherit that.
+struct signals_blocked {
+  signals_blocked() {
+    sigset_t all;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
+  }
+  ~signals_blocked() { pthread_sigmask(SIG_SETMASK, &before, nullptr); }
+  sigset_t before;
+};
+
+server::server(cluster& member)
+    : token_(member.settings().control_token),
+      listener_(member.settings().control.text()),
+      handler_(member),
+      wake_on_event_(member, [this](const event&) { wake(); }),
+      daemon_(start_daemon(), MHD_stop_daemon) {
+  if (!daemon_) throw std::runtime_error("libmicrohttpd did not start");
+  const signals_blocked blocked;
+  thread_ = std::thread([this] { run(); });
+}
+
+server::~server() {
+  stopping_ = true;
+  wake();
+  thread_.join();
+}
+
+MHD_Daemon* server::start_daemon() {
+  // Called for the headers, for each part of the body, for its end, and after each resumption.
+  const MHD_AccessHandlerCallback step = [](void* context, MHD_Connection* handle, const char* path,
+                                            const char* method, const char*, const char* body,
+                                            std::size_t* size, void**) {
+    auto& self = *static_cast<server*>(context);
+    auto& client = connection_of(handle);
+    try {
+      if (client.at == stage::idle) return self.on_headers(client, method, path);
+      return self.advance(client, {body, std::exchange(*size, 0)});
+    } catch (const std::exception&) {
+      return MHD_NO;  // No memory or no thread: closes the connection.
+    }
+  };
+  const MHD_RequestCompletedCallback completed = [](void*, MHD_Connection* handle, void**,
+                                                    MHD_RequestTerminationCode) {
+    auto& client = connection_of(handle);
+    if (client.at != stage::evicted) client.at = stage::idle;
+  };
+  const MHD_NotifyConnectionCallback changed = [](void* self, MHD_Connection* handle, void** slot,
+                                                  MHD_ConnectionNotificationCode code) {
+    static_cast<server*>(self)->on_connection(handle, *slot, code == MHD_CONNECTION_NOTIFY_STARTED);
+  };
+  // clang-format off
+  return MHD_start_daemon(
+      MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME,
+      0, nullptr, nullptr, step, this,
+      MHD_OPTION_CONNECTION_LIMIT, unsigned{connections_max + closing_max},
+      MHD_OPTION_CONNECTION_MEMORY_LIMIT, header_bytes_max,
+      MHD_OPTION_CONNECTION_TIMEOUT, idle_seconds_max,
+      MHD_OPTION_NOTIFY_COMPLETED, completed, this,
+      MHD_OPTION_NOTIFY_CONNECTION, changed, this,
+      MHD_OPTION_END);
+  // clang-format on
+}
+
+// --- The event loop ---
+
+void server::run() {
+  pthread_setname_np(pthread_self(), "lifering-http");
+  while (!stopping_) {
+    const bool accepting = accept_waiting();
+    resume_ready();
+    MHD_run(daemon_.get());
+    wait_for_work(accepting);
+  }
+  finish_requests();
+}
+
+/// Returns false if the process lacks descriptors or memory. libmicrohttpd's own accept loop would
+/// then spin, or stay deaf until one of its connections ends.
+bool server::accept_waiting() {
+  // Counted here, since newer versions of libmicrohttpd report a connection only in the next turn.
+  const auto live = connections_.size() - count(stage::evicted);
+  const auto room = std::min(closing_max, connections_max + closing_max - connections_.size());
+  for (std::size_t added = 0; added < room; ++added) {
+    sockaddr_storage storage{};
+    auto* peer = reinterpret_cast<sockaddr*>(&storage);
+    socklen_t size = sizeof storage;
+    const int socket = ::accept4(listener_.socket(), peer, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (socket < 0) return errno == EAGAIN;
+    if (live + added >= connections_max) evict_one();
+    if (MHD_add_connection(daemon_.get(), socket, peer, size) != MHD_YES) return false;
+  }
+  return true;
+}
+
+void server::wait_for_work(bool accepting) {
+  constexpr std::chrono::milliseconds accept_retry{50};
+  auto timeout =
+      static_cast<MHD_UNSIGNED_LONG_LONG>((accepting ? heartbeat_interval : accept_retry).count());
+  if (auto due = timeout; MHD_get_timeout(daemon_.get(), &due) == MHD_YES)
+    timeout = std::min(timeout, due);
+  const int sockets = MHD_get_daemon_info(daemon_.get(), MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
+  pollfd waits[] = {{sockets, POLLIN, 0},
+                    {wakeup_.get(), POLLIN, 0},
+                    {accepting ? listener_.socket() : -1, POLLIN, 0}};
+  ::poll(waits, std::size(waits),
+         accepting && connections_.empty() ? -1 : static_cast<int>(timeout));
+  eventfd_t ignored = 0;
+  ::eventfd_read(wakeup_.get(), &ignored);
+}
+
+void server::resume_ready() {
+  const auto now = std::chrono::steady_clock::now();
+  for (auto& client : connections_) {
+    if (client.at == stage::working && client.answered) client.resume();
+    if (client.at != stage::streaming || !client.suspended) continue;
+    auto& pending = client.answer.body;
+    pending = client.answer.more({});
+    if (pending.empty() && now - client.used >= heartbeat_interval) pending = ":\n\n";
+    if (!pending.empty()) client.resume();
+  }
+}
+
+/// Sends the last answers, such as that to the /leave which ends the process, as far as the sockets
+/// take them at once. Leaves no connection suspended, as MHD_stop_daemon() requires.
+void server::finish_requests() {
+  for (auto& client : connections_) {
+    if (client.worker.joinable()) client.worker.join();
+    if (const auto more = std::exchange(client.answer.more, nullptr))
+      client.answer.body += more({});
+    client.resume();
+  }
+  constexpr int turns = 8;  // A turn writes one of: headers, a part of the body, its end.
+  for (int turn = 0; turn < turns; ++turn)
+    MHD_run(daemon_.get());
+  LIFERING_CHECK(std::ranges::none_of(connections_, &connection::suspended));
+}
+
+// --- Connections and requests ---
+
+void server::on_connection(MHD_Connection* handle, void*& slot, bool opened) {
+  if (opened) {
+    slot = &connections_.emplace_back(handle);
+  } else {
+    connections_.remove_if([handle](const connection& each) { return each.handle == handle; });
+  }
+}
+
+void server::evict_one() {
+  const auto rank = [](const connection& each) {
+    const bool exempt =
+        each.at == stage::working || each.at == stage::streaming || each.at == stage::evicted;
+    return std::pair(exempt, each.used);
+  };
+  auto& oldest = *std::ranges::min_element(connections_, {}, rank);
+  LIFERING_CHECK(!rank(oldest).first);
+  oldest.at = stage::evicted;
+  ::shutdown(MHD_get_connection_info(oldest.handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
+             SHUT_RDWR);
+}
+
+MHD_Result server::on_headers(connection& client, const char* method, const char* path) {
+  client.asked = read_request(client.handle, method, path);
+  client.used = std::chrono::steady_clock::now();
+  auto refusal = check_access(client.asked, read_caller(client.handle), token_);
+  client.at = refusal ? stage::sending : stage::receiving;
+  return refusal ? send_response(client.handle, std::move(*refusal)) : MHD_YES;
+}
+
+MHD_Result server::advance(connection& client, std::string_view body) {
+  if (client.at == stage::working) return on_answer(client);
+  if (client.at != stage::receiving) return MHD_NO;
+  if (body.empty()) return on_request(client);
+  if (client.asked.body.size() <= body_bytes_max) client.asked.body += body;
+  return MHD_YES;
+}
+
+MHD_Result server::on_request(connection& client) {
+  client.at = stage::sending;
+  const auto refuse = [&](int status, const std::string& why) {
+    return send_response(client.handle, error_reply(status, why));
+  };
+  if (client.asked.body.size() > body_bytes_max)
+    return refuse(413, "a body may have at most " + std::to_string(body_bytes_max) + " bytes");
+  if (is_probe(client.asked)) return send_response(client.handle, handler_(client.asked));
+  if (stopping_) return refuse(503, "this member is stopping");
+  if (count(stage::working) >= workers_max)
+    return refuse(503, std::to_string(workers_max) + " requests are under way; try again");
+  client.answered = false;
+  client.worker = std::jthread([this, &client] {
+    client.answer = handler_(client.asked);
+    client.answered = true;
+    wake();
+  });
+  client.at = stage::working;
+  client.suspend();
+  return MHD_YES;
+}
+
+MHD_Result server::on_answer(connection& client) {
+  LIFERING_CHECK(client.answered);
+  if (client.worker.joinable()) client.worker.join();
+  client.used = std::chrono::steady_clock::now();
+  if (client.answer.more && count(stage::streaming) >= streams_max)
+    client.answer = error_reply(503, std::to_string(streams_max) + " streams are open; try again");
+  if (!client.answer.more || client.asked.method == "HEAD") {
+    client.at = stage::sending;
+    return send_response(client.handle, std::exchange(client.answer, {}));
+  }
+  client.at = stage::streaming;
+  constexpr std::size_t block_bytes = 4096;
+  return send_response(client.handle, client.answer,
+                       MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, block_bytes, read_stream,
+                                                         &client, nullptr));
+}
+
+std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opened) {
+  const auto& token = member.settings().control_token;
+  if (token.size() > token_bytes_max ||
+      !std::ranges::all_of(token, [](char c) { return c > ' ' && c <= '~'; })) {
+    return problem{errc::invalid_option,
+                   "the control token may have up to 255 visible ASCII characters, and no space"};
+  }
+  const auto failed = [&](errc code, const char* why) {
+    return problem{code, "the control address " + base::quoted(member.settings().control.text()) +
+                             " can't be opened: " + why};
+  };
+  try {
+    opened = std::make_shared<server>(member);
+    return std::nullopt;
+  } catch (const std::system_error& error) {
+    const bool in_use = error.code() == std::errc::address_in_use;
+    return failed(in_use ? errc::address_in_use : errc::invalid_address, error.what());
+  } catch (const std::runtime_error& error) {
+    return failed(errc::invalid_option, error.what());
+  }
+}
+
+}  // namespace
+}  // namespace lifering::control
+
+lifering::control_address::control_address(std::string text)
+    : text_(std::move(text)), open_(control::open_server) {}

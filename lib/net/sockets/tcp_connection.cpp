@@ -1,0 +1,157 @@
+#include "net/sockets/tcp_connection.hpp"
+
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+#include <array>
+#include <asio/buffer.hpp>
+#include <asio/error.hpp>
+#include <asio/write.hpp>
+#include <optional>
+#include <utility>
+
+#include "net/address.hpp"
+
+namespace lifering::net {
+namespace {
+
+/// Turns Nagle's algorithm off: frames are few, and the peer waits for each.
+void send_without_delay(io::tcp_socket& socket) {
+  std::error_code ignored;
+  socket.set_option(asio::ip::tcp::no_delay(true), ignored);
+}
+
+}  // namespace
+
+/// The parallel attempts to connect to one address.
+struct tcp_connection::race {
+  race(const asio::ip::tcp::endpoint& target, const tcp_connector& made_by, io::timer timer)
+      : to(target), maker(made_by), next(std::move(timer)) {}
+
+  const asio::ip::tcp::endpoint to;
+  const tcp_connector& maker;
+  io::timer next;
+  std::array<std::optional<io::tcp_socket>, attempts_max - 1> further;
+  std::size_t begun = 0;  ///< Entries of `further` that were tried.
+};
+
+tcp_connection::tcp_connection(io::tcp_socket socket, operations& pending)
+    : socket_(std::move(socket)), pending_(pending) {
+  send_without_delay(socket_);
+}
+
+tcp_connection::tcp_connection(io::tcp_socket socket, const asio::ip::tcp::endpoint& to,
+                               const tcp_connector& maker, operations& pending)
+    : socket_(std::move(socket)),
+      race_(std::make_unique<race>(to, maker, io::timer(socket_.get_executor()))),
+      pending_(pending) {}
+
+tcp_connection::~tcp_connection() = default;
+
+void tcp_connection::connect(std::shared_ptr<connection_user> user) {
+  attempt(socket_, user);
+  attempt_later(user);
+}
+
+void tcp_connection::attempt(io::tcp_socket& by, const std::shared_ptr<connection_user>& user) {
+  by.async_connect(race_->to, [this, &by, user, token = pending_.begin()](std::error_code error) {
+    // `user` owns this connection, so `this` is valid.
+    if (race_) attempted(by, error, *user);
+  });
+}
+
+void tcp_connection::attempted(io::tcp_socket& by, std::error_code error, connection_user& user) {
+  const bool is_first = &by == &socket_;
+  // A further attempt that fails locally (no port, no memory) leaves the others running.
+  if (error && !is_first && error != asio::error::connection_refused) return;
+  if (!is_first) socket_ = std::move(by);
+  race_.reset();  // Closes all others.
+  user.connected(error ? error : finish_connecting());
+}
+
+void tcp_connection::attempt_later(const std::shared_ptr<connection_user>& user) {
+  race_->next.expires_after(attempt_delay);
+  pending_.wait(race_->next, [this, user] {
+    if (!race_) return;
+    // If the thread was held up, an attempt may have succeeded and its handler be queued.
+    const bool is_late = io::timer::clock_type::now() - race_->next.expiry() > attempt_delay / 5;
+    if (is_late) return attempt_later(user);
+    std::error_code failed;
+    io::tcp_socket socket(socket_.get_executor());
+    race_->maker.prepare(socket, race_->to, failed);
+    auto& slot = race_->further[race_->begun++];
+    if (!failed) attempt(slot.emplace(std::move(socket)), user);
+    if (race_->begun < race_->further.size()) attempt_later(user);
+  });
+}
+
+std::error_code tcp_connection::finish_connecting() {
+  std::error_code ignored;
+  // A port of the system's own choosing may happen to be the one that we call: then TCP connects
+  // the socket to itself, though nobody listens there.
+  if (socket_.local_endpoint(ignored) == socket_.remote_endpoint(ignored)) {
+    return asio::error::connection_refused;
+  }
+  send_without_delay(socket_);
+  return {};
+}
+
+void tcp_connection::read_some(std::span<std::uint8_t> into,
+                               std::shared_ptr<connection_user> user) {
+  socket_.async_read_some(
+      asio::buffer(into.data(), into.size()),
+      [user = std::move(user), token = pending_.begin()](std::error_code error, std::size_t size) {
+        user->arrived(error, size);
+      });
+}
+
+void tcp_connection::write(std::span<const std::uint8_t> bytes,
+                           std::shared_ptr<connection_user> user) {
+  asio::async_write(socket_, asio::buffer(bytes.data(), bytes.size()),
+                    [user = std::move(user), token = pending_.begin()](
+                        std::error_code error, std::size_t size) { user->written(error, size); });
+}
+
+void tcp_connection::end_sending() {
+  std::error_code ignored;
+  socket_.shutdown(io::tcp_socket::shutdown_send, ignored);
+}
+
+void tcp_connection::close() {
+  race_.reset();
+  std::error_code ignored;
+  socket_.close(ignored);
+}
+
+tcp_connector::tcp_connector(io::executor executor, const endpoint& local, operations& pending)
+    : executor_(std::move(executor)), local_(local), pending_(pending) {}
+
+std::unique_ptr<connection> tcp_connector::make_connection(const endpoint& to,
+                                                           std::error_code& error) {
+  const auto target = to_asio<asio::ip::tcp>(to, false);
+  io::tcp_socket socket(executor_);
+  prepare(socket, target, error);
+  if (error) return nullptr;
+  return std::make_unique<tcp_connection>(std::move(socket), target, *this, pending_);
+}
+
+void tcp_connector::prepare(io::tcp_socket& socket, const asio::ip::tcp::endpoint& to,
+                            std::error_code& error) const {
+  socket.open(to.protocol(), error);
+  if (error) return;
+  io::close_on_exec(socket);
+  if (local_.is_unspecified()) return;
+  // Leaves the choice of a port to connect(), which needs one that is free for that peer only.
+  const int on = 1;
+  ::setsockopt(socket.native_handle(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
+  // Peers and firewalls should see the address that the member goes by.
+  endpoint from = local_;
+  from.port = 0;
+  if (from.is_v4() != to.address().is_v4()) {
+    error = asio::error::address_family_not_supported;
+    return;
+  }
+  socket.bind(to_asio<asio::ip::tcp>(from, false), error);
+}
+
+}  // namespace lifering::net

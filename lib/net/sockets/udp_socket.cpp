@@ -1,0 +1,235 @@
+#include "net/sockets/udp_socket.hpp"
+
+#include <time.h>  // linux/errqueue.h needs it and doesn't include it
+
+#include <linux/errqueue.h>
+#include <linux/sockios.h>
+#include <netinet/in.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <cstring>
+#include <utility>
+
+#include "base/containers/pages.hpp"
+#include "net/address.hpp"
+
+namespace lifering::net {
+namespace {
+
+constexpr int buffer_wanted = 2 << 20;  // In each direction; the system may grant less.
+constexpr std::size_t sent_at_once = 16;
+constexpr std::size_t received_at_once = 8;
+constexpr std::size_t largest_datagram = std::size_t{1} << 16;
+
+// Limits for one turn of the event loop, so that a flood can't starve timers and streams.
+constexpr int batches_per_turn = 8;
+constexpr int errors_per_turn = 64;
+
+/// A send may fail with the ICMP error of an earlier datagram to another peer, so it is repeated.
+constexpr int send_tries_max = 3;
+
+/// The arguments of one recvmmsg() or sendmmsg().
+template <std::size_t Size>
+struct message_batch {
+  std::array<asio::ip::udp::endpoint, Size> peers;
+  std::array<iovec, Size> parts{};
+  std::array<mmsghdr, Size> headers{};
+
+  msghdr& prepare(std::size_t i, std::uint8_t* data, std::size_t size) {
+    parts[i] = {data, size};
+    msghdr& header = headers[i].msg_hdr;
+    header.msg_name = peers[i].data();
+    header.msg_namelen = static_cast<socklen_t>(peers[i].capacity());
+    header.msg_iov = &parts[i];
+    header.msg_iovlen = 1;
+    return header;
+  }
+};
+
+struct receive_space {
+  base::pages<std::uint8_t> bytes{received_at_once * largest_datagram, base::page_use::parts};
+};
+
+template <class Option>
+int enlarge_buffer(io::udp_socket& socket) {
+  std::error_code ignored;
+  Option size(buffer_wanted);
+  socket.set_option(size, ignored);
+  socket.get_option(size, ignored);
+  return size.value();
+}
+
+/// The errno of the ICMP message in an entry of the error queue; 0 if the error is a local one.
+std::uint32_t icmp_error_in(msghdr& entry) {
+  for (auto* item = CMSG_FIRSTHDR(&entry); item != nullptr; item = CMSG_NXTHDR(&entry, item)) {
+    const bool is_error = (item->cmsg_level == IPPROTO_IP && item->cmsg_type == IP_RECVERR) ||
+                          (item->cmsg_level == IPPROTO_IPV6 && item->cmsg_type == IPV6_RECVERR);
+    if (!is_error) continue;
+    sock_extended_err error{};
+    std::memcpy(&error, CMSG_DATA(item), sizeof error);
+    if (error.ee_origin == SO_EE_ORIGIN_ICMP || error.ee_origin == SO_EE_ORIGIN_ICMP6) {
+      return error.ee_errno;
+    }
+  }
+  return 0;
+}
+
+}  // namespace
+
+void udp_socket::outbox::clear() {
+  if (bytes.capacity() > largest_datagram) *this = {};
+  bytes.clear();
+  list.clear();
+  done = 0;
+}
+
+udp_socket::udp_socket(io::udp_socket bound, std::size_t datagram_max, operations& pending,
+                       datagram_handler& handler, counters& count)
+    : socket_(std::move(bound)),
+      is_v6_(socket_.local_endpoint().address().is_v6()),
+      datagram_max_(std::min(datagram_max, largest_datagram)),
+      pending_(pending),
+      handler_(handler),
+      count_(count),
+      receive_buffer_(enlarge_buffer<io::udp_socket::receive_buffer_size>(socket_)),
+      send_buffer_(enlarge_buffer<io::udp_socket::send_buffer_size>(socket_)) {
+  // A dual-stack socket needs both options. If they fail, timeouts still detect every failure.
+  const int on = 1;
+  ::setsockopt(socket_.native_handle(), IPPROTO_IP, IP_RECVERR, &on, sizeof on);
+  if (is_v6_) ::setsockopt(socket_.native_handle(), IPPROTO_IPV6, IPV6_RECVERR, &on, sizeof on);
+}
+
+void udp_socket::close() {
+  std::error_code ignored;
+  socket_.close(ignored);
+  outbox_.reset();
+}
+
+void udp_socket::wait(io::udp_socket::wait_type what) {
+  socket_.async_wait(what, [this, what, token = pending_.begin()](std::error_code) {
+    if (!socket_.is_open()) return;
+    const bool reads = what == io::udp_socket::wait_read;
+    if (reads) {
+      receive_pending();
+    } else {
+      waits_to_write_ = false;
+      flush();
+    }
+    handler_.batch_ended();
+    if (reads && socket_.is_open()) wait(what);
+  });
+}
+
+void udp_socket::receive_pending() {
+  const base::scratch<receive_space> space;
+  const auto data_of = [&](std::size_t i) { return &space->bytes[i * largest_datagram]; };
+  message_batch<received_at_once> batch;
+  for (int turn = 0; turn < batches_per_turn && socket_.is_open(); ++turn) {
+    for (std::size_t i = 0; i < received_at_once; ++i)
+      batch.prepare(i, data_of(i), datagram_max_);
+    const int count = ::recvmmsg(socket_.native_handle(), batch.headers.data(), received_at_once,
+                                 MSG_DONTWAIT, nullptr);
+    if (count < 0) {
+      // An error here belongs to a datagram that we sent, and so may a wake with nothing to read.
+      const bool is_empty = errno == EAGAIN;
+      read_error_queue();
+      if (is_empty) return;
+      continue;
+    }
+    for (std::size_t i = 0; std::cmp_less(i, count) && socket_.is_open(); ++i) {
+      const mmsghdr& header = batch.headers[i];
+      ++count_.datagrams_received;
+      count_.bytes_received += header.msg_len;
+      if ((header.msg_hdr.msg_flags & MSG_TRUNC) != 0) {
+        ++count_.dropped_too_large;
+      } else {
+        handler_.datagram_received(from_asio(batch.peers[i]), {data_of(i), header.msg_len});
+      }
+    }
+    if (std::cmp_less(count, received_at_once)) return;
+  }
+}
+
+void udp_socket::read_error_queue() {
+  for (int i = 0; i < errors_per_turn && socket_.is_open(); ++i) {
+    message_batch<1> one;
+    alignas(cmsghdr) std::array<std::uint8_t, 512> control;
+    msghdr& entry = one.prepare(0, nullptr, 0);
+    entry.msg_control = control.data();
+    entry.msg_controllen = control.size();
+    if (::recvmsg(socket_.native_handle(), &entry, MSG_ERRQUEUE | MSG_DONTWAIT) < 0) return;
+    const auto error = icmp_error_in(entry);
+    if (error == ECONNREFUSED) {
+      ++count_.refused;
+      handler_.datagram_refused(from_asio(one.peers[0]));
+    } else if (error != 0) {
+      ++count_.unreachable;
+    }
+  }
+}
+
+/// A datagram to a local address that no host has stays in the send buffer until ARP gives up, for
+/// seconds. So forged source addresses could fill that buffer; they get a quarter of it.
+bool udp_socket::is_congested() {
+  int unsent = 0;
+  ::ioctl(socket_.native_handle(), SIOCOUTQ, &unsent);
+  return waits_to_write_ || unsent >= send_buffer_ / 4;
+}
+
+void udp_socket::send(const endpoint& to, std::span<const std::uint8_t> bytes) {
+  if (queued() + bytes.size() > backlog_max) {
+    return fail(to, std::make_error_code(std::errc::no_buffer_space));
+  }
+  if (!outbox_) outbox_.emplace();
+  outbox& waiting = **outbox_;
+  waiting.list.push_back({to, waiting.bytes.size(), bytes.size()});
+  waiting.bytes.insert(waiting.bytes.end(), bytes.begin(), bytes.end());
+}
+
+void udp_socket::flush() {
+  // The handler may close the socket, which ends the outbox.
+  for (int tries = 0; outbox_ && !waits_to_write_;) {
+    outbox& waiting = **outbox_;
+    if (waiting.done == waiting.list.size()) return outbox_.reset();
+    const auto error = send_batch(waiting);
+    if (!error) {
+      tries = 0;
+    } else if (error == std::errc::operation_would_block) {
+      waits_to_write_ = true;
+      wait(io::udp_socket::wait_write);
+    } else if (error != std::errc::interrupted) {
+      if (++tries % send_tries_max == 0) fail(endpoint(waiting.list[waiting.done++].to), error);
+      read_error_queue();
+    }
+  }
+}
+
+/// One system call. An error means that not even the first datagram was taken.
+std::error_code udp_socket::send_batch(outbox& from) {
+  message_batch<sent_at_once> batch;
+  const auto size = std::min(from.list.size() - from.done, sent_at_once);
+  for (std::size_t i = 0; i < size; ++i) {
+    const auto& each = from.list[from.done + i];
+    batch.peers[i] = to_asio<asio::ip::udp>(each.to, is_v6_);
+    batch.prepare(i, from.bytes.data() + each.offset, each.size);
+  }
+  const int count = ::sendmmsg(socket_.native_handle(), batch.headers.data(),
+                               static_cast<unsigned>(size), MSG_DONTWAIT | MSG_NOSIGNAL);
+  if (count < 0) return {errno, std::system_category()};
+  for (int i = 0; i < count; ++i) {
+    ++count_.datagrams_sent;
+    count_.bytes_sent += from.list[from.done++].size;
+  }
+  return {};
+}
+
+void udp_socket::fail(const endpoint& to, std::error_code error) {
+  ++count_.send_errors;
+  if (is_local_fault(error)) handler_.datagram_failed(to, error);
+}
+
+}  // namespace lifering::net

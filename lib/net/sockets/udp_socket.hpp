@@ -1,0 +1,72 @@
+// A member's UDP socket: batches by recvmmsg(2) and sendmmsg(2), ICMP errors by the error queue of
+// ip(7). No error ends its receive loop; only close() does.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <lifering/endpoint.hpp>
+#include <optional>
+#include <span>
+#include <system_error>
+#include <vector>
+
+#include "base/containers/scratch.hpp"
+#include "net/carrier.hpp"
+
+namespace lifering::net {
+
+class udp_socket final : public datagram_port {
+ public:
+  /// Bytes that may wait while the system takes no more; further datagrams fail.
+  static constexpr std::size_t backlog_max = std::size_t{4} << 20;
+
+  /// Takes a bound socket. Datagrams larger than `datagram_max` are dropped and counted.
+  udp_socket(io::udp_socket bound, std::size_t datagram_max, operations& pending,
+             datagram_handler& handler, counters& count);
+
+  void start() { wait(io::udp_socket::wait_read); }
+  void close();
+
+  void send(const endpoint& to, std::span<const std::uint8_t> bytes) override;
+  void flush() override;
+  void receive_pending() override;
+  bool is_congested() override;
+  std::size_t queued() const noexcept override { return outbox_ ? (*outbox_)->bytes.size() : 0; }
+
+  /// The buffer sizes that the system has granted, in bytes.
+  int receive_buffer() const noexcept { return receive_buffer_; }
+  int send_buffer() const noexcept { return send_buffer_; }
+
+ private:
+  /// The datagrams that wait for flush(), one after the other in `bytes`.
+  struct outbox {
+    struct datagram {
+      endpoint to;
+      std::size_t offset;
+      std::size_t size;
+    };
+    std::vector<std::uint8_t> bytes;
+    std::vector<datagram> list;
+    std::size_t done = 0;  ///< The first so many were sent or given up.
+
+    void clear();
+  };
+
+  void wait(io::udp_socket::wait_type what);
+  std::error_code send_batch(outbox& from);
+  void fail(const endpoint& to, std::error_code error);
+  void read_error_queue();
+
+  io::udp_socket socket_;
+  const bool is_v6_;
+  const std::size_t datagram_max_;
+  operations& pending_;
+  datagram_handler& handler_;
+  counters& count_;
+  const int receive_buffer_;
+  const int send_buffer_;
+  std::optional<base::scratch<outbox>> outbox_;  // Borrowed only while datagrams wait.
+  bool waits_to_write_ = false;
+};
+
+}  // namespace lifering::net

@@ -1,0 +1,68 @@
+// membarrier(2), or a fence on both sides where it is missing.
+#include "ring/publication/asymmetric_fence.hpp"
+
+#include <cerrno>
+
+#include "base/check.hpp"
+
+#if defined(__linux__)
+#include <linux/membarrier.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+#endif
+
+namespace lifering::ring_detail {
+
+constinit std::atomic<bool> asymmetric_fence::membarrier_works_{false};
+
+namespace {
+
+#if defined(__linux__)
+bool membarrier(int which) noexcept {
+  return ::syscall(SYS_membarrier, which, 0U, 0) == 0;
+}
+
+bool register_process() noexcept {
+  return membarrier(MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED);
+}
+
+bool barrier() noexcept {
+  // A child made by fork() may have to register again.
+  return membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) ||
+         (errno == EPERM && register_process() && membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED));
+}
+#else
+bool register_process() noexcept {
+  return false;
+}
+bool barrier() noexcept {
+  return false;
+}
+#endif
+
+}  // namespace
+
+void asymmetric_fence::prepare() noexcept {
+  static const bool works = register_process() && barrier();
+  membarrier_works_.store(works, std::memory_order_relaxed);
+}
+
+void asymmetric_fence::heavy() noexcept {
+  full();
+  if (membarrier_works_.load(std::memory_order_relaxed)) {
+    // Readers already omit their fence, so going on without the barrier would be unsafe.
+    LIFERING_CHECK(barrier());
+  }
+}
+
+void asymmetric_fence::full() noexcept {
+#if defined(__SANITIZE_THREAD__)
+  // ThreadSanitizer doesn't understand fences; a read-modify-write has the same effect.
+  static constinit std::atomic<unsigned> anything{0};
+  anything.fetch_add(1, std::memory_order_seq_cst);
+#else
+  std::atomic_thread_fence(std::memory_order_seq_cst);
+#endif
+}
+
+}  // namespace lifering::ring_detail

@@ -1,0 +1,311 @@
+// The judging of senders and records. admission_candidates.cpp verifies the candidates.
+#include "swim/membership/admission.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.hpp"
+
+namespace lifering::swim {
+
+admission::admission(shared_state& shared, membership& members, local_member& local,
+                     failure_detector& detector, stream_pinger ping_by_stream)
+    : shared_(shared),
+      members_(members),
+      local_(local),
+      detector_(detector),
+      ping_by_stream_(std::move(ping_by_stream)) {}
+
+// Senders.
+
+judged_sender admission::judge(const sender& from, bool holds_key) const noexcept {
+  const auto as = [&from](sender_state state, row_id id = no_row) {
+    return judged_sender{from.name, from.epoch, state, rights_of(state), id};
+  };
+  if (from.placement != shared_.settings.placement || from.name.empty() || from.epoch == 0) {
+    return as(sender_state::invalid);
+  }
+  const row_id id = shared_.table.find(from.name);
+  const std::uint64_t known = id == no_row ? 0 : shared_.table.at(id).subject->epoch;
+  if (id == shared_.self_row)
+    return as(from.epoch == known ? sender_state::invalid : sender_state::namesake);
+  if (from.epoch < known) return as(sender_state::replaced);
+  if (from.epoch > known)
+    return as(holds_key ? sender_state::key_holder : sender_state::unknown_sender);
+  return as(shared_.table.at(id).present() ? sender_state::member : sender_state::tombstone, id);
+}
+
+judged_sender admission::receive(const packet_received& datagram, bool is_reply) {
+  const auto& [source, content, holds_key] = datagram;
+  if (!holds_key && !is_member_at(content.from.name, source)) unverified_source_ = source;
+  return receive(content, holds_key, is_reply, source);
+}
+
+judged_sender admission::receive(const stream_received& frame) {
+  return receive(frame.content, false, !is_accepted(frame.stream), {});
+}
+
+judged_sender admission::receive(const packet& content, bool holds_key, bool is_reply,
+                                 const endpoint& source) {
+  const sender& from = content.from;
+  judged_sender by = judge(from, holds_key);
+  if (by.state == sender_state::invalid) {
+    ++(from.placement != shared_.settings.placement ? shared_.counters.dropped_wrong_placement
+       : shared_.is_self(from.name)                 ? shared_.counters.dropped_from_self
+                                                    : shared_.counters.dropped_bad_sender);
+    return by;
+  }
+  if (by.row != no_row) {
+    const std::uint64_t last = shared_.table.at(by.row).fingerprint;
+    shared_.table.mark_heard(by.row, shared_.now, from.has_view() ? from.ring_fingerprint : last);
+    if (const auto* answer = std::get_if<ack>(&content.body))
+      shared_.table.mark_denial(by.row, answer->not_a_member);
+    if (by.state == sender_state::member) detector_.on_heard(by.row);
+  }
+  const auto* refused = std::get_if<refusal>(&content.body);
+  for (const update& item : content.updates) {
+    ++shared_.counters.updates_received;
+    const bool is_alive = item.kind == update_kind::alive;
+    if (is_alive && !item.subject) continue;
+    const bool is_about_us = shared_.is_self(item.subject_name());
+    if (is_alive && refused && refused->reason == refusal_reason::name_in_use) {
+      if (is_about_us && (is_reply || by.rights.vouches)) local_.on_name_in_use(item.subject);
+    } else if (by.state == sender_state::replaced && is_about_us &&
+               item.subject_epoch() > shared_.self->epoch) {
+      local_.on_update(
+          item, no_row);  // Two instances that count each other as replaced must get out of it.
+    } else if (!by.rights.gossips || !shared_.active()) {
+      break;
+    } else if (is_alive && is_reply && by.is(*item.subject) && item.subject->address == source &&
+               is_new(*item.subject)) {
+      if (is_valid(*item.subject)) nominate(item.subject, by, true);
+      by = judge(from, holds_key);
+    } else if (!is_alive || passes(item.subject, by)) {
+      members_.apply(item, by.row);
+    }
+  }
+  return by;
+}
+
+void admission::mark_recipients(std::size_t first) {
+  for (effect& each : shared_.out->list().subspan(first)) {
+    auto* sent = std::get_if<send_datagram>(&each);
+    if (sent == nullptr) continue;
+    const auto* probe = std::get_if<ping>(&shared_.out->packet_at(sent->packet).body);
+    if (sent->to == unverified_source_) {
+      sent->recipient = recipient::unknown_sender_reply;
+    } else if (probe != nullptr && !is_member_at(probe->target, sent->to)) {
+      sent->recipient = recipient::unknown_sender;
+    }
+  }
+  unverified_source_.reset();
+}
+
+bool admission::is_member_at(std::string_view name, const endpoint& address) const noexcept {
+  const row_id id = shared_.table.find(name);
+  return id != no_row && shared_.address_of(id) == address;
+}
+
+void admission::on_unopened(const endpoint& from) {
+  std::erase_if(unopened_, [&from](const unopened_source& each) { return each.address == from; });
+  if (unopened_.size() == unopened_max) unopened_.erase(unopened_.begin());
+  unopened_.push_back({from, shared_.now});
+}
+
+bool admission::presumes_alive(row_id id) noexcept {
+  const row& known = shared_.table.at(id);
+  if (!known.ever_heard || shared_.now - known.heard >= std::chrono::minutes(1)) return false;
+  const bool is_unreadable = std::any_of(unopened_.begin(), unopened_.end(), [&](const auto& each) {
+    return each.address == known.subject->address && each.seen > known.heard;
+  });
+  if (is_unreadable) ++shared_.counters.presumed_acks;
+  return is_unreadable;
+}
+
+// Records.
+
+/// Whether the record of a present member may go into the table now. If it must be verified first,
+/// it becomes a candidate.
+bool admission::passes(const record_ptr& instance, const judged_sender& by) {
+  if (!is_valid(*instance)) return false;
+  if (!is_new(*instance)) return true;
+  if (by.is(*instance)) {  // Many a process is wrong about its own address.
+    nominate(instance, by);
+    return false;
+  }
+  // Once tombstones have expired here, an unknown name may be that of a long dead member.
+  const bool may_be_forgotten =
+      shared_.counters.tombstones_evicted > 0 ||
+      shared_.now - shared_.started >= shared_.settings.timing.tombstone_time;
+  if (by.rights.vouches && !(may_be_forgotten && shared_.table.find(instance->name()) == no_row))
+    return true;
+  // While a cluster forms, most unknown senders are about to be members: their hearsay speeds that
+  // up.
+  if (by.rights.vouches || candidates_.size() < hearsay_max) {
+    nominate(instance, by);
+  } else {
+    ++shared_.counters.dropped_bad_sender;
+  }
+  return false;
+}
+
+/// Whether the record would add a member: an unknown name, a newer instance, or a failed member's
+/// refutation.
+bool admission::is_new(const record& instance) const noexcept {
+  const row_id id = shared_.table.find(instance.name());
+  if (id == no_row || id == shared_.self_row) return id == no_row;
+  const row& known = shared_.table.at(id);
+  if (instance.epoch != known.subject->epoch) return instance.epoch > known.subject->epoch;
+  return known.state == member_state::failed && instance.incarnation > known.incarnation;
+}
+
+/// Counts the reason if the record is not valid.
+bool admission::is_valid(const record& instance) {
+  const row_id id = shared_.table.find(instance.name());
+  if (id == shared_.self_row) return true;  // local_member refutes what is wrong about us.
+  const evidence known = id == no_row ? evidence{} : shared_.table.at(id).evidence();
+  const std::uint64_t incarnation = instance.epoch > known.epoch ? 0 : known.incarnation;
+  if (shared_.settings.allows && !shared_.settings.allows(instance.address)) {
+    ++shared_.counters.dropped_not_allowed;
+  } else if (instance.name().empty() || instance.epoch == 0 || instance.incarnation == 0 ||
+             !address_problem(instance.address).empty()) {
+    ++shared_.counters.dropped_bad_record;
+  } else if (generation_of(instance.epoch) > generation_of(known.epoch) + generation_window ||
+             (instance.incarnation > incarnation &&
+              instance.incarnation - incarnation > incarnation_window)) {
+    ++shared_.counters.dropped_beyond_window;
+  } else {
+    return true;
+  }
+  return false;
+}
+
+/// Why no member of this cluster can have that address; empty if one can.
+std::string_view admission::address_problem(const endpoint& address) const {
+  if (address.port == 0) return "it has no port";
+  if (address.is_unspecified()) return "the unspecified address leads nowhere";
+  if (address.is_multicast()) return "a multicast address is no single host's";
+  if (address.is_loopback() && spans_hosts_)
+    return "it is a loopback address, and the cluster has members on other hosts";
+  if (shared_.settings.allows && !shared_.settings.allows(address))
+    return "it lies outside of the allowed networks";
+  return {};
+}
+
+void admission::on_record(row_id id) {
+  const record& stored = *shared_.table.at(id).subject;
+  // A member has vouched for a candidate, or for its successor at the same address.
+  for (candidate& each : candidates_) {
+    if (!each.stream || !each.pending()) continue;
+    const record& waiting = *each.instance;
+    const bool is_successor = waiting.epoch < stored.epoch && waiting.address == stored.address;
+    if ((waiting.epoch == stored.epoch || is_successor) && waiting.name() == stored.name()) {
+      each.at = candidate::step::admitted;
+      has_decided_ = true;
+    }
+  }
+  // Rule 4: with the first member on another host, the members on loopback are removed.
+  const endpoint& ours = shared_.self->address;
+  if (spans_hosts_ || ours.is_loopback() || stored.address.is_loopback() ||
+      stored.address.bytes == ours.bytes)
+    return;
+  spans_hosts_ = true;
+  for (row_id other = 0; other < shared_.table.id_limit(); ++other) {
+    const row& known = shared_.table.at(other);
+    if (other != shared_.self_row && known.present() && known.subject->address.is_loopback()) {
+      detector_.declare_failed(other, known.incarnation, witnesses_max, 0);
+    }
+  }
+}
+
+// Views.
+
+bool admission::take(const view_row& theirs, const judged_sender& by) {
+  if (!theirs.subject || theirs.incarnation < theirs.subject->incarnation) {
+    ++shared_.counters.dropped_bad_record;
+    return false;
+  }
+  const row_id id = shared_.table.find(theirs.subject->name());
+  // A tombstone of an unknown name takes room, and no ping can verify it.
+  const bool has_right =
+      by.rights.vouches || (by.rights.gossips && (theirs.present() || id != no_row));
+  if (!has_right && id != shared_.self_row) return false;
+  const bool is_accepted =
+      theirs.present() ? passes(theirs.subject, by) : is_valid(*theirs.subject);
+  return is_accepted && members_.merge(theirs, by.row);
+}
+
+std::optional<refusal> admission::check_request(const sender& from,
+                                                const sync_request& request) const {
+  if (!shared_.running()) return refusal{refusal_reason::busy, "this member is leaving"};
+  const row_id id = shared_.table.find(from.name);
+  if (id == no_row) {
+    const bool is_full = shared_.table.present() >= shared_.settings.limits.members;
+    return request.join && is_full ? std::optional(cluster_is_full()) : std::nullopt;
+  }
+  const row& known = shared_.table.at(id);
+  const bool wants_our_name = request.fresh && id == shared_.self_row;
+  // Two processes that start together under one name must not both refuse the other.
+  if (wants_our_name && !shared_.epoch_confirmed &&
+      shared_.now - shared_.started < shared_.probe_interval()) {
+    return refusal{refusal_reason::busy, "a process of the same name has just started there"};
+  }
+  if (wants_our_name || (!request.fresh && known.present() && known.subject->epoch > from.epoch)) {
+    return refusal{refusal_reason::name_in_use, name_in_use_message(*known.subject)};
+  }
+  return std::nullopt;
+}
+
+void admission::take(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
+                     const view_rows& view) {
+  judged_sender by = judge(from, false);
+  const auto is_own = [&by](const view_row& theirs) {
+    return theirs.subject && by.is(*theirs.subject);
+  };
+  if (const auto own = std::find_if(view.rows.begin(), view.rows.end(), is_own);
+      own != view.rows.end()) {
+    const bool is_provisional = fresh && by.state == sender_state::replaced;
+    if (own->state == member_state::alive && (is_provisional || is_new(*own->subject))) {
+      take_own_row(stream, peer, own->subject, is_provisional);
+    } else {
+      take(*own, by);
+    }
+    by = judge(from, false);
+  }
+  // A peer that we chose to connect to vouches; a candidate that connected to us only once
+  // admitted.
+  const candidate* waiting = candidate_on(stream);
+  if (!is_accepted(stream)) {
+    by.rights.vouches = true;
+  } else if (waiting != nullptr) {
+    if (waiting->at == candidate::step::refused) return;
+    by.rights.vouches = !waiting->pending();
+  }
+  for (const view_row& theirs : view.rows)
+    if (!is_own(theirs)) take(theirs, by);
+}
+
+void admission::take_own_row(stream_id stream, const endpoint& peer, const record_ptr& instance,
+                             bool is_provisional) {
+  if (const candidate* first = candidate_on(stream)) {
+    // The row comes again with its final epoch. No further address is pinged for one stream.
+    const bool is_verified = first->at == candidate::step::admitted &&
+                             first->instance->name() == instance->name() &&
+                             first->instance->address == instance->address;
+    if (is_verified && is_valid(*instance)) members_.apply_alive(instance);
+    return;
+  }
+  const endpoint& address = instance->address;
+  std::string problem(address_problem(address));
+  if (address.is_loopback() && !peer.is_loopback()) {
+    problem = "it is a loopback address, and the connection is with " + peer.to_string();
+  }
+  if (!is_valid(*instance) && problem.empty()) return;
+  candidates_.push_back({.instance = instance, .stream = stream, .is_provisional = is_provisional});
+  if (!problem.empty()) return refuse_address(candidates_.back(), problem);
+  // If we connected to its advertised address, it has answered there.
+  if (!is_accepted(stream) && peer == address) return on_verified(candidates_.back());
+  start_pinging(candidates_.back());
+}
+
+}  // namespace lifering::swim

@@ -1,0 +1,336 @@
+#include "swim/membership/anti_entropy.hpp"
+
+#include <algorithm>
+#include <bit>
+#include <lifering/error.hpp>
+#include <utility>
+
+#include "base/integer_log.hpp"
+
+namespace lifering::swim {
+namespace {
+
+constexpr std::size_t bytes_per_hash = 8;
+
+/// The largest number of buckets whose digests fit into that many bytes.
+std::size_t bucket_count(std::size_t bytes) noexcept {
+  std::size_t count = view_buckets_max;
+  while (count > 1 && count * bytes_per_hash > bytes)
+    count /= 2;
+  return count;
+}
+
+}  // namespace
+
+anti_entropy::anti_entropy(shared_state& shared, admission& gate, stream_sessions& streams)
+    : shared_(shared),
+      admission_(gate),
+      streams_(streams),
+      next_compare_(shared.now),
+      next_push_pull_(shared.now + push_pull_period()) {}
+
+std::size_t anti_entropy::body_budget() const {
+  // What a body may take beside the sender part; a few bytes are left for its own framing.
+  const std::size_t sender_bytes =
+      size_bound(sender{.name = std::string(shared_.self->name()), .epoch = shared_.self->epoch});
+  constexpr std::size_t framing = 40;
+  return shared_.settings.datagram_budget -
+         std::min(shared_.settings.datagram_budget, sender_bytes + framing);
+}
+
+void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
+  if (!shared_.epoch_confirmed || shared_.view_outdated) return;
+  ++shared_.counters.digest_mismatches;
+  // Updates in flight explain a difference, so we wait for them; but only briefly, since on a lossy
+  // network some are always in flight.
+  const base::duration gossip = shared_.settings.timing.gossip_interval;
+  const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed >= gossip;
+  if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
+  // Overloaded members must not add to the load by comparing views.
+  if (shared_.now < next_compare_ || shared_.now < shared_.overloaded_until) return;
+  if (next_compare_ < shared_.view_changed) compares_without_change_ = 0;
+  next_compare_ = shared_.now + gossip + shared_.jitter(gossip);
+  // Whole views are exchanged if one side lacks most members, or if deltas have not helped.
+  const std::uint64_t our_members = shared_.table.present();
+  const bool far_apart =
+      2 * their_members <= our_members || 2 * our_members <= their_members || shared_.is_refused();
+  if ((far_apart || ++compares_without_change_ % 4 == 0) && streams_.exchanges() == 0) {
+    const endpoint address = shared_.address_of(peer);
+    const auto done = [this, address](const stream_outcome& how) {
+      if (how.error == errc::unreachable) introduce_to(address);  // A firewall may refuse only TCP.
+    };
+    if (streams_.exchange(address, false, done)) return;
+  }
+  tries_ = 0;
+  compare_with(peer);
+}
+
+void anti_entropy::send_compare(row_id peer) {
+  shared_.datagram(shared_.address_of(peer)).body = compare_of(body_budget());
+  ++shared_.counters.compares_started;
+}
+
+void anti_entropy::compare_with(row_id peer) {
+  // A retry carries our record: the peer may be silent because it does not know this instance.
+  if (tries_ == 0)
+    send_compare(peer);
+  else
+    introduce_to(shared_.address_of(peer));
+  awaited_ = peer;
+  ++tries_;
+  retry_at_ = shared_.now + shared_.ping_timeout();
+}
+
+base::duration anti_entropy::push_pull_period() noexcept {
+  // Above 32 members the period grows with log2 of their number, as memberlist's does, so that
+  // the load that whole views put on a cluster stays bounded.
+  const auto period = base::duration(shared_.settings.timing.push_pull_interval);
+  const std::size_t members = shared_.table.present();
+  const unsigned scale = members > 32 ? base::ceil_log2(members) - 4 : 1;
+  return period * scale / 2 + shared_.jitter(period * scale);
+}
+
+void anti_entropy::advance() {
+  if (shared_.view_outdated && shared_.now >= next_refresh_) {
+    next_refresh_ = shared_.now + shared_.probe_interval();
+    if (shared_.others() > 0) {
+      streams_.exchange(shared_.address_of(shared_.random_peer()), false, nullptr);
+    }
+  }
+  if (awaited_ != no_row && shared_.now >= retry_at_) {
+    const row_id peer = std::exchange(awaited_, no_row);
+    const row& stored = shared_.table.at(peer);
+    const bool there = stored.present() && !shared_.view_outdated;
+    if (there && tries_ < tries_max) {
+      compare_with(peer);
+    } else if (there) {  // Datagrams may not get through at all.
+      exchange_whole_views(peer);
+    }
+  }
+  if (shared_.now < next_push_pull_) return;
+  next_push_pull_ = shared_.now + push_pull_period();
+  if (!periodic() || !shared_.running() || shared_.view_outdated) return;
+  compare_with_random_peer();
+}
+
+void anti_entropy::compare_with_random_peer() {
+  const row_id peer = shared_.random_peer();
+  if (peer != no_row) send_compare(peer);  // A peer that agrees does not answer.
+}
+
+void anti_entropy::after_stall(bool may_be_failed) {
+  if (!may_be_failed) return compare_with_random_peer();
+  if (shared_.others() > 0) exchange_whole_views(shared_.random_peer());
+}
+
+/// One exchange at a time, since whole views are expensive.
+void anti_entropy::exchange_whole_views(row_id peer) {
+  if (streams_.exchanges() == 0) streams_.exchange(shared_.address_of(peer), false, nullptr);
+}
+
+bool anti_entropy::periodic() const noexcept {
+  return shared_.settings.timing.push_pull_interval.count() > 0;
+}
+
+base::time_point anti_entropy::next_deadline() const noexcept {
+  base::time_point refresh = shared_.view_outdated ? next_refresh_ : base::never;
+  if (awaited_ != no_row) refresh = std::min(refresh, retry_at_);
+  return periodic() ? std::min(refresh, next_push_pull_) : refresh;
+}
+
+view_compare anti_entropy::compare_of(std::size_t bytes) const {
+  const std::size_t count = bucket_count(bytes);
+  view_compare ours;
+  for (std::size_t bucket = 0; bucket < count; ++bucket) {
+    ours.buckets.push_back(shared_.table.bucket_digest(bucket, count));
+  }
+  return ours;
+}
+
+void anti_entropy::introduce_to(const endpoint& at) {
+  packet& sent = shared_.datagram(at);
+  sent.updates.push_back(shared_.update_of(shared_.self_row));
+  const std::size_t taken = size_bound(sent.updates.back());
+  sent.body = compare_of(body_budget() - std::min(body_budget(), taken));
+  ++shared_.counters.compares_started;
+}
+
+void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
+  // Its view_compare, if it sent one, was ignored while it was an unknown sender.
+  const bool knows_few = their_members > 0 && 2 * their_members <= shared_.table.present();
+  if (!knows_few) return;
+  on_compare(peer, their_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
+}
+
+// A founder compares no views until a member counts it, and its welcome may have been lost.
+void anti_entropy::on_denial(row_id peer) {
+  if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
+  next_compare_ = shared_.now + shared_.settings.timing.gossip_interval;
+  introduce_to(shared_.address_of(peer));
+}
+
+void anti_entropy::check_tombstone(row_id gone) {
+  const row_id peer = shared_.random_peer();
+  if (peer == no_row || shared_.view_outdated) return;
+  send_delta(peer, {gone}, {});
+}
+
+bool anti_entropy::may_answer() {
+  if (shared_.view_outdated) return false;
+  if (shared_.now >= answers_until_) {
+    answers_until_ = shared_.now + shared_.probe_interval();
+    scanned_ = 0;
+    answers_ = 0;
+  }
+  scanned_ += 1 + shared_.table.id_limit();
+  return scanned_ <= scanned_max && ++answers_ <= answers_max;
+}
+
+std::vector<std::vector<row_id>> anti_entropy::members_of(const std::vector<bool>& wanted,
+                                                          std::size_t count) const {
+  std::vector<std::vector<row_id>> found(count);
+  for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
+    const row& stored = shared_.table.at(id);
+    if (!stored.present()) continue;
+    const std::size_t bucket = hash_bytes(stored.subject->name()) % count;
+    if (wanted[bucket]) found[bucket].push_back(id);
+  }
+  return found;
+}
+
+void anti_entropy::on_compare(row_id peer, std::uint64_t their_members,
+                              const view_compare& theirs) {
+  const std::size_t count = theirs.buckets.size();
+  if (!std::has_single_bit(count) || count > view_buckets_max || !may_answer()) return;
+  std::vector<bool> differs(count);
+  bool any = false;
+  for (std::size_t bucket = 0; bucket < count; ++bucket) {
+    differs[bucket] = shared_.table.bucket_digest(bucket, count) != theirs.buckets[bucket];
+    any = any || differs[bucket];
+  }
+  if (!any) return;
+  const auto members = members_of(differs, count);
+  std::vector<view_summary> parts(1);
+  // A peer that knows no member needs our record to accept the summary.
+  const bool introduce = their_members <= 1;
+  std::size_t used = introduce ? size_bound(shared_.update_of(shared_.self_row)) : 0;
+  for (std::size_t bucket = 0; bucket < count; ++bucket) {
+    if (!differs[bucket]) continue;
+    const std::size_t bytes = 2 + 2 * bytes_per_hash * members[bucket].size();
+    if (used + bytes > body_budget() && used > 0) {
+      parts.emplace_back();
+      used = 0;
+    }
+    if (bytes > body_budget() || parts.size() > datagrams_max) {
+      return exchange_whole_views(peer);  // The difference is too large for datagrams.
+    }
+    used += bytes;
+    view_summary& part = parts.back();
+    part.bucket_count = static_cast<std::uint32_t>(count);
+    part.buckets.push_back(static_cast<std::uint32_t>(bucket));
+    for (const row_id id : members[bucket]) {
+      const record& stored = *shared_.table.at(id).subject;
+      part.names.push_back(hash_bytes(stored.name()));
+      part.digests.push_back(digest_of(part.names.back(), stored.epoch, stored.incarnation));
+    }
+  }
+  for (view_summary& part : parts) {
+    packet& sent = shared_.datagram(shared_.address_of(peer));
+    sent.body = std::move(part);
+    if (introduce && &part == &parts.front()) {
+      sent.updates.push_back(shared_.update_of(shared_.self_row));
+    }
+  }
+}
+
+void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
+  if (peer == awaited_) awaited_ = no_row;
+  const std::size_t count = theirs.bucket_count;
+  if (!std::has_single_bit(count) || count > view_buckets_max ||
+      theirs.names.size() != theirs.digests.size() || !may_answer()) {
+    return;
+  }
+  std::vector<bool> covered(count);
+  for (const std::uint32_t bucket : theirs.buckets) {
+    if (bucket < count) covered[bucket] = true;
+  }
+  std::vector<std::pair<std::uint64_t, std::uint64_t>> listed;  // name, digest
+  for (std::size_t i = 0; i < theirs.names.size(); ++i) {
+    if (covered[theirs.names[i] % count]) listed.emplace_back(theirs.names[i], theirs.digests[i]);
+  }
+  std::sort(listed.begin(), listed.end());
+  std::vector<row_id> lacking;
+  std::vector<std::uint64_t> wanted;
+  for (const auto& [name, digest] : listed) {
+    const row_id id = shared_.table.find_hash(name);
+    if (id == no_row) {
+      wanted.push_back(name);
+      continue;
+    }
+    const record& stored = *shared_.table.at(id).subject;
+    if (!shared_.table.at(id).present() ||
+        digest_of(name, stored.epoch, stored.incarnation) != digest) {
+      wanted.push_back(name);
+      lacking.push_back(id);
+    }
+  }
+  for (const auto& bucket : members_of(covered, count)) {
+    for (const row_id id : bucket) {
+      const std::uint64_t name = hash_bytes(shared_.table.at(id).subject->name());
+      const auto at =
+          std::lower_bound(listed.begin(), listed.end(), std::pair{name, std::uint64_t{0}});
+      if (at == listed.end() || at->first != name) lacking.push_back(id);
+    }
+  }
+  if (!lacking.empty() || !wanted.empty()) send_delta(peer, lacking, wanted);
+}
+
+void anti_entropy::on_delta(const judged_sender& by, const view_delta& theirs) {
+  if (!may_answer()) return;
+  std::vector<row_id> answer;
+  for (const view_row& row : theirs.rows) {
+    if (admission_.take(row, by)) answer.push_back(shared_.table.find(row.subject->name()));
+    if (!shared_.running()) return;
+  }
+  for (const std::uint64_t name : theirs.wanted) {
+    const row_id id = shared_.table.find_hash(name);
+    if (id != no_row) answer.push_back(id);
+  }
+  std::sort(answer.begin(), answer.end());
+  answer.erase(std::unique(answer.begin(), answer.end()), answer.end());
+  if (!answer.empty()) send_delta(by.row, answer, {});
+}
+
+void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,
+                              const std::vector<std::uint64_t>& wanted) {
+  const endpoint to = shared_.address_of(peer);
+  std::vector<view_delta> parts(1);
+  std::size_t used = 0;
+  const auto make_room = [&](std::size_t bytes) {
+    if (used > 0 && used + bytes > body_budget()) {
+      parts.emplace_back();
+      used = 0;
+    }
+    used += bytes;
+  };
+  for (const std::uint64_t name : wanted) {
+    make_room(bytes_per_hash);
+    parts.back().wanted.push_back(name);
+  }
+  bool fits = true;
+  for (const row_id id : rows) {
+    view_row row = shared_.row_of(id);
+    const std::size_t bytes = size_bound(row);
+    fits = fits && bytes <= body_budget();
+    if (!fits) break;
+    make_room(bytes);
+    parts.back().rows.push_back(std::move(row));
+  }
+  if (!fits || parts.size() > datagrams_max) return exchange_whole_views(peer);
+  for (view_delta& part : parts) {
+    shared_.counters.delta_rows_sent += part.rows.size();
+    shared_.datagram(to).body = std::move(part);
+  }
+}
+
+}  // namespace lifering::swim

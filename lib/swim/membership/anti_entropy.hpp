@@ -1,0 +1,92 @@
+// Anti-entropy: when a peer's view digest differs from ours and no update in flight explains it,
+// the two find in a few datagrams the members on which they differ, and exchange only those.
+//
+//     view_compare   our digest of each bucket           ->
+//                <-  view_summary   hashes of the members in the buckets that differ
+//     view_delta     what the peer lacks, what we want   ->
+//                <-  view_delta   what we wanted, what we hold too old
+//
+// What would take more than a few datagrams travels as a whole view on a stream instead.
+#pragma once
+
+#include <cstdint>
+#include <vector>
+
+#include "swim/membership/admission.hpp"
+#include "swim/membership/stream_sessions.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+class anti_entropy {
+ public:
+  anti_entropy(shared_state& shared, admission& gate, stream_sessions& streams);
+
+  /// A peer's packet carried another digest than ours; it knows that many present members.
+  void digest_differs(row_id peer, std::uint64_t their_members);
+
+  /// A peer's packet carried the same digest as ours.
+  void digest_agrees() noexcept { awaited_ = no_row; }
+
+  /// Sends our record and a view_compare to an address that need not know us: a join by datagrams,
+  /// for when streams are slow or blocked.
+  void introduce_to(const endpoint& at);
+
+  /// Sends a summary of our view to a newly admitted member that knows few others.
+  void welcome(row_id peer, std::uint64_t their_members);
+  /// A member's ack has said that it does not count us as a member.
+  void on_denial(row_id peer);
+
+  /// Sends a failed member's tombstone to a random peer, which answers if it has a newer row.
+  /// Digests cover only present members, so they do not reveal that we missed a leave.
+  void check_tombstone(row_id gone);
+
+  /// Catches up after our process has stalled. If we may have been declared failed meanwhile, whole
+  /// views are exchanged.
+  void after_stall(bool may_be_failed);
+
+  void on_compare(row_id peer, std::uint64_t their_members, const view_compare& theirs);
+  void on_summary(row_id peer, const view_summary& theirs);
+  void on_delta(const judged_sender& by, const view_delta& theirs);
+
+  /// Compares views with a random peer periodically, whatever the digests on probes say.
+  void advance();
+  base::time_point next_deadline() const noexcept;
+
+ private:
+  std::size_t body_budget() const;
+  void send_compare(row_id peer);
+  void compare_with(row_id peer);
+  void compare_with_random_peer();
+  view_compare compare_of(std::size_t bytes) const;
+  std::vector<std::vector<row_id>> members_of(const std::vector<bool>& wanted,
+                                              std::size_t count) const;
+  void send_delta(row_id peer, const std::vector<row_id>& rows,
+                  const std::vector<std::uint64_t>& wanted);
+  void exchange_whole_views(row_id peer);
+  bool may_answer();
+  bool periodic() const noexcept;
+  base::duration push_pull_period() noexcept;
+
+  shared_state& shared_;
+  admission& admission_;
+  stream_sessions& streams_;
+  base::time_point next_compare_;
+  base::time_point next_push_pull_;
+  base::time_point next_refresh_{};  ///< While our view is outdated.
+  row_id awaited_ = no_row;          ///< The peer that owes an answer to our view_compare.
+  base::time_point retry_at_{};
+  unsigned tries_ = 0;
+  base::time_point answers_until_{};
+  std::size_t scanned_ = 0;
+  unsigned answers_ = 0;
+  unsigned compares_without_change_ = 0;
+
+  static constexpr unsigned tries_max = 3;
+  static constexpr std::size_t datagrams_max = 8;
+  // Bounds per probe interval on the work that peers can cause: answers, and rows scanned for them.
+  static constexpr unsigned answers_max = 480;
+  static constexpr std::size_t scanned_max = std::size_t{256} * 1024;
+};
+
+}  // namespace lifering::swim

@@ -1,0 +1,41 @@
+// Gossip rounds: updates also travel between probes, and the first copies of each at once.
+#pragma once
+
+#include <vector>
+
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+class disseminator {
+ public:
+  explicit disseminator(shared_state& shared);
+
+  /// Schedules an early round if the queues hold anything that was never sent.
+  void schedule_urgent_round();
+
+  void advance();
+  base::time_point next_deadline() const noexcept;
+
+ private:
+  void round();
+  void send_to(row_id id);
+
+  /// The time until the next round. It shrinks when the queue exceeds one packet, so that each
+  /// update still reaches gossip_peers members per interval.
+  base::duration pace(base::duration interval) const noexcept;
+
+  std::size_t fresh() const noexcept;
+  std::uint64_t generation() const noexcept;
+  bool waiting() const noexcept;
+
+  shared_state& shared_;
+  base::time_point next_round_;
+  base::time_point next_urgent_;
+  base::time_point last_urgent_;
+  std::uint64_t unsendable_ = 0;  ///< The queue generation for which an early round sent nothing.
+  std::vector<row_id> targets_;
+  std::size_t carried_ = 0;  ///< The most updates in a packet of the last round.
+};
+
+}  // namespace lifering::swim

@@ -1,0 +1,113 @@
+#include "swim/membership/leaver.hpp"
+
+#include <algorithm>
+#include <lifering/error.hpp>
+
+namespace lifering::swim {
+
+void leaver::leave(const leave_command& asked) {
+  if (pending_) deadline_ = std::min(deadline_, shared_.now + asked.deadline);
+  if (pending_ || !shared_.running()) {
+    shared_.out->push(completed{asked.id, pending_ ? errc::busy : errc::stopped, 0,
+                                pending_ ? "another leave is under way" : "this member has left"});
+    return;
+  }
+  local_.announce_leave();
+  pending_ = true;
+  id_ = asked.id;
+  deadline_ = shared_.now + asked.deadline;
+  acknowledged_ = rounds_ = 0;
+  notices_.clear();
+  wanted_ = std::min<std::uint32_t>(shared_.settings.leave_acks, reachable(false));
+  if (wanted_ == 0) return finish({});
+  notify_peers();
+}
+
+std::uint32_t leaver::reachable(bool with_suspects) const {
+  // A peer whose port is closed never answers; a suspect may.
+  std::uint32_t count = 0;
+  for (const row_id id : shared_.table.others()) {
+    const bool refused = std::any_of(notices_.begin(), notices_.end(), [id](const notice& n) {
+      return n.to == id && n.refused && !n.acknowledged;
+    });
+    const bool alive = shared_.table.at(id).state == member_state::alive;
+    if (!refused && (alive || with_suspects)) ++count;
+  }
+  return count;
+}
+
+void leaver::on_port_closed(const endpoint& address) {
+  if (!pending_) return;
+  for (notice& each : notices_) {
+    const record_ptr& peer = shared_.table.at(each.to).subject;
+    if (peer && peer->address == address) each.refused = true;
+  }
+  wanted_ = std::min(wanted_, reachable(false));
+  if (acknowledged_ >= wanted_) finish({});
+}
+
+void leaver::notify_peers() {
+  // Twice as many peers as acks are missing, so that a dead peer does not delay the leave.
+  const std::size_t fanout = 2 * std::size_t{wanted_ - acknowledged_};
+  std::vector<row_id> chosen;
+  for (std::size_t draws = 0; chosen.size() < fanout && draws < 8 * fanout; ++draws) {
+    const row_id drawn = shared_.random_peer();
+    if (drawn == no_row) break;
+    const bool done = std::any_of(notices_.begin(), notices_.end(), [drawn](const notice& n) {
+      return n.to == drawn && (n.acknowledged || n.refused);
+    });
+    if (done || std::find(chosen.begin(), chosen.end(), drawn) != chosen.end()) continue;
+    chosen.push_back(drawn);
+  }
+  // UDP may be blocked, so the third round goes over TCP as well.
+  const bool tries_tcp = ++rounds_ == 3;
+  for (const row_id to : chosen) {
+    const record& peer = *shared_.table.at(to).subject;
+    const std::uint64_t sequence = shared_.next_sequence();
+    shared_.send_ping(peer, sequence).updates.push_back(shared_.update_of(shared_.self_row));
+    notices_.push_back({to, sequence});
+    if (!tries_tcp) continue;
+    streams_.probe(peer, sequence, [this, sequence](const stream_outcome& how) {
+      if (!how.error) on_ack(sequence);
+    });
+  }
+  next_try_ = shared_.now + shared_.ping_timeout();
+}
+
+bool leaver::on_ack(std::uint64_t sequence) {
+  const auto found = std::find_if(notices_.begin(), notices_.end(),
+                                  [sequence](const notice& n) { return n.sequence == sequence; });
+  if (found == notices_.end()) return false;
+  const bool counted = std::any_of(notices_.begin(), notices_.end(), [&](const notice& n) {
+    return n.to == found->to && n.acknowledged;
+  });
+  found->acknowledged = true;
+  if (!counted && pending_ && ++acknowledged_ >= wanted_) finish({});
+  return true;
+}
+
+void leaver::cancel(command_id target) {
+  if (pending_ && id_ == target) finish(errc::canceled);
+}
+
+void leaver::advance() {
+  if (!pending_) return;
+  if (deadline_ <= shared_.now) return finish(errc::timed_out);
+  if (next_try_ > shared_.now) return;
+  // Peers that have left or failed meanwhile will not answer.
+  wanted_ = std::min(wanted_, reachable(true));
+  if (acknowledged_ >= wanted_) return finish({});
+  notify_peers();
+}
+
+void leaver::finish(std::error_code error) {
+  pending_ = false;
+  shared_.state = run_state::left;
+  shared_.out->push(completed{id_, error, acknowledged_, ""});
+}
+
+base::time_point leaver::next_deadline() const noexcept {
+  return pending_ ? std::min(deadline_, next_try_) : base::never;
+}
+
+}  // namespace lifering::swim

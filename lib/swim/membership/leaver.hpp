@@ -1,0 +1,56 @@
+// Leaving: our `left` update rides on pings until enough peers have acknowledged it.
+#pragma once
+
+#include <cstdint>
+#include <system_error>
+#include <vector>
+
+#include "swim/membership/local_member.hpp"
+#include "swim/membership/stream_sessions.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+class leaver {
+ public:
+  leaver(shared_state& shared, local_member& local, stream_sessions& streams)
+      : shared_(shared), local_(local), streams_(streams) {}
+
+  void leave(const leave_command& asked);
+  void cancel(command_id target);
+
+  /// True if the ack answers a ping that carried our leave.
+  bool on_ack(std::uint64_t sequence);
+
+  /// The port at this address is closed, so that peer will not acknowledge.
+  void on_port_closed(const endpoint& address);
+
+  void advance();
+  base::time_point next_deadline() const noexcept;
+
+ private:
+  struct notice {
+    row_id to = no_row;
+    std::uint64_t sequence = 0;
+    bool acknowledged = false;
+    bool refused = false;
+  };
+
+  std::uint32_t reachable(bool with_suspects) const;
+  void notify_peers();
+  void finish(std::error_code error);
+
+  shared_state& shared_;
+  local_member& local_;
+  stream_sessions& streams_;
+  std::vector<notice> notices_;
+  command_id id_{};
+  base::time_point deadline_{};
+  base::time_point next_try_{};
+  std::uint32_t acknowledged_ = 0;
+  std::uint32_t wanted_ = 0;
+  unsigned rounds_ = 0;
+  bool pending_ = false;
+};
+
+}  // namespace lifering::swim

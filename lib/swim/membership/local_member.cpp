@@ -1,0 +1,294 @@
+#include "swim/membership/local_member.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.hpp"
+#include "swim/state/hold_down.hpp"
+
+namespace lifering::swim {
+
+void local_member::publish(record_fields changed, gossip_class kind) {
+  LIFERING_CHECK(shared_.running());
+  const row_id id = shared_.self_row;
+  if (changed.epoch == shared_.self->epoch) {
+    changed.incarnation = std::max(changed.incarnation, shared_.table.at(id).incarnation);
+  }
+  ++changed.incarnation;
+  hash_metadata(changed);
+  shared_.self = shared_.intern(make_record(changed));
+  shared_.set_row(id, shared_.self, changed.incarnation,
+                  shared_.out_of_ring() ? member_state::failed : member_state::alive);
+  if (!shared_.out_of_ring()) shared_.gossip.put(id, kind, shared_.update_of(id));
+}
+
+// Updates about ourselves.
+
+void local_member::on_update(const update& item, row_id from) {
+  const record& self = *shared_.self;
+  if (!shared_.running() || item.subject_epoch() < self.epoch) return;
+  if (item.subject_epoch() > self.epoch) return on_newer_instance(item);
+  if (item.kind == update_kind::left) {  // We were failed and then forgotten, which is final.
+    shared_.notify(event_kind::evicted, shared_.self_row);
+    return raise_epoch(self.epoch);
+  }
+  if (item.incarnation > self.incarnation &&
+      item.incarnation - self.incarnation >= incarnation_window) {
+    ++shared_.counters.dropped_beyond_window;
+  } else if (item.kind != update_kind::alive) {
+    on_accusation(item, from);
+  } else if (item.subject && item.incarnation >= self.incarnation && *item.subject != self &&
+             !shared_.held_down) {
+    refute(item.incarnation);  // We never published this record.
+  }
+}
+
+void local_member::on_accusation(const update& item, row_id from) {
+  const bool is_failure = item.kind == update_kind::failed;
+  const evidence failure{shared_.self->epoch, item.incarnation, member_state::failed};
+  if (is_failure && failure > last_eviction_) {
+    last_eviction_ = failure;
+    if (!shared_.out_of_ring()) shared_.notify(event_kind::evicted, shared_.self_row);
+  }
+  if (shared_.held_down) {
+    // A peer that only suspects us has missed our failure, and waits in vain for a refutation.
+    if (!is_failure) send_own_row(from);
+  } else if (!is_failure && shared_.now < refute_from_) {
+    return;
+  } else if (item.incarnation < shared_.self->incarnation) {
+    // Gossip is finite, and under heavy loss a refutation may reach no peer.
+    if (shared_.now - refuted_ >= shared_.spread_time()) send_own_row(from);
+  } else if (is_failure && item.failures >= 2 && shared_.settings.timing.hold_down.count() > 0) {
+    begin_hold_down(item);
+  } else {
+    refute(item.incarnation);
+  }
+}
+
+void local_member::refute(std::uint64_t accused_incarnation) {
+  ++shared_.counters.refutations;
+  refuted_ = shared_.now;
+  shared_.health.worse(1);
+  record_fields changed = fields_of(*shared_.self);
+  changed.incarnation = accused_incarnation;
+  publish(std::move(changed), gossip_class::refutation);
+}
+
+void local_member::send_own_row(row_id to) {
+  if (to == no_row) return;
+  shared_.attach(shared_.datagram(shared_.address_of(to)), shared_.update_of(shared_.self_row));
+}
+
+// Out of the ring: held down, or refused.
+
+void local_member::leave_ring(std::uint64_t incarnation) {
+  const row& own = shared_.table.at(shared_.self_row);
+  const bool was_present = own.present();
+  shared_.set_row(shared_.self_row, nullptr, std::max(incarnation, own.incarnation),
+                  member_state::failed);
+  if (was_present) shared_.notify(event_kind::failed, shared_.self_row);
+}
+
+void local_member::return_to_ring() {
+  if (shared_.out_of_ring()) return;
+  publish(fields_of(*shared_.self), gossip_class::refutation);
+  shared_.notify(event_kind::joined, shared_.self_row);
+}
+
+void local_member::begin_hold_down(const update& failure) {
+  ++shared_.counters.hold_downs;
+  leave_ring(failure.incarnation);
+  shared_.held_down = true;
+  relapsed_ = false;
+  failures_ = failure.failures;
+  hold_until_ = shared_.now + hold_time(failures_, shared_.settings.timing.hold_down);
+  shared_.table.mark_failures(shared_.self_row, failures_, shared_.now);
+  shared_.gossip.put(shared_.self_row, gossip_class::failure, shared_.update_of(shared_.self_row));
+}
+
+/// No peer probes a member that is held down, so it counts its further failures itself.
+void local_member::extend_hold_down() {
+  LIFERING_CHECK(shared_.held_down);
+  if (!std::exchange(relapsed_, true)) ++failures_;
+  hold_until_ = shared_.now + hold_time(failures_, shared_.settings.timing.hold_down);
+}
+
+void local_member::after_stall(bool may_be_failed) {
+  if (shared_.held_down) extend_hold_down();
+  if (!may_be_failed) return;
+  const base::duration memory = failure_memory(1, shared_.settings.timing.hold_down);
+  const bool is_repeated = last_stall_ != base::never && shared_.now - last_stall_ < memory;
+  last_stall_ = shared_.now;
+  if (is_repeated) {
+    refute_from_ = shared_.stale_until;  // An early refutation would evade a hold-down.
+  } else if (!shared_.held_down) {
+    publish(fields_of(*shared_.self), gossip_class::refutation);
+  }
+}
+
+void local_member::on_answer(bool is_member) noexcept {
+  if (shared_.held_down) return;  // We know that we are no member.
+  if (is_member) {
+    shared_.epoch_confirmed = admitted_ = true;
+    denials_ = 0;
+  } else {
+    if (denials_++ == 0) denied_since_ = shared_.now;
+    last_denial_ = shared_.now;
+  }
+}
+
+void local_member::update_connectivity() {
+  const connectivity before = shared_.connectivity;
+  // Our join takes time to spread, so only lasting denials count; longer while many members join.
+  const base::duration patience = 4 * shared_.probe_interval();
+  const base::time_point from =
+      std::clamp(shared_.view_changed, denied_since_, denied_since_ + 4 * patience);
+  const bool is_denied =
+      denials_ >= denials_needed && (shared_.is_refused() || last_denial_ - from >= patience);
+  if (shared_.others() == 0 || !shared_.running()) {
+    admitted_ = false;
+    denials_ = 0;
+    shared_.connectivity = connectivity::alone;
+  } else if (is_denied) {
+    admitted_ = false;
+    shared_.connectivity = connectivity::refused;
+  } else if (detector_.isolated()) {
+    shared_.connectivity = connectivity::isolated;
+  } else if (admitted_) {
+    shared_.connectivity = connectivity::joined;
+  }
+  if (shared_.connectivity == before) return;
+  if (shared_.is_refused()) leave_ring(shared_.self->incarnation);
+  if (before == connectivity::refused && shared_.running()) return_to_ring();
+  shared_.out->push(connectivity_changed{shared_.connectivity});
+}
+
+// Other instances of our name.
+//
+// A higher epoch usually belongs to a process that ended before we started, remembered by members
+// that we could not reach then. So we stop only for an instance that answers a ping, and otherwise
+// raise our epoch. Of two running instances only the one with the lower epoch stops.
+
+void local_member::on_newer_instance(const update& item) {
+  const record_ptr& theirs = item.subject;
+  const bool may_be_running = item.kind == update_kind::alive && theirs &&
+                              shared_.epoch_confirmed && theirs->address != shared_.self->address;
+  if (!may_be_running) return raise_epoch(item.subject_epoch());
+  if (exceeds_window(theirs->epoch)) return;
+  const record_ptr known = has_conflict() ? conflict_.instance : nullptr;
+  if (known &&
+      evidence{theirs->epoch, theirs->incarnation} <= evidence{known->epoch, known->incarnation})
+    return;
+  conflict_.instance = theirs;
+  if (!known || theirs->epoch != known->epoch) {
+    conflict_.give_up = shared_.now + conflict_pings_max * shared_.probe_interval();
+  }
+  if (!known) probe_conflict();
+}
+
+bool local_member::has_conflict() const noexcept {
+  return conflict_.instance && conflict_.instance->epoch > shared_.self->epoch && shared_.running();
+}
+
+void local_member::probe_conflict() {
+  const auto interval = shared_.settings.timing.probe_interval;
+  // While we hear no peer at all, the other instance's silence is no evidence.
+  if (shared_.others() > 0 && shared_.now - shared_.heard_any > 2 * interval) {
+    conflict_.give_up = std::max(conflict_.give_up, shared_.now + interval);
+  }
+  if (shared_.now >= conflict_.give_up) return raise_epoch(conflict_.instance->epoch);
+  conflict_.next_ping = shared_.now + interval;
+  conflict_.sequence = shared_.next_sequence();
+  shared_.send_ping(*conflict_.instance, conflict_.sequence);
+  if (shared_.others() == 0) return;
+  shared_.datagram(shared_.address_of(shared_.random_peer()))
+      .set_ping_request(conflict_.sequence, *conflict_.instance,
+                        static_cast<std::uint32_t>(interval.count()));
+}
+
+bool local_member::on_ack(std::uint64_t sequence) {
+  if (!has_conflict() || sequence != conflict_.sequence) return false;
+  stop_for(conflict_.instance);
+  return true;
+}
+
+void local_member::on_name_in_use(const record_ptr& holder) {
+  LIFERING_CHECK(shared_.is_self(holder->name()));
+  const bool is_admitted = shared_.epoch_confirmed && !shared_.is_refused();
+  if (shared_.running() && !is_admitted && holder->epoch != shared_.self->epoch) stop_for(holder);
+}
+
+void local_member::stop_for(record_ptr holder) {
+  shared_.state = run_state::superseded;
+  shared_.out->push(
+      member_changed{event_kind::superseded, holder, holder->incarnation, member_state::alive});
+  conflict_.instance = std::move(holder);
+}
+
+const record& local_member::name_holder() const noexcept {
+  LIFERING_CHECK(shared_.state == run_state::superseded);
+  return *conflict_.instance;
+}
+
+/// Whether peers would reject the epoch that follows this one.
+bool local_member::exceeds_window(std::uint64_t epoch) noexcept {
+  if (generation_of(epoch) - generation_of(shared_.self->epoch) < generation_window) return false;
+  ++shared_.counters.dropped_beyond_window;
+  return true;
+}
+
+void local_member::raise_epoch(std::uint64_t remembered) {
+  if (!shared_.running() || remembered < shared_.self->epoch || exceeds_window(remembered)) return;
+  record_fields next = fields_of(*shared_.self);
+  next.epoch = make_epoch(generation_of(remembered) + 1, salt_of(shared_.self->epoch));
+  next.incarnation = next.broadcasts = 0;
+  const bool was_held_down = std::exchange(shared_.held_down, false);
+  publish(std::move(next), gossip_class::refutation);
+  if (was_held_down && !shared_.out_of_ring()) shared_.notify(event_kind::joined, shared_.self_row);
+}
+
+bool local_member::succeeds_target(const ping& request) {
+  if (!shared_.is_self(request.target)) return false;
+  if (!shared_.epoch_confirmed) raise_epoch(request.target_epoch);
+  return request.target_epoch < shared_.self->epoch;
+}
+
+// Leaving and rejoining.
+
+void local_member::announce_leave() {
+  LIFERING_CHECK(shared_.running());
+  const row_id id = shared_.self_row;
+  shared_.state = run_state::leaving;
+  shared_.held_down = false;
+  shared_.set_row(id, nullptr, shared_.table.at(id).incarnation, member_state::left);
+  shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));
+}
+
+void local_member::rejoin() {
+  LIFERING_CHECK(shared_.state == run_state::left);
+  shared_.state = run_state::running;
+  shared_.epoch_confirmed = false;
+  raise_epoch(shared_.self->epoch);
+}
+
+// Time.
+
+void local_member::advance() {
+  if (has_conflict() && shared_.now >= conflict_.next_ping) probe_conflict();
+  if (!shared_.held_down) return;
+  if (shared_.others() > 0 && shared_.now - shared_.heard_any >= detector_.longest_suspicion()) {
+    extend_hold_down();
+  } else {
+    relapsed_ = false;
+  }
+  if (shared_.now < hold_until_) return;
+  shared_.held_down = false;
+  return_to_ring();
+}
+
+base::time_point local_member::next_deadline() const noexcept {
+  return std::min(shared_.held_down ? hold_until_ : base::never,
+                  has_conflict() ? conflict_.next_ping : base::never);
+}
+
+}  // namespace lifering::swim

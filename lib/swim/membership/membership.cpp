@@ -1,0 +1,244 @@
+#include "swim/membership/membership.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.hpp"
+
+namespace lifering::swim {
+
+membership::membership(shared_state& shared, local_member& local, failure_detector& detector,
+                       record_handler on_record)
+    : shared_(shared), local_(local), detector_(detector), on_record_(std::move(on_record)) {}
+
+// Gossip.
+
+void membership::apply(const update& item, row_id from) {
+  if (shared_.is_self(item.subject_name())) return local_.on_update(item, from);
+  if (item.kind == update_kind::alive) return apply_alive(item.subject);
+  const row_id id = shared_.find_instance(item.subject_name(), item.subject_epoch());
+  if (id == no_row) return;
+  if (item.kind == update_kind::suspect) return detector_.on_suspect(id, item, from);
+  if (item.kind == update_kind::failed) return detector_.on_failed(id, item, from);
+  apply_left(id, item.incarnation);
+}
+
+void membership::apply_alive(const record_ptr& theirs) {
+  const row_id id = shared_.table.find(theirs->name());
+  LIFERING_CHECK(id != shared_.self_row);
+  if (id == no_row) return insert(theirs);
+  const row& known = shared_.table.at(id);
+  if (evidence{theirs->epoch, theirs->incarnation} > known.evidence()) return replace(id, theirs);
+  if (known.present() && theirs->epoch == known.subject->epoch &&
+      theirs->incarnation > known.subject->incarnation) {
+    // A suspicion has overtaken this record: take its content and keep the suspicion.
+    const record_ptr before = known.subject;
+    shared_.set_row(id, with_known_metadata(theirs, *before), known.incarnation, known.state);
+    report_change(id, *before);
+    on_record_(id, false);
+  }
+}
+
+void membership::insert(const record_ptr& theirs) {
+  if (!has_room()) return;
+  const row_id id = shared_.table.insert(shared_.intern(theirs), theirs->incarnation,
+                                         member_state::alive, true, shared_.now, shared_.random);
+  ++shared_.counters.updates_new;
+  shared_.view_changed = shared_.now;
+  shared_.notify(event_kind::joined, id);
+  shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
+  on_record_(id, true);
+}
+
+void membership::replace(row_id id, const record_ptr& theirs) {
+  const row before = shared_.table.at(id);
+  if (!before.present() && !has_room()) return;
+  const bool new_instance = theirs->epoch != before.subject->epoch;
+  // A failed member may return through gossip, without having heard that it had lost its keys.
+  if (!before.present() && !new_instance)
+    shared_.attach(shared_.datagram(theirs->address), shared_.update_of(id));
+  detector_.dismiss(id);
+  shared_.set_row(id, with_known_metadata(theirs, *before.subject), theirs->incarnation,
+                  member_state::alive);
+  ++shared_.counters.updates_new;
+  if (!before.present()) {
+    if (!new_instance) detector_.on_return();
+    shared_.notify(event_kind::joined, id);
+  } else if (new_instance) {
+    shared_.notify(event_kind::updated, id);
+  } else {
+    if (!before.alive()) shared_.notify(event_kind::recovered, id);
+    report_change(id, *before.subject);
+  }
+  const bool is_urgent = new_instance || !before.alive();
+  shared_.gossip.put(id, is_urgent ? gossip_class::refutation : gossip_class::metadata,
+                     shared_.update_of(id));
+  on_record_(id, false);
+}
+
+void membership::report_change(row_id id, const record& before) {
+  const row& known = shared_.table.at(id);
+  if (same_for_application(before, *known.subject)) {
+    shared_.out->push(member_renewed{known.subject, known.incarnation, known.state});
+  } else {
+    shared_.notify(event_kind::updated, id);
+  }
+}
+
+bool membership::has_room() noexcept {
+  if (shared_.table.present() < shared_.settings.limits.members) return true;
+  ++shared_.counters.dropped_member_limit;
+  return false;
+}
+
+void membership::apply_left(row_id id, std::uint64_t incarnation) {
+  const row& known = shared_.table.at(id);
+  if (known.state == member_state::left) return;
+  const bool was_present = known.present();
+  detector_.dismiss(id);
+  shared_.set_row(id, nullptr, std::max(known.incarnation, incarnation), member_state::left);
+  ++shared_.counters.updates_new;
+  if (was_present) shared_.notify(event_kind::left, id);
+  shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));
+}
+
+bool membership::forget(std::string_view name) {
+  const row_id id = shared_.table.find(name);
+  if (id == no_row || id == shared_.self_row) return false;
+  if (shared_.table.at(id).state != member_state::failed) return false;
+  apply_left(id, shared_.table.at(id).incarnation);
+  return true;
+}
+
+// Large metadata.
+
+/// Large metadata that has not changed is carried over instead of being pulled again.
+record_ptr membership::with_known_metadata(const record_ptr& theirs, const record& before) const {
+  if (!theirs->lacks_metadata() || before.metadata_hash != theirs->metadata_hash) {
+    return shared_.intern(theirs);
+  }
+  record_fields whole = fields_of(*theirs);
+  whole.metadata = before.metadata();
+  return shared_.intern(make_record(whole));
+}
+
+void membership::take_metadata(row_id id, std::uint64_t hash, const std::string& bytes) {
+  const row& known = shared_.table.at(id);
+  if (!known.subject || !known.subject->lacks_metadata() || known.subject->metadata_hash != hash) {
+    return;
+  }
+  record_fields whole = fields_of(*known.subject);
+  whole.metadata = bytes;
+  hash_metadata(whole);
+  if (whole.metadata_hash != hash) {
+    ++shared_.counters.dropped_bad_record;
+    return;
+  }
+  shared_.table.complete(id, shared_.intern(make_record(whole)));
+  ++shared_.counters.metadata_pulled;
+  if (known.present()) shared_.notify(event_kind::updated, id);
+}
+
+// Views of peers.
+
+bool membership::merge(const view_row& theirs, row_id from) {
+  const record& subject = *theirs.subject;
+  if (shared_.is_self(subject.name())) {
+    local_.on_update(to_update(theirs), no_row);
+    return subject.epoch < shared_.self->epoch || theirs.incarnation < shared_.self->incarnation;
+  }
+  const row_id id = shared_.table.find(subject.name());
+  if (id == no_row || subject.epoch > shared_.table.at(id).subject->epoch) {
+    if (theirs.present()) {
+      apply_alive(theirs.subject);
+    } else {
+      merge_new_tombstone(theirs, id);
+    }
+    return false;
+  }
+  const row& known = shared_.table.at(id);
+  if (subject.epoch < known.subject->epoch) return true;
+  if (theirs.state == member_state::left) {
+    apply_left(id, theirs.incarnation);
+    return false;
+  }
+  // The newer record in a tombstone must not revive a member that is failed here too.
+  if (subject.incarnation > known.subject->incarnation && (theirs.present() || known.present())) {
+    apply_alive(theirs.subject);
+  }
+  const evidence reported{subject.epoch, theirs.incarnation, theirs.state};
+  if (theirs.state != member_state::alive && known.present() && reported > known.evidence()) {
+    detector_.on_accusing_row(id, theirs, from);
+  }
+  return reported < known.evidence();
+}
+
+// Tombstones.
+
+/// The tombstone is of an unknown name (`id` is no_row), or of a newer instance than row `id`.
+void membership::merge_new_tombstone(const view_row& theirs, row_id id) {
+  if (id == no_row) {
+    // The tombstone keeps its age, or members would pass it around for ever.
+    const base::duration age = std::chrono::seconds(theirs.age_seconds);
+    if (age >= shared_.settings.timing.tombstone_time) return;
+    id = shared_.table.insert(shared_.intern(theirs.subject), theirs.incarnation, theirs.state,
+                              true, shared_.now - age, shared_.random);
+    shared_.table.mark_failures(id, theirs.failures, shared_.now - age);
+  } else if (!shared_.table.at(id).present()) {
+    replace_by_tombstone(id, theirs);
+  } else if (std::none_of(pending_.begin(), pending_.end(),
+                          [id](const auto& each) { return each.id == id; })) {
+    pending_.push_back({id, theirs, shared_.now});
+    detector_.request_refutation(id, theirs.subject, theirs.incarnation);
+    shared_.urgent_probes.push_back(id);
+  }
+}
+
+void membership::replace_by_tombstone(row_id id, const view_row& newer) {
+  LIFERING_CHECK(!newer.present() && newer.subject->epoch > shared_.table.at(id).subject->epoch);
+  const bool was_present = shared_.table.at(id).present();
+  detector_.dismiss(id);
+  shared_.gossip.remove(id);
+  shared_.set_row(id, newer.subject, newer.incarnation, newer.state);
+  if (!was_present) return;
+  shared_.notify(newer.state == member_state::left ? event_kind::left : event_kind::failed, id);
+}
+
+void membership::expire_tombstones() {
+  for (;;) {
+    const row_id oldest = shared_.table.oldest_tombstone();
+    if (oldest == no_row) return;
+    LIFERING_CHECK(oldest != shared_.self_row);
+    const bool expired =
+        shared_.now - shared_.table.at(oldest).since >= shared_.settings.timing.tombstone_time;
+    if (!expired && shared_.table.tombstones() <= shared_.settings.limits.tombstones) return;
+    if (!expired) ++shared_.counters.tombstones_evicted;
+    shared_.gossip.remove(oldest);
+    shared_.table.erase(oldest);
+  }
+}
+
+void membership::advance() {
+  while (next_deadline() <= shared_.now) {
+    const pending_tombstone due = std::move(pending_.front());
+    pending_.erase(pending_.begin());
+    const row& known = shared_.table.at(due.id);
+    const record& newer = *due.newer.subject;
+    const bool applies = known.subject && known.subject->name() == newer.name() &&
+                         known.subject->epoch < newer.epoch;
+    const bool has_answered = known.present() && known.heard >= due.asked;
+    if (applies && !has_answered) replace_by_tombstone(due.id, due.newer);
+  }
+  expire_tombstones();
+}
+
+base::time_point membership::next_deadline() const noexcept {
+  return pending_.empty() ? base::never : pending_.front().asked + shared_.probe_interval();
+}
+
+void membership::postpone() noexcept {
+  for (pending_tombstone& each : pending_)
+    each.asked = shared_.now;
+}
+
+}  // namespace lifering::swim

@@ -1,0 +1,73 @@
+// Applies updates and rows of peers' views to the member table (SWIM 4.2), and expires tombstones.
+// Everything that arrives here has passed admission. Accusations go on to the failure detector,
+// and updates about our own name to local_member.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "swim/membership/failure_detector.hpp"
+#include "swim/membership/local_member.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+class membership {
+ public:
+  /// Called for each stored record; `unknown` if its name was not in the table before.
+  using record_handler = std::function<void(row_id, bool unknown)>;
+
+  membership(shared_state& shared, local_member& local, failure_detector& detector,
+             record_handler on_record);
+
+  /// Applies a gossiped update. `from` is the sender's row, or no_row.
+  void apply(const update& item, row_id from);
+
+  /// Stores another member's record if it is newer than the stored one.
+  void apply_alive(const record_ptr& theirs);
+
+  /// Merges one row of a peer's view. True if our row is newer, so that the peer should get it.
+  bool merge(const view_row& theirs, row_id from);
+
+  /// Completes a record with its pulled metadata, unless the record has changed meanwhile.
+  void take_metadata(row_id id, std::uint64_t hash, const std::string& bytes);
+
+  /// Marks a failed member as left, here and everywhere. False unless that member is failed.
+  bool forget(std::string_view name);
+
+  /// Our process did not run: members that were asked to answer get their full time again.
+  void postpone() noexcept;
+
+  void advance();
+  base::time_point next_deadline() const noexcept;
+
+ private:
+  void insert(const record_ptr& theirs);
+  void replace(row_id id, const record_ptr& theirs);
+  void report_change(row_id id, const record& before);
+  record_ptr with_known_metadata(const record_ptr& theirs, const record& before) const;
+  bool has_room() noexcept;
+  void apply_left(row_id id, std::uint64_t incarnation);
+  void merge_new_tombstone(const view_row& theirs, row_id id);
+  void replace_by_tombstone(row_id id, const view_row& newer);
+  void expire_tombstones();
+
+  /// The tombstone of a newer instance of a present member. It is applied only if the present
+  /// instance stays silent for a probe interval; a running one raises its epoch instead.
+  struct pending_tombstone {
+    row_id id;
+    view_row newer;
+    base::time_point asked;
+  };
+
+  shared_state& shared_;
+  local_member& local_;
+  failure_detector& detector_;
+  record_handler on_record_;
+  std::vector<pending_tombstone> pending_;  ///< The oldest comes first.
+};
+
+}  // namespace lifering::swim

@@ -1,0 +1,416 @@
+#include "swim/membership/prober.hpp"
+
+#include <algorithm>
+#include <lifering/error.hpp>
+#include <utility>
+
+#include "base/check.hpp"
+
+namespace lifering::swim {
+namespace {
+
+/// Direct pings of one probe: many, since a false suspicion costs more than they do.
+constexpr unsigned direct_tries_max = 10;
+/// Helpers and TCP are tried this often in one probe. Few members may have
+/// a path to the target, and the kernel repeats a lost SYN only after a second.
+constexpr unsigned indirect_rounds = 3;
+constexpr int ticks_per_interval = 5;
+
+}  // namespace
+
+prober::prober(shared_state& shared, local_member& local, failure_detector& detector,
+               admission& gate, stream_sessions& streams)
+    : shared_(shared),
+      local_(local),
+      detector_(detector),
+      admission_(gate),
+      streams_(streams),
+      next_turn_(turn_after(shared.jitter(shared.probe_interval()))),
+      is_successors_turn_(shared.random.chance(1, 2)) {}
+
+// Choosing targets.
+
+/// Turns fall on ticks, so that the members on one machine wake it together: waking is most of
+/// what an idle member costs.
+base::time_point prober::turn_after(base::duration pause) const noexcept {
+  return base::round_up(shared_.now + pause,
+                        shared_.settings.timing.probe_interval / ticks_per_interval);
+}
+
+row_id prober::next_target() {
+  is_successors_turn_ = !is_successors_turn_;
+  // In a tiny cluster the round robin alone comes to each member often enough.
+  if (is_successors_turn_ && shared_.others() > 2 && shared_.table.at(successor()).alive())
+    return successor();
+  return shared_.table.next_in_round(shared_.random);
+}
+
+row_id prober::successor() {
+  if (successor_ != no_row && successor_digest_ == shared_.table.digest()) return successor_;
+  const std::uint64_t own = hash_bytes(shared_.self->name());
+  std::uint64_t nearest = ~std::uint64_t{0};
+  for (const row_id id : shared_.table.others()) {
+    const std::uint64_t distance = hash_bytes(shared_.table.at(id).subject->name()) - own;
+    if (distance > nearest) continue;
+    nearest = distance;
+    successor_ = id;
+  }
+  successor_digest_ = shared_.table.digest();
+  return successor_;
+}
+
+void prober::start_urgent_probes() {
+  for (const row_id id : shared_.urgent_probes) {
+    const bool is_pending = std::any_of(probes_.begin(), probes_.end(), [&](const probe& each) {
+      return each.target == id && is_current(each);
+    });
+    if (is_pending || !shared_.running() || !shared_.table.at(id).present()) continue;
+    start(id, shared_.now + shared_.health.scale(shared_.probe_interval()));
+  }
+  shared_.urgent_probes.clear();
+}
+
+// Our own probes.
+
+void prober::start(row_id id, base::time_point give_up) {
+  LIFERING_CHECK(id != shared_.self_row);
+  if (probes_.size() >= probes_max) return;
+  ++shared_.counters.probes;
+  probes_.push_back({.target = id,
+                     .target_was = shared_.table.at(id).evidence(),
+                     .sequence = shared_.next_sequence(),
+                     .started = shared_.now,
+                     .give_up = give_up,
+                     .next_try = shared_.now + shared_.ping_timeout()});
+  send_ping(probes_.back());
+}
+
+void prober::send_ping(probe& pending) {
+  ++pending.tries;
+  shared_.piggyback(shared_.send_ping(*shared_.table.at(pending.target).subject, pending.sequence),
+                    pending.target);
+}
+
+void prober::retry(probe& pending) {
+  if (pending.tries >= direct_tries_max) {
+    pending.next_try = base::never;
+    return;
+  }
+  const base::duration interval = shared_.health.scale(shared_.probe_interval());
+  const bool is_round =
+      shared_.now - pending.started >= interval * pending.rounds / indirect_rounds;
+  if (is_round && !pending.tcp_answered && !pending.udp_refused) {
+    try_other_paths(pending, shared_.settings.timing.indirect_probes);
+  }
+  // The pings are spread over the whole probe, which outlasts a burst of loss.
+  pending.next_try = shared_.now + std::max(shared_.ping_timeout(), interval / direct_tries_max);
+  send_ping(pending);
+}
+
+void prober::try_other_paths(probe& pending, std::size_t helpers) {
+  if (pending.rounds++ == 0) {
+    pending.next_helper = static_cast<std::size_t>(shared_.random.below(shared_.others()));
+  }
+  ask_helpers(pending, helpers);
+  const std::uint64_t sequence = pending.sequence;
+  if (pending.tcp_refused || streams_.is_connected(sequence)) return;
+  ++shared_.counters.stream_probes;
+  const auto done = [this, sequence](const stream_outcome& how) { on_stream_ended(sequence, how); };
+  if (!streams_.probe(*shared_.table.at(pending.target).subject, sequence, done))
+    pending.host_may_exist = true;
+}
+
+/// Helpers are alive members. The one that last reached the target for us is asked first.
+void prober::ask_helpers(probe& pending, std::size_t wanted) {
+  const record& target = *shared_.table.at(pending.target).subject;
+  const auto left = std::chrono::ceil<std::chrono::milliseconds>(pending.give_up - shared_.now);
+  unsigned asked = 0;
+  const auto ask = [&](row_id helper) {
+    if (asked == wanted || helper == pending.target || !shared_.table.at(helper).alive()) return;
+    ++asked;
+    packet& sent = shared_.datagram(shared_.address_of(helper));
+    sent.set_ping_request(pending.sequence, target,
+                          static_cast<std::uint32_t>(std::max<std::int64_t>(1, left.count())));
+    shared_.piggyback(sent, helper);
+  };
+  row_id preferred = no_row;
+  for (const detour& each : detours_)
+    if (each.target == pending.target) preferred = each.helper;
+  if (preferred != no_row) ask(preferred);
+  const auto others = shared_.table.others();
+  const std::size_t end = pending.next_helper + std::min(others.size(), 8 * wanted);
+  while (asked < wanted && pending.next_helper < end) {
+    const row_id helper = others[pending.next_helper++ % others.size()];
+    if (helper != preferred) ask(helper);
+  }
+  if (pending.helpers == 0) pending.helpers = asked;
+  shared_.counters.indirect_probes += asked;
+}
+
+void prober::on_ack(const ack& answer, row_id by) {
+  if (probe* pending = find(answer.sequence)) {
+    const probe ended = remove(*pending);
+    if (is_current(ended)) note_path(ended, by);
+    if (!ended.tcp_answered) on_answered(ended, answer.not_a_member);
+    return;
+  }
+  for (std::size_t i = 0; i < relays_used_; ++i) {
+    if (relays_[i].sequence != answer.sequence) continue;
+    send_ack(relays_[i]);
+    return end_relay(i);
+  }
+  ++shared_.counters.dropped_unknown_sequence;
+}
+
+/// Records what an ack by UDP says about our path to the target.
+void prober::note_path(const probe& pending, row_id by) {
+  std::erase_if(detours_, [&](const detour& each) { return each.target == pending.target; });
+  if (by != pending.target) {
+    if (detours_.size() == detours_max) detours_.erase(detours_.begin());
+    if (by != no_row) detours_.push_back({pending.target, by});
+    return;
+  }
+  for (blocked_path& each : shared_.blocked_paths) {
+    if (each.peer == shared_.table.at(by).subject && each.seen >= pending.started &&
+        !each.is_certain) {
+      each.is_certain = true;
+      ++shared_.counters.tcp_blocked;
+    }
+  }
+  if (pending.rounds > 0) return;  // Karn's rule: a repeated ping gives no round trip.
+  const base::duration measured = shared_.now - pending.started;
+  shared_.round_trips.sample(measured);
+  shared_.table.mark_round_trip(by, measured);
+  ++shared_.counters.round_trips;
+  shared_.counters.round_trip_microseconds += to_microseconds(measured);
+}
+
+void prober::on_answered(const probe& pending, bool not_a_member) {
+  shared_.health.better();
+  local_.on_answer(!not_a_member);
+  if (is_current(pending)) admission_.on_probe_ended(pending.target, true);
+}
+
+void prober::on_nack(std::uint64_t sequence) {
+  probe* pending = find(sequence);
+  if (pending == nullptr) {
+    ++shared_.counters.dropped_unknown_sequence;
+    return;
+  }
+  if (pending->nacks < pending->helpers) ++pending->nacks;
+  if (pending->refused_on_all_paths()) conclude(*pending);
+}
+
+void prober::on_stream_ended(std::uint64_t sequence, const stream_outcome& how) {
+  probe* pending = find(sequence);
+  if (pending == nullptr) return;
+  // Only silence shows that a host is gone: other errors may be a firewall's, or our own.
+  if (how.error && how.error != errc::timed_out) pending->host_may_exist = true;
+  if (!how.error && !std::exchange(pending->tcp_answered, true)) {
+    ++shared_.counters.stream_probes_saved;
+    on_answered(*pending, how.not_a_member);
+  } else if (how.error == errc::unreachable) {
+    pending->tcp_refused = true;
+    shorten_if_refused(*pending);
+    if (pending->refused_on_all_paths()) conclude(*pending);
+  }
+}
+
+void prober::on_port_closed(const endpoint& address) {
+  shared_.heard_any = shared_.now;  // A host has answered, so we are not isolated.
+  bool was_probe = false;
+  for (probe& each : probes_) {
+    const record_ptr& target = shared_.table.at(each.target).subject;
+    if (!target || target->address != address) continue;
+    was_probe = true;
+    if (!is_current(each) || std::exchange(each.udp_refused, true)) continue;
+    // Refusals come fast, so the probe is short. Before a first accusation it asks the helpers of
+    // all rounds at once.
+    const unsigned rounds = shared_.table.at(each.target).alive() ? indirect_rounds : 1;
+    try_other_paths(each, std::size_t{rounds} * shared_.settings.timing.indirect_probes);
+    shorten_if_refused(each);
+  }
+  for (std::size_t i = relays_used_; i-- > 0;) {
+    if (relays_[i].request.target_address != address) continue;
+    was_probe = true;
+    send_nack(relays_[i]);
+    end_relay(i);
+  }
+  // Refused gossip is a reason to probe. A refused probe is not, or probes would loop; nor is a
+  // path that is known to be closed.
+  const row_id id = was_probe ? no_row : shared_.table.find_address(address);
+  const auto is_known = [id](const detour& each) { return each.target == id; };
+  if (id != no_row && shared_.table.at(id).alive() &&
+      std::none_of(detours_.begin(), detours_.end(), is_known)) {
+    shared_.urgent_probes.push_back(id);
+  }
+}
+
+/// When both ports are closed, only the helpers' answers are still awaited.
+void prober::shorten_if_refused(probe& pending) const noexcept {
+  if (!pending.udp_refused || !pending.tcp_refused) return;
+  pending.give_up = std::min(pending.give_up, shared_.now + 2 * shared_.ping_timeout());
+}
+
+/// Ends a probe that got no ack by UDP.
+void prober::conclude(probe& pending) {
+  const probe ended = remove(pending);
+  if (!is_current(ended)) return;
+  if (ended.tcp_answered) {
+    ++shared_.counters.udp_blocked;
+    return shared_.note_blocked(ended.target, transport_protocol::udp, true);
+  }
+  ++shared_.counters.probes_failed;
+  if (!ended.udp_refused) {  // Helpers that were silent too suggest that the fault is ours.
+    shared_.counters.nacks_missed += ended.helpers - ended.nacks;
+    shared_.health.worse(ended.helpers - ended.nacks);
+  }
+  // A member that is being replaced by its next instance needs no suspicion.
+  if (admission_.on_probe_ended(ended.target, false)) return;
+  const bool has_refuted =
+      shared_.table.at(ended.target).incarnation != ended.target_was.incarnation;
+  const bool unreachable = ended.rounds > 0 && !ended.udp_refused && !ended.host_may_exist &&
+                           !streams_.is_connected(ended.sequence) && !has_refuted;
+  detector_.accuse(ended.target, ended.udp_refused, unreachable);
+}
+
+prober::probe prober::remove(probe& pending) noexcept {
+  const probe removed = std::exchange(pending, probes_.back());
+  probes_.pop_back();
+  return removed;
+}
+
+/// Whether the probed instance is still a present member.
+bool prober::is_current(const probe& pending) const noexcept {
+  const row& known = shared_.table.at(pending.target);
+  return known.present() && known.subject->epoch == pending.target_was.epoch;
+}
+
+prober::probe* prober::find(std::uint64_t sequence) noexcept {
+  for (probe& each : probes_)
+    if (each.sequence == sequence) return &each;
+  return nullptr;
+}
+
+// Probes by other members.
+
+void prober::on_ping(const endpoint& from, const judged_sender& by, const ping& request) {
+  if (shared_.find_instance(request.target, request.target_epoch) != shared_.self_row) {
+    ++shared_.counters.dropped_not_for_us;
+    if (local_.succeeds_target(request)) {
+      shared_.attach(shared_.datagram(from), shared_.update_of(shared_.self_row));
+    }
+    return;
+  }
+  // An ack would make another instance of our name stop, although we are leaving.
+  if (!shared_.running() && by.state == sender_state::namesake) return;
+  packet& answer = shared_.datagram(from);
+  answer.body = ack{request.sequence, by.state != sender_state::member};
+  if (!by.rights.served) return;
+  // A suspect learns of the suspicion only at its own address, so a refutation proves that address.
+  const bool is_suspect = shared_.table.at(by.row).state == member_state::suspect;
+  if (!is_suspect || from == shared_.address_of(by.row)) shared_.piggyback(answer, by.row);
+}
+
+void prober::on_ping_request(const endpoint& from, const judged_sender& by,
+                             const ping_request& request) {
+  if (relays_used_ >= relays_max) return;
+  if (relays_used_ == relays_.size()) relays_.emplace_back();
+  const auto timeout = std::min<base::duration>(std::chrono::milliseconds(request.timeout_ms),
+                                                std::chrono::minutes(1));
+  relay& added = relays_[relays_used_++];
+  added.requester = from;
+  added.request = request;
+  added.not_a_member = by.state != sender_state::member;
+  added.sequence = shared_.next_sequence();
+  added.retry_at = shared_.now + timeout * 4 / 10;
+  added.nack_at = shared_.now + timeout * 8 / 10;
+  added.expires = shared_.now + timeout * 2;
+  send_ping(added);
+}
+
+void prober::send_ping(const relay& pending) {
+  // The requester's address of the target may be newer than ours, but gossip goes only to ours.
+  const ping_request& request = pending.request;
+  packet& sent = shared_.datagram(request.target_address);
+  sent.set_ping(pending.sequence, request.target, request.target_epoch);
+  if (admission_.is_member_at(request.target, request.target_address)) {
+    shared_.piggyback(sent, shared_.table.find(request.target));
+  }
+}
+
+void prober::send_ack(const relay& pending) {
+  shared_.datagram(pending.requester).body = ack{pending.request.sequence, pending.not_a_member};
+}
+
+void prober::send_nack(relay& pending) {
+  if (std::exchange(pending.nack_at, base::never) == base::never) return;
+  shared_.datagram(pending.requester).body = nack{pending.request.sequence};
+}
+
+void prober::end_relay(std::size_t index) noexcept {
+  std::swap(relays_[index], relays_[--relays_used_]);  // Keeps the storage of the target's name.
+}
+
+// Time.
+
+void prober::advance() {
+  for (std::size_t i = probes_.size(); i-- > 0;) {  // Backwards, since probes are removed.
+    probe& each = probes_[i];
+    if (!is_current(each) || each.give_up <= shared_.now) {
+      conclude(each);
+    } else if (each.next_try > shared_.now) {
+      continue;
+    } else if (admission_.presumes_alive(each.target)) {
+      detector_.on_heard(remove(each).target);
+    } else {
+      retry(each);
+    }
+  }
+  advance_relays();
+  if (next_turn_ > shared_.now) return;
+  const base::duration interval = shared_.health.scale(shared_.probe_interval());
+  // A late turn must not shorten its probe.
+  const bool in_time = shared_.now - next_turn_ < interval / 8;
+  next_turn_ = in_time ? next_turn_ + interval : turn_after(interval);
+  if (const row_id target = next_target(); target != no_row) start(target, next_turn_);
+}
+
+void prober::advance_relays() {
+  for (std::size_t i = relays_used_; i-- > 0;) {
+    relay& each = relays_[i];
+    if (each.retry_at <= shared_.now) {
+      each.retry_at = base::never;
+      const row_id id = shared_.find_instance(each.request.target, each.request.target_epoch);
+      if (id != no_row && admission_.presumes_alive(id)) send_ack(each);
+      send_ping(each);
+    }
+    if (each.nack_at <= shared_.now) send_nack(each);
+    if (each.expires <= shared_.now) end_relay(i);
+  }
+}
+
+base::time_point prober::next_deadline() const noexcept {
+  base::time_point next = next_turn_;
+  for (const probe& each : probes_)
+    next = std::min({next, each.next_try, each.give_up});
+  for (std::size_t i = 0; i < relays_used_; ++i)
+    next = std::min({next, relays_[i].retry_at, relays_[i].nack_at, relays_[i].expires});
+  return next;
+}
+
+void prober::abandon() {
+  probes_.clear();
+  relays_used_ = 0;
+  next_turn_ = turn_after(shared_.jitter(shared_.probe_interval()));
+}
+
+void prober::postpone(base::duration by) noexcept {
+  for (probe& each : probes_) {
+    if (each.next_try != base::never) each.next_try += by;
+    each.give_up += by;
+    each.host_may_exist = true;
+  }
+}
+
+}  // namespace lifering::swim

@@ -1,0 +1,131 @@
+// Probing (SWIM 3.1 and 4.3, Lifeguard IV-A): one member per interval, by direct pings, then also
+// through helpers and over TCP. A member is accused only when all of these paths have failed.
+//
+// Every second turn goes to our successor in the circle of hashed names, and the others follow a
+// shuffled round robin. So each member is probed at least once in two intervals, whereas random
+// targets alone leave a long tail.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "swim/membership/admission.hpp"
+#include "swim/membership/stream_sessions.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+class prober {
+ public:
+  prober(shared_state& shared, local_member& local, failure_detector& detector, admission& gate,
+         stream_sessions& streams);
+
+  /// Starts the probes that other parts have put into shared_state::urgent_probes.
+  void start_urgent_probes();
+
+  void on_ping(const endpoint& from, const judged_sender& by, const ping& request);
+  void on_ping_request(const endpoint& from, const judged_sender& by, const ping_request& request);
+  /// `by` is the row of the ack's sender: the target itself, or a helper.
+  void on_ack(const ack& answer, row_id by);
+  void on_nack(std::uint64_t sequence);
+
+  /// A datagram to this address was answered by "port unreachable". A firewall may have sent that,
+  /// so it is evidence about our own path only.
+  void on_port_closed(const endpoint& address);
+
+  void advance();
+  base::time_point next_deadline() const noexcept;
+
+  /// Whether a probe of ours is pending.
+  bool busy() const noexcept { return !probes_.empty(); }
+
+  /// Drops all pending probes: our process has stalled, so missing acks mean nothing.
+  void abandon();
+
+  /// Gives pending probes that much more time: we were called late.
+  void postpone(base::duration by) noexcept;
+
+ private:
+  struct probe {
+    row_id target = no_row;
+    evidence target_was{};  ///< The target's row when the probe started.
+    std::uint64_t sequence = 0;
+    base::time_point started{};
+    base::time_point give_up{};
+    base::time_point next_try{};  ///< Of the direct ping.
+    unsigned tries = 0;
+    std::size_t next_helper = 0;  ///< An index into the probe order; starts at random.
+    unsigned helpers = 0;         ///< Asked in the first round, and so the nacks expected.
+    unsigned nacks = 0;
+    unsigned rounds = 0;        ///< Times that helpers and TCP were tried.
+    bool tcp_answered = false;  ///< The target is alive; pings go on to see if UDP is blocked.
+    bool udp_refused = false;
+    bool tcp_refused = false;
+    bool host_may_exist = false;  ///< The host reacted to a connection, or we could not test that.
+
+    bool refused_on_all_paths() const noexcept {
+      return udp_refused && tcp_refused && nacks == helpers;
+    }
+  };
+
+  /// A member that our last probe reached only through this helper.
+  struct detour {
+    row_id target;
+    row_id helper;
+  };
+
+  /// An indirect probe that we make for another member.
+  struct relay {
+    endpoint requester;
+    ping_request request;
+    bool not_a_member = false;  ///< Of the requester, for the ack.
+    std::uint64_t sequence = 0;
+    base::time_point retry_at{};
+    base::time_point nack_at{};
+    base::time_point expires{};
+  };
+
+  row_id next_target();
+  row_id successor();
+  base::time_point turn_after(base::duration pause) const noexcept;
+  void start(row_id id, base::time_point give_up);
+  void send_ping(probe& pending);
+  void retry(probe& pending);
+  void try_other_paths(probe& pending, std::size_t helpers);
+  void ask_helpers(probe& pending, std::size_t wanted);
+  void on_stream_ended(std::uint64_t sequence, const stream_outcome& how);
+  void on_answered(const probe& pending, bool not_a_member);
+  void note_path(const probe& pending, row_id by);
+  void shorten_if_refused(probe& pending) const noexcept;
+  void conclude(probe& pending);
+  probe remove(probe& pending) noexcept;
+  bool is_current(const probe& pending) const noexcept;
+  probe* find(std::uint64_t sequence) noexcept;
+
+  void send_ping(const relay& pending);
+  void send_nack(relay& pending);
+  void send_ack(const relay& pending);
+  void advance_relays();
+  void end_relay(std::size_t index) noexcept;
+
+  shared_state& shared_;
+  local_member& local_;
+  failure_detector& detector_;
+  admission& admission_;
+  stream_sessions& streams_;
+  std::vector<probe> probes_;
+  std::vector<relay> relays_;  ///< The first `relays_used_` are pending; the rest is storage.
+  std::size_t relays_used_ = 0;
+  std::vector<detour> detours_;  ///< The latest comes last.
+  base::time_point next_turn_;
+  bool is_successors_turn_;
+  row_id successor_ = no_row;
+  std::uint64_t successor_digest_ = 0;  ///< Of the view in which `successor_` was found.
+
+  static constexpr std::size_t probes_max = 64;
+  static constexpr std::size_t relays_max = 512;
+  static constexpr std::size_t detours_max = 64;
+};
+
+}  // namespace lifering::swim

@@ -1,0 +1,126 @@
+// Everything on streams: exchanges of whole views (memberlist's push/pull), pings over TCP,
+// reliable messages and pulls of large metadata.
+//
+// In an exchange the opener sends `sync_request` and its rows, the other side answers with
+// `sync_reply` and its rows, and the opener closes. An opener that has had to raise its epoch sends
+// its own row once more before it closes. Each side waits until admission has decided on the other,
+// usually for one round trip, so a join succeeds only for a member that can be reached.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <system_error>
+#include <vector>
+
+#include "swim/membership/admission.hpp"
+#include "swim/membership/local_member.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+/// The result of a stream that we opened.
+struct stream_outcome {
+  std::error_code error{};
+  std::string detail{};           ///< The reason for people, if more is known than `error` says.
+  bool met_ourselves = false;     ///< The address led back to this very instance.
+  bool not_a_member = false;      ///< Of a probe: as in its ack.
+  std::string metadata{};         ///< Of a pull.
+  const packet* reply = nullptr;  ///< Of a request; valid during the completion.
+  bool connected = false;
+
+  std::string why() const { return detail.empty() ? error.message() : detail; }
+};
+
+class stream_sessions {
+ public:
+  using completion = std::function<void(const stream_outcome& how)>;
+
+  stream_sessions(shared_state& shared, admission& gate, local_member& local) noexcept
+      : shared_(shared), admission_(gate), local_(local) {}
+
+  // Each of these opens a stream and later calls `done`, which may be empty. False, and no call, if
+  // too many streams are open.
+  bool exchange(const endpoint& with, bool join, completion done);
+  bool probe(const record& target, std::uint64_t sequence, completion done);
+  bool deliver(const record& to, const std::string& payload, completion done);
+  bool fetch(const endpoint& from, const metadata_pull& what, completion done);
+  /// Sends one frame and waits for one in reply.
+  bool request(const endpoint& to, body content, base::duration deadline, completion done);
+  /// Pings a candidate; the ack goes to admission.
+  bool verify(const record& target, std::uint64_t sequence);
+
+  /// Sends the reply to a peer's request and closes the stream, unless it has ended already.
+  void reply(stream_id stream, body content);
+
+  /// Whether a stream of the probe with this sequence number is connected.
+  bool is_connected(std::uint64_t sequence) const noexcept;
+  /// The number of pending exchanges that we opened.
+  std::size_t exchanges() const noexcept { return count(purpose::exchange); }
+  bool is_probe(stream_id stream) noexcept { return find(stream)->what == purpose::probe; }
+  bool is_open(stream_id stream) noexcept { return find(stream) != nullptr; }
+
+  void on_opened(stream_id stream) noexcept;
+  void on_accepted(stream_id stream, const endpoint& from);
+  void on_frame(stream_id stream, const packet& content, const judged_sender& by);
+  void on_ended(const stream_ended& input);
+
+  /// Continues the exchanges on whose peers admission has decided.
+  void resume_exchanges();
+
+  /// Closes all streams.
+  void stop();
+
+ private:
+  enum class purpose : std::uint8_t { exchange, probe, verify, deliver, fetch, request, serve };
+
+  /// The progress of an exchange, at either end.
+  enum class stage : std::uint8_t {
+    opening,    ///< Neither sync_request nor sync_reply has arrived.
+    receiving,  ///< The peer's rows are arriving.
+    received,   ///< Its last row has arrived.
+    answered,   ///< serve: our view was sent.
+  };
+
+  struct session {
+    stream_id stream{};
+    purpose what{};
+    endpoint peer{};  ///< The other end of the connection.
+    completion done{};
+    base::time_point opened{};
+    stage reached{};
+    bool connected = false;
+    bool fresh = false;          ///< serve: as in the peer's sync_request.
+    std::string peer_name{};     ///< serve: the sender of that request.
+    std::uint64_t sequence = 0;  ///< probe, verify, deliver: of the expected ack.
+    std::uint64_t epoch = 0;     ///< exchange: ours, when we opened the stream.
+  };
+
+  session* find(stream_id stream) noexcept;
+  std::size_t count(purpose what) const noexcept;
+  session* open(const endpoint& to, purpose what, completion done, base::duration deadline);
+  bool send_ping(const record& target, std::uint64_t sequence, purpose what, completion done);
+  void send_view(stream_id stream);
+  void on_request(session& at, const packet& content, const judged_sender& by);
+  void on_reply(session& at, const packet& content, const judged_sender& by);
+  void on_rows(session& at, const sender& from, const view_rows& rows);
+  void resume(session& at);
+  void serve_ping(session& at, const packet& content, const judged_sender& by);
+  void serve_metadata(session& at, const metadata_pull& request);
+  void serve_message(session& at, const judged_sender& by, const user_message& message);
+  void refuse(session& at, refusal why);
+  void refuse_join(session& at, const sender& from, refusal why);
+  void close(session& at, const stream_outcome& how = {});
+  void erase(session& at, stream_outcome how);
+
+  shared_state& shared_;
+  admission& admission_;
+  local_member& local_;
+  std::vector<session> sessions_;
+  std::uint64_t last_stream_ = 0;
+
+  /// Candidates choose the addresses that these streams go to, so there are few at a time.
+  static constexpr std::size_t verifications_max = 8;
+};
+
+}  // namespace lifering::swim

@@ -1,0 +1,139 @@
+#include "swim/services/agreement_tracker.hpp"
+
+#include <algorithm>
+#include <lifering/error.hpp>
+#include <utility>
+
+namespace lifering::swim {
+
+void agreement_tracker::set_fingerprint(std::uint64_t fingerprint) noexcept {
+  if (std::exchange(shared_.ring_fingerprint, fingerprint) == fingerprint) return;
+  ring_changed_ = shared_.now;
+  recheck();
+}
+
+void agreement_tracker::recheck() noexcept {
+  pings_left_ = shared_.others() <= idle_peers_max ? 3 * shared_.others() : 0;
+}
+
+peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
+  const row& peer = shared_.table.at(id);
+  if (!peer.ever_heard || peer.heard <= ring_changed_) return peer_agreement::unknown;
+  if (peer.fingerprint != shared_.ring_fingerprint) return peer_agreement::differs;
+  // The fingerprint is the same with an earlier instance of our name, which may have another
+  // address.
+  return peer.denies_us && !shared_.out_of_ring() ? peer_agreement::unknown
+                                                  : peer_agreement::agrees;
+}
+
+std::vector<peer_observation> agreement_tracker::peers() const {
+  std::vector<peer_observation> all;
+  all.reserve(shared_.others());
+  for (const row_id id : shared_.table.others()) {
+    const row& peer = shared_.table.at(id);
+    all.push_back({peer.subject, {}, {}, peer.fingerprint, agreement_of(id)});
+    if (peer.ever_heard) all.back().heard = peer.heard;
+    if (peer.round_trip != 0) all.back().round_trip = std::chrono::microseconds(peer.round_trip);
+  }
+  return all;
+}
+
+// Commands.
+
+template <class Predicate>
+void agreement_tracker::complete_if(std::error_code error, Predicate is_meant) {
+  for (const waiter& each : waiters_) {
+    if (!is_meant(each)) continue;
+    completed result{each.id, error};
+    for (const row_id id : shared_.table.others()) {
+      if (agreement_of(id) == peer_agreement::agrees) {
+        ++result.count;
+      } else {
+        result.names.emplace_back(shared_.table.at(id).subject->name());
+      }
+    }
+    std::sort(result.names.begin(), result.names.end());
+    shared_.out->push(std::move(result));
+  }
+  std::erase_if(waiters_, is_meant);
+}
+
+void agreement_tracker::wait(const agree_command& command) {
+  waiters_.push_back({command.id, shared_.now + command.deadline});
+  if (!shared_.active()) return stop();
+  if (waiters_.size() > 1) return;
+  waiting_since_ = shared_.now;
+  ping_unconfirmed(pings_per_urgent_round);
+}
+
+void agreement_tracker::cancel(command_id target) {
+  complete_if(errc::canceled, [target](const waiter& each) { return each.id == target; });
+}
+
+void agreement_tracker::stop() {
+  complete_if(errc::stopped, [](const waiter&) { return true; });
+}
+
+void agreement_tracker::check() {
+  if (waiters_.empty()) return;
+  for (const row_id id : shared_.table.others())
+    if (agreement_of(id) != peer_agreement::agrees) return;
+  complete_if({}, [](const waiter&) { return true; });
+}
+
+// Extra pings.
+
+std::size_t agreement_tracker::ping_unconfirmed(std::size_t most) {
+  last_round_ = shared_.now;
+  sequence_ = shared_.next_sequence();
+  // Each member starts elsewhere, so that no peer gets the pings of all at once.
+  const std::size_t rows = shared_.table.id_limit();
+  const auto first = static_cast<std::size_t>(shared_.random.below(rows));
+  const bool is_overdue =
+      !waiters_.empty() && shared_.now - waiting_since_ >= shared_.probe_timeout();
+  std::size_t sent = 0;
+  for (std::size_t i = 0; i < rows && sent < most; ++i) {
+    const auto id = static_cast<row_id>((first + i) % rows);
+    const row& peer = shared_.table.at(id);
+    if (id == shared_.self_row || !peer.present() || agreement_of(id) == peer_agreement::agrees)
+      continue;
+    ++sent;
+    packet& made = shared_.send_ping(*peer.subject, sequence_);
+    // A command usually waits for a change of our own record, which need not wait for gossip.
+    if (!waiters_.empty()) shared_.attach(made, shared_.update_of(shared_.self_row));
+    // A full probe also reaches a peer over TCP, or finds it dead.
+    if (is_overdue && shared_.now - peer.heard >= shared_.probe_timeout())
+      shared_.urgent_probes.push_back(id);
+  }
+  return sent;
+}
+
+bool agreement_tracker::on_ack(std::uint64_t sequence, row_id by) noexcept {
+  if (sequence != sequence_ || by == no_row) return false;
+  shared_.table.mark_round_trip(by, shared_.now - last_round_);
+  return true;
+}
+
+void agreement_tracker::advance() {
+  complete_if(errc::timed_out, [this](const waiter& each) { return each.deadline <= shared_.now; });
+  if (!waiters_.empty()) {
+    if (next_deadline() <= shared_.now) ping_unconfirmed(pings_per_urgent_round);
+    return;
+  }
+  // Idle rounds use the prober's wakes, and begin when the peers have had time to follow a change.
+  const base::duration interval = shared_.probe_interval();
+  const bool is_quiet = shared_.now - std::max(ring_changed_, shared_.view_changed) >= interval &&
+                        shared_.now >= shared_.overloaded_until;
+  if (pings_left_ == 0 || !is_quiet || shared_.now - last_round_ < interval * 3 / 4) return;
+  const std::size_t sent = ping_unconfirmed(std::min(pings_left_, pings_per_idle_round));
+  pings_left_ = sent == 0 ? 0 : pings_left_ - sent;
+}
+
+base::time_point agreement_tracker::next_deadline() const noexcept {
+  base::time_point next = base::never;
+  for (const waiter& each : waiters_)
+    next = std::min({next, each.deadline, last_round_ + shared_.probe_timeout() / 4});
+  return next;
+}
+
+}  // namespace lifering::swim

@@ -1,0 +1,152 @@
+#include "swim/services/broadcaster.hpp"
+
+#include <algorithm>
+#include <bit>
+#include <utility>
+
+namespace lifering::swim {
+
+std::size_t broadcaster::payload_max() const {
+  const std::size_t budget = shared_.settings.datagram_budget;
+  broadcast largest;
+  largest.origin = shared_.self->name();
+  largest.origin_epoch = shared_.self->epoch;
+  largest.sequence = ~std::uint64_t{0};
+  largest.payload.assign(budget, ' ');
+  // The member that relays it may have the longest possible name.
+  const std::size_t sizes =
+      size_bound(largest) + size_bound(sender{.name = std::string(name_max, ' ')});
+  return budget - std::min(budget, sizes - budget);
+}
+
+bool broadcaster::send(const std::string& payload) {
+  if (payload.size() > payload_max()) return false;
+  broadcast made;
+  made.origin = shared_.self->name();
+  made.origin_epoch = shared_.self->epoch;
+  made.sequence = shared_.self->broadcasts + 1;
+  made.payload = payload;
+  record_fields changed = fields_of(*shared_.self);
+  changed.broadcasts = made.sequence;
+  local_.publish(std::move(changed), gossip_class::metadata);
+  shared_.broadcasts.put(made);
+  return true;
+}
+
+broadcaster::progress& broadcaster::progress_of(row_id id) {
+  const record& subject = *shared_.table.at(id).subject;
+  progress& of = progress_[id];
+  const std::uint64_t name = hash_bytes(subject.name());
+  if (of.name != name || of.epoch != subject.epoch) {
+    of = progress{};
+    of.name = name;
+    of.epoch = subject.epoch;
+  }
+  return of;
+}
+
+void broadcaster::on_record(row_id id, bool unknown) {
+  const record& subject = *shared_.table.at(id).subject;
+  if (subject.broadcasts == 0) return;
+  progress& of = progress_of(id);
+  // A member that has just started does not pull broadcasts from before its time.
+  const base::duration recent = 20 * shared_.probe_interval();
+  const bool newcomer = unknown && shared_.now - shared_.started < recent;
+  if (newcomer) of.skip_to(subject.broadcasts);
+  of.sent = std::max(of.sent, subject.broadcasts);
+  if (of.sent > window) of.skip_to(of.sent - window);
+  schedule_pull(of);
+}
+
+void broadcaster::on_broadcast(const broadcast& heard) {
+  if (shared_.is_self(heard.origin)) return;
+  const row_id id = shared_.table.find(heard.origin);
+  if (id == no_row || shared_.table.at(id).subject->epoch != heard.origin_epoch) {
+    ++shared_.counters.broadcasts_early;  // Pulled when the origin's record arrives.
+    return;
+  }
+  progress& of = progress_of(id);
+  if (!mark_delivered(of, heard.sequence)) return;
+  of.sent = std::max(of.sent, heard.sequence);
+  schedule_pull(of);
+  ++shared_.counters.broadcasts_delivered;
+  shared_.broadcasts.put(heard);
+  shared_.out->push(user_received{heard.origin, heard.payload, message_kind::broadcast});
+}
+
+bool broadcaster::mark_delivered(progress& of, std::uint64_t sequence) {
+  if (sequence <= of.delivered || sequence - of.delivered > window) return false;
+  const std::uint64_t bit = std::uint64_t{1} << (sequence - of.delivered - 1);
+  if ((of.later & bit) != 0) return false;
+  of.later |= bit;
+  of.skip_to(of.delivered);
+  return true;
+}
+
+void broadcaster::progress::skip_to(std::uint64_t sequence) noexcept {
+  const auto advance_by = [this](std::uint64_t count) {
+    delivered += count;
+    later = count < window ? later >> count : 0;
+  };
+  if (sequence > delivered) advance_by(sequence - delivered);
+  advance_by(static_cast<std::uint64_t>(std::countr_one(later)));
+}
+
+void broadcaster::schedule_pull(progress& of) {
+  if (of.delivered >= of.sent) {
+    of.pull_at = base::never;
+    of.pulls = 0;
+    return;
+  }
+  if (of.pull_at != base::never) return;
+  // Gossip brings a broadcast in a few rounds, or not at all.
+  of.pull_at = shared_.now + 3 * shared_.gossip_interval();
+  next_pull_ = std::min(next_pull_, of.pull_at);
+}
+
+void broadcaster::advance() {
+  if (next_pull_ > shared_.now) return;
+  next_pull_ = base::never;
+  for (auto& [id, of] : progress_) {
+    if (of.pull_at <= shared_.now) pull(id, of);
+    next_pull_ = std::min(next_pull_, of.pull_at);
+  }
+}
+
+void broadcaster::pull(row_id id, progress& of) {
+  const row& stored = shared_.table.at(id);
+  const bool stale = !stored.subject || stored.subject->epoch != of.epoch;
+  if (stale || of.pulls >= pulls_max) {
+    if (!stale) ++shared_.counters.broadcasts_missed;
+    of.skip_to(of.sent);
+    return schedule_pull(of);
+  }
+  // The origin and a random member are asked in turns, since the origin may be unreachable.
+  const bool from_origin = of.pulls++ % 2 == 0 && stored.present();
+  const row_id asked = from_origin ? id : shared_.random_peer();
+  of.pull_at = shared_.now + shared_.gossip_interval() * std::min(of.pulls, 5u);
+  if (asked == no_row) return;
+  shared_.datagram(shared_.address_of(asked)).body =
+      broadcast_pull{std::string(stored.subject->name()), of.epoch, of.delivered};
+}
+
+void broadcaster::on_pull(row_id by, const broadcast_pull& asked) {
+  const endpoint to = shared_.address_of(by);
+  packet* answer = nullptr;
+  std::size_t used = 0;
+  std::size_t datagrams = 0;
+  shared_.broadcasts.for_each_after(
+      asked.origin, asked.epoch, asked.after, [&](const broadcast& kept) {
+        const std::size_t bytes = size_bound(kept);
+        if (!answer || used + bytes > shared_.settings.datagram_budget) {
+          if (datagrams++ >= answer_max) return;
+          answer = &shared_.datagram(to);
+          used = size_bound(*answer);
+        }
+        if (datagrams > answer_max) return;
+        answer->broadcasts.push_back(kept);
+        used += bytes;
+      });
+}
+
+}  // namespace lifering::swim

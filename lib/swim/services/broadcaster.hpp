@@ -1,0 +1,64 @@
+// Messages of an application to all members: gossiped, delivered once, and pulled by members
+// that missed one. A member's record carries the number of its last broadcast, so a gap is seen by
+// every member that has the record.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+
+#include "swim/membership/local_member.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+class broadcaster {
+ public:
+  broadcaster(shared_state& shared, local_member& local) : shared_(shared), local_(local) {}
+
+  /// The longest payload that a datagram of any member takes.
+  std::size_t payload_max() const;
+
+  /// Sends to all members. False if the payload is longer than payload_max().
+  bool send(const std::string& payload);
+
+  void on_broadcast(const broadcast& heard);
+  void on_pull(row_id by, const broadcast_pull& asked);
+
+  /// A record was accepted; `unknown` if its name was not in the table before.
+  void on_record(row_id id, bool unknown);
+
+  void advance();
+  base::time_point next_deadline() const noexcept { return next_pull_; }
+
+ private:
+  /// What was delivered of one instance's broadcasts.
+  struct progress {
+    std::uint64_t name = 0;  ///< Hash, since rows are reused.
+    std::uint64_t epoch = 0;
+    std::uint64_t delivered = 0;  ///< All sequence numbers up to this one were delivered.
+    std::uint64_t later = 0;      ///< Bit i: number delivered + 1 + i was delivered too.
+    std::uint64_t sent = 0;       ///< The last number that the origin is known to have sent.
+    unsigned pulls = 0;
+    base::time_point pull_at = base::never;
+
+    /// Counts all broadcasts up to this number as delivered.
+    void skip_to(std::uint64_t sequence) noexcept;
+  };
+
+  progress& progress_of(row_id id);
+  bool mark_delivered(progress& of, std::uint64_t sequence);
+  void schedule_pull(progress& of);
+  void pull(row_id id, progress& of);
+
+  shared_state& shared_;
+  local_member& local_;
+  std::map<row_id, progress> progress_;  ///< Of the members that have broadcast anything.
+  base::time_point next_pull_ = base::never;
+
+  static constexpr unsigned window = 64;        ///< Broadcasts that may be delivered out of order.
+  static constexpr unsigned pulls_max = 16;     ///< After these a missing broadcast is given up.
+  static constexpr std::size_t answer_max = 8;  ///< Datagrams that answer one pull.
+};
+
+}  // namespace lifering::swim

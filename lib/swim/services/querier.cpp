@@ -1,0 +1,179 @@
+#include "swim/services/querier.hpp"
+
+#include <algorithm>
+#include <lifering/error.hpp>
+#include <utility>
+
+#include "base/check.hpp"
+
+namespace lifering::swim {
+
+std::size_t querier::payload_max() const {
+  const std::size_t budget = shared_.settings.datagram_budget + shared_.settings.vouching_room;
+  const std::size_t used = size_bound(sender{.name = std::string(shared_.self->name())}) +
+                           size_bound(body(query_request{}));
+  return budget - std::min(budget, used);
+}
+
+// Asking.
+
+template <class Predicate>
+void querier::complete_if(std::error_code error, Predicate is_meant) {
+  for (pending_query& query : pending_) {
+    if (!is_meant(query)) continue;
+    for (const auto& [name, state] : query.waiting)
+      query.result.silent.push_back(name);
+    std::sort(query.result.silent.begin(), query.result.silent.end());
+    std::sort(query.result.declined.begin(), query.result.declined.end());
+    shared_.out->push(query_ended{query.id, error, std::move(query.result)});
+  }
+  pending_.remove_if(is_meant);
+}
+
+void querier::ask(const query_command& command) {
+  const auto& [topic, payload, to] = command.question;
+  const auto refuse = [&](errc why) { shared_.out->push(query_ended{command.id, why}); };
+  if (!shared_.running()) return refuse(errc::stopped);
+  if (topic.size() + payload.size() > payload_max()) return refuse(errc::message_too_large);
+  if (pending_.size() == queries_max) return refuse(errc::busy);
+
+  pending_.push_back(
+      {command.id, {shared_.next_sequence(), 0, topic, payload}, shared_.now + command.deadline});
+  pending_query& query = pending_.back();
+  for (const std::string& name : to)
+    query.waiting.try_emplace(name);
+  if (to.empty()) {
+    query.waiting.try_emplace(std::string(shared_.self->name()));
+    for (const row_id id : shared_.table.others())
+      query.waiting.try_emplace(std::string(shared_.table.at(id).subject->name()));
+  }
+  advance();
+}
+
+void querier::send_round(pending_query& query) {
+  query.next_round = shared_.now + shared_.probe_timeout() / 8;
+  auto next = query.waiting.upper_bound(query.last_asked);
+  std::size_t sent = 0;
+  for (auto left = query.waiting.size(); left > 0 && sent < requests_per_round; --left) {
+    if (next == query.waiting.end()) next = query.waiting.begin();
+    const auto current = next++;
+    auto& [name, state] = *current;
+    const row_id id = shared_.table.find(name);
+    if (id == no_row || (id != shared_.self_row && !shared_.table.at(id).present())) {
+      query.result.silent.push_back(name);
+      query.waiting.erase(current);
+    } else if (state.next_try <= shared_.now) {
+      send_request(query, id, state);
+      query.last_asked = name;
+      ++sent;
+    }
+  }
+}
+
+void querier::send_request(const pending_query& query, row_id to, addressee& state) {
+  const record& target = *shared_.table.at(to).subject;
+  query_request request = query.request;
+  request.target = hash_bytes(target.name());
+  state.next_try = shared_.now + (++state.tries < quick_tries ? shared_.probe_timeout() / 2
+                                                              : shared_.probe_interval());
+  if (to == shared_.self_row) return on_request(to, request);
+  shared_.datagram(target.address).body = request;
+  if (state.tries <= state.stream_after || open_streams_ == streams_max) return;
+  const auto done = [this](const stream_outcome& how) {
+    --open_streams_;
+    if (const auto* reply = how.reply ? std::get_if<query_reply>(&how.reply->body) : nullptr)
+      on_reply(how.reply->from.name, *reply);
+  };
+  if (!streams_.request(target.address, std::move(request), query.deadline - shared_.now, done))
+    return;
+  ++open_streams_;
+  state.stream_after = 2 * state.tries;  // That stream may be refused or reset.
+}
+
+void querier::on_reply(const std::string& from, const query_reply& reply) {
+  for (pending_query& query : pending_) {
+    if (query.request.sequence != reply.sequence || query.waiting.erase(from) == 0) continue;
+    if (reply.declined) {
+      query.result.declined.push_back(from);
+    } else {
+      query.result.answers.emplace(from, reply.payload);
+    }
+  }
+  complete_if({}, [](const pending_query& query) { return query.waiting.empty(); });
+}
+
+void querier::cancel(command_id target) {
+  complete_if(errc::canceled, [target](const pending_query& query) { return query.id == target; });
+}
+
+void querier::stop() {
+  complete_if(errc::stopped, [](const pending_query&) { return true; });
+}
+
+void querier::advance() {
+  for (pending_query& query : pending_)
+    if (query.next_round <= shared_.now && shared_.now < query.deadline) send_round(query);
+  complete_if({}, [this](const pending_query& query) {
+    return query.waiting.empty() || query.deadline <= shared_.now;
+  });
+}
+
+base::time_point querier::next_deadline() const noexcept {
+  base::time_point next = base::never;
+  for (const pending_query& query : pending_)
+    next = std::min({next, query.next_round, query.deadline});
+  return next;
+}
+
+// Answering.
+
+void querier::on_request(row_id by, const query_request& request, std::optional<stream_id> stream) {
+  if (request.target != hash_bytes(shared_.self->name())) {
+    ++shared_.counters.dropped_not_for_us;
+    return;
+  }
+  const record_ptr& asker = shared_.table.at(by).subject;
+  for (received_query& known : received_) {
+    if (known.sequence != request.sequence || known.asker->name() != asker->name()) continue;
+    if (stream) known.stream = stream;
+    if (known.reply) send_reply(known);
+    return;
+  }
+  if (unanswered_ == unanswered_max) {
+    ++shared_.counters.dropped_query_limit;
+    return;
+  }
+  static_assert(unanswered_max < remembered_max);
+  if (received_.size() == remembered_max) {
+    received_.erase(
+        std::find_if(received_.begin(), received_.end(),
+                     [](const received_query& each) { return each.reply.has_value(); }));
+  }
+  ++unanswered_;
+  received_.push_back({shared_.next_sequence(), asker, request.sequence, stream});
+  shared_.out->push(query_received{received_.back().ticket, std::string(asker->name()),
+                                   request.topic, request.payload});
+}
+
+void querier::answer(const answer_command& command) {
+  for (received_query& query : received_) {
+    if (query.ticket != command.ticket || query.reply) continue;
+    const bool has_answer = command.payload && command.payload->size() <= payload_max();
+    query.reply = query_reply{query.sequence, !has_answer, has_answer ? *command.payload : ""};
+    --unanswered_;
+    if (shared_.active()) send_reply(query);
+  }
+}
+
+/// A datagram goes to the address in the asker's record. The request's source address may be
+/// forged, and an answer may be much larger than its question.
+void querier::send_reply(received_query& query) {
+  LIFERING_CHECK(query.reply);
+  if (shared_.is_self(query.asker->name()))
+    return on_reply(std::string(query.asker->name()), *query.reply);
+  if (const auto stream = std::exchange(query.stream, std::nullopt))
+    streams_.reply(*stream, *query.reply);
+  shared_.datagram(query.asker->address).body = *query.reply;
+}
+
+}  // namespace lifering::swim

@@ -1,0 +1,88 @@
+// Queries: a question of the application to many members, and their answers.
+//
+// Serf gossips its queries and sends each answer once, so packet loss makes members look silent.
+// Since every member sends a packet to the asker anyway, we ask each one directly and repeat the
+// question until it has answered. A member that stays silent is asked over TCP as well.
+#pragma once
+
+#include <cstdint>
+#include <list>
+#include <map>
+#include <optional>
+#include <string>
+
+#include "swim/membership/stream_sessions.hpp"
+#include "swim/state/shared_state.hpp"
+
+namespace lifering::swim {
+
+class querier {
+ public:
+  querier(shared_state& shared, stream_sessions& streams) : shared_(shared), streams_(streams) {}
+
+  /// The most bytes of an answer, and of a question's topic and payload together.
+  std::size_t payload_max() const;
+
+  // Asking.
+  void ask(const query_command& command);
+  void on_reply(const std::string& from, const query_reply& reply);
+  void cancel(command_id target);
+
+  // Answering. `stream` is the one that the request came on.
+  void on_request(row_id by, const query_request& request, std::optional<stream_id> stream = {});
+  void answer(const answer_command& command);
+
+  void advance();
+  base::time_point next_deadline() const noexcept;
+  void stop();
+
+  static constexpr std::size_t queries_max = 128;     ///< Our own, at once.
+  static constexpr std::size_t unanswered_max = 128;  ///< Questions that the application holds.
+  static constexpr std::size_t remembered_max = 256;  ///< Questions whose repeats are recognized.
+
+ private:
+  struct addressee {
+    unsigned tries = 0;
+    base::time_point next_try{};
+    unsigned stream_after = tries_before_stream;  ///< The tries after which a stream is opened.
+  };
+
+  struct pending_query {
+    command_id id;
+    query_request request;
+    base::time_point deadline;
+    base::time_point next_round{};
+    std::map<std::string, addressee> waiting{};
+    std::string last_asked{};  ///< The next round goes on after this name.
+    query_result result{};
+  };
+
+  struct received_query {
+    std::uint64_t ticket;
+    record_ptr asker;
+    std::uint64_t sequence;
+    std::optional<stream_id> stream;
+    std::optional<query_reply> reply{};
+  };
+
+  void send_round(pending_query& query);
+  void send_request(const pending_query& query, row_id to, addressee& state);
+  void send_reply(received_query& query);
+  template <class Predicate>
+  void complete_if(std::error_code error, Predicate is_meant);
+
+  shared_state& shared_;
+  stream_sessions& streams_;
+  std::list<pending_query> pending_;
+  std::list<received_query> received_;  ///< The latest comes last.
+  std::size_t unanswered_ = 0;
+  std::size_t open_streams_ = 0;
+
+  /// The answers to one round must fit into a socket's default receive buffer.
+  static constexpr std::size_t requests_per_round = 64;
+  static constexpr unsigned tries_before_stream = 5;
+  static constexpr unsigned quick_tries = 20;  ///< Later ones are a probe interval apart.
+  static constexpr std::size_t streams_max = 16;
+};
+
+}  // namespace lifering::swim

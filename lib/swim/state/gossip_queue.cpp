@@ -1,0 +1,177 @@
+#include "swim/state/gossip_queue.hpp"
+
+#include <algorithm>
+
+#include "base/check.hpp"
+
+namespace lifering::swim {
+namespace {
+
+/// Reserved shares of a packet in per cent, by class; what a class doesn't use goes to the others
+/// in order of urgency.
+constexpr std::array<std::size_t, gossip_classes> reserved_percent{15, 20, 15, 15, 15, 10};
+
+}  // namespace
+
+update gossip_queue::entry::next_update() const {
+  update made;
+  made.kind = kind;
+  made.subject = about;
+  made.incarnation = incarnation;
+  made.witnesses = witnesses;
+  made.failures = failures;
+  if (!accusers.empty()) {
+    const accuser& by = accusers[sent % accusers.size()];
+    made.accuser = by.name;
+    made.accuser_epoch = by.epoch;
+    made.refused = by.refused;
+    made.unreachable = by.unreachable;
+  }
+  return made;
+}
+
+void gossip_queue::put(row_id subject, gossip_class kind, const update& item) {
+  LIFERING_CHECK(item.subject != nullptr);
+  if (subject >= by_row_.size()) by_row_.resize(subject + 1);
+  remove(subject);
+  if (size_bound(item) > largest_) return;
+  if (spare_.empty()) spare_.emplace_back();
+  const auto added = spare_.begin();
+  added->about = item.subject;
+  added->incarnation = item.incarnation;
+  added->witnesses = item.witnesses;
+  added->failures = item.failures;
+  added->bytes = static_cast<std::uint32_t>(size_bound(item));
+  added->subject = subject;
+  added->sent = 0;
+  added->kind = item.kind;
+  added->urgency = static_cast<std::uint8_t>(kind);
+  added->accusers.clear();
+  if (!item.accuser.empty()) {
+    added->accusers.push_back({item.accuser, item.accuser_epoch, item.refused, item.unreachable});
+  }
+  list& unsent = list_of(*added);
+  unsent.splice(unsent.begin(), spare_, added);
+  by_row_[subject] = added;
+  ++size_;
+  ++fresh_;
+  ++generation_;
+  ++counts_[added->urgency];
+}
+
+bool gossip_queue::add_accuser(row_id subject, const accuser& by) {
+  if (subject >= by_row_.size() || !by_row_[subject]) return false;
+  const auto item = *by_row_[subject];
+  if (gossip_class{item->urgency} != gossip_class::suspicion ||
+      item->accusers.size() >= suspicion::accusers_max) {
+    return false;
+  }
+  list& unsent = lists_[item->urgency].front();
+  unsent.splice(unsent.begin(), list_of(*item), item);
+  if (item->sent != 0) ++fresh_;
+  ++generation_;
+  item->sent = 0;
+  // The newest accuser is named first, and the entry is budgeted with the longest name.
+  item->accusers.insert(item->accusers.begin(), by);
+  item->bytes = std::max(item->bytes, static_cast<std::uint32_t>(size_bound(item->next_update())));
+  return true;
+}
+
+void gossip_queue::remove(row_id subject) noexcept {
+  if (subject >= by_row_.size() || !by_row_[subject]) return;
+  const auto item = *by_row_[subject];
+  drop(list_of(*item), item);
+}
+
+void gossip_queue::clear() noexcept {
+  drop_spent(0);
+}
+
+std::size_t gossip_queue::take(std::size_t budget, unsigned limit, row_id except,
+                               std::vector<update>& out) {
+  if (limit < limit_) drop_spent(limit);  // The cluster has shrunk, and the limit with it.
+  limit_ = limit;
+  if (size_ == 0) return 0;
+  std::size_t used = 0;
+  for (std::size_t urgency = 0; urgency < gossip_classes; ++urgency) {
+    const std::size_t share = std::min(budget * reserved_percent[urgency] / 100, budget - used);
+    used += take_class(urgency, share, except, out);
+  }
+  for (std::size_t urgency = 0; urgency < gossip_classes && used < budget; ++urgency)
+    used += take_class(urgency, budget - used, except, out);
+  while (!taken_.empty()) {
+    if (taken_.front().sent >= limit) {
+      drop(taken_, taken_.begin());
+    } else {
+      list& next = list_of(taken_.front());
+      next.splice(next.end(), taken_, taken_.begin());
+    }
+  }
+  LIFERING_CHECK(used <= budget);
+  return used;
+}
+
+std::size_t gossip_queue::take_class(std::size_t urgency, std::size_t budget, row_id except,
+                                     std::vector<update>& out) {
+  if (counts_[urgency] == 0) return 0;
+  std::size_t used = 0;
+  unsigned too_large = 0;
+  for (list& level : lists_[urgency]) {
+    for (auto next = level.begin(); next != level.end();) {
+      const auto item = next++;
+      if (item->subject == except) continue;
+      if (used + item->bytes > budget) {
+        // A smaller update may still fit, but a long search isn't worth it.
+        if (++too_large == 4) return used;
+        continue;
+      }
+      out.push_back(item->next_update());
+      used += item->bytes;
+      if (item->sent++ == 0) --fresh_;
+      taken_.splice(taken_.end(), level, item);
+    }
+  }
+  return used;
+}
+
+void gossip_queue::peek(std::size_t budget, std::vector<update>& out) const {
+  for (const auto& levels : lists_) {
+    for (const list& level : levels) {
+      for (const entry& item : level) {
+        if (item.bytes > budget) return;
+        budget -= item.bytes;
+        out.push_back(item.next_update());
+      }
+    }
+  }
+}
+
+/// Drops the entries that were sent `limit` times or more.
+void gossip_queue::drop_spent(unsigned limit) noexcept {
+  for (auto& levels : lists_) {
+    for (std::size_t sent = limit; sent < levels.size(); ++sent) {
+      while (!levels[sent].empty())
+        drop(levels[sent], levels[sent].begin());
+    }
+  }
+}
+
+gossip_queue::list& gossip_queue::list_of(const entry& item) {
+  static_assert(std::is_nothrow_move_constructible_v<list>, "resizing must keep iterators valid");
+  auto& levels = lists_[item.urgency];
+  if (levels.size() <= item.sent) levels.resize(item.sent + std::size_t{1});
+  return levels[item.sent];
+}
+
+void gossip_queue::drop(list& from, list::iterator item) noexcept {
+  LIFERING_CHECK(by_row_[item->subject] == item);
+  by_row_[item->subject].reset();
+  --counts_[item->urgency];
+  --size_;
+  if (item->sent == 0) --fresh_;
+  item->about.reset();
+  spare_.splice(spare_.begin(), from, item);
+  if (spare_.size() > spare_max) spare_.pop_back();
+}
+
+}  // namespace lifering::swim

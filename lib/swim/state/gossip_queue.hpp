@@ -1,0 +1,97 @@
+// The gossip queue: which updates are piggybacked, how often, and in which order (SWIM 4.1).
+//
+// One entry per subject: a newer update replaces the older one. Entries are grouped by class, and
+// within a class sent least often first, the freshest first among equals. When not everything fits
+// into a packet, every class has a reserved share of it, so that a flood of joins can't starve a
+// leave nor the other way round.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <list>
+#include <optional>
+#include <vector>
+
+#include "swim/state/member_table.hpp"
+#include "swim/state/suspicion.hpp"
+#include "swim/values/message.hpp"
+
+namespace lifering::swim {
+
+/// In order of urgency.
+enum class gossip_class : std::uint8_t { leave, failure, suspicion, refutation, join, metadata };
+inline constexpr std::size_t gossip_classes = 6;
+
+class gossip_queue {
+ public:
+  /// An update larger than `largest` bytes fits into no packet and is left to anti-entropy.
+  explicit gossip_queue(std::size_t largest = ~std::size_t{0}) noexcept : largest_(largest) {}
+
+  /// Queues an update, which must have its record, in place of any queued one about `subject`.
+  void put(row_id subject, gossip_class kind, const update& item);
+
+  /// Adds an accuser to a queued suspicion, which starts over and names its accusers in turns.
+  /// False if no suspicion of `subject` is queued, or it has no room for another accuser.
+  bool add_accuser(row_id subject, const accuser& by);
+
+  void remove(row_id subject) noexcept;
+  void clear() noexcept;
+
+  /// Appends updates of at most `budget` bytes in all to `out` and counts them as sent. Entries
+  /// that were sent `limit` times are dropped. Updates about `except` are left out.
+  /// Returns the bytes used.
+  std::size_t take(std::size_t budget, unsigned limit, row_id except, std::vector<update>& out);
+
+  /// Appends the most urgent updates, up to `budget` bytes, without counting them as sent.
+  void peek(std::size_t budget, std::vector<update>& out) const;
+
+  /// How many entries wait, and how many of them were never sent.
+  std::size_t size() const noexcept { return size_; }
+  std::size_t size(gossip_class of) const noexcept { return counts_[static_cast<std::size_t>(of)]; }
+  std::size_t fresh() const noexcept { return fresh_; }
+
+  /// Grows with each update and each accuser that is queued.
+  std::uint64_t generation() const noexcept { return generation_; }
+
+ private:
+  /// An update without the fields that its record repeats: after a mass join there is one per
+  /// member.
+  struct entry {
+    record_ptr about;
+    std::uint64_t incarnation = 0;
+    std::vector<accuser> accusers;
+    std::uint32_t witnesses = 0;
+    std::uint32_t failures = 0;
+    std::uint32_t bytes = 0;
+    row_id subject = no_row;
+    std::uint16_t sent = 0;
+    update_kind kind{};
+    std::uint8_t urgency = 0;  ///< Its gossip_class.
+
+    update next_update() const;
+  };
+  /// Entries move between lists by splicing, which keeps iterators valid and allocates nothing.
+  using list = std::list<entry>;
+
+  list& list_of(const entry& item);
+  void drop(list& from, list::iterator item) noexcept;
+  void drop_spent(unsigned limit) noexcept;
+  std::size_t take_class(std::size_t urgency, std::size_t budget, row_id except,
+                         std::vector<update>& out);
+
+  static constexpr std::size_t spare_max = 16;
+
+  std::array<std::vector<list>, gossip_classes> lists_;  ///< By class, then by times sent.
+  list taken_;  ///< The entries of the packet that is being filled.
+  list spare_;  ///< Nodes for reuse.
+  std::vector<std::optional<list::iterator>> by_row_;
+  std::array<std::size_t, gossip_classes> counts_{};
+  std::size_t size_ = 0;
+  std::size_t fresh_ = 0;
+  std::uint64_t generation_ = 0;
+  std::size_t largest_;
+  unsigned limit_ = 0;  ///< Of the last take().
+};
+
+}  // namespace lifering::swim

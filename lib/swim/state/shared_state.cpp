@@ -1,0 +1,177 @@
+#include "swim/state/shared_state.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.hpp"
+#include "base/integer_log.hpp"
+
+namespace lifering::swim {
+namespace {
+
+/// Mixes the address in, so that two processes with one name and equally seeded generators still
+/// get different epochs.
+std::uint64_t epoch_salt(std::uint64_t drawn, const member& own) {
+  const auto* bytes = reinterpret_cast<const char*>(own.address.bytes.data());
+  const std::uint64_t address = hash_bytes({bytes, own.address.bytes.size()});
+  return drawn ^ ((address + own.address.port) * 0x9e3779b97f4a7c15u >> 32);
+}
+
+update_kind kind_of(member_state state) noexcept {
+  if (state == member_state::alive) return update_kind::alive;
+  if (state == member_state::suspect) return update_kind::suspect;
+  return state == member_state::failed ? update_kind::failed : update_kind::left;
+}
+
+}  // namespace
+
+shared_state::shared_state(config given, record_fields own, base::rng generator,
+                           base::time_point start)
+    : settings(std::move(given)),
+      random(generator),
+      now(start),
+      gossip(settings.datagram_budget -
+             std::min(settings.datagram_budget, size_bound(sender{.name = own.name}))),
+      health(settings.local_health_max),
+      // Random, so that acks for an earlier process at our address do not match our probes.
+      sequence_(random.next() >> 16) {
+  if (own.epoch == 0) own.epoch = make_epoch(1, epoch_salt(random.next(), own));
+  own.incarnation = 1;
+  hash_metadata(own);
+  self = intern(make_record(own));
+  self_row = table.insert(self, self->incarnation, member_state::alive, false, now, random);
+}
+
+row_id shared_state::find_instance(std::string_view name, std::uint64_t epoch) const noexcept {
+  const row_id id = table.find(name);
+  return id != no_row && table.at(id).subject->epoch == epoch ? id : no_row;
+}
+
+void shared_state::set_row(row_id id, record_ptr subject, std::uint64_t incarnation,
+                           member_state to) {
+  const std::uint64_t before = table.digest();
+  table.change(id, std::move(subject), incarnation, to, now, random);
+  if (table.digest() != before) view_changed = now;
+}
+
+record_ptr shared_state::intern(record_ptr made) const {
+  // A record that lacks its metadata equals the complete one, and must not replace it.
+  return settings.intern && !made->lacks_metadata() ? settings.intern(std::move(made)) : made;
+}
+
+base::duration shared_state::ping_timeout() const noexcept {
+  return health.scale(round_trips.timeout(probe_timeout()));
+}
+
+base::duration shared_state::jitter(base::duration limit) noexcept {
+  if (limit.count() <= 0) return base::duration{};
+  return base::duration(
+      static_cast<std::int64_t>(random.below(static_cast<std::uint64_t>(limit.count()))));
+}
+
+void shared_state::fill_sender(packet& onto) const {
+  onto.from.name = self->name();
+  onto.from.epoch = self->epoch;
+  onto.from.incarnation = self->incarnation;
+  onto.from.placement = settings.placement;
+  onto.from.view_digest = table.digest();
+  onto.from.ring_fingerprint = ring_fingerprint;
+  onto.from.known_members = table.present();
+}
+
+packet& shared_state::datagram(const endpoint& to) {
+  packet& made = out->datagram(to);
+  fill_sender(made);
+  return made;
+}
+
+packet& shared_state::frame(stream_id stream) {
+  packet& made = out->frame(stream);
+  fill_sender(made);
+  return made;
+}
+
+packet& shared_state::send_ping(const record& target, std::uint64_t sequence) {
+  packet& made = datagram(target.address);
+  made.set_ping(sequence, target.name(), target.epoch);
+  return made;
+}
+
+bool shared_state::attach(packet& onto, update item) const {
+  if (size_bound(onto) + size_bound(item) > settings.datagram_budget) return false;
+  onto.updates.push_back(std::move(item));
+  return true;
+}
+
+void shared_state::piggyback(packet& onto, row_id target) {
+  LIFERING_CHECK(target != no_row);
+  const bool is_accused = target != self_row && !table.at(target).alive();
+  if (is_accused) attach(onto, update_of(target));
+  const std::size_t budget = settings.datagram_budget;
+  std::size_t used = size_bound(onto);
+  if (used >= budget) return;
+  const unsigned retransmits =
+      settings.timing.retransmit_multiplier * base::ceil_log10(table.present() + 1);
+  // A tenth of each packet is reserved for the application's broadcasts.
+  const std::size_t reserved = broadcasts.waiting() > 0 ? (budget - used) / 10 : 0;
+  const std::size_t before = onto.updates.size();
+  used += gossip.take(budget - used - reserved, retransmits, is_accused ? target : no_row,
+                      onto.updates);
+  counters.updates_sent += onto.updates.size() - before;
+  broadcasts.take(budget - used, retransmits, onto.broadcasts);
+}
+
+/// While we are refused our own row says failed, but we must announce `alive` to be admitted.
+member_state shared_state::announced_state(row_id id) const noexcept {
+  const bool seeks_admission = id == self_row && is_refused() && !held_down && running();
+  return seeks_admission ? member_state::alive : table.at(id).state;
+}
+
+update shared_state::update_of(row_id id) const {
+  update made = to_update(row_of(id));
+  if (made.kind == update_kind::suspect || made.kind == update_kind::failed) {
+    made.accuser = self->name();
+    made.accuser_epoch = self->epoch;
+  }
+  // Our own statement that we are held down needs no further witness.
+  if (made.kind == update_kind::failed && id == self_row) made.witnesses = witnesses_max;
+  return made;
+}
+
+view_row shared_state::row_of(row_id id) const {
+  const row& known = table.at(id);
+  view_row made{known.subject, std::max(known.incarnation, known.subject->incarnation),
+                announced_state(id), known.failures, 0};
+  if (!made.present()) {
+    const auto age = std::chrono::floor<std::chrono::seconds>(now - known.since).count();
+    made.age_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(age, 0, 1 << 30));
+  }
+  return made;
+}
+
+void shared_state::notify(event_kind kind, row_id id) {
+  const row& known = table.at(id);
+  out->push(member_changed{kind, known.subject, known.incarnation, known.state});
+}
+
+void shared_state::note_blocked(row_id peer, transport_protocol blocked, bool is_certain) {
+  constexpr std::size_t paths_max = 16;
+  const record_ptr& subject = table.at(peer).subject;
+  std::erase_if(blocked_paths, [&](const blocked_path& each) {
+    return each.protocol == blocked && each.peer->name() == subject->name();
+  });
+  if (blocked_paths.size() == paths_max) blocked_paths.erase(blocked_paths.begin());
+  blocked_paths.push_back({subject, blocked, now, is_certain});
+}
+
+update to_update(const view_row& from) {
+  update made;
+  made.kind = kind_of(from.state);
+  made.subject = from.subject;
+  made.incarnation =
+      from.state == member_state::alive ? from.subject->incarnation : from.incarnation;
+  if (from.state == member_state::failed) made.failures = from.failures;
+  return made;
+}
+
+}  // namespace lifering::swim

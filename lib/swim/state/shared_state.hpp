@@ -1,0 +1,132 @@
+// What all parts of the machine share: configuration, time, randomness, the member table, the
+// gossip queue, our own record, and the functions that make packets.
+#pragma once
+
+#include <cstdint>
+#include <lifering/event.hpp>
+#include <string_view>
+#include <vector>
+
+#include "base/rng.hpp"
+#include "base/time.hpp"
+#include "swim/state/broadcast_queue.hpp"
+#include "swim/state/gossip_queue.hpp"
+#include "swim/state/local_health.hpp"
+#include "swim/state/member_table.hpp"
+#include "swim/state/round_trip.hpp"
+#include "swim/values/config.hpp"
+#include "swim/values/effect.hpp"
+#include "swim/values/stats.hpp"
+
+namespace lifering::swim {
+
+enum class run_state : std::uint8_t {
+  running,
+  leaving,     ///< Waiting for peers to acknowledge our leave.
+  left,        ///< A join starts a new instance.
+  superseded,  ///< Another process holds our name; final.
+};
+
+struct shared_state {
+  shared_state(config given, record_fields own, base::rng generator, base::time_point start);
+
+  config settings;
+  base::rng random;
+  swim::stats counters{};
+  base::time_point now;
+  effects* out = nullptr;  ///< The effect buffer of the current call.
+
+  member_table table;
+  gossip_queue gossip;
+  broadcast_queue broadcasts;
+  local_health health;
+  round_trip round_trips;
+  std::vector<row_id> urgent_probes;  ///< Members to probe out of turn, at the end of this call.
+  std::vector<blocked_path> blocked_paths;  ///< The latest finding comes last.
+
+  record_ptr self;
+  row_id self_row = no_row;
+  run_state state = run_state::running;
+  lifering::connectivity connectivity = connectivity::alone;
+  bool held_down = false;  ///< We stay out of the ring for flapping (hold_down.hpp).
+  /// A cluster has accepted our epoch. Until then a higher epoch of our name is taken for that of
+  /// an earlier process, and we raise ours above it.
+  bool epoch_confirmed = false;
+  /// We stalled for longer than tombstones last, so our view may hold members that the cluster has
+  /// forgotten. We do not send it until we have merged a peer's view.
+  bool view_outdated = false;
+  std::uint64_t ring_fingerprint = 0;
+
+  base::time_point started = now;           ///< When this machine was made.
+  base::time_point heard_any = now;         ///< When the last packet of a present member arrived.
+  base::time_point view_changed = now;      ///< When the view digest last changed.
+  base::time_point stale_until = now;       ///< After a stall, packets may be as old as the stall.
+  base::time_point overloaded_until = now;  ///< We were called late: optional work waits.
+
+  bool running() const noexcept { return state == run_state::running; }
+  bool active() const noexcept { return running() || state == run_state::leaving; }
+  bool is_refused() const noexcept { return connectivity == connectivity::refused; }
+  bool out_of_ring() const noexcept { return held_down || is_refused(); }
+  bool is_self(std::string_view name) const noexcept { return name == self->name(); }
+
+  /// The number of present members, without ourselves.
+  std::size_t others() const noexcept { return table.others().size(); }
+  /// One of the other present members, or no_row.
+  row_id random_peer() { return table.random_other(random); }
+  const endpoint& address_of(row_id id) const noexcept { return table.at(id).subject->address; }
+
+  /// The row of exactly this instance, or no_row.
+  row_id find_instance(std::string_view name, std::uint64_t epoch) const noexcept;
+
+  /// Changes a row and notes the time if the view digest has changed. A null record keeps the
+  /// stored one.
+  void set_row(row_id id, record_ptr subject, std::uint64_t incarnation, member_state to);
+
+  /// The copy of a record that is to be stored; see config::intern.
+  record_ptr intern(record_ptr made) const;
+
+  base::duration probe_interval() const noexcept { return settings.timing.probe_interval; }
+  base::duration probe_timeout() const noexcept { return settings.timing.probe_timeout; }
+  base::duration gossip_interval() const noexcept { return settings.timing.gossip_interval; }
+  /// The time in which gossip brings an update to most members.
+  base::duration spread_time() const noexcept { return 2 * gossip_interval(); }
+  /// The current timeout of a direct ping: follows the round trip, scaled by local health.
+  base::duration ping_timeout() const noexcept;
+  /// A random duration in [0, limit).
+  base::duration jitter(base::duration limit) noexcept;
+
+  std::uint64_t next_sequence() noexcept { return ++sequence_; }
+
+  void fill_sender(packet& onto) const;
+
+  // Each of these adds a send effect and returns its packet, with our sender part filled in.
+  packet& datagram(const endpoint& to);
+  packet& frame(stream_id stream);
+  packet& send_ping(const record& target, std::uint64_t sequence);
+
+  /// Adds an update to a datagram. False if it does not fit.
+  bool attach(packet& onto, update item) const;
+
+  /// Fills a datagram for `target` with updates: first a suspicion or tombstone of the target
+  /// itself (Lifeguard's Buddy System), then gossip.
+  void piggyback(packet& onto, row_id target);
+
+  /// A row as an update, and as a row of the view that peers are sent.
+  update update_of(row_id id) const;
+  view_row row_of(row_id id) const;
+
+  /// Adds an event about a row for the application.
+  void notify(event_kind kind, row_id id);
+
+  void note_blocked(row_id peer, transport_protocol blocked, bool is_certain);
+
+ private:
+  member_state announced_state(row_id id) const noexcept;
+
+  std::uint64_t sequence_;
+};
+
+/// The update that says what a row of a view says, without an accuser.
+update to_update(const view_row& from);
+
+}  // namespace lifering::swim

@@ -1,0 +1,53 @@
+#include "swim/state/suspicion.hpp"
+
+#include <algorithm>
+
+#include "base/integer_log.hpp"
+
+namespace lifering::swim {
+
+base::duration suspicion_timeout(base::duration min, base::duration max, unsigned confirmations,
+                                 unsigned expected) noexcept {
+  if (expected == 0 || confirmations >= expected) return min;
+  const auto share = std::uint64_t{base::log2_q16(confirmations + 1)} * 65536 /
+                     base::log2_q16(std::uint64_t{expected} + 1);
+  // Whole microseconds keep the product within 64 bits for suspicions of weeks.
+  const auto range = std::chrono::floor<std::chrono::microseconds>(max - min).count();
+  const auto removed = static_cast<std::int64_t>(static_cast<std::uint64_t>(range) * share / 65536);
+  return std::max(min, max - std::chrono::microseconds(removed));
+}
+
+base::duration suspicion_minimum(unsigned multiplier, std::size_t members,
+                                 base::duration interval) noexcept {
+  const auto scale =
+      std::max<std::uint32_t>(1000, base::log10_thousandths(std::max<std::size_t>(1, members)));
+  return interval * multiplier * scale / 1000;
+}
+
+bool suspicion::add(const accuser& by) {
+  for (auto& known : accusers) {
+    if (known.name != by.name) continue;
+    if (by.refused) known.refused = true;
+    return false;
+  }
+  if (accusers.size() >= accusers_max) return false;
+  accusers.push_back(by);
+  return true;
+}
+
+std::size_t suspicion::refusals() const noexcept {
+  return static_cast<std::size_t>(
+      std::count_if(accusers.begin(), accusers.end(), [](const auto& a) { return a.refused; }));
+}
+
+bool suspicion::accused_by(std::string_view name) const noexcept {
+  return std::any_of(accusers.begin(), accusers.end(),
+                     [name](const auto& a) { return a.name == name; });
+}
+
+bool suspicion::host_vanished() const noexcept {
+  return accusers.size() >= witnesses_max &&
+         std::all_of(accusers.begin(), accusers.end(), [](const auto& a) { return a.unreachable; });
+}
+
+}  // namespace lifering::swim

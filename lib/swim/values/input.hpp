@@ -1,0 +1,172 @@
+// What the protocol machine is told: packets, streams, evidence from the transport, commands.
+// Time passing is an input too: `protocol::advance(now)`.
+#pragma once
+
+#include <cstdint>
+#include <lifering/endpoint.hpp>
+#include <lifering/event.hpp>
+#include <lifering/member.hpp>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <vector>
+
+#include "base/time.hpp"
+#include "swim/values/message.hpp"
+
+namespace lifering::swim {
+
+/// Names a stream between machine and shell. The machine counts its own upwards from 1; streams
+/// that the shell accepted have the top bit set.
+enum class stream_id : std::uint64_t {};
+
+inline constexpr std::uint64_t accepted_stream_bit = std::uint64_t{1} << 63;
+
+constexpr bool is_accepted(stream_id id) noexcept {
+  return (static_cast<std::uint64_t>(id) & accepted_stream_bit) != 0;
+}
+
+/// Names a command, so that its completion can be told apart. The caller chooses; never reused.
+enum class command_id : std::uint64_t {};
+
+// From the transport.
+
+/// A datagram of our cluster arrived.
+struct packet_received {
+  endpoint from;
+  const packet& content;
+  bool is_verified =
+      false;  ///< It was encrypted, and its sender has passed the encryption handshake.
+};
+
+/// An encrypted datagram of our cluster arrived, and none of our keys opens it.
+struct packet_unopened {
+  endpoint from;
+};
+
+/// A stream that we asked for is connected.
+struct stream_opened {
+  stream_id stream;
+};
+
+/// A peer connected to us.
+struct stream_accepted {
+  stream_id stream;
+  endpoint from;
+};
+
+/// A whole frame arrived.
+struct stream_received {
+  stream_id stream;
+  const packet& content;
+};
+
+/// The stream is over: closed by the peer (no error), failed, timed out, or its bytes were not of
+/// our cluster or version (errc::wrong_cluster, errc::wrong_version).
+struct stream_ended {
+  stream_id stream;
+  std::error_code error;
+  std::string detail{};  ///< A message for people, if the shell knows more than the code says.
+};
+
+/// The host at that address answered that nobody listens there (ICMP port unreachable).
+struct peer_refused {
+  endpoint address;
+};
+
+/// A send failed for a local reason (no route, no buffers): evidence about ourselves.
+struct send_failed {
+  endpoint to;
+  std::error_code error;
+};
+
+/// The addresses of a seed text, or why there are none.
+struct seed_resolved {
+  std::string seed;
+  std::vector<endpoint> addresses;
+  std::error_code error;
+  bool is_remembered = false;  ///< The addresses are those of earlier peers, not of a given seed.
+};
+
+// Commands of the application. Each that has an id is completed by one effect, mostly `completed`.
+
+/// Contact these seeds; complete when one of them has exchanged its view with ours.
+struct join_command {
+  command_id id;
+  std::vector<std::string> seeds;
+  base::duration deadline;  ///< From now.
+};
+
+/// Announce that we leave; complete when enough peers acknowledged it, or at the deadline.
+/// During another leave it completes with errc::busy, and brings that one's deadline forward to its
+/// own.
+struct leave_command {
+  command_id id;
+  base::duration deadline;
+};
+
+/// Complete when every other present member has been heard with our current ring fingerprint, or
+/// at the deadline with errc::timed_out and the names of the members that have not.
+struct agree_command {
+  command_id id;
+  base::duration deadline;
+};
+
+/// Probe this member now, out of turn. Ignored unless the member is present.
+struct probe_command {
+  std::string name;
+};
+
+/// Ends a pending command early; it completes with errc::canceled.
+struct cancel_command {
+  command_id target;
+};
+
+/// Publish a change of our own record. Fields that aren't set stay.
+struct update_command {
+  command_id id;
+  std::optional<lifering::weight> weight;
+  std::optional<member_phase> phase;
+  std::optional<std::string> metadata;
+  std::optional<std::string> service;
+  std::optional<endpoint> address{};  ///< A new address of the same instance.
+  std::optional<service_map> services{};
+};
+
+/// Mark a failed member as left, here and everywhere, so that no member tries to reconnect to it.
+/// Completes with errc::unknown_member unless that member is failed.
+struct forget_command {
+  command_id id;
+  std::string name;
+};
+
+/// Bytes to one present member, best-effort by datagram or reliable by stream, or to all by gossip.
+struct send_command {
+  command_id id;
+  std::string to;  ///< Empty: all.
+  bool reliable = false;
+  std::string payload;
+};
+
+/// Ask members a question. Completed by `query_ended`.
+struct query_command {
+  command_id id;
+  lifering::question question;
+  base::duration deadline;
+};
+
+/// The application's reply to `query_received`. Only the first for a ticket counts.
+struct answer_command {
+  std::uint64_t ticket;
+  std::optional<std::string> payload;  ///< None: the question is declined.
+};
+
+/// Find out what listens at an address. Completed by `inspection_ended`.
+struct inspect_command {
+  command_id id;
+  endpoint address;
+};
+
+}  // namespace lifering::swim

@@ -1,0 +1,174 @@
+#include "swim/values/message.hpp"
+
+#include <lifering/error.hpp>
+#include <utility>
+
+#include "swim/values/encoded_size.hpp"
+
+namespace lifering::swim {
+namespace {
+
+using namespace encoded_size;
+
+constexpr std::size_t packed_fixed64(std::size_t count) noexcept {
+  return prefix + 8 * count;
+}
+
+struct body_bound {
+  std::size_t operator()(const std::monostate&) const noexcept { return 0; }
+  std::size_t operator()(const ping& value) const noexcept {
+    return prefix + any_varint64 + bytes(value.target) + number(value.target_epoch);
+  }
+  std::size_t operator()(const ping_request& value) const noexcept {
+    return prefix + any_varint64 + bytes(value.target) + number(value.target_epoch) +
+           address(value.target_address) + any_varint32;
+  }
+  std::size_t operator()(const ack&) const noexcept { return prefix + any_varint64 + small; }
+  std::size_t operator()(const nack&) const noexcept { return prefix + any_varint64; }
+  std::size_t operator()(const sync_request&) const noexcept { return prefix + 2 * small; }
+  std::size_t operator()(const sync_reply& value) const noexcept {
+    return prefix + any_varint64 + address(value.seen_address);
+  }
+  std::size_t operator()(const view_rows& value) const noexcept {
+    std::size_t sum = prefix + small;
+    for (const auto& row : value.rows)
+      sum += size_bound(row);
+    return sum;
+  }
+  std::size_t operator()(const refusal& value) const noexcept {
+    return prefix + small + bytes(value.detail);
+  }
+  std::size_t operator()(const user_message& value) const noexcept {
+    return prefix + any_varint64 + bytes(value.payload);
+  }
+  std::size_t operator()(const broadcast_pull& value) const noexcept {
+    return tag + prefix + bytes(value.origin) + 2 * any_varint64;  // the field number takes two
+  }
+  std::size_t operator()(const metadata_pull& value) const noexcept {
+    return tag + prefix + bytes(value.name) + any_varint64 + any_fixed64;
+  }
+  std::size_t operator()(const metadata_push& value) const noexcept {
+    return tag + prefix + any_fixed64 + bytes(value.bytes);
+  }
+  std::size_t operator()(const query_request& value) const noexcept {
+    return tag + 3 * prefix + any_varint64 + any_fixed64 + value.topic.size() +
+           value.payload.size();
+  }
+  std::size_t operator()(const query_reply& value) const noexcept {
+    return tag + prefix + any_varint64 + small + bytes(value.payload);
+  }
+  std::size_t operator()(const inspect_request& value) const noexcept {
+    return tag + 2 * prefix + any_varint64 + value.padding;
+  }
+  std::size_t operator()(const inspect_reply& value) const noexcept {
+    return tag + prefix + any_varint64 + address(value.advertised) + small +
+           bytes(value.placement) + bytes(value.join_problem);
+  }
+  std::size_t operator()(const view_compare& value) const noexcept {
+    return prefix + packed_fixed64(value.buckets.size());
+  }
+  std::size_t operator()(const view_summary& value) const noexcept {
+    std::size_t sum = prefix + any_varint32 + prefix;
+    for (const std::uint32_t bucket : value.buckets)
+      sum += varint_size(bucket);
+    return sum + packed_fixed64(value.names.size()) + packed_fixed64(value.digests.size());
+  }
+  std::size_t operator()(const view_delta& value) const noexcept {
+    std::size_t sum = prefix + packed_fixed64(value.wanted.size());
+    for (const auto& row : value.rows)
+      sum += size_bound(row);
+    return sum;
+  }
+};
+
+}  // namespace
+
+void packet::clear() {
+  from.name.clear();
+  from = sender{std::move(from.name)};
+  if (auto* asked = std::get_if<ping>(&body)) {
+    spare = std::move(asked->target);
+  } else if (auto* request = std::get_if<ping_request>(&body)) {
+    spare = std::move(request->target);
+  }
+  body = std::monostate{};
+  if (updates.capacity() > updates_kept) updates = std::vector<update>();
+  updates.clear();
+  if (broadcasts.capacity() > updates_kept) broadcasts = std::vector<broadcast>();
+  broadcasts.clear();
+}
+
+void packet::set_ping(std::uint64_t sequence, std::string_view target, std::uint64_t epoch) {
+  spare.assign(target);
+  body = ping{sequence, std::move(spare), epoch};
+}
+
+void packet::set_ping_request(std::uint64_t sequence, const record& target,
+                              std::uint32_t timeout_ms) {
+  spare.assign(target.name());
+  body = ping_request{sequence, std::move(spare), target.epoch, target.address, timeout_ms};
+}
+
+std::size_t size_bound(const update& value) noexcept {
+  if (value.kind == update_kind::alive) {
+    return nested(value.subject ? size_bound(*value.subject) : 0);
+  }
+  return nested(small + bytes(value.subject_name()) + number(value.subject_epoch()) +
+                number(value.incarnation) + bytes(value.accuser) + number(value.accuser_epoch) +
+                flag(value.refused) + flag(value.unreachable) + number(value.witnesses) +
+                number(value.failures));
+}
+
+std::size_t size_bound(const broadcast& value) noexcept {
+  return nested(bytes(value.origin) + number(value.origin_epoch) + number(value.sequence) +
+                bytes(value.payload));
+}
+
+std::size_t size_bound(const view_row& value) noexcept {
+  return nested((value.subject ? size_bound(*value.subject) : 0) + number(value.incarnation) +
+                flag(value.state != member_state::alive) + number(value.failures) +
+                number(value.age_seconds));
+}
+
+std::size_t size_bound(const sender& value) noexcept {
+  return prefix + bytes(value.name) + 3 * any_varint64 + 3 * any_fixed64;
+}
+
+std::size_t size_bound(const body& value) noexcept {
+  return std::visit(body_bound{}, value);
+}
+
+std::size_t size_bound(const packet& value) noexcept {
+  std::size_t sum = size_bound(value.from) + size_bound(value.body);
+  for (const auto& item : value.updates)
+    sum += size_bound(item);
+  for (const auto& item : value.broadcasts)
+    sum += size_bound(item);
+  return sum;
+}
+
+std::error_code to_error(refusal_reason reason) noexcept {
+  switch (reason) {
+    case refusal_reason::wrong_cluster:
+      return errc::wrong_cluster;
+    case refusal_reason::wrong_version:
+      return errc::wrong_version;
+    case refusal_reason::wrong_placement:
+      return errc::wrong_placement;
+    case refusal_reason::name_in_use:
+      return errc::name_in_use;
+    case refusal_reason::too_many_members:
+      return errc::too_many_members;
+    case refusal_reason::invalid_member:
+      return errc::invalid_address;
+    case refusal_reason::busy:
+      return errc::busy;
+    case refusal_reason::ourselves:
+      return errc::unreachable;
+    case refusal_reason::not_listening:
+      return errc::not_listening;
+  }
+  return errc::unreachable;
+}
+
+}  // namespace lifering::swim

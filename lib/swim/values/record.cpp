@@ -1,0 +1,190 @@
+#include "swim/values/record.hpp"
+
+#include <algorithm>
+#include <new>
+#include <optional>
+
+#include "base/check.hpp"
+#include "swim/values/encoded_size.hpp"
+
+namespace lifering::swim {
+namespace {
+
+constexpr std::uint64_t finalise(std::uint64_t h) noexcept {  // MurmurHash3's 64-bit finaliser
+  h ^= h >> 33;
+  h *= 0xff51afd7ed558ccdu;
+  h ^= h >> 33;
+  h *= 0xc4ceb9fe1a85ec53u;
+  h ^= h >> 33;
+  return h;
+}
+
+std::string_view to_text(const std::string& value) noexcept {
+  return value;
+}
+
+/// Names and addresses alternate, sorted by name; one byte before each gives its length.
+std::string to_text(const service_map& value) {
+  LIFERING_CHECK(within_limits(value));
+  std::string text;
+  for (const auto& [name, address] : value)
+    text += static_cast<char>(name.size()) + name + static_cast<char>(address.size()) + address;
+  return text;
+}
+
+/// Removes one length byte and that many bytes from the front of `text`, and returns the latter.
+std::optional<std::string_view> take_counted(std::string_view& text) noexcept {
+  if (text.empty() || static_cast<unsigned char>(text.front()) >= text.size()) return std::nullopt;
+  const auto taken = text.substr(1, static_cast<unsigned char>(text.front()));
+  text.remove_prefix(1 + taken.size());
+  return taken;
+}
+
+/// Whether the gossiped fields that the application sets are equal.
+bool same_settings(const record& a, const record& b) noexcept {
+  for (const auto& about : text_descriptions) {
+    if (a.gossiped_text(about.field) != b.gossiped_text(about.field)) return false;
+  }
+  return a.address == b.address && a.weight == b.weight && a.phase == b.phase &&
+         a.metadata_hash == b.metadata_hash;
+}
+
+}  // namespace
+
+bool from_text(std::string_view text, std::string& value) {
+  value = text;
+  return true;
+}
+
+bool from_text(std::string_view text, service_map& value) {
+  value.clear();
+  for (std::string_view previous; !text.empty();) {
+    const auto name = take_counted(text);
+    const auto address = take_counted(text);
+    if (!name || !address || *name <= previous) return false;
+    value.emplace_hint(value.end(), *name, *address);
+    previous = *name;
+  }
+  return true;
+}
+
+bool within_limits(const service_map& services) noexcept {
+  std::size_t sum = 0;
+  for (const auto& [name, address] : services) {
+    if (name.empty() || name.size() > service_max || address.size() > service_max) return false;
+    sum += 2 + name.size() + address.size();
+  }
+  return sum <= services_max;
+}
+
+std::uint64_t hash_bytes(std::string_view bytes) noexcept {
+  std::uint64_t h = 0xcbf29ce484222325u;
+  for (const char c : bytes)
+    h = (h ^ static_cast<unsigned char>(c)) * 0x100000001b3u;
+  return finalise(h);
+}
+
+void hash_metadata(record_fields& of) {
+  const bool rides = of.metadata.size() <= metadata_rides_max;
+  of.metadata_hash = rides ? 0 : std::max<std::uint64_t>(1, hash_bytes(of.metadata));
+}
+
+record::record(const record_fields& from) noexcept
+    : epoch(from.epoch),
+      incarnation(from.incarnation),
+      metadata_hash(from.metadata_hash),
+      broadcasts(from.broadcasts),
+      address(from.address),
+      weight(from.weight),
+      state(from.state),
+      phase(from.phase) {}
+
+record_ptr make_record(const record_fields& from) {
+  LIFERING_CHECK(from.unknown_fields.size() <= unknown_fields_max);
+  std::size_t size = from.unknown_fields.size();
+  for_each_text<const member>(from, [&](const text_description& about, const auto& value) {
+    const std::size_t text_size = to_text(value).size();
+    LIFERING_CHECK(text_size <= about.size_max);
+    size += text_size;
+  });
+  auto* const made = ::new (::operator new(sizeof(record) + size)) record(from);
+  record_ptr owner(made);
+  std::size_t end = 0;
+  auto next_end = made->text_ends_.begin();
+  const auto append = [&](std::string_view text) {
+    end += text.copy(reinterpret_cast<char*>(made + 1) + end, text.size());
+    *next_end++ = static_cast<std::uint16_t>(end);
+  };
+  for_each_text<const member>(from,
+                              [&](const auto&, const auto& value) { append(to_text(value)); });
+  append(from.unknown_fields);
+  return owner;
+}
+
+void remove_owner(const record* of) noexcept {
+  if (!of->owners_.remove()) return;
+  of->~record();
+  ::operator delete(const_cast<record*>(of));
+}
+
+bool operator==(const record& a, const record& b) noexcept {
+  return a.epoch == b.epoch && a.incarnation == b.incarnation && a.state == b.state &&
+         a.broadcasts == b.broadcasts && a.unknown_fields() == b.unknown_fields() &&
+         same_settings(a, b);
+}
+
+bool same_for_application(const record& a, const record& b) noexcept {
+  return same_settings(a, b) && a.lacks_metadata() == b.lacks_metadata();
+}
+
+std::size_t size_bound(const record& value) noexcept {
+  using namespace encoded_size;
+  std::size_t sum = number(value.epoch) + number(value.incarnation) + address(value.address) +
+                    number(value.weight.thousandths()) +
+                    flag(value.phase != member_phase::serving) + number(value.broadcasts) +
+                    value.unknown_fields().size();
+  if (value.metadata_hash != 0) sum += tag + any_fixed64;
+  for (const auto& about : text_descriptions) {
+    const auto text = value.gossiped_text(about.field);
+    if (!text.empty()) sum += bytes(text) + (about.wire_number < 16 ? 0 : tag);
+  }
+  return nested(sum);
+}
+
+member to_member(const record& from) {
+  member made;
+  made.epoch = from.epoch;
+  made.incarnation = from.incarnation;
+  made.state = from.state;
+  made.phase = from.phase;
+  made.address = from.address;
+  made.weight = from.weight;
+  for_each_text(made, [&](const text_description& about, auto& value) {
+    from_text(from.text(about.field), value);
+  });
+  return made;
+}
+
+record_fields fields_of(const record& from) {
+  return {to_member(from), from.metadata_hash, from.broadcasts, std::string(from.unknown_fields())};
+}
+
+record_ptr believed(const record_ptr& from, std::uint64_t incarnation, member_state state) {
+  if (from->incarnation == incarnation && from->state == state) return from;
+  record_fields newer = fields_of(*from);
+  newer.incarnation = incarnation;
+  newer.state = state;
+  return make_record(newer);
+}
+
+std::uint64_t instance_id(std::string_view name, std::uint64_t epoch) noexcept {
+  return digest_of(hash_bytes(name), epoch, 0);
+}
+
+std::uint64_t digest_of(std::uint64_t name_hash, std::uint64_t epoch,
+                        std::uint64_t incarnation) noexcept {
+  const std::uint64_t h = finalise(name_hash ^ (epoch * 0x9e3779b97f4a7c15u));
+  return finalise(h ^ (incarnation * 0xc2b2ae3d27d4eb4fu));
+}
+
+}  // namespace lifering::swim

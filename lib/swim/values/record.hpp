@@ -1,0 +1,205 @@
+// A member's description of itself: one immutable value that tables, queues and packets share.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <lifering/endpoint.hpp>
+#include <lifering/member.hpp>
+#include <lifering/weight.hpp>
+#include <string>
+#include <string_view>
+
+#include "base/containers/intrusive_ptr.hpp"
+
+namespace lifering::swim {
+
+// Limits in bytes, which every decoder enforces and every size bound relies on.
+inline constexpr std::size_t name_max = 255;
+inline constexpr std::size_t zone_max = 64;
+inline constexpr std::size_t service_max = 255;  ///< Also each name and address in `services`.
+/// All names and addresses, plus 2 for each pair.
+inline constexpr std::size_t services_max = 512;
+inline constexpr std::size_t metadata_max = 16384;
+inline constexpr std::size_t unknown_fields_max = 1024;
+static_assert(services_max < unknown_fields_max, "older members relay it as an unknown field");
+
+/// Metadata up to this size is gossiped; of larger metadata only the hash is, and peers pull it.
+inline constexpr std::size_t metadata_rides_max = 512;
+
+/// The editable form of a record: the public `member`, plus fields that only the protocol uses.
+struct record_fields : member {
+  std::uint64_t metadata_hash = 0;  ///< Of metadata that is too large to be gossiped; otherwise 0.
+  std::uint64_t broadcasts = 0;     ///< Sequence number of this instance's latest broadcast.
+  /// Encoded fields that a later protocol version added; kept and passed on unchanged.
+  std::string unknown_fields;
+
+  friend bool operator==(const record_fields&, const record_fields&) = default;
+};
+
+/// Sets `metadata_hash` to match `metadata`.
+void hash_metadata(record_fields& of);
+
+// The text fields of a member are described here, once; storage, comparison, limits and size bounds
+// follow from the description. A new field of `member` breaks the build in for_each_text(), and its
+// enumerator breaks it in wire/record.cpp until wire/record.proto has the field too.
+
+enum class text_field : std::uint8_t { name, zone, service, services, metadata };
+
+struct text_description {
+  text_field field;
+  std::size_t size_max;
+  int wire_number;  ///< The field number in wire/record.proto.
+};
+
+/// In the order of `text_field`.
+inline constexpr std::array text_descriptions{
+    text_description{text_field::name, name_max, 1},
+    text_description{text_field::zone, zone_max, 7},
+    text_description{text_field::service, service_max, 8},
+    text_description{text_field::services, services_max, 17},
+    text_description{text_field::metadata, metadata_max, 9},
+};
+
+/// Calls `visit(description, value)` for each text field of a `member` or a `const member`.
+template <class Member, class Visit>
+void for_each_text(Member& of, Visit visit) {
+  [[maybe_unused]] auto& [name, epoch, incarnation, state, phase, address, weight, service,
+                          services, zone, metadata] = of;
+  const auto visit_all = [&](auto&... values) {
+    static_assert(sizeof...(values) == text_descriptions.size());
+    auto description = text_descriptions.begin();
+    (visit(*description++, values), ...);
+  };
+  visit_all(name, zone, service, services, metadata);
+}
+
+/// Sets a field from the text in which it is stored and sent. False if the text is malformed.
+bool from_text(std::string_view text, std::string& value);
+bool from_text(std::string_view text, service_map& value);
+
+/// Whether no service name is empty, and `service_max` and `services_max` are kept.
+bool within_limits(const service_map& services) noexcept;
+
+/// Everything that an `alive` update says about a member. A change of any field comes with a higher
+/// incarnation, so (name, epoch, incarnation) identifies the content.
+///
+/// Every member holds a record of every other, so a record is one allocation with the texts behind
+/// the object: 80 bytes and the texts, where a shared `record_fields` would take 300.
+class record {
+ public:
+  using pointer = base::intrusive_ptr<const record>;
+
+  record(const record&) = delete;
+  record& operator=(const record&) = delete;
+
+  std::string_view text(text_field field) const noexcept {
+    return text_at(static_cast<std::size_t>(field));
+  }
+  std::string_view name() const noexcept { return text(text_field::name); }
+  std::string_view zone() const noexcept { return text(text_field::zone); }
+  std::string_view service() const noexcept { return text(text_field::service); }
+  std::string_view metadata() const noexcept { return text(text_field::metadata); }
+  std::string_view unknown_fields() const noexcept { return text_at(text_descriptions.size()); }
+
+  /// As text(), but empty for metadata of which only the hash is gossiped.
+  std::string_view gossiped_text(text_field field) const noexcept {
+    return field == text_field::metadata && metadata_hash != 0 ? std::string_view() : text(field);
+  }
+
+  // These mean the same as in record_fields.
+  std::uint64_t epoch;
+  std::uint64_t incarnation;
+  std::uint64_t metadata_hash;
+  std::uint64_t broadcasts;
+  endpoint address;
+  lifering::weight weight;
+  member_state state;  ///< Always `alive`, except in records that believed() makes.
+  member_phase phase;
+
+  bool present() const noexcept {
+    return state == member_state::alive || state == member_state::suspect;
+  }
+
+  /// Whether the metadata is known only by its hash and has yet to be pulled.
+  bool lacks_metadata() const noexcept { return metadata_hash != 0 && metadata().empty(); }
+
+  /// How many pointers own the record, as std::shared_ptr::use_count().
+  std::uint32_t owners() const noexcept { return owners_.value(); }
+
+  /// Compares what is gossiped, so it doesn't matter whether large metadata has been pulled.
+  friend bool operator==(const record& a, const record& b) noexcept;
+
+ private:
+  explicit record(const record_fields& from) noexcept;
+
+  std::string_view text_at(std::size_t index) const noexcept {
+    const std::size_t begin = index == 0 ? 0 : text_ends_[index - 1];
+    return {reinterpret_cast<const char*>(this + 1) + begin, text_ends_[index] - begin};
+  }
+
+  friend pointer make_record(const record_fields& from);
+  friend void add_owner(const record* of) noexcept { of->owners_.add(); }
+  friend void remove_owner(const record* of) noexcept;
+
+  /// Offsets behind the object at which the text fields end, and last the unknown fields.
+  std::array<std::uint16_t, text_descriptions.size() + 1> text_ends_{};
+  mutable base::owner_count owners_;
+};
+
+using record_ptr = record::pointer;
+
+/// The fields must lie within the limits above.
+record_ptr make_record(const record_fields& from);
+
+/// An editable copy, from which a changed record can be made.
+record_fields fields_of(const record& from);
+
+/// The record in the form that applications see.
+member to_member(const record& from);
+
+/// The record with the incarnation and state that our member table holds for it. For the
+/// application only: the result is never gossiped.
+record_ptr believed(const record_ptr& from, std::uint64_t incarnation, member_state state);
+
+/// Whether two records of one instance look alike to the application, which isn't told when only
+/// the incarnation or the protocol's own fields change.
+bool same_for_application(const record& a, const record& b) noexcept;
+
+/// An upper bound of the record's encoded size, with its tag and length prefix.
+std::size_t size_bound(const record& value) noexcept;
+
+/// FNV-1a with a finaliser, 64 bits: for indexes and digests, the same on every machine.
+std::uint64_t hash_bytes(std::string_view bytes) noexcept;
+
+/// A member's term in the view digest: a function of its name's hash, epoch and incarnation.
+std::uint64_t digest_of(std::uint64_t name_hash, std::uint64_t epoch,
+                        std::uint64_t incarnation) noexcept;
+
+/// A 64-bit hash that identifies one instance (one run) of a member, for use as a table key.
+std::uint64_t instance_id(std::string_view name, std::uint64_t epoch) noexcept;
+
+// An epoch is a generation number above random low bits (the salt), which a process keeps for as
+// long as it runs. So processes that start under one name without knowing of each other still get
+// different epochs, and the replay guard never takes a restarted member for its predecessor.
+
+inline constexpr unsigned epoch_salt_bits = 32;
+
+constexpr std::uint64_t generation_of(std::uint64_t epoch) noexcept {
+  return epoch >> epoch_salt_bits;
+}
+
+constexpr std::uint64_t salt_of(std::uint64_t epoch) noexcept {
+  return epoch & ((std::uint64_t{1} << epoch_salt_bits) - 1);
+}
+
+constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt) noexcept {
+  return (generation << epoch_salt_bits) | salt_of(salt);
+}
+
+/// An update that is further than this ahead of what we hold for a name is dropped, so that one
+/// forged or corrupt packet can't raise a number beyond the point where it can be refuted.
+inline constexpr std::uint64_t generation_window = std::uint64_t{1} << 24;
+inline constexpr std::uint64_t incarnation_window = std::uint64_t{1} << 24;
+
+}  // namespace lifering::swim

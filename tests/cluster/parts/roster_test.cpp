@@ -1,0 +1,131 @@
+// The roster: immutable member lists, and which changes affect the ring.
+#include "cluster/events/roster.hpp"
+
+#include <lifering/member.hpp>
+
+#include "support/catch.hpp"
+
+using lifering::member_phase;
+using lifering::member_state;
+using lifering::weight;
+using lifering::cluster_detail::find_member;
+using lifering::cluster_detail::ring_nodes;
+using lifering::cluster_detail::roster;
+using lifering::swim::make_record;
+using lifering::swim::record_fields;
+
+namespace {
+
+record_fields make(std::string name) {
+  record_fields result;
+  result.name = std::move(name);
+  result.epoch = 1;
+  return result;
+}
+
+auto apply(roster& names, const record_fields& subject) {
+  return names.apply(make_record(subject));
+}
+
+}  // namespace
+
+TEST_CASE("a published list is sorted by bytes and never changes", "[roster]") {
+  roster names;
+  for (const auto* name : {"b", "\xff", "a", "ab"})
+    apply(names, make(name));
+  const auto first = names.publish();
+  apply(names, make("c"));
+  const auto second = names.publish();
+
+  REQUIRE(first->size() == 4);
+  CHECK((*first)[0]->name() == "a");
+  CHECK((*first)[1]->name() == "ab");
+  CHECK((*first)[2]->name() == "b");
+  CHECK((*first)[3]->name() == "\xff");
+  CHECK(second->size() == 5);
+  CHECK_FALSE(find_member(*first, "c"));
+  REQUIRE(find_member(*second, "c"));
+  CHECK(find_member(*second, "c")->name() == "c");
+}
+
+TEST_CASE("an application finds a member of its list by name", "[roster]") {
+  std::vector<lifering::member> members(3);
+  members[0].name = "a";
+  members[1].name = "ab";
+  members[2].name = "\xff";
+  const lifering::member_list all(members);
+  for (std::size_t i = 0; i < members.size(); ++i)
+    CHECK(all.find(members[i].name) == &all[i]);
+  for (const auto* other : {"", "aa", "b", "\xff\xff"})
+    CHECK(all.find(other) == nullptr);
+  CHECK(lifering::member_list().find("a") == nullptr);
+}
+
+TEST_CASE("a list without changes is published without a copy", "[roster]") {
+  roster names;
+  apply(names, make("a"));
+  CHECK(names.publish() == names.publish());
+}
+
+TEST_CASE("what is known before a change is told", "[roster]") {
+  roster names;
+  auto subject = make("a");
+  CHECK_FALSE(apply(names, subject));
+  subject.state = member_state::suspect;
+  REQUIRE(apply(names, subject)->state == member_state::alive);
+  subject.state = member_state::failed;
+  REQUIRE(apply(names, subject)->state == member_state::suspect);
+  CHECK_FALSE(apply(names, subject));
+  CHECK(names.publish()->empty());
+}
+
+TEST_CASE("the ring changes with the serving instances, their weights and zones, and nothing else",
+          "[roster]") {
+  roster names;
+  auto subject = make("a");
+  const auto changes_ring = [&] {
+    apply(names, subject);
+    return names.take_ring_changes() > 0;
+  };
+  CHECK(changes_ring());
+  CHECK_FALSE(changes_ring());
+  subject.metadata = "m";
+  subject.incarnation = 7;
+  CHECK_FALSE(changes_ring());
+  subject.epoch = 9;
+  CHECK(changes_ring());
+  subject.state = member_state::suspect;
+  CHECK_FALSE(changes_ring());
+  subject.weight = *weight::parse("2");
+  CHECK(changes_ring());
+  subject.zone = "z";
+  CHECK(changes_ring());
+  subject.phase = member_phase::draining;
+  CHECK(changes_ring());
+  subject.weight = weight{};
+  CHECK_FALSE(changes_ring());
+  subject.phase = member_phase::serving;
+  CHECK(changes_ring());
+  subject.state = member_state::left;
+  CHECK(changes_ring());
+}
+
+TEST_CASE("only members that serve are nodes", "[roster]") {
+  roster names;
+  auto joining = make("joining");
+  joining.phase = member_phase::joining;
+  auto draining = make("draining");
+  draining.phase = member_phase::draining;
+  auto observer = make("observer");
+  observer.weight = *weight::parse("0");
+  auto suspect = make("suspect");
+  suspect.state = member_state::suspect;
+  for (const auto& each : {joining, draining, observer, suspect})
+    apply(names, each);
+
+  const auto nodes = ring_nodes(*names.publish());
+  REQUIRE(nodes.size() == 2);
+  CHECK(nodes[0].name == "observer");
+  CHECK(nodes[0].weight.owns_nothing());
+  CHECK(nodes[1].name == "suspect");
+}

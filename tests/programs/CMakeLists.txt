@@ -1,0 +1,71 @@
+# lifering-agent and the examples as separate processes.
+
+if(NOT TARGET lifering-agent)
+  message(STATUS "Tests of processes left out: they need LIFERING_BUILD_EXAMPLES")
+  return()
+endif()
+
+# Drives lifering-agent as a separate process, here and in tests/hosts.
+add_library(lifering_agents STATIC ../support/agent.cpp ../support/json.cpp ../support/process.cpp)
+target_include_directories(lifering_agents PUBLIC ${PROJECT_SOURCE_DIR}/tests)
+target_compile_features(lifering_agents PUBLIC cxx_std_20)
+target_compile_definitions(lifering_agents PUBLIC LIFERING_AGENT="$<TARGET_FILE:lifering-agent>")
+target_link_libraries(lifering_agents PRIVATE lifering_development)
+set_target_properties(lifering_agents PROPERTIES CXX_EXTENSIONS OFF)
+add_dependencies(lifering_agents lifering-agent)
+add_library(lifering_stories STATIC ../support/stories.cpp)
+target_link_libraries(lifering_stories PUBLIC lifering_agents lifering_test_support PRIVATE lifering_development)
+set_target_properties(lifering_stories PROPERTIES CXX_EXTENSIONS OFF)
+
+# runs_programs(<test program> <program>...): builds the programs first, and defines a macro with the path of each.
+function(runs_programs test)
+  foreach(program IN LISTS ARGN)
+    add_dependencies(${test} ${program})
+    string(TOUPPER ${program} macro)
+    target_compile_definitions(${test} PRIVATE ${macro}="$<TARGET_FILE:${program}>")
+  endforeach()
+endfunction()
+
+lifering_test(process
+  SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
+  LINKS lifering_stories
+  LABELS process
+  WAITS)
+runs_programs(process_test hello_cluster)
+
+if(TARGET tenant_router)
+  lifering_test(tenant_router SOURCES tenant_router_test.cpp LINKS lifering_agents PkgConfig::lifering_httplib LABELS process long WAITS)
+  runs_programs(tenant_router_test tenant_router)
+endif()
+
+# These cases start up to fifty agents, so the trees take turns with them.
+get_property(crowded DIRECTORY PROPERTY TESTS)
+list(FILTER crowded INCLUDE REGEX "restart.long$")
+set_tests_properties(${crowded} PROPERTIES RESOURCE_LOCK many_agents)
+
+# The next tests need other software, and print a line that begins with SKIPPED where it isn't installed.
+set(may_be_skipped LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+
+if(LIFERING_COMPAT)
+  target_compile_definitions(process_test PRIVATE LIFERING_COMPAT)
+  lifering_test_program(proxy_test SOURCES haproxy_test.cpp nginx_test.cpp proxy.cpp LINKS lifering_stories)
+  runs_programs(proxy_test proxy_upstreams)
+  foreach(proxy haproxy nginx)
+    lifering_add_cases(process.${proxy} proxy_test "[#${proxy}_test]" ${proxy}_test.cpp ${may_be_skipped})
+  endforeach()
+endif()
+
+# libfaketime must be loaded first, which a sanitizer doesn't allow.
+if(NOT LIFERING_SANITIZE)
+  find_file(FAKETIME_LIBRARY libfaketimeMT.so.1 PATHS /usr/lib/${CMAKE_LIBRARY_ARCHITECTURE} /usr/lib PATH_SUFFIXES faketime)
+  mark_as_advanced(FAKETIME_LIBRARY)
+  lifering_test_program(clock_test SOURCES clock_test.cpp LINKS lifering_stories)
+  target_compile_definitions(clock_test PRIVATE FAKETIME_LIBRARY="${FAKETIME_LIBRARY}")
+  add_library(real_timerfd MODULE real_timerfd.cpp)
+  runs_programs(clock_test real_timerfd)
+  lifering_add_test(process.clock COMMAND clock_test ${may_be_skipped})
+endif()
+
+# No tests: a measurement and a soak, which are run by hand.
+lifering_program(measure_agents SOURCES measure_agents.cpp LINKS lifering_agents)
+lifering_program(lifering-soak SOURCES ../support/resources.cpp soak.cpp LINKS lifering_agents)

@@ -1,0 +1,64 @@
+// The example programs do what their first lines say.
+#include <signal.h>
+
+#include "support/agent.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering_test;
+
+namespace {
+
+using words = std::vector<std::string>;
+constexpr std::chrono::seconds patience{60};
+
+/// Ports from which the system gives none away by itself, apart for each run of the tests.
+std::string next_address() {
+  static int next = 20000 + static_cast<int>(getpid() % 300) * 40;
+  return "127.0.0.1:" + std::to_string(next++);
+}
+
+/// Writes a line and reads the next.
+std::string ask(process& of, const std::string& line) {
+  const std::size_t before = of.lines().size();
+  of.write(line + '\n');
+  return of.wait_for_line([](const std::string&) { return true; }, patience, before).value_or("");
+}
+
+}  // namespace
+
+TEST_CASE("hello_cluster names the owner of a key as members join and leave", "[examples]") {
+  const auto first_address = next_address();
+  process first({HELLO_CLUSTER, "one", first_address});
+  CHECK(ask(first, "key") == "one");
+  process second({HELLO_CLUSTER, "two", next_address(), first_address});
+  std::string key = "k";
+  while (ask(second, key) == "one" && key.size() < 64)
+    key += 'k';
+  CHECK(ask(second, key) == "two");
+  CHECK(eventually([&] { return ask(first, key) == "two"; }));
+  second.close_input();
+  CHECK(second.wait(patience) == 0);
+  CHECK(ask(first, key) == "one");
+  first.close_input();
+  CHECK(first.wait(patience) == 0);
+  CHECK(process({HELLO_CLUSTER}).wait(patience) == 2);
+}
+
+TEST_CASE("an example that is given something wrong says so in one message and ends with 2",
+          "[examples]") {
+  const std::vector<std::pair<words, std::string>> rows{
+      {{HELLO_CLUSTER, "a", "nonsense"}, "cannot listen on \"nonsense\""},
+      {{HELLO_CLUSTER, "", "127.0.0.1:0"}, "the name is empty"},
+      {{HELLO_CLUSTER, "a", "127.0.0.1:0", "no seed"}, "\"no seed\" is no seed"},
+  };
+  for (const auto& [command, explanation] : rows) {
+    process wrong(command);
+    wrong.close_input();
+    CHECK(wrong.wait(patience) == 2);
+    // The log of a member that was open for a moment comes before.
+    const auto last = wrong.errors().substr(0, wrong.errors().find_last_not_of('\n') + 1);
+    const auto line = last.substr(last.rfind('\n') + 1);
+    INFO(wrong.errors());
+    CHECK(line.find(": " + explanation) != std::string::npos);
+  }
+}

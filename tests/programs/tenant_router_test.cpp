@@ -1,0 +1,191 @@
+// examples/tenant_router as processes, asked by HTTP while its instances restart, die and freeze.
+#include <httplib.h>
+#include <signal.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <atomic>
+#include <map>
+#include <memory>
+#include <thread>
+
+#include "support/catch.hpp"
+#include "support/eventually.hpp"
+#include "support/process.hpp"
+
+namespace tenant_router_test {
+
+using lifering_test::eventually;
+using lifering_test::process;
+using words = std::vector<std::string>;
+constexpr std::chrono::seconds generous{60};
+
+/// A router and the instances "1", "2" and so on, on a loopback address of their own.
+class deployment {
+ public:
+  deployment(int instances, words router_options) {
+    launch("router", "0", std::move(router_options));
+    for (int i = 1; i <= instances; ++i) {
+      start(std::to_string(i));
+    }
+  }
+
+  void start(const std::string& name) { launch("instance", name, {host_ + ":17000"}); }
+  process& operator[](const std::string& name) { return *processes_.at(name); }
+
+  void await(const std::string& name, const std::string& text) {
+    const auto line =
+        (*this)[name].wait_for_line([&](auto& each) { return each == text; }, generous);
+    INFO((*this)[name].errors());
+    REQUIRE(line);
+  }
+
+  httplib::Response send(const std::string& method, const std::string& tenant,
+                         const std::string& session = "") const {
+    httplib::Client client(host_, 18000);
+    client.set_read_timeout(generous);
+    httplib::Request request;
+    request.method = method;
+    request.path = "/";
+    request.headers = {{"X-Tenant", tenant}, {"X-Session", session}};
+    const auto answer = client.send(request);
+    return answer ? *answer : httplib::Response{};
+  }
+
+  /// The name of the instance that answered, or the status of a failure.
+  std::string ask(const std::string& method, const std::string& tenant,
+                  const std::string& session = "") const {
+    const auto answer = send(method, tenant, session);
+    return answer.status == 200 ? answer.get_header_value("X-Instance")
+                                : std::to_string(answer.status);
+  }
+
+  /// Returns once all threads of the instance have stopped.
+  void freeze(const std::string& name) {
+    (*this)[name].signal(SIGSTOP);
+    REQUIRE(::waitpid((*this)[name].pid(), nullptr, WUNTRACED) > 0);
+  }
+
+ private:
+  void launch(const std::string& role, const std::string& name, words command) {
+    command.insert(command.begin(),
+                   {TENANT_ROUTER, role, name, host_ + ":1700" + name, host_ + ":1800" + name});
+    processes_[name] = std::make_unique<process>(command);
+    await(name, "ready");
+  }
+
+  std::string host_ = "127." + std::to_string(100 + (::getpid() >> 16)) + '.' +
+                      std::to_string(::getpid() >> 8 & 255) + '.' +
+                      std::to_string(::getpid() & 255);
+  std::map<std::string, std::unique_ptr<process>> processes_;
+};
+
+TEST_CASE("a rolling restart behind tenant_router loses no request and moves no other tenant",
+          "[examples]") {
+  deployment service(5, {"--timeout", "60000"});
+  for (const std::string name : {"1", "2", "3", "4", "5"}) {
+    std::map<std::string, words> history;  // By tenant: the answers, without repetitions.
+    std::atomic<int> rounds = 0;
+    std::jthread load([&](const std::stop_token& stop) {
+      for (; !stop.stop_requested(); ++rounds) {
+        for (int i = 0; i < 30; ++i) {
+          const std::string tenant = "tenant-" + std::to_string(i);
+          const std::string answer = service.ask("POST", tenant);  // Not repeated once it is sent.
+          words& answers = history[tenant];
+          if (answers.empty() || answers.back() != answer) answers.push_back(answer);
+        }
+      }
+    });
+    const auto await_whole_round = [&] {
+      const int end = rounds + 2;
+      REQUIRE(eventually([&] { return rounds >= end; }));
+    };
+    await_whole_round();
+    service[name].signal(SIGTERM);
+    REQUIRE(service[name].wait(generous) == 0);
+    await_whole_round();
+    service.start(name);
+    await_whole_round();
+    load = {};
+
+    int moved = 0;
+    for (const auto& each : history) {
+      const words& answers = each.second;
+      CAPTURE(name, each.first, answers);
+      moved += answers.front() == name ? 1 : 0;
+      CHECK(answers.size() == (answers.front() == name ? 3 : 1));
+      CHECK(answers.back() == answers.front());
+      CHECK(answers[answers.size() / 2].size() == 1);  // A name, not a status.
+    }
+    CHECK(moved > 0);
+  }
+}
+
+TEST_CASE("a session ends on the instance where it began, which drains until then", "[examples]") {
+  deployment service(2, {"--timeout", "60000"});
+  const std::string home = service.ask("GET", "acme");
+  CHECK(service.send("HEAD", "acme").get_header_value("Content-Length") == "7");
+  const std::string session = service.send("GET", "acme", "new").get_header_value("X-Session");
+  service[home].signal(SIGTERM);
+  service.await(home, "drained");
+  CHECK(service.ask("GET", "acme") == (home == "1" ? "2" : "1"));
+  CHECK(service.ask("GET", "acme", session) == home);
+  CHECK(service.ask("DELETE", "acme", session) == home);
+  REQUIRE(service[home].wait(generous) == 0);
+
+  service.start(home);
+  CHECK(service.ask("GET", "acme", "new") == home);
+  CHECK(service.ask("GET", "acme", session) == "410");
+}
+
+TEST_CASE("tenant_router moves on from an instance that is killed or frozen", "[examples]") {
+  deployment service(2, {"--timeout", "3000"});
+  const std::string home = service.ask("GET", "acme");
+  const std::string other = home == "1" ? "2" : "1";
+  service.freeze(home);
+  CHECK(service.ask("GET", "acme") == other);
+  service[home].signal(SIGCONT);
+  CHECK(eventually([&] { return service.ask("GET", "acme") == home; }));
+
+  service[home].signal(SIGKILL);
+  service[home].wait(generous);
+  CHECK(service.ask("POST", "acme") == other);
+}
+
+TEST_CASE("requests spill over from an instance that has more than its share", "[examples]") {
+  deployment service(2, {"--timeout", "60000", "--busy", "2"});
+  const std::string home = service.ask("GET", "acme");
+  const std::string other = home == "1" ? "2" : "1";
+  service.freeze(home);  // Its requests stay in flight.
+  std::atomic<int> spilled = 0;
+  std::vector<std::jthread> requests;
+  for (int i = 0; i < 12; ++i) {
+    requests.emplace_back([&] { spilled += service.ask("GET", "acme") == other ? 1 : 0; });
+  }
+  CHECK(eventually([&] { return spilled >= 4; }));  // 1.25 times half of 12 is 8, rounded up.
+  service[home].signal(SIGCONT);
+}
+
+TEST_CASE("tenant_router explains what it can't do", "[examples]") {
+  const deployment empty(0, {});
+  CHECK(empty.ask("GET", "") == "400");
+  CHECK(empty.ask("GET", "acme") == "503");
+
+  const std::map<words, std::string> rows{
+      {{"", "127.0.0.1:0", "127.0.0.1:1"}, "the name is empty"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", ""}, "\"\" is no seed"},
+      {{"a", "127.0.0.1:0", "nonsense"}, "nonsense is no IP:PORT"},
+      {{"a", "127.0.0.1:0", "192.0.2.1:80"}, "can't listen on 192.0.2.1:80"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--busy"}, "--busy takes a whole number"},
+  };
+  for (const auto& row : rows) {
+    words command{TENANT_ROUTER, "router"};
+    command.insert(command.end(), row.first.begin(), row.first.end());
+    process wrong(command);
+    CHECK(wrong.wait(generous) == 2);
+    INFO(wrong.errors());
+    CHECK(wrong.errors().find(row.second) != std::string::npos);
+  }
+}
+
+}  // namespace tenant_router_test

@@ -1,0 +1,181 @@
+// Queries and inspections in a simulated cluster, whose applications answer with their own names.
+#include <lifering/error.hpp>
+#include <map>
+#include <optional>
+
+#include "sim/world/cluster.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering;
+using namespace lifering::sim;
+using namespace std::chrono_literals;
+
+namespace {
+
+/// Member 1 asks.
+struct queried_cluster final : observer {
+  explicit queried_cluster(node_id size, ppm loss = 0, std::uint64_t seed = 1)
+      : net(options_for(size, loss, seed)) {
+    net.watch(*this);
+    net.start_formed();
+  }
+
+  static cluster_options options_for(node_id size, ppm loss, std::uint64_t seed) {
+    cluster_options made{size, seed, *find_profile("lan")};
+    made.profile.network.loss = made.profile.network.duplicate = loss;
+    return made;
+  }
+
+  void on_query(node_id at, const swim::query_received& query) override {
+    ++deliveries[at];
+    if (at == stuck) return;
+    net.world.after(1ms, [=, this] {
+      net.at(at).tell(
+          swim::answer_command{query.ticket, query.payload.empty() ? name_of(at) : query.payload});
+    });
+  }
+  void on_query_ended(node_id, const swim::query_ended& what) override { ended = what; }
+  void on_inspection_ended(node_id, const swim::inspection_ended& what) override {
+    inspected = what.found;
+  }
+
+  template <class Command, class Result>
+  Result run(const Command& command, std::optional<Result>& result) {
+    const auto begin = net.world.now();
+    result.reset();
+    net.at(1).tell(command);
+    while (!result && net.world.step(begin + 10s)) {
+    }
+    took = net.world.now() - begin;
+    return result.value();
+  }
+  query_result ask(question asked = {"name"}, duration timeout = 2s) {
+    return run(swim::query_command{net.at(1).next_command(), asked, timeout}, ended).result;
+  }
+  inspection inspect(node_id target) {
+    return run(swim::inspect_command{net.at(1).next_command(), net.hosts.address(target)},
+               inspected);
+  }
+  void cut(node_id from, node_id to, protocol what) {
+    net.faults.cut(net.world.now(), node_set(from), node_set(to), what);
+  }
+
+  sim::cluster net;
+  node_id stuck = 0;  ///< Its application never answers.
+  std::map<node_id, int> deliveries;
+  std::optional<swim::query_ended> ended;
+  std::optional<inspection> inspected;
+  duration took{};
+};
+
+}  // namespace
+
+TEST_CASE("100 members at 20 % loss all answer within 2 s, and each is asked once",
+          "[sim][query]") {
+  queried_cluster all(100, certain / 5, GENERATE(range(1u, 6u)));
+  const auto result = all.ask();
+  REQUIRE(result.answers.size() == 100);
+  CHECK(all.took < 2s);
+  for (node_id each = 1; each <= 100; ++each) {
+    CHECK(result.answers.at(name_of(each)) == name_of(each));
+    CHECK(all.deliveries[each] == 1);
+  }
+}
+
+TEST_CASE("the largest answers of 300 members overrun no socket buffer", "[sim][query]") {
+  queried_cluster all(300);
+  const std::string largest(all.net.at(300).machine().query_payload_max(), 'x');
+  CHECK(all.ask({"", largest}).answers.size() == 300);
+  CHECK(all.took < 125ms);  // Five rounds, so none was repeated.
+  all.ask({"too much", largest});
+  CHECK(all.ended->error == errc::message_too_large);
+}
+
+TEST_CASE("a query names the silent members at its deadline", "[sim][query]") {
+  queried_cluster all(5);
+  all.stuck = 2;
+  all.net.stop(4, presence::silent);
+  CHECK(all.ask({"name"}, 1s).silent == std::vector{name_of(2), name_of(4)});
+  CHECK(all.took == 1s);
+  CHECK(all.deliveries[2] == 1);
+}
+
+TEST_CASE("a query goes to the named members only, and waits for no absent one", "[sim][query]") {
+  queried_cluster all(5);
+  const auto result = all.ask({.topic = "name", .to = {name_of(3), "nobody"}});
+  CHECK(all.deliveries == std::map<node_id, int>{{3, 1}});
+  CHECK(result.silent == std::vector<std::string>{"nobody"});
+  CHECK(all.took < 10ms);
+}
+
+TEST_CASE("members answer a query while either protocol is blocked", "[sim][query]") {
+  queried_cluster all(40);
+  const auto blocked = GENERATE(protocol::datagrams, protocol::streams);
+  all.net.faults.cut(all.net.world.now(), node_set::all(), node_set(1), blocked);
+  CHECK(all.ask().answers.size() == 40);
+}
+
+TEST_CASE("an application that never answers is given a bounded number of queries",
+          "[sim][query]") {
+  queried_cluster all(3);
+  all.stuck = 2;
+  for (int i = 0; i < 300; ++i)
+    all.ask({"name"}, 10ms);
+  CHECK(all.deliveries[2] == 128);
+  CHECK(all.deliveries[3] == 300);
+}
+
+TEST_CASE("an inspection tells protocols and directions apart", "[sim][inspection]") {
+  queried_cluster all(7);
+  all.cut(1, 3, protocol::datagrams);
+  all.cut(4, 1, protocol::datagrams);
+  all.cut(1, 5, protocol::streams);
+  all.net.stop(6, presence::refusing);
+  all.net.stop(7, presence::silent);
+  const std::error_code answered;
+  const auto check = [&](node_id target, std::error_code udp, std::error_code tcp, bool arrived) {
+    CAPTURE(target);
+    const auto found = all.inspect(target);
+    CHECK(found.udp == udp);
+    CHECK(found.tcp == tcp);
+    CHECK(found.udp_arrived == arrived);
+    CHECK(found.name == (udp && tcp ? "" : name_of(target)));
+  };
+  check(2, answered, answered, true);
+  check(3, errc::timed_out, answered, false);
+  check(4, errc::timed_out, answered, true);
+  check(5, answered, errc::timed_out, true);
+  check(6, errc::unreachable, errc::unreachable, false);
+  check(7, errc::timed_out, errc::timed_out, false);
+}
+
+TEST_CASE("queries and inspections don't amplify traffic to a forged source", "[sim][query]") {
+  queried_cluster all(2);
+  auto& machine = all.net.at(1).machine();
+  const auto victim = *endpoint::parse("192.0.2.1:53");
+  swim::packet forged;
+  forged.from = all.net.at(2).machine().updates_within(0).from;
+  forged.body = swim::query_request{1, swim::hash_bytes(name_of(1)), "name", ""};
+  swim::effects out;
+  const auto handle = [&](const auto& input) {
+    out.clear();
+    machine.handle(all.net.world.now(), input, out);
+    return out.empty() ? swim::effect() : out.list().front();
+  };
+  SECTION("an answer goes to the member's own address") {
+    const auto query =
+        std::get<swim::query_received>(handle(swim::packet_received{victim, forged}));
+    const auto sent = handle(swim::answer_command{query.ticket, std::string(1000, 'x')});
+    CHECK(std::get<swim::send_datagram>(sent).to == all.net.hosts.address(2));
+  }
+  SECTION("an unknown sender's query is ignored") {
+    forged.from.name = "outsider";
+    CHECK_FALSE(std::holds_alternative<swim::query_received>(
+        handle(swim::packet_received{victim, forged})));
+  }
+  SECTION("the reply to an inspection is limited to the request's size") {
+    forged.body = swim::inspect_request{1};
+    const auto sent = handle(swim::packet_received{victim, forged});
+    CHECK(std::get<swim::send_datagram>(sent).recipient == swim::recipient::unknown_sender_reply);
+  }
+}

@@ -1,0 +1,89 @@
+// Test helpers that run lifering-agent as separate processes.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "support/eventually.hpp"
+#include "support/json.hpp"
+#include "support/process.hpp"
+
+namespace lifering_test {
+
+/// How long a test waits for what must come. Generous: ten processes may share one busy core.
+inline constexpr std::chrono::seconds agent_patience{60};
+
+/// The default bind address: any free port on a loopback address that no other test uses, so that
+/// no other test takes an agent's port while it restarts.
+std::string any_port();
+
+/// One agent of cluster "test" on loopback with the local profile; with that for a LAN, which is
+/// more patient, under a sanitizer.
+class agent {
+ public:
+  using words = std::vector<std::string>;
+
+  /// Starts the agent and waits for its `ready` event. `more` are further arguments, of which later
+  /// ones win. If the port in `bind` is taken, this waits until it is free. `runner` is a command
+  /// prefix, such as /usr/bin/env NAME=VALUE.
+  agent(const std::string& name, const words& seeds = {}, const words& more = {},
+        const std::string& bind = any_port(), const words& runner = {});
+
+  const std::string& name() const { return name_; }
+  const std::string& address() const { return address_; }
+  process& own() { return *process_; }
+
+  /// The answer to one command.
+  json ask(const std::string& command);
+
+  /// One of its counters or gauges.
+  double stat(const std::string& name) { return ask("stats")["stats"][name].number(); }
+
+  std::string fingerprint() { return ask("fingerprint")["fingerprint"].text(); }
+  std::size_t member_count() { return ask("members")["members"].size(); }
+
+  /// The epoch of each member that the agent sees, by name.
+  std::map<std::string, double> epochs();
+
+  std::string owner(const std::string& key) { return ask("owner " + key)["owner"].text(); }
+
+  /// Waits for an event about a member after the first `since` lines; throws if none comes.
+  json wait_for_event(const std::string& kind, const std::string& member, std::size_t since = 0);
+
+  /// The kinds of all events about a member so far, in order.
+  words story_of(const std::string& member);
+
+  /// As story_of(), without suspicions, which a busy machine may cause and which move no key.
+  words changes_of(const std::string& member);
+
+  /// changes_of() for every member that had an event.
+  std::map<std::string, words> all_changes();
+
+  /// How many events of that kind about that member there were so far.
+  std::size_t count_events(const std::string& kind, const std::string& member);
+
+  std::size_t line_count() { return process_->lines().size(); }
+
+  /// Kills the agent with SIGKILL.
+  void kill();
+
+  int exit_code();
+
+ private:
+  std::string name_;
+  std::unique_ptr<process> process_;
+  std::string address_;
+};
+
+using agents = std::vector<std::unique_ptr<agent>>;
+
+/// `count` agents named n0, n1, ... that have joined through the first, all seeing all.
+agents form_cluster(std::size_t count, const agent::words& more = {});
+
+/// Waits until all agents see the same instances of `count` members and have the same ring; throws
+/// otherwise. The fingerprint alone wouldn't show a restart.
+void await_agreement(const agents& all, std::size_t count);
+
+}  // namespace lifering_test

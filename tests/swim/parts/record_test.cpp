@@ -1,0 +1,104 @@
+// Records: what goes in comes out, whatever its size, and they share no memory with anything.
+#include "swim/values/record.hpp"
+
+#include <string>
+
+#include "support/catch.hpp"
+
+using namespace lifering;
+using namespace lifering::swim;
+
+namespace {
+
+record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service,
+                         std::size_t metadata, std::size_t unknown) {
+  record_fields made;
+  made.name.assign(name, 'n');
+  made.zone.assign(zone, 'z');
+  made.service.assign(service, 's');
+  if (service != 0) made.services = {{std::string(service, 'k'), made.service}};
+  made.metadata.assign(metadata, 'm');
+  made.unknown_fields.assign(unknown, 'u');
+  return made;
+}
+
+}  // namespace
+
+TEST_CASE("a record holds every field at each of its limits", "[swim][record]") {
+  record_fields given =
+      GENERATE(with_texts(0, 0, 0, 0, 0), with_texts(1, 0, 3, 0, 5), with_texts(1, 2, 0, 4, 0),
+               with_texts(name_max, zone_max, service_max, metadata_max, unknown_fields_max));
+  given.epoch = ~std::uint64_t{0};
+  given.incarnation = ~std::uint64_t{0} - 1;
+  given.metadata_hash = ~std::uint64_t{0} - 2;
+  given.broadcasts = ~std::uint64_t{0} - 3;
+  given.address = *endpoint::parse("[fe80::1%7]:65535");
+  given.weight = *weight::parse("100");
+  given.state = GENERATE(member_state::alive, member_state::suspect, member_state::failed,
+                         member_state::left);
+  given.phase = GENERATE(member_phase::serving, member_phase::joining, member_phase::draining);
+
+  const record_ptr kept = make_record(given);
+  const record_fields back = fields_of(*kept);
+  CHECK(static_cast<const member&>(back) == given);
+  CHECK(to_member(*kept) == given);
+  CHECK(back.metadata_hash == given.metadata_hash);
+  CHECK(back.broadcasts == given.broadcasts);
+  CHECK(back.unknown_fields == given.unknown_fields);
+  CHECK(kept->present() == given.present());
+}
+
+TEST_CASE("records are equal if all their fields are", "[swim][record]") {
+  const record_fields same = with_texts(3, 3, 3, 3, 3);
+  const record_ptr one = make_record(same);
+  CHECK(*one == *make_record(same));
+  const auto differs = [&](auto change) {
+    record_fields other = same;
+    change(other);
+    return *make_record(other) != *one;
+  };
+  CHECK(differs([](record_fields& r) { r.name = "nnm"; }));
+  CHECK(differs([](record_fields& r) { r.zone = "zz"; }));
+  CHECK(differs([](record_fields& r) { r.service = ""; }));
+  CHECK(differs([](record_fields& r) { r.services["http"] = ""; }));
+  CHECK(differs([](record_fields& r) { r.metadata = "mmmm"; }));
+  CHECK(differs([](record_fields& r) { r.unknown_fields = "x"; }));
+  CHECK(differs([](record_fields& r) { r.epoch = 9; }));
+  CHECK(differs([](record_fields& r) { r.incarnation = 9; }));
+  CHECK(differs([](record_fields& r) { r.broadcasts = 9; }));
+  CHECK(differs([](record_fields& r) { r.address.port = 9; }));
+  CHECK(differs([](record_fields& r) { r.weight = *weight::parse("2"); }));
+  CHECK(differs([](record_fields& r) { r.phase = member_phase::draining; }));
+  // A text that ends elsewhere is another one, though all bytes together are the same.
+  CHECK(differs([](record_fields& r) { r.name = "nnnz", r.zone = "zz"; }));
+}
+
+TEST_CASE("a member is believed as its record says, unless something newer is known",
+          "[swim][record]") {
+  record_fields said = with_texts(5, 4, 3, 2, 1);
+  said.incarnation = 4;
+  const record_ptr kept = make_record(said);
+  CHECK(believed(kept, 4, member_state::alive) == kept);
+  CHECK(kept->owners() == 1);
+
+  said.incarnation = 6;
+  said.state = member_state::suspect;
+  CHECK(to_member(*believed(kept, 6, member_state::suspect)) == said);
+  CHECK(kept->incarnation == 4);
+}
+
+TEST_CASE("the application sees a change of any text, and none of the protocol's own fields",
+          "[swim][record]") {
+  const record_fields given = with_texts(3, 3, 3, 3, 3);
+  const record_ptr before = make_record(given);
+  record_fields changed = given;
+  changed.incarnation = changed.broadcasts = 9;
+  changed.unknown_fields = "x";
+  CHECK(same_for_application(*before, *make_record(changed)));
+  for_each_text<member>(changed, [&](const text_description& about, auto& value) {
+    value.clear();
+    CHECK(make_record(changed)->text(about.field).empty());
+    CHECK_FALSE(same_for_application(*before, *make_record(changed)));
+    changed = given;
+  });
+}
