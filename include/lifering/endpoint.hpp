@@ -1,4 +1,4 @@
-// A UDP and TCP address: what a member is reached at.
+// The network address of a member: an IP address and a port, which is used for both UDP and TCP.
 #pragma once
 
 #include <array>
@@ -13,8 +13,8 @@ namespace lifering {
 
 /// An IPv4 or IPv6 address with a port, as a plain value.
 ///
-/// There is one form for one address: IPv4 is kept as the v4-mapped IPv6 address, so that
-/// `10.0.0.1` and `::ffff:10.0.0.1` are equal, print alike and can't be two identities.
+/// Every address has exactly one representation. IPv4 is stored as the IPv4-mapped IPv6 address,
+/// so `10.0.0.1` and `::ffff:10.0.0.1` compare equal and print the same.
 /// Copyable; distinct objects may be used from any threads.
 struct LIFERING_API endpoint {
   std::array<std::uint8_t, 16> bytes{};  ///< Network order; IPv4 as ::ffff:a.b.c.d.
@@ -22,7 +22,7 @@ struct LIFERING_API endpoint {
   std::uint32_t scope = 0;               ///< Interface index of a link-local IPv6 address, else 0.
 
   /// Reads `1.2.3.4:7946`, `[2001:db8::1]:7946` or `[fe80::1%2]:7946`. An address without a port
-  /// gets `default_port`. Host names are no endpoints: nullopt.
+  /// gets `default_port`. Returns nothing for any other text, also for a host name.
   static std::optional<endpoint> parse(std::string_view text, std::uint16_t default_port = 0);
 
   /// The IPv4 address a.b.c.d given as four bytes in network order.
@@ -38,5 +38,9 @@ struct LIFERING_API endpoint {
 
   friend auto operator<=>(const endpoint&, const endpoint&) = default;
 };
+
+inline std::string to_string(const endpoint& address) {
+  return address.to_string();
+}
 
 }  // namespace lifering

@@ -1,11 +1,18 @@
-// What can go wrong, as std::error_code values of one category.
+// How lifering reports errors. There is one rule:
 //
-// Operating errors (a bad option, a seed that does not answer, a port in use) are reported as an
-// std::error_code, or thrown as std::system_error by the throwing form of an operation. Mistakes in
-// the program itself (a broken precondition) are assertions and stop the process. Junk from the
-// network is neither: it is dropped and counted.
+//   - What the network, a peer or a file can cause is returned, as a `result`. Examples are a seed
+//     that doesn't answer and a member that has just left. Correct programs meet these errors.
+//   - What only the caller can cause is thrown, as std::system_error. Examples are an invalid
+//     option, a port that another process holds, and join() before start().
 //
-// Each value says what the failed call leaves behind. Unless it says otherwise: nothing changed.
+// Either way you get an error code to compare with `errc`, and a message for people that names the
+// wrong value and says what would be right.
+//
+//     if (const auto joined = cluster.join({"10.0.0.1:7946"}); !joined) {
+//       if (joined.error != lifering::errc::no_seed_answered) std::cerr << joined.message << '\n';
+//     }
+//
+// Malformed packets are not reported as errors. They are dropped and counted; see metrics.hpp.
 #pragma once
 
 #include <lifering/config.hpp>
@@ -13,11 +20,13 @@
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <utility>
 
 namespace lifering {
 
+/// The error codes. Unless a code says otherwise, the call that failed has changed nothing.
 enum class errc {
-  // Values that a caller gave. Nothing changed.
+  // Invalid arguments and options.
   empty_name = 1,       ///< A member or node needs a name of 1 to 255 bytes.
   name_too_long,        ///< The name has more than 255 bytes.
   empty_cluster_id,     ///< A cluster id of 1 to 64 bytes is required.
@@ -37,12 +46,12 @@ enum class errc {
   empty_key,            ///< An empty key has no owner.
   unknown_member,       ///< No member of that name is known.
 
-  // The state of the cluster object. Nothing changed.
+  // The state of the cluster object.
   not_started,      ///< `start()` comes first.
   already_started,  ///< `start()` was called before.
   stopped,          ///< The object was stopped; this operation did nothing.
   busy,             ///< A queue or limit is full at the moment; try again later.
-  would_deadlock,   ///< A waiting call on a thread whose work it would wait for.
+  would_deadlock,   ///< The call would block the thread that has to do its work.
 
   // The network.
   address_in_use,    ///< Another process holds the port. Nothing was opened.
@@ -54,11 +63,11 @@ enum class errc {
 
   // A seed refused the join. The member stays alone and keeps trying.
   wrong_cluster,     ///< The seed belongs to a cluster with another id.
-  wrong_version,     ///< The seed speaks no protocol version that we speak.
-  wrong_placement,   ///< The seed places keys by another placement or parameters.
-  name_in_use,       ///< A running member already has this name. This one stops instead.
+  wrong_version,     ///< We have no protocol version in common with the seed.
+  wrong_placement,   ///< The seed has different `options::placement`.
+  name_in_use,       ///< A running member has our name. We stop, and do not retry.
   too_many_members,  ///< The cluster is at its limit of members.
-  wrong_key,         ///< The seed holds no key of ours, or encrypts where we don't, or the reverse.
+  wrong_key,         ///< We share no key with the seed, or only one side encrypts.
 
   // A member refused a message.
   not_listening,  ///< The receiving application has no message listener.
@@ -72,15 +81,62 @@ inline std::error_code make_error_code(errc e) noexcept {
   return {static_cast<int>(e), error_category()};
 }
 
-/// What a `validate()` found wrong: the kind, and one message that names the value and says what
-/// would be right, fit to be shown to a person.
+/// The general description of an error code, such as "no seed answered in time".
+inline std::string to_string(errc code) {
+  return make_error_code(code).message();
+}
+
+/// An invalid setting, as found by the `validate()` functions. They let a program check its
+/// configuration without an exception; using the same setting would throw this code and text.
 struct problem {
   errc code{};
-  std::string text;
+  std::string text;  ///< An error message that names the value and says what would be right.
 };
 
-/// Throws std::system_error with the problem's code if there is one; its what() is the message.
+inline std::string to_string(const problem& found) {
+  return found.text;
+}
+
+/// Throws std::system_error if there is a problem. The exception's what() is the problem's text.
 LIFERING_API void throw_if(const std::optional<problem>& found);
+
+template <class Value = void>
+struct result;
+
+/// The outcome of an operation that the network, a peer or a file can make fail. It converts to
+/// true on success. The compiler warns if you ignore it; cast it to void if you mean to.
+template <>
+struct [[nodiscard]] LIFERING_API result<void> {
+  std::error_code error{};  ///< Empty on success. Usually an `errc`, else an error of the system.
+  std::string message{};    ///< Explains the error to a person. Empty on success.
+
+  explicit operator bool() const noexcept { return !error; }
+
+  /// Throws std::system_error if there is an error. The exception's what() is `message`.
+  void or_throw() const;
+};
+
+/// An outcome with a value. The value can be read after an error too: it then holds what was
+/// achieved, such as the members that had not agreed in time, or is default-constructed.
+template <class Value>
+struct [[nodiscard]] result : result<void> {
+  Value value{};
+
+  /// Returns the value on success, and otherwise throws std::system_error.
+  Value or_throw() const& {
+    result<void>::or_throw();
+    return value;
+  }
+  Value or_throw() && {
+    result<void>::or_throw();
+    return std::move(value);
+  }
+};
+
+/// "ok", or the error message.
+inline std::string to_string(const result<>& outcome) {
+  return outcome ? "ok" : outcome.message;
+}
 
 }  // namespace lifering
 

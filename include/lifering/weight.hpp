@@ -1,4 +1,4 @@
-// A weight: how much of the ring a node owns, measured against the other nodes.
+// A weight: how much of the ring a node owns, relative to the other nodes.
 //
 // Weights are fixed-point thousandths, so that every machine computes the same shares: no floating
 // point takes part in a placement. As text a weight is a decimal with at most three places: "1",
@@ -7,13 +7,15 @@
 
 #include <compare>
 #include <cstdint>
+#include <lifering/config.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <type_traits>
 
 namespace lifering {
 
-/// A share against the others: a node of weight 2 owns twice what a node of weight 1 owns.
+/// A relative share of the keys: a node of weight 2 owns twice what a node of weight 1 owns.
 ///
 /// Either 0 (a member that owns nothing, such as an observer) or 0.01 to 1000000; an object of this
 /// type never holds anything else. The default is 1. Choose weights by capacity: memory for a
@@ -24,15 +26,25 @@ namespace lifering {
 /// safe to use from any threads.
 class weight {
  public:
-  /// The bounds in thousandths. Between 0 and `thousandths_min` there is nothing: so small a share
-  /// would round to no points at all, and a member that shall own nothing says 0.
+  /// The smallest positive weight and the largest weight, in thousandths. A smaller weight would
+  /// round to no virtual nodes at all; a member that should own nothing uses 0.
   static constexpr std::uint32_t thousandths_min = 10;
   static constexpr std::uint32_t thousandths_max = 1'000'000'000;
 
   /// Weight 1, which is right wherever all instances are alike.
   constexpr weight() noexcept = default;
 
-  /// From thousandths: 500 is 0.5. Nothing if the value is neither 0 nor within the bounds.
+  /// From a number, rounded to the nearest thousandth: `options.weight = 2.5`. Throws
+  /// std::system_error with errc::invalid_weight unless the number is 0 or 0.01 to 1000000.
+  template <class Number>
+  requires(std::is_arithmetic_v<Number> &&
+           !std::is_same_v<Number, bool>) constexpr weight(Number number) {
+    const auto value = static_cast<double>(number);
+    if (value != 0 && !(value >= 0.0095 && value <= 1e6)) throw_invalid(value);
+    thousandths_ = static_cast<std::uint32_t>(value * 1000 + 0.5);
+  }
+
+  /// From thousandths: 500 is 0.5. Returns nothing if the value is neither 0 nor within the bounds.
   static constexpr std::optional<weight> from_thousandths(std::uint64_t thousandths) noexcept {
     if (thousandths != 0 && (thousandths < thousandths_min || thousandths > thousandths_max)) {
       return std::nullopt;
@@ -42,8 +54,8 @@ class weight {
     return result;
   }
 
-  /// From a decimal: digits, then perhaps a point and one to three digits. Nothing for any other
-  /// text (a sign, an exponent, a blank, a fourth place) and for values out of bounds.
+  /// Reads a decimal number with at most three digits after the point, such as "2" or "0.25".
+  /// Returns nothing for any other text (a sign, an exponent, a space) and for values out of range.
   static constexpr std::optional<weight> parse(std::string_view text) noexcept {
     std::uint64_t value = 0;
     unsigned places = 0;
@@ -75,6 +87,8 @@ class weight {
   friend constexpr auto operator<=>(const weight&, const weight&) noexcept = default;
 
  private:
+  [[noreturn]] LIFERING_API static void throw_invalid(double value);
+
   std::uint32_t thousandths_ = 1000;
 };
 

@@ -1,5 +1,7 @@
 #include <lifering/error.hpp>
+#include <lifering/weight.hpp>
 #include <memory>
+#include <sstream>
 
 namespace lifering {
 namespace {
@@ -91,12 +93,12 @@ class category final : public std::error_category {
   }
 };
 
-/// What throw_if() throws: its what() is the message alone, where std::system_error would add the
-/// code's own words to it. Shared, as copying an exception must not throw.
-class problem_error final : public std::system_error {
+/// An exception whose what() is our message alone; std::system_error would append the description
+/// of the code. The message is shared, because copying an exception must not throw.
+class explained_error final : public std::system_error {
  public:
-  explicit problem_error(const problem& found)
-      : system_error(found.code), text_(std::make_shared<const std::string>(found.text)) {}
+  explained_error(std::error_code error, const std::string& message)
+      : system_error(error), text_(std::make_shared<const std::string>(message)) {}
 
   const char* what() const noexcept override { return text_->c_str(); }
 
@@ -112,7 +114,17 @@ const std::error_category& error_category() noexcept {
 }
 
 void throw_if(const std::optional<problem>& found) {
-  if (found) throw problem_error(*found);
+  if (found) throw explained_error(found->code, found->text);
+}
+
+void result<void>::or_throw() const {
+  if (error) throw explained_error(error, message.empty() ? error.message() : message);
+}
+
+void weight::throw_invalid(double value) {
+  std::ostringstream message;
+  message << "the weight is " << value << "; 0, or 0.01 to 1000000, would be right";
+  throw explained_error(errc::invalid_weight, message.str());
 }
 
 }  // namespace lifering
