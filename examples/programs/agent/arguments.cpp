@@ -274,6 +274,10 @@ constexpr flag flags[] = {
     {"--log-format", read_log_format},
     {"--encryption", [](std::string_view value,
                         arguments& to) { return read_encryption_mode(value, to.encryption); }},
+    {"--seal",  // The former name of --encryption.
+     [](std::string_view value, arguments& to) {
+       return read_encryption_mode(value, to.encryption);
+     }},
     {"--join", [](std::string_view value, arguments& to) { return read_seed(value, to.seeds); }},
     {"--zone",
      [](std::string_view value, arguments& to) { return read_text(to.options.zone, value); }},
