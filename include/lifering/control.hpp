@@ -1,26 +1,29 @@
-// Asking and steering a running member over HTTP. Link lifering::control.
+// An HTTP interface through which operators inspect and control a running member. Link
+// lifering::control, and give the member an address to listen on:
 //
 //     options.control = "/run/lifering/shop.sock";   // or "127.0.0.1:7947"
 //
-// That is all it takes; this header is for programs that have an HTTP server of their own.
+// That starts a built-in server, and needs nothing from this header. Include this header only to
+// serve the same routes from an HTTP server of your own (see control::handler). The routes are:
 //
 //     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready  /status  /why?target=  /keys
 //     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=  /keys/rotate  /phase
 //
 // lib/control/README.md describes all routes, their JSON and the server's limits.
 //
-// Access to `options::control`:
+// Who may use the built-in server:
 //   - A Unix socket has mode 0660 less the umask. Whoever can connect may do everything.
 //   - On TCP, GET /ready and GET /metrics answer anybody. The rest needs `options::control_token`,
 //     or a connection from loopback, which every user of the host can make.
 //   - Pages of other sites in a browser can neither read nor change anything.
-//   - Other members can drain this one, and rotate its key in encryption mode `require`. In other
-//   modes
-//     anybody who reaches the gossip port can pose as a member.
 //
-// Threads: "lifering-http" serves all connections, and starts a short-lived thread for each
-// authorised request that may wait. The cluster's destructor cancels such requests and waits for
-// their threads.
+// Members also pass commands to each other, so whoever controls one member can drain any other, and
+// can rotate the cluster's key if the encryption mode is `require`. In the other modes, anybody who
+// reaches the gossip port can pose as a member and drain this one, but nobody can change its key.
+//
+// Threads: the thread "lifering-http" serves all connections, and starts a short-lived thread for
+// each authorised request that may have to wait. The cluster's destructor cancels such requests and
+// waits for their threads.
 #pragma once
 
 #include <chrono>
@@ -37,12 +40,14 @@ namespace lifering {
 
 class cluster;  // <lifering/cluster.hpp>
 
-/// One JSON object on one line, as in /members and /events. Bytes that aren't UTF-8 become U+FFFD.
+/// Formats a member or an event as one JSON object on one line, as /members and /events do. Bytes
+/// that are not valid UTF-8 become U+FFFD.
 LIFERING_API std::string to_json(const member& subject);
 LIFERING_API std::string to_json(const event& change);
 
-/// The status page, with static storage. It fetches `members`, `ring`, `owner` and `events`
-/// relative to its own address, so it works under any prefix that ends in a slash.
+/// The HTML of the status page. The text stays valid until the program ends. In the browser, the
+/// page fetches `members`, `ring`, `owner` and `events` relative to its own URL, so you can serve
+/// it under any path that ends in a slash.
 LIFERING_API std::string_view to_html() noexcept;
 
 namespace control {
@@ -51,30 +56,43 @@ struct context;
 
 struct request {
   std::string method;  ///< "GET", "HEAD" or "POST".
-  std::string path;    ///< Without your prefix and without the query, such as "/members".
-  std::map<std::string, std::string, std::less<>> query{};  ///< Percent-decoded.
+  /// The route, such as "/members": without the query, and without any prefix that your server
+  /// mounts the routes under.
+  std::string path;
+  /// The parameters of the query, already percent-decoded.
+  std::map<std::string, std::string, std::less<>> query{};
   std::string body{};
 };
 
 struct response {
-  int status = 200;  ///< 503 means "try again", 4xx "give up"; both come with {"error": message}.
+  /// The HTTP status. 503 means that a later attempt may succeed, and 4xx that it will not. With
+  /// both, the body is {"error": message}.
+  int status = 200;
   std::string content_type = "application/json";
   std::string body{};
 
-  /// Set for /events, whose body doesn't end. Returns the next part, or an empty one if none came
-  /// within `wait`. Call it from one thread at a time, and only while the handler lives.
+  /// Empty, except in the response to /events, which is an endless stream. Send `body` first, then
+  /// call this function repeatedly and send what it returns: the events since the last call, or an
+  /// empty string if none came within `wait`. Call it from one thread at a time, and only while the
+  /// handler exists.
   std::function<std::string(std::chrono::milliseconds wait)> more{};
 };
 
-/// The routes without a server. It checks no permission: that is up to your server.
+/// Answers the control routes, for use in an HTTP server of your own. It checks no permission, so
+/// your server must decide who may call it.
 class LIFERING_API handler {
  public:
-  /// Make it before start(), or it misses earlier events. The cluster must outlive it.
+  /// Construct the handler before the cluster is started; otherwise /events lacks the events that
+  /// came before. The cluster must outlive the handler.
   explicit handler(cluster& member);
   ~handler();
 
-  /// Answers one request. Safe from any number of threads. GET /ready and /metrics never wait;
-  /// others may wait for the network, and then fail on a thread that runs the cluster's executor.
+  /// Answers one request, and reports errors in the response instead of throwing. May be called
+  /// from any number of threads at once.
+  ///
+  /// GET /ready and GET /metrics never block. The other routes may wait for the network. If the
+  /// cluster runs on your executor, call them from a thread that does not run that executor; there
+  /// they would deadlock, and return an error instead.
   response operator()(const request& asked) const;
 
  private:

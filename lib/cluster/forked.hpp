@@ -1,4 +1,5 @@
-// A child made by fork() has copies of our objects, but not of the threads that work on them.
+// Helpers for surviving fork(). A child process has copies of our objects, but none of our threads,
+// so it must not wait for those threads or for locks that they held.
 #pragma once
 
 #include <unistd.h>
@@ -9,7 +10,7 @@
 
 namespace lifering::cluster_detail {
 
-/// Remembers the process that made it.
+/// Remembers the process in which it was constructed.
 class fork_detector {
  public:
   bool is_forked_child() const noexcept { return id_ != ::getpid(); }
@@ -18,7 +19,8 @@ class fork_detector {
   pid_t id_ = ::getpid();
 };
 
-/// Leaks an object that a forked child can't destroy, but keeps it reachable for leak checkers.
+/// Keeps an object alive for ever, because its destructor would hang in a forked child. The object
+/// stays reachable from a global, so that leak checkers do not report it.
 inline void leak_on_purpose(std::shared_ptr<void> what) {
   struct kept {
     std::shared_ptr<void> what;

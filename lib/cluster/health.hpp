@@ -1,4 +1,4 @@
-// Hysteresis for the application's health reports.
+// Smooths the application's health reports, so that a short hiccup does not move keys.
 #pragma once
 
 #include <lifering/options.hpp>
@@ -8,8 +8,9 @@
 
 namespace lifering::cluster_detail {
 
-/// Turns unhealthy when reports have been bad for `bad_for`, and healthy when they have been good
-/// for `good_for`. A report holds until the next one. Reads no clock; not thread-safe.
+/// The member becomes unhealthy when the reports have been bad for `bad_for` without interruption,
+/// and healthy again when they have been good for `good_for`. A report stays in force until the
+/// next one. The time is passed in. Not thread-safe.
 class health_rule {
  public:
   explicit health_rule(const health_options& options)

@@ -12,7 +12,8 @@
 namespace lifering::cluster_detail {
 namespace {
 
-/// The loop that this thread runs. Comparing thread ids would be wrong, since ids are reused.
+/// The loop that the current thread runs, if any. is_this_thread() uses this instead of thread ids,
+/// because the id of a thread that has ended may be given to a new one.
 thread_local const void* loop_of_this_thread = nullptr;
 
 /// Blocks all signals in a scope, so that a thread started there inherits that mask.
@@ -33,7 +34,8 @@ class signals_blocked {
 
 }  // namespace
 
-/// Shared with the thread, which outlives a loop_thread that is destroyed on it.
+/// The state that the thread uses. The thread shares its ownership, because a handler may destroy
+/// the loop_thread while the thread is still running.
 struct loop_thread::loop {
   std::string name;
   std::function<void(std::exception_ptr)> on_throw;

@@ -1,4 +1,4 @@
-// A named thread that runs an io_context: the library's own threads.
+// A named thread that runs an io_context. The library's own threads are of this class.
 #pragma once
 
 #include <asio/any_io_executor.hpp>
@@ -15,19 +15,20 @@ namespace lifering::cluster_detail {
 /// the program's threads.
 class loop_thread {
  public:
-  /// Starts the thread; the system keeps 15 bytes of its name. `on_throw` receives the exceptions
-  /// of handlers, and the loop goes on. Without it, an exception terminates the program.
+  /// Starts the thread. Linux keeps only the first 15 bytes of its name. If a handler throws, the
+  /// exception is passed to `on_throw` and the loop continues; without `on_throw` the program
+  /// terminates.
   explicit loop_thread(std::string name, std::function<void(std::exception_ptr)> on_throw = {});
 
-  /// As finish().
+  /// Calls finish().
   ~loop_thread();
 
   asio::any_io_executor executor() const;
 
   bool is_this_thread() const noexcept;
 
-  /// Runs the handlers that are ready, then joins the thread; or detaches it, if called on the
-  /// thread itself. Does nothing in a forked child.
+  /// Lets the thread run the handlers that are ready, and waits for it to end. When called on the
+  /// thread itself, it detaches the thread instead of waiting. Does nothing in a forked child.
   void finish();
 
  private:

@@ -239,7 +239,8 @@ std::string to_prometheus(std::span<const metric> metrics, std::string_view labe
   std::string text;
   std::string_view previous;
   for (const metric& row : metrics) {
-    // By the format's custom, the name of a counter ends in _total.
+    // By the convention of Prometheus, times are in seconds and the name of a counter ends in
+    // _total.
     constexpr std::string_view time_suffix = "_microseconds";
     const bool is_time = row.name.ends_with(time_suffix);
     std::string name = "lifering_" + std::string(row.name);

@@ -80,8 +80,8 @@ void check_identity(const options& given, checker& check) {
   check.length("metadata", given.metadata, given.limits.metadata, errc::metadata_too_large);
 }
 
-/// Where a port may follow, an IPv6 address needs its brackets: ::1:7000 is another address than
-/// the one that was meant.
+/// Where a port may follow, an IPv6 address must be in brackets. Somebody who writes ::1:7000 means
+/// port 7000 of ::1, but that text is itself a valid address.
 bool is_unbracketed_v6(std::string_view text, const endpoint& parsed) {
   return !parsed.is_v4() && !text.starts_with('[');
 }
@@ -173,9 +173,10 @@ options options::lan() {
 options options::wan() {
   options result;
   result.protocol.probe_interval = 3s;
-  result.protocol.probe_timeout = 1500ms;  // Above a round trip of a second.
+  result.protocol.probe_timeout = 1500ms;  // Allows for round trips of up to a second.
   result.protocol.suspicion_multiplier = 3;
-  result.protocol.tolerated_outage = 12s;  // A probe interval and the shortest suspicion.
+  // One probe interval plus the shortest suspicion timeout.
+  result.protocol.tolerated_outage = 12s;
   result.protocol.gossip_interval = 500ms;
   result.protocol.gossip_peers = 4;
   result.protocol.push_pull_interval = 60s;
@@ -186,7 +187,8 @@ options options::wan() {
 options options::local() {
   options result;
   result.protocol.probe_interval = 200ms;
-  result.protocol.probe_timeout = 80ms;  // A busy machine schedules late; loopback itself is fast.
+  // Loopback is far faster, but on a busy machine a process waits for a core.
+  result.protocol.probe_timeout = 80ms;
   // A process may wait most of a second for a core, so a suspicion lasts at least that long. A
   // crashed process is detected sooner, because its port refuses packets.
   result.protocol.suspicion_multiplier = 5;
@@ -194,7 +196,8 @@ options options::local() {
   result.protocol.gossip_interval = 50ms;
   result.protocol.push_pull_interval = 10s;
   result.protocol.stream_timeout = 5s;
-  result.limits.streams_per_source = result.limits.streams;  // All come from one address.
+  // All members have the same IP address.
+  result.limits.streams_per_source = result.limits.streams;
   return result;
 }
 
@@ -208,7 +211,8 @@ std::optional<problem> options::validate() const {
   check_protocol(protocol, check);
   check_limits(*this, check);
   check_delays(*this, check);
-  if (auto found = check.result()) return found;  // No record can be made of overlong texts.
+  // The last check builds a record, which is possible only if the texts are within their limits.
+  if (auto found = check.result()) return found;
   return cluster_detail::check_record(*this, cluster_detail::initial_record(*this),
                                       errc::invalid_option);
 }

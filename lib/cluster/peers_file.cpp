@@ -19,7 +19,7 @@ namespace {
 
 constexpr std::string_view last_line = "end";
 
-/// More than the longest file that we write.
+/// No more than this is read. The longest file that we write is shorter.
 constexpr std::size_t bytes_max = 8192;
 
 }  // namespace
@@ -39,7 +39,7 @@ std::vector<endpoint> peers_file::read() const {
   std::string line;
   const bool is_ours = std::getline(lines, line) && line == first_line_;
   std::vector<endpoint> found;
-  // A line without a newline is truncated, and might name the wrong port.
+  // A last line without a newline was cut off, possibly within the port number, so it is ignored.
   while (is_ours && std::getline(lines, line).good() && line != last_line) {
     const auto address = endpoint::parse(line);
     const bool is_usable = address && address->port != 0 && !address->is_unspecified();
@@ -84,7 +84,8 @@ void peers_file::write(const std::string& text) {
   const std::string next = path_ + ".new";
   errno = 0;
   const int file = ::open(next.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-  // Without fsync(), a power cut could leave an empty file just when all members need theirs.
+  // Without fsync(), a power cut could leave the file empty, and that is exactly when all members
+  // restart and need it.
   const bool is_replaced = file >= 0 &&
                            ::write(file, text.data(), text.size()) == std::ssize(text) &&
                            ::fsync(file) == 0 && std::rename(next.c_str(), path_.c_str()) == 0;

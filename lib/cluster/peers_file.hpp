@@ -1,4 +1,5 @@
-// Keeps the addresses of peers over a restart, for a member that finds none of its seeds then.
+// Saves the addresses of peers in a file, so that a restarted member can rejoin even if none of its
+// seeds answers.
 #pragma once
 
 #include <atomic>
@@ -26,12 +27,14 @@ class peers_file {
   /// The addresses that an earlier run saved. Logs one line about the state of the file.
   std::vector<endpoint> read() const;
 
-  /// Writes the addresses if they have changed, but in every second call at most. An empty list
-  /// isn't written: the old peers may be back after the next restart.
+  /// Writes the addresses if they have changed. To spare the disk, the call after one that wrote
+  /// does nothing. An empty list is never written, because the old peers may be back by the next
+  /// restart.
   void save(std::vector<endpoint> peers);
 
-  /// Chooses the present members whose names follow ours, so that members of a large cluster keep
-  /// different peers, and fills up with failed and left members.
+  /// Chooses up to `peers_max` addresses to save. It starts with the present members whose names
+  /// sort after ours, so that the members of a large cluster save different peers. Any room that is
+  /// left goes to members that have failed or left.
   static std::vector<endpoint> choose(const record_list& present, std::string_view self,
                                       std::span<const swim::view_row> gone);
 

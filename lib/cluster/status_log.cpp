@@ -55,7 +55,8 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   if (result.error == errc::canceled || result.error == errc::busy) return;
   if (!result.error && result.count > 0) return log_(log_level::info, "Joined.");
   if (!result.error) {
-    // Either the first member of a cluster, or one that advertises a seed's address by mistake.
+    // This is either the first member of a cluster, or a member that advertises the address of a
+    // seed by mistake. The line gives the reason, so that the operator can tell.
     const std::string why = has_seeds ? "Every seed is ourselves" : "No seed was given";
     return log_(log_level::info, why + ". Serving alone.");
   }
@@ -86,7 +87,8 @@ void status_log::callback_threw(const std::string& what, base::time_point now) {
 
 void status_log::connectivity(lifering::connectivity current, const endpoint& self,
                               std::span<const swim::seed_report> seeds, base::time_point now) {
-  // Every member is alone at first, so that is only worth a line when it lasts.
+  // Every member is alone when it starts, so being alone is logged only after it has lasted for a
+  // minute.
   if (std::exchange(connectivity_, current) != current)
     connectivity_due_ = current == connectivity::alone ? now + repeat : now;
   if (current == connectivity::joined || now < connectivity_due_) return;
@@ -106,7 +108,9 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
 
 void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
                                base::time_point now) {
-  constexpr std::size_t lines_max = 8;  // A minute: a firewall on our host blocks every peer.
+  // The most lines in a minute. Without a limit, a firewall on our own host would cause a line for
+  // every peer.
+  constexpr std::size_t lines_max = 8;
   constexpr std::chrono::seconds recent{5};
   std::erase_if(paths_logged_, [now](const auto& entry) { return now - entry.second >= repeat; });
   for (const auto& [peer, protocol, seen, is_certain] : paths) {

@@ -17,7 +17,8 @@ namespace lifering::cluster_detail {
 /// Up to ten quoted names, separated by commas, and the number of the others.
 std::string list_of(std::span<const std::string> names);
 
-/// Reads no clock. Not thread-safe.
+/// Formats those lines and limits how often they repeat. The runbook quotes some of them, and a
+/// comment in the source marks each of those. The time is passed in. Not thread-safe.
 class status_log {
  public:
   /// How often a lasting fault is logged again.
@@ -27,13 +28,14 @@ class status_log {
 
   void member_changed(event_kind kind, const swim::record& subject) const;
 
-  /// Logs a new instance or a new phase of a member that stays present.
+  /// Logs that a present member has restarted or has changed its phase.
   void member_updated(const swim::record& before, const swim::record& after) const;
   void join_ended(const outcome& result, bool has_seeds, bool serves_alone) const;
   void join_refused(const swim::join_refused& refusal, base::time_point now);
   void callback_threw(const std::string& what, base::time_point now);
 
-  // The engine calls these once a second. `self` is our advertised address.
+  // The engine calls the next two functions once a second, and they log faults that persist. `self`
+  // is our advertised address.
 
   void connectivity(lifering::connectivity current, const endpoint& self,
                     std::span<const swim::seed_report> seeds, base::time_point now);

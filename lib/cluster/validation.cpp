@@ -19,7 +19,7 @@ std::size_t datagram_needed(const options& given, swim::record_fields record) {
   swim::packet alive;
   alive.from.name = given.name;
   alive.updates.emplace_back().subject = swim::make_record(record);
-  // These packets name a peer, whose name may have the maximum length.
+  // The following packets also contain the name of a peer, so the longest possible name is assumed.
   const std::string longest(swim::name_max, ' ');
   swim::packet request;
   request.from.name = given.name;
@@ -38,7 +38,7 @@ std::size_t datagram_needed(const options& given, swim::record_fields record) {
   leave.updates.back().kind = swim::update_kind::left;
   leave.updates.back().name = given.name;
   leave.updates.back().accuser.clear();
-  constexpr std::size_t envelope_max = 32;  // Beside the cluster id.
+  constexpr std::size_t envelope_max = 32;  // The header of a datagram, without the cluster id.
   const std::size_t encryption =
       given.keys ? wire::encryption_overhead + wire::vouchers_size_max : 0;
   return std::max({swim::size_bound(alive), swim::size_bound(request), swim::size_bound(accusation),

@@ -16,7 +16,8 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
   const auto timeout = timeout_of(asked);
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   phase == member_phase::draining ? of.drain() : of.ready();
-  // On the application's executor those return early. agreed() comes after the change.
+  // When the cluster runs on the application's executor, the call above returns before the phase
+  // has changed. agreed() is queued behind the change, so calling it waits for the change.
   if (!wait && of.self().phase != phase) of.agreed(std::chrono::milliseconds(1));
   const auto lagging = wait ? of.agreed(timeout) : cluster::member_names{};
   json answer{{"name", of.settings().name}, {"phase", to_string(of.self().phase)}};
@@ -56,7 +57,8 @@ response post_leave(context& on, const request& asked) {
   std::error_code error;
   cluster::member_names lagging;
   const auto acknowledged = on.cluster.leave(error, timeout_of(asked), lagging);
-  // After a timeout the member has left too, so there is nothing to try again.
+  // If no peer acknowledged in time, the member has left all the same. That is reported as a
+  // success, since repeating the request would change nothing.
   if (error && on.cluster.self().state != member_state::left) throw std::system_error(error);
   return reply(
       {{"name", on.cluster.settings().name}, {"acknowledged", acknowledged}, {"lagging", lagging}});

@@ -79,7 +79,7 @@ std::optional<finding> compare_settings(const case_file& evidence) {
   return std::nullopt;
 }
 
-/// Neither protocol was answered.
+/// Finds the most likely reason why the process answered neither over UDP nor over TCP.
 finding explain_silence(const case_file& evidence) {
   const auto& found = evidence.found;
   const auto who = subject_of(evidence);
@@ -134,19 +134,22 @@ finding explain_silence(const case_file& evidence) {
               "lifering forget."};
 }
 
-/// The directions in which a protocol fails, or empty.
+/// Describes in which directions UDP or TCP fails, such as "from here to X". Empty if it works.
 std::string blocked_directions(const case_file& evidence, bool reach::*protocol) {
   const auto& found = evidence.found;
   const auto who = subject_of(evidence);
   const bool is_udp = protocol == &reach::udp;
   const bool outward = is_udp ? !found.udp_arrived : !reach_of(found).tcp;
   bool inward = evidence.to_us && !(*evidence.to_us.*protocol);
-  // Its own datagrams look lost to it also if only our replies are.
+  // If our datagrams do not arrive there, our replies do not either, so the process would report a
+  // failure even if its own datagrams reach us. The inward direction can therefore be judged only
+  // when the outward one works.
   if (is_udp) inward = !outward && (inward || found.udp);
   if (outward && inward) return "in both directions between here and " + who;
   if (outward) return "from here to " + who;
   if (inward) return "from " + who + " to here";
-  // A single witness that can't reach us either has the fault on its own host.
+  // If only one witness fails to reach the process, and it cannot reach us either, the fault is on
+  // the host of that witness.
   auto witnesses = failing(evidence.witnesses_to_it, protocol);
   if (witnesses.size() == 1 && witnesses == failing(evidence.witnesses_to_us, protocol))
     witnesses.clear();
@@ -178,7 +181,7 @@ std::optional<finding> check_protocol(const case_file& evidence, bool reach::*pr
   return blocked("between", "", evidence.address, "both hosts and between them");
 }
 
-/// The process answers, and no setting of it is wrong.
+/// For a process that answers and has the right settings: reports if it is not in the cluster.
 std::optional<finding> check_membership(const case_file& evidence) {
   const auto& found = evidence.found;
   const auto who = subject_of(evidence);
@@ -228,7 +231,9 @@ finding diagnose(const rejection& rejected, const std::string& by, std::chrono::
 }
 
 reach reach_of(const inspection& found) {
-  return {!found.udp, !found.tcp || found.tcp == errc::busy};  // No free stream is no firewall.
+  // errc::busy means that we had no free stream to try TCP with, which says nothing about a
+  // firewall.
+  return {!found.udp, !found.tcp || found.tcp == errc::busy};
 }
 
 finding healthy(const case_file& evidence) {

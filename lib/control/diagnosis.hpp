@@ -1,5 +1,5 @@
-// From what is known about a process to the reasons why it is not a healthy member. Pure functions;
-// why.cpp collects the evidence.
+// Explains why a process is not a healthy member. why.cpp collects the evidence over the network;
+// the functions here only draw conclusions from it, and have no side effects.
 #pragma once
 
 #include <chrono>
@@ -13,9 +13,11 @@
 namespace lifering::control {
 
 struct finding {
-  std::string cause;        ///< Such as "wrong_key"; README.md lists them.
-  std::string side;         ///< Where to act: "there", "here", "between" or "unknown".
-  std::string explanation;  ///< Cause, side and remedy.
+  std::string cause;  ///< Such as "wrong_key"; README.md lists them.
+  /// Where the fault must be repaired: "here" (the host of this member), "there" (the host of the
+  /// examined process), "between" the two, or "unknown".
+  std::string side;
+  std::string explanation;  ///< A sentence for the operator, with the cause and its remedy.
 };
 
 /// The protocols over which one member has got an answer from another.
@@ -27,36 +29,45 @@ using reach_by_member = std::map<std::string, reach>;
 
 reach reach_of(const inspection& found);
 
+/// The evidence about one examined process. A witness is another member that we have asked to try
+/// the same paths, which tells a fault of our host from a fault of the other.
 struct case_file {
   member self{};
-  bool is_joined = false;  ///< Whether other members agree with our own configuration.
+  bool is_joined = false;  ///< Whether we have peers, which proves that our own settings are right.
 
   endpoint address{};
-  std::optional<member> expected{};  ///< The member or tombstone that we have at this address.
+  /// The member, present or gone, that our view lists at `address`.
+  std::optional<member> expected{};
   inspection found{};
-  std::optional<member> name_holder{};  ///< The present member with the name that the process gave.
+  /// The present member that has the name with which the process answered. It may be the process
+  /// itself, or another one with the same name.
+  std::optional<member> name_holder{};
   bool answers_as_advertised = true;
 
-  std::optional<reach> to_us{};  ///< From the process itself, if it is a member.
-  reach_by_member witnesses_to_it{};
-  reach_by_member witnesses_to_us{};
-  std::size_t other_failures = 0;
+  /// Whether the process can reach us. Known only if it is a member, and has answered that
+  /// question.
+  std::optional<reach> to_us{};
+  reach_by_member witnesses_to_it{};  ///< Whether each witness can reach the process.
+  reach_by_member witnesses_to_us{};  ///< Whether each witness can reach us.
+  std::size_t other_failures = 0;     ///< How many other members have failed.
   bool ignores_queries = false;
 
+  /// `found.udp` and `found.tcp` are error codes, so an empty one means an answer.
   bool has_answered() const { return !found.udp || !found.tcp; }
   bool is_silent() const { return !has_answered() && !found.tcp_connected; }
 };
 
-/// Empty for a healthy member.
+/// All faults that the evidence shows; none if the process is a healthy member.
 std::vector<finding> diagnose(const case_file& evidence);
 
-/// What it means that the member `by` has turned a sender away, that long ago.
+/// Explains a packet or join that the member `by` rejected `age` ago.
 finding diagnose(const rejection& rejected, const std::string& by, std::chrono::seconds age);
 
 finding healthy(const case_file& evidence);
 finding unheard_of(const std::string& name);
 
-/// A process of another name answers at the member's address.
+/// The finding that `known` is not running, since a process with the name `by` answers at its
+/// address.
 finding displaced(const member& known, const std::string& by);
 
 }  // namespace lifering::control

@@ -9,10 +9,11 @@
 
 namespace lifering::control {
 
-/// The request without its body.
+/// Reads the method, path and query. The body arrives later.
 request read_request(MHD_Connection* from, const char* method, const char* path);
 
-/// The result refers to the connection's buffer, and is valid until the request ends.
+/// Reads who is asking. The strings in the result point into the buffer of the connection, and are
+/// valid until the request ends.
 caller read_caller(MHD_Connection* from);
 
 /// Sends the status and headers of `answer` with that content, and releases the content.

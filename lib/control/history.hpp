@@ -15,10 +15,11 @@
 
 namespace lifering::control {
 
-/// Listens to a cluster for as long as it lives. Safe from any thread.
+/// Records the events of a cluster for as long as this object exists. Thread-safe.
 ///
-/// Readers hold only a position in one shared log, so a slow reader costs no memory. It skips the
-/// events that have been dropped, which it can tell by their numbers.
+/// All readers share one list of the latest `events_max` events, and each reader keeps only its
+/// position in it, so a slow reader costs no memory. A reader that falls too far behind misses
+/// events, and sees a gap in their numbers.
 class history {
  public:
   using time_point = std::chrono::system_clock::time_point;
@@ -29,10 +30,11 @@ class history {
   /// The number of the newest event, or 0.
   std::uint64_t newest() const;
 
-  /// The events after `position` as server-sent events; advances `position`.
+  /// Returns the events whose number is above `position`, formatted as server-sent events, and sets
+  /// `position` to the last of them. If there are none, waits up to `wait` for one.
   std::string read(std::uint64_t& position, std::chrono::milliseconds wait) const;
 
-  /// When that member last changed its state or its instance, if we saw it.
+  /// When that member last changed its state or restarted. Empty if no such event was recorded.
   std::optional<time_point> since(const std::string& name) const;
 
   time_point started() const noexcept { return started_; }
@@ -51,7 +53,8 @@ class history {
   mutable std::condition_variable recorded_;
   std::deque<entry> events_;
   std::map<std::string, time_point> since_;
-  const subscription subscription_;  ///< Last, because its listener uses the other members.
+  /// Declared last, so that its listener runs only while the other fields exist.
+  const subscription subscription_;
 };
 
 }  // namespace lifering::control

@@ -7,7 +7,8 @@ namespace lifering {
 namespace control {
 namespace {
 
-/// Names and keys hold any bytes, for which dump() would throw by default.
+/// Names and keys may contain bytes that are not UTF-8. By default dump() would throw for those, so
+/// it is told to replace them.
 std::string serialize(const json& value) {
   return value.dump(-1, ' ', false, json::error_handler_t::replace);
 }

@@ -21,7 +21,7 @@ std::string fingerprint_text(std::uint64_t fingerprint);
 
 response reply(const json& body, int status = 200);
 
-/// {"error": message}
+/// A response with the body {"error": explanation}.
 response error_reply(int status, const std::string& explanation);
 
 }  // namespace lifering::control

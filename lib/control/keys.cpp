@@ -1,17 +1,24 @@
 // GET /keys and POST /keys/rotate.
 //
-// A rotation is a series of steps, each of which all members must finish before the next begins:
+// The member that receives POST /keys/rotate generates a new key and leads all members through the
+// following steps. Every member must finish a step before the next one begins.
 //
-//   check      encrypts with `require`, and could write its key file
-//   install    holds the new key too
-//   verify     still holds it, and no other rotation has installed a key since
-//   use        encrypts with the new key
-//   confirm    still does; meanwhile the last packets under the old key arrive
-//   retire     holds the new key only
+//   check      Each member confirms that its mode is `require` and that its key file is writable.
+//   install    Each member adds the new key, and so can decrypt with it.
+//   verify     Each member confirms that it still has the new key, and that no concurrent rotation
+//              has installed another one.
+//   use        Each member starts to encrypt with the new key.
+//   confirm    Each member confirms that it still does. This round trip also gives the last packets
+//              under the old key time to arrive.
+//   retire     Each member removes all other keys.
 //
-// Each change is written to the key file before it is reported. Adjacent steps understand each
-// other, so members may restart at any time. One that joins after `install` fails the next step,
-// and `discard` or `revert` takes the others back to a key that it has.
+// A member writes each change to its key file before it answers, and members that are one step
+// apart can read each other's packets. So a member may restart at any time without being locked
+// out.
+//
+// A member that joins after `install` lacks the new key, and makes the next step fail. The others
+// then return to a key that it has: by `discard` if the new key was not yet in use, otherwise by
+// `revert`.
 #include <algorithm>
 #include <array>
 #include <lifering/keyring.hpp>
@@ -31,11 +38,12 @@ std::string id_of(std::string_view key) {
   return scratch.ids().front();
 }
 
-/// One member's part in a step. Throws the reason why it can't.
+/// Carries out one step of a rotation on this member. `argument` is the new key for `install`, and
+/// its id for the later steps. Throws std::runtime_error with the reason if the step fails.
 void take_step(keyring& keys, std::string_view step, std::string_view argument,
                std::string& rotating_to) {
-  // In other modes the question may be an unknown sender's, and the new key would travel
-  // unencrypted.
+  // In the other encryption modes anybody could have forged the request, and the new key would
+  // cross the network unencrypted.
   if (keys.mode() != encryption_mode::require)
     throw std::runtime_error("the encryption mode is " + std::string(to_string(keys.mode())) +
                              ", not require");
@@ -75,7 +83,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
 }
 
 struct key_report {
-  std::vector<std::string> ids{};  ///< The first one's key encrypts.
+  std::vector<std::string> ids{};  ///< The ids of the member's keys. It encrypts with the first.
   std::string mode{};
   std::string problem{};
 };
@@ -103,7 +111,7 @@ key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds
   return all;
 }
 
-/// Every member must hold each key that any member encrypts with.
+/// Records a problem for each member that lacks a key with which another member encrypts.
 void note_lacking_keys(key_reports& all) {
   std::set<std::string> primary_ids;
   for (const auto& [name, report] : all)
@@ -115,7 +123,8 @@ void note_lacking_keys(key_reports& all) {
   }
 }
 
-/// Throws a message that names the members with a problem, and ends with `consequence`.
+/// If any member has a problem, throws an http_error that lists those members and then states the
+/// `consequence`.
 void require_no_problem(const key_reports& all, int status, const std::string& consequence) {
   std::map<std::string, std::vector<std::string>> names_by_problem;
   for (const auto& [name, report] : all)
@@ -128,7 +137,7 @@ void require_no_problem(const key_reports& all, int status, const std::string& c
 
 void require_whole_cluster(cluster& asker) {
   auto found = survey(asker);
-  found.has_owners = true;  // Members that are all drained can rotate too.
+  found.has_owners = true;  // A rotation is safe even if all members are drained.
   std::string explanation;
   for (const auto& problem : found.problems())
     explanation += problem + "; ";
@@ -178,9 +187,12 @@ response get_keys(context& on, const request& asked) {
 
 response post_rotate(context& on, const request& asked) {
   accept_only(asked, {"without_left"});
-  const auto timeout = 3 * query_timeout(on.cluster);  // Members wait for their disks.
+  // Longer than usual, because each member writes its key file before it answers.
+  const auto timeout = 3 * query_timeout(on.cluster);
   require_whole_cluster(on.cluster);
-  std::vector<std::string> left;  // A host that reboots has left too.
+  // A member that has left may come back, for example after a reboot, and would have only the old
+  // key.
+  std::vector<std::string> left;
   for (const auto& each : on.cluster.tombstones())
     left.push_back(each.name);
   if (!left.empty() && !flag_of(asked, "without_left"))

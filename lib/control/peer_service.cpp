@@ -24,7 +24,8 @@ peer_service::~peer_service() {
 }
 
 std::chrono::milliseconds query_timeout(const cluster& asker) {
-  // In a large cluster the pace of a query counts too: 512 members in each probe timeout.
+  // A query is sent to at most 512 members in each probe timeout, so a large cluster needs more
+  // time.
   const auto probe_timeouts = 10 + static_cast<int>(asker.members().size() / 256);
   return std::max(probe_timeouts * asker.settings().protocol.probe_timeout,
                   std::chrono::milliseconds(2000));

@@ -1,4 +1,4 @@
-// The questions that members ask each other for /status, /keys, /why and /phase.
+// The queries that members send each other to answer /status, /keys, /why and /phase.
 #pragma once
 
 #include <chrono>
@@ -17,8 +17,8 @@ inline constexpr char reach[] = "lifering.reach";
 inline constexpr char rejections[] = "lifering.rejections";
 }  // namespace topic
 
-/// Answers those questions while it lives, on the listeners' thread. Each answer is defined in the
-/// file of the route that asks for it.
+/// Answers those queries for as long as it exists, on the thread that runs the cluster's listeners.
+/// Each answer_ function is defined in the source file of the route that sends the query.
 class peer_service {
  public:
   explicit peer_service(cluster& member);
@@ -34,14 +34,16 @@ class peer_service {
   void answer_rejections(const incoming_query& query);
 
   cluster& cluster_;
-  std::string rotating_to_;  ///< The id of the key that a rotation has installed last.
+  /// The id of the key that the most recent rotation has installed on this member.
+  std::string rotating_to_;
   std::vector<listener_id> listeners_;
 };
 
-/// Time for some twenty tries at each member: 2 s in a LAN.
+/// How long to wait for the answers to a query: long enough to resend it about twenty times to a
+/// member that does not answer. That is 2 s with the default options.
 std::chrono::milliseconds query_timeout(const cluster& asker);
 
-/// `"a", "b" and "c"`; of a long list the first ten.
+/// Formats names for a message, as in `"a", "b" and "c"`. Names beyond the tenth are only counted.
 std::string name_list(std::span<const std::string> names);
 
 }  // namespace lifering::control

@@ -1,4 +1,5 @@
-// What routes are made of. handler.cpp has their table.
+// The functions that answer the routes, and the helpers that they share. The table that maps a path
+// to its function is in handler.cpp.
 #pragma once
 
 #include <chrono>
@@ -23,7 +24,8 @@ struct context {
   history events;
   peer_service peers{cluster};
 
-  /// The latest answer of /ring, which may take a ring build, and what it was computed from.
+  /// Answering /ring may require building a ring, so the latest answer is cached, together with the
+  /// inputs that it was computed from.
   struct {
     std::mutex mutex;
     std::uint64_t fingerprint = 0;
@@ -32,22 +34,24 @@ struct context {
   } ring_cache;
 };
 
-/// Ends a route with that status and message.
+/// A route throws this to end the request with an HTTP status and an error message.
 struct http_error : std::runtime_error {
   http_error(int code, const std::string& explanation) : runtime_error(explanation), status(code) {}
   int status;
 };
 
-// Reading the query. These throw http_error 400.
+// These functions read parameters of the query. They throw http_error with status 400 if a required
+// parameter is missing or a value is malformed.
 
 const std::string& parameter(const request& asked, const std::string& name);
 std::uint64_t number_of(const request& asked, const std::string& name, std::uint64_t fallback,
                         std::uint64_t max);
-/// `name`, `name=1` and `name=true` are true.
+/// Reads a boolean parameter: "?wait", "?wait=1" and "?wait=true" all mean true.
 bool flag_of(const request& asked, const std::string& name);
-/// `timeout_ms`, or the cluster's default.
+/// The value of the parameter `timeout_ms`, or the cluster's default timeout if there is none.
 std::chrono::milliseconds timeout_of(const request& asked);
-/// Refuses other parameters and a body: /leave?name=other must not make this member leave.
+/// Throws if the request has a body, or a parameter that is not in `names`. Ignoring those would be
+/// dangerous: /leave?name=other would make this member leave, not the other one.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
 
 // views.cpp

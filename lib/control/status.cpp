@@ -11,10 +11,11 @@
 namespace lifering::control {
 namespace {
 
-/// Follows the checksum in the answer of a member whose services are not settled.
+/// A member appends this character to its answer if services_are_settled() is false for it.
 constexpr char unsettled_mark = '!';
 
-/// Covers what the ring's fingerprint leaves out: restarts, and members without keys.
+/// A checksum of the names and epochs of all members. Comparing the fingerprints of rings is not
+/// enough, since they change neither when a member restarts nor when a member without keys joins.
 std::string view_checksum(const member_list& members) {
   std::string all;
   for (const auto& each : members)
@@ -24,7 +25,9 @@ std::string view_checksum(const member_list& members) {
 
 cluster_status survey_once(cluster& asker) {
   auto replies = asker.query({topic::view}, query_timeout(asker));
-  // Every reply carries its sender's fingerprint, also that of a member without this library.
+  // Every packet carries the fingerprint of its sender's ring, so the replies have just refreshed
+  // what we know of all rings. That includes members that decline the query because they do not
+  // link lifering::control.
   const auto rings = asker.agreement();
   cluster_status found;
   found.connectivity = asker.connectivity();
@@ -47,7 +50,8 @@ cluster_status survey_once(cluster& asker) {
                                : std::ranges::binary_search(replies.declined, peer.name);
     if (!same_view || peer.fingerprint != rings.fingerprint) found.differing.push_back(peer.name);
   }
-  for (const auto& [name, view] : replies.answers)  // A join that we have not published yet.
+  // A member may answer that joined so recently that it is not in our published list yet.
+  for (const auto& [name, view] : replies.answers)
     if (view != our_view && !found.members.find(name)) found.differing.push_back(name);
   return found;
 }
@@ -83,7 +87,8 @@ std::vector<std::string> cluster_status::problems() const {
   const auto add = [&all](const auto& names, const char* of_one, const char* of_several) {
     if (!names.empty()) all.push_back(name_list(names) + (names.size() == 1 ? of_one : of_several));
   };
-  // A seed's connectivity is `alone` until its first probe, although its peers already count it.
+  // Members are counted here instead of testing for connectivity::alone. A seed reports `alone`
+  // until its first probe is answered, although others have already joined it.
   if (connectivity == connectivity::refused || connectivity == connectivity::isolated) {
     all.push_back("this member is " + std::string(to_string(connectivity)));
   } else if (members.size() < 2) {
@@ -118,7 +123,8 @@ response get_status(context& on, const request& asked) {
 }
 
 void peer_service::answer_phase(const incoming_query& query) {
-  // The epoch keeps a repeated question from draining the instance that has replaced its addressee.
+  // The query names the epoch of the instance that it is meant for. Otherwise a resent query could
+  // drain the new instance after a restart.
   const auto epoch = std::to_string(cluster_.self().epoch);
   if (query.payload == "draining " + epoch) {
     cluster_.drain();

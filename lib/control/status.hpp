@@ -12,19 +12,21 @@ struct cluster_status {
   member_list members;
   std::uint64_t fingerprint = 0;
   bool has_owners = false;
-  std::vector<std::string> silent;     ///< Present, but did not answer.
-  std::vector<std::string> differing;  ///< Have another ring or other members than we have.
+  std::vector<std::string> silent;     ///< Members that did not answer.
+  std::vector<std::string> differing;  ///< Members whose ring or member list differs from ours.
   std::vector<std::string> failed;
-  std::vector<std::string> unsettled;  ///< See services_are_settled().
+  std::vector<std::string> unsettled;  ///< Members for which services_are_settled() is false.
 
-  /// One clause for each thing that is wrong. Empty: the cluster is well.
+  /// One phrase for each problem, such as `"a" has failed`. Empty if the cluster is well.
   std::vector<std::string> problems() const;
 };
 
-/// Whether each reported service is available, and has followed the member's phase.
+/// Whether every service of this member, such as a shards node, can serve requests and has finished
+/// moving its data after the latest drain or return to serving.
 bool services_are_settled(const cluster& member);
 
-/// Asks all members. While they differ it asks again, for as long as a change takes to spread.
+/// Asks all members for their view. Views differ for a moment after every change, so the question
+/// is repeated until they agree or a change has had enough time to spread.
 cluster_status survey(cluster& asker);
 
 }  // namespace lifering::control

@@ -39,7 +39,8 @@ std::map<std::string, double> shares_by_name(const ring_table& ring) {
   return result;
 }
 
-/// The ring in which all these nodes serve, or `current` if the placement has no room for them.
+/// The ring that would result if all `nodes` were serving, including those that are drained or
+/// gone. Returns `current` if that ring cannot be built, for example because it has too many nodes.
 ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_node>& nodes) {
   const auto serves = [&](const ring_node& node) {
     const auto* found = current.find(node.name);
@@ -52,7 +53,8 @@ ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_nod
   return error ? current : full.snapshot();
 }
 
-/// Why a load balancer should send us nothing, or empty.
+/// The reason why a load balancer should send no requests to this member, or an empty string if it
+/// is ready.
 std::string_view reason_not_ready(const cluster& of) {
   if (!of.running()) return "not running";
   const auto self = of.self();
@@ -60,7 +62,8 @@ std::string_view reason_not_ready(const cluster& of) {
   const auto now = of.connectivity();
   if (now == connectivity::refused || (now == connectivity::isolated && !of.settings().serve_alone))
     return to_string(now);
-  // Its peers may be alive on the other side of a partition.
+  // A member whose peers have all failed may be the one that is cut off, while the others go on
+  // serving its keys.
   if (now == connectivity::alone && !of.settings().serve_alone &&
       std::ranges::count(of.tombstones(), member_state::failed, &member::state) > 0)
     return to_string(now);
@@ -146,7 +149,8 @@ response get_events(context& on, const request& asked) {
 }
 
 response get_metrics(context& on, const request&) {
-  // The gauge lifering_ring_fingerprint is decimal, and Prometheus rounds it to 53 bits.
+  // The gauge lifering_ring_fingerprint is a number, which Prometheus rounds to 53 bits. This label
+  // has the exact value, in the form that the log and the JSON use.
   const auto ring_info =
       "# HELP lifering_ring_info The ring's fingerprint, as logs and JSON write it.\n"
       "# TYPE lifering_ring_info gauge\n"

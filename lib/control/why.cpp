@@ -1,7 +1,10 @@
-// GET /why: collects the evidence about one process, which diagnosis.cpp judges.
+// GET /why: collects evidence about one process, from which diagnosis.cpp draws the conclusions.
 //
-// We inspect its address, two witnesses do the same, and it inspects us if it is a member. A
-// process that never got in is found among the rejections of all members.
+// To inspect an address means to ask over both UDP and TCP who is listening there. This member
+// inspects the address of the process, and asks two other members, the witnesses, to do the same.
+// If the process is a member, it is asked to inspect us in turn. A process that has never been
+// admitted has no known address, so we look for it among the senders that any member has recently
+// rejected.
 #include <netdb.h>
 
 #include <algorithm>
@@ -15,9 +18,12 @@ namespace lifering::control {
 namespace {
 
 constexpr std::size_t witnesses_max = 2;
-constexpr std::size_t unknown_senders_max = 4;  ///< Unreadable senders that one answer describes.
+/// The most senders with undecodable packets that one response describes.
+constexpr std::size_t unknown_senders_max = 4;
 
-/// A refused process keeps trying, so older rejections are history, unless its name was in use.
+/// How long a rejection stays relevant. A refused process keeps trying, so an old rejection means
+/// that the problem is over. The exception is a process whose name was in use: it stops after one
+/// attempt.
 std::chrono::seconds relevance_of(const rejection& rejected) {
   return std::chrono::seconds(rejected.reason == errc::name_in_use ? 300 : 30);
 }
@@ -33,7 +39,8 @@ struct reported_rejection {
   }
 };
 
-/// The recent rejections of all members: those with a port first, and then the latest first.
+/// Asks all members whom they have rejected recently. Rejections in which the port of the sender is
+/// known come first, and within each group the newest come first.
 std::vector<reported_rejection> collect_rejections(cluster& asker, const std::string& target) {
   std::vector<reported_rejection> all;
   const auto replies = asker.query({topic::rejections, target}, query_timeout(asker) / 2);
@@ -56,18 +63,20 @@ std::vector<reported_rejection> collect_rejections(cluster& asker, const std::st
   return all;
 }
 
-/// The first present member that matches, or else the first tombstone.
+/// Finds the member whose `field` equals `value`. Present members take precedence over tombstones.
 template <class Value>
 std::optional<member> find_known(const cluster& in, Value member::*field, const Value& value) {
   for (const auto& each : in.members())
     if (each.*field == value) return each;
   for (const auto& each : in.tombstones())
     if (each.*field == value) return each;
-  if (auto self = in.self(); self.*field == value) return self;  // A refused member is in neither.
+  // If our peers refuse us, we are in neither of the two lists ourselves.
+  if (auto self = in.self(); self.*field == value) return self;
   return std::nullopt;
 }
 
-/// Reads an address, HOST:PORT or a host name with a dot. Port and family default to ours.
+/// Resolves an IP address, HOST:PORT, or a host name that contains a dot. The address family, and
+/// the port if none is given, are those of our own address.
 std::optional<endpoint> resolve_target(const std::string& text, const endpoint& ours) {
   if (const auto address = endpoint::parse(text, ours.port)) return address;
   if (text.find_first_of(".:") == std::string::npos) return std::nullopt;
@@ -113,7 +122,9 @@ class investigation {
   const std::vector<reported_rejection> rejections_;
   std::vector<endpoint> examined_;
   std::vector<finding> findings_;
-  std::ptrdiff_t next_confirmed_ = 0;  ///< Where in `findings_` a confirmed report goes.
+  /// The index in `findings_` at which add_report() inserts the next rejection that an inspection
+  /// has confirmed.
+  std::ptrdiff_t next_confirmed_ = 0;
 };
 
 std::future<inspection> investigation::begin_inspection(const endpoint& address) {
@@ -181,8 +192,9 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
   return evidence;
 }
 
-/// Inspects a rejected sender. If it still shows the fault, that comes first. Otherwise the report
-/// may be history, and comes last.
+/// Adds a finding for a rejected sender, after inspecting it. If the inspection shows the same
+/// fault, the finding goes to the front. Otherwise the fault may have been repaired since, and the
+/// finding goes to the end.
 void investigation::add_report(const reported_rejection& report, const std::string& remark) {
   auto result = diagnose(report.what, report.by, report.age);
   auto address = report.what.address;
@@ -207,7 +219,8 @@ bool investigation::add_first_report(Predicate is_relevant) {
   return report != rejections_.end();
 }
 
-/// Senders with another key, cluster id or version have no readable name, so any may be the target.
+/// Adds findings for rejected senders whose name is unknown. We cannot decode the packets of a
+/// sender with another key, cluster id or protocol version, so any such sender may be the target.
 void investigation::add_unknown_senders() {
   std::vector<endpoint> excluded = examined_;
   for (const auto& each : cluster_.members())
@@ -227,17 +240,19 @@ void investigation::explain_member(const member& known) {
   const bool is_displaced = evidence.has_answered() && evidence.found.name != known.name;
   findings_ =
       is_displaced ? std::vector{displaced(known, evidence.found.name)} : diagnose(evidence);
-  if (is_displaced || evidence.is_silent()) {  // Its replacement may be trying from another host.
+  // The member may have been restarted on another host, and be rejected there.
+  if (is_displaced || evidence.is_silent()) {
     add_first_report([&](const auto& each) {
       return each.what.name == known.name && each.what.reason != errc::name_in_use &&
              !each.is_at(known.address);
     });
-    next_confirmed_ =
-        std::ssize(findings_);  // An unknown sender may have nothing to do with this member.
+    // Senders without a name are listed last, since they may have nothing to do with this member.
+    next_confirmed_ = std::ssize(findings_);
     add_unknown_senders();
   } else if (findings_.empty()) {
     add_first_report([&](const auto& each) {
-      // The namesake may have joined since, under another name.
+      // The member is healthy, but a second process may have tried to use its name. That is not
+      // reported if the second process has since joined under another name.
       const auto is_there = [&each](const member& present) {
         return each.is_at(present.address) &&
                (each.what.address.port != 0 || !present.address.is_loopback());
@@ -256,7 +271,8 @@ void investigation::explain_address(const endpoint& address) {
   const auto report =
       std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
   if (!evidence.is_silent() || report == rejections_.end()) return;
-  // A process stops when its name is in use, which explains the silence.
+  // A process stops when its name is in use. If its port is now closed, that rejection is the
+  // cause, and is listed first.
   const bool is_cause =
       report->what.reason == errc::name_in_use && evidence.found.udp == errc::unreachable;
   findings_.insert(is_cause ? findings_.begin() : findings_.end(),
@@ -279,8 +295,9 @@ std::vector<finding> investigation::run() {
 
 }  // namespace
 
-/// Inspects the named member, or the asker if the name is ours. The question can't give an address,
-/// since a forged one would then direct our packets at anybody.
+/// Inspects the member that the query names, and answers whether UDP and TCP reach it. If the query
+/// names this member, inspects the sender of the query instead. The query carries a name and not an
+/// address, because a forged query could otherwise make us send packets to any host.
 void peer_service::answer_reach(const incoming_query& query) {
   const auto& name = query.payload == cluster_.settings().name ? query.from : query.payload;
   const auto known = find_known(cluster_, &member::name, name);
@@ -292,7 +309,9 @@ void peer_service::answer_reach(const incoming_query& query) {
   });
 }
 
-/// Rows of reason, address, name and age in seconds, as many as fit; those of the target first.
+/// Answers with our recent rejections, as a JSON array of [reason, address, name, age in seconds].
+/// The answer has a size limit, so the rejections of the name in the query come first, and rows
+/// that do not fit are left out.
 void peer_service::answer_rejections(const incoming_query& query) {
   auto all = cluster_.rejections();
   std::ranges::reverse(all);

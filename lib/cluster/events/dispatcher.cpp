@@ -8,7 +8,7 @@
 
 namespace lifering::cluster_detail {
 
-/// The bytes that a queued message is counted with beyond its payload.
+/// Each queued message counts against the limit with its payload plus this many bytes.
 constexpr std::size_t message_overhead = 128;
 
 dispatcher::dispatcher(asio::any_io_executor executor, const limit_options& limits,
@@ -43,7 +43,8 @@ void dispatcher::remove_listener(listener_id id) {
   const auto removed = std::tuple(event_listeners_.extract(id), message_listeners_.extract(id),
                                   query_listeners_.extract(id));
   progressed_.wait(lock, [&] { return called_listener_ != id || !is_calling_elsewhere(); });
-  lock.unlock();  // The listener's destructor is code of the application.
+  // Destroying the listener runs code of the application, which must not happen under the lock.
+  lock.unlock();
 }
 
 void dispatcher::push(std::vector<member_change> members, std::optional<ring_event> ring,
@@ -111,7 +112,8 @@ void dispatcher::schedule() {
 }
 
 void dispatcher::deliver_some() {
-  constexpr int deliveries_max = 64;  // Then other work on the application's executor gets a turn.
+  // After this many calls, other work on the application's executor gets a turn.
+  constexpr int deliveries_max = 64;
   unique_lock lock(mutex_);
   for (int i = 0; i < deliveries_max && !closed_; ++i) {
     const bool prefers_message = std::exchange(message_is_next_, !message_is_next_);
@@ -136,7 +138,8 @@ void dispatcher::deliver_some() {
 
 template <class Value>
 void dispatcher::deliver(unique_lock& lock, const listeners<Value>& to, const Value& value) {
-  // Listeners may be added and removed during a call, so no iterator is kept over one.
+  // A listener may add or remove listeners, which invalidates iterators. So the next listener is
+  // looked up by its id after each call. Listeners that are added meanwhile are not called.
   const listener_id last{last_listener_};
   for (auto next = to.begin(); next != to.end() && next->first <= last;) {
     const auto id = next->first;

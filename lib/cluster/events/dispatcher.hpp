@@ -22,10 +22,11 @@
 
 namespace lifering::cluster_detail {
 
-/// Listeners run on a strand of their own, so a slow one delays nothing but later calls. Events and
-/// messages alternate, so that neither starves the other.
+/// Listeners run on a strand of their own, so a slow listener delays later calls of listeners but
+/// not the protocol. When both events and messages are waiting, they are delivered alternately, so
+/// that neither starves the other.
 ///
-/// Held by shared_ptr: posted work keeps the dispatcher alive. Thread-safe.
+/// Must be owned by a shared_ptr, because the work that it posts keeps it alive. Thread-safe.
 class dispatcher : public std::enable_shared_from_this<dispatcher> {
  public:
   /// `on_exception` receives the text of each exception that the application throws.
@@ -44,7 +45,8 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);
 
-  /// Posts a query to its listeners. The protocol limits the number of unanswered ones.
+  /// Posts a query to its listeners. Queries need no limit here, because the protocol limits how
+  /// many may be unanswered.
   void push(incoming_query query);
 
   bool takes_messages() const;
@@ -56,10 +58,12 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Calls a function of the application once, under the same rules as a listener.
   void invoke(std::function<void()> function);
 
-  /// Begins no further call, and waits for a call that runs on another thread.
+  /// After this returns, no listener is called any more. If one is running on another thread, waits
+  /// for it to return.
   void close();
 
-  /// Waits until the queues are empty and no call runs. Not for listeners (checked).
+  /// Waits until the queues are empty and no listener is running. A listener must not call this,
+  /// since it would wait for itself; an assertion checks that.
   void await_idle();
 
   asio::any_io_executor executor() const { return strand_; }
@@ -72,7 +76,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
     std::uint64_t delivered = 0;
     std::uint64_t merged = 0;
     std::uint64_t thrown = 0;
-    std::size_t message_bytes = 0;  ///< Of the messages in the queue.
+    std::size_t message_bytes = 0;  ///< The size of the messages that are in the queue.
     std::uint64_t messages_delivered = 0;
     std::uint64_t messages_dropped = 0;
     std::uint64_t messages_refused = 0;

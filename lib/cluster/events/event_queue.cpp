@@ -8,7 +8,8 @@
 namespace lifering::cluster_detail {
 namespace {
 
-/// The kind of event that leads from `before` to `after`; none if the member is absent in both.
+/// The kind of the one event that describes the change from `before` to `after`. Empty if the
+/// member was absent before and is absent afterwards, so that there is nothing to report.
 std::optional<event_kind> kind_between(const swim::record_ptr& before, const swim::record& after) {
   if (!before) {
     return after.present() ? std::optional(event_kind::joined) : std::nullopt;

@@ -1,4 +1,4 @@
-// The events that wait for the application: ordered, bounded, and with the last state always right.
+// The queue of events that have not yet been delivered to the application.
 #pragma once
 
 #include <cstddef>
@@ -23,27 +23,32 @@ struct member_change {
   std::uint32_t merged = 0;  ///< How many earlier changes were merged into this one.
 };
 
-/// Whether events of this kind tell us about ourselves without changing the member list.
+/// A notice is an event about our own member that does not change the member list.
 constexpr bool is_notice(event_kind kind) noexcept {
   return kind == event_kind::superseded || kind == event_kind::isolated ||
          kind == event_kind::evicted;
 }
 
-/// A queue that accepts every event and still stays bounded.
+/// A queue that accepts every event and still stays bounded, by merging events when it is full.
 ///
-/// When it is full, a member's new event is merged with its last waiting one into the difference
-/// between what the application saw and what is true now. If the member came and went unseen, both
-/// events disappear. So the limit is exceeded by at most one event for each member and each kind of
-/// notice. Connectivity events replace each other likewise. Ring events have their own limit, in
-/// bytes.
+/// A new event about a member is then merged with the last queued event about that member. The
+/// result describes the whole change, so the application skips intermediate states but always
+/// learns the final one. If a member joined and went away while both events were queued, both
+/// disappear. An event with nothing to merge with is still queued, so the limit can be exceeded by
+/// one event for each member and each kind of notice.
 ///
-/// Events are numbered when they leave the queue, so the application sees no gap. Not thread-safe.
+/// In a full queue, a connectivity event replaces the previous one. Ring events hold whole rings,
+/// so they are merged when those exceed a limit in bytes.
+///
+/// Events are numbered when they leave the queue, so merging leaves no gap in the numbers. Not
+/// thread-safe.
 class event_queue {
  public:
   event_queue(std::size_t events_max, std::size_t ring_bytes_max)
       : events_max_(events_max), ring_bytes_max_(ring_bytes_max) {}
 
-  /// An `evicted` event goes to the front of the queue, every other event to the back.
+  /// Events are queued at the back. Only `evicted` goes to the front, because the application must
+  /// learn at once that others have taken over its keys.
   void push(member_change change);
   void push(ring_event change);
   void push(connectivity_event change);
@@ -71,7 +76,8 @@ class event_queue {
   const std::size_t events_max_;
   const std::size_t ring_bytes_max_;
   std::list<entry> entries_;
-  std::map<merge_key, position> last_;  ///< A key's name points into the entry that it maps to.
+  /// The last queued entry for each key. The name in a key is a view into that entry.
+  std::map<merge_key, position> last_;
   std::size_t ring_bytes_ = 0;
   std::uint64_t last_number_ = 0;
   std::uint64_t merged_ = 0;

@@ -102,18 +102,23 @@ void publisher::bind(environment given) {
 }
 
 void publisher::expect_join() {
-  if (!handed_over_ && !pending_) start_gathering({});  // A waiting batch isn't delayed further.
+  // If a batch is already waiting, it must not be delayed further.
+  if (!handed_over_ && !pending_) start_gathering({});
 }
 
-/// While changes keep coming, builds get a tenth of the time, unless rings would become too old.
-/// Otherwise hundreds of members that start on one machine would spend its time on building rings.
+/// Starts a period in which changes are collected instead of published. It lasts at least
+/// `ring_gather`. If changes keep coming, it lasts ten times as long as the last build took, so
+/// that building uses about a tenth of the time, but never longer than ten times `ring_gather`.
+/// Without this, hundreds of members that start on one machine would use all its processors for
+/// building rings.
 void publisher::start_gathering(base::duration last_build) {
   const auto now = environment_->now();
   earliest_due_ = now + gather_;
   latest_due_ = std::max(latest_due_, now + std::clamp(10 * last_build, gather_, 10 * gather_));
 }
 
-/// The gathered batch is due when changes have paused, within the bounds of start_gathering().
+/// When to publish the collected changes: after no further change has come for a third of
+/// `ring_gather`, but within the bounds that start_gathering() has set.
 base::time_point publisher::due() const {
   return std::clamp(last_ring_change_ + gather_ / 3, earliest_due_, latest_due_);
 }
@@ -148,7 +153,9 @@ void publisher::publish_now(batch next) {
   conclude(next);
 }
 
-/// The builder takes the pending batch when its turn comes, with all that was gathered until then.
+/// Asks the builder's thread to publish the pending batch. That thread takes the batch only when it
+/// gets to it, so changes that arrive until then are included. Returns false if the thread cannot
+/// be started.
 bool publisher::hand_to_builder() try {
   asio::post(ring_builder::of(environment_->strand.get_inner_executor()).executor(),
              [weak = weak_from_this()] {
@@ -165,8 +172,9 @@ bool publisher::hand_to_builder() try {
   return false;
 }
 
-/// Runs on the builder's thread. `self` moves on to the strand, so that the publisher isn't
-/// destroyed here after its executors.
+/// Runs on the builder's thread. `self` is moved into the handler that is posted to the strand. If
+/// the last reference were dropped on this thread, the publisher could be destroyed after the
+/// execution context that its executors refer to.
 void publisher::build_pending(std::shared_ptr<publisher> self) {
   auto& me = *self;
   std::unique_lock lock(me.mutex_);
@@ -207,7 +215,8 @@ void publisher::publish(batch& next) {
 std::optional<ring_event> publisher::publish_ring(batch& next) {
   const auto before = ring_.snapshot();
   {
-    // Readers may see the new ring at any moment of the build, and then need both of these.
+    // The new ring becomes visible to readers at some moment within assign(). From then on they
+    // need the new members, and the ring that was replaced, so both are stored first.
     const std::lock_guard lock(mutex_);
     LIFERING_CHECK(!incoming_);
     incoming_ = next.members;

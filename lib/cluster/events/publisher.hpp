@@ -27,18 +27,21 @@ struct batch {
   roster::list members;  ///< The present members after the changes.
   std::vector<member_change> changes;
   std::vector<connectivity_event> connectivity_events;
-  std::size_t ring_changes = 0;                       ///< How many changes affect the ring.
-  std::vector<std::function<void()>> when_published;  ///< Run on the strand; must not submit().
+  std::size_t ring_changes = 0;  ///< How many changes affect the ring.
+  /// Called on the strand once the batch is published. They must not call submit().
+  std::vector<std::function<void()>> when_published;
   bool urgent = false;      ///< Concerns our own member, so `ring_gather` doesn't delay it.
   std::error_code error{};  ///< Set by the publisher if the ring could not be built.
 
   bool can_wait() const noexcept { return !urgent && when_published.empty(); }
 };
 
-/// Has readers on any thread and one writer on a strand.
+/// Owns the ring and the member list that the application reads. Any thread may read; the functions
+/// for the writer must be called on the strand of the protocol.
 ///
-/// A cheap ring is built on the strand, an expensive one on the ring builder's thread. Batches that
-/// arrive during a build, or within `options::ring_gather` after one, are gathered into one.
+/// A ring that is quick to build is built on that strand, and any other on the thread of
+/// ring_builder. Batches that arrive during a build, or within `options::ring_gather` after one,
+/// are gathered: they are merged into one batch, which needs only one build.
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
   explicit publisher(const options& given)
@@ -59,7 +62,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   struct counts {
     std::uint64_t publications = 0;
     std::uint64_t long_builds = 0;  ///< Builds on the ring builder's thread.
-    std::uint64_t gathered = 0;     ///< Batches that had to wait.
+    std::uint64_t gathered = 0;     ///< Batches that were not published at once.
   };
   counts count() const;
 
@@ -72,7 +75,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
     std::function<base::time_point()> now;           ///< Called from any thread.
     std::function<void(base::time_point)> wake_at;   ///< Asks for a call of advance() at that time.
     std::function<void(const ring_table&)> on_ring;  ///< Called on the strand with each new ring.
-    std::chrono::microseconds inline_build_max{1000};  ///< The longest build for the strand.
+    /// A build that is estimated to take longer than this runs on the thread of ring_builder.
+    std::chrono::microseconds inline_build_max{1000};
   };
 
   /// Must be called once, before the first batch.
@@ -87,13 +91,15 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// Publishes the gathered batch if it is due.
   void advance();
 
-  /// Starts a gathering period, so that the members that a join brings make one ring.
+  /// Call this before a join. It starts to gather batches, so that all the members that the join
+  /// discovers cause only one ring build.
   void expect_join();
 
   /// Frees the replaced rings that previous_owner() no longer needs.
   void expire_history();
 
-  /// Disconnects, and publishes the gathered batch unless disconnect() was called before.
+  /// Calls disconnect(), and then publishes the batch that is still gathered. If disconnect() was
+  /// called earlier, nobody reads any more, and the batch is dropped.
   void close();
 
   /// Wakes wait_for(), waits for a running build, and starts no further one. Afterwards the
@@ -121,13 +127,15 @@ class publisher : public std::enable_shared_from_this<publisher> {
   std::optional<environment> environment_;
   std::atomic<lifering::connectivity> connectivity_{connectivity::alone};
 
-  mutable std::mutex mutex_;  ///< Guards this group.
+  mutable std::mutex mutex_;  ///< Guards the fields from here to the next blank line.
   mutable std::condition_variable changed_;
   roster::list records_ = std::make_shared<const record_list>();
   mutable std::optional<member_list> members_;  ///< `records_` in public form, made on demand.
   roster::list incoming_;                       ///< The next `records_`, while its ring is built.
   std::vector<replaced_view> history_;          ///< Newest first.
-  std::optional<batch> pending_;  ///< The strand needs the mutex for it only while `handed_over_`.
+  /// The gathered batch. The builder reads it only while `handed_over_` is set; at other times the
+  /// strand may use it without the mutex.
+  std::optional<batch> pending_;
   bool builder_running_ = false;
   std::atomic<bool> disconnected_{false};
   counts counts_;
@@ -136,7 +144,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   bool handed_over_ = false;  ///< From hand_to_builder() until that build is concluded.
   base::time_point build_began_{};
   base::time_point last_ring_change_{};
-  base::time_point earliest_due_{};  ///< Bounds of due().
+  base::time_point earliest_due_{};  ///< due() lies between this time and the next.
   base::time_point latest_due_{};
 };
 

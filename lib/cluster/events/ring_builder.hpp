@@ -11,8 +11,9 @@
 
 namespace lifering::cluster_detail {
 
-/// An Asio service: all members on one execution context build their rings on this one thread, in
-/// turn, so that hundreds of them in a process don't starve the thread that answers probes.
+/// There is one ring_builder for each execution context (it is an Asio service), and all members on
+/// that context build their rings on its one thread. With a thread for each member, hundreds of
+/// members in one process would take the processors away from the thread that answers probes.
 ///
 /// The thread starts with the first build and ends with the context.
 class ring_builder final : public asio::execution_context::service {

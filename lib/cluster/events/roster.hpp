@@ -1,4 +1,4 @@
-// The present members, as immutable lists that the protocol's updates are applied to.
+// The list of present members, kept up to date from the changes that the protocol reports.
 #pragma once
 
 #include <lifering/ring.hpp>
@@ -13,8 +13,9 @@ namespace lifering::cluster_detail {
 /// Member records with their current state, sorted by name.
 using record_list = std::vector<swim::record_ptr>;
 
-/// Copy on write: a published list never changes, and the first change after publish() copies its
-/// pointers. Not thread-safe.
+/// A published list is never modified, so other threads can read it without a lock. The first
+/// change after publish() copies the list, which holds only pointers, and later changes go to that
+/// copy. Not thread-safe.
 class roster {
  public:
   using list = std::shared_ptr<const record_list>;
@@ -25,8 +26,8 @@ class roster {
   /// The current list; the same pointer as before if nothing was applied since.
   list publish();
 
-  /// How many changes since the last call affect the ring: its nodes, their weights, zones or
-  /// epochs.
+  /// Returns how many changes since the last call affect the ring, and resets that count. A change
+  /// affects the ring if it adds or removes a serving member, or changes its weight, zone or epoch.
   std::size_t take_ring_changes() noexcept;
 
  private:

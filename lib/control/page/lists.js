@@ -10,7 +10,8 @@ function conditionOf({ state, phase, differs }) {
   return state === 'suspect' ? 'no answer' : state;
 }
 
-// A column without values is left out. A `common` one in which all values are equal becomes a message.
+// A column without any value is left out. If a column is marked `common` and has the same value in all rows, that value
+// is stated once instead.
 const columns = [
   { title: 'State', value: m => isTroubled(m) ? styled('alarm', conditionOf(m)) : conditionOf(m) },
   { title: 'Keys', value: m => percent(m.share), style: 'number' },
@@ -47,7 +48,8 @@ function verbOf({ kind, phase, restarted }, phaseBefore) {
     evicted: 'was declared failed by the others', superseded: 'was replaced by another process' }[kind] ?? kind;
 }
 
-// Events of one kind within three seconds share a line, with the share of the keys that they alone moved.
+// Events of one kind that happen within three seconds are shown as one line. The line also shows the share of the keys
+// that moved, if no other event contributed to that.
 function groupEvents(events) {
   const lines = [], phases = new Map(), causes = new Set();
   events.forEach((event, i) => {
@@ -69,7 +71,7 @@ function groupEvents(events) {
 function showEvents(events, { failed }) {
   const items = groupEvents(events).slice(-eventLinesMax).reverse().map(({ verb, time, names, moves }) => {
     const lasts = verb === 'failed' && failed.some(m => names.has(m.name) && m.since <= time + 3);
-    // The moves of several rings overlap, so they have no sum.
+    // Successive ring changes may move the same keys, so their shares cannot be added up.
     const moved = moves.length === 1 && moves[0] > 0 && `, ${percent(moves[0])} of the keys moved`;
     return html('li', {}, html('time', { class: 'quiet' }, timeOfDay(time)), html('span', {},
       styled(lasts ? 'alarm' : '', namesOf([...names].map(name => ({ name }))), ` ${verb}`), styled('quiet', moved)));

@@ -7,7 +7,7 @@ const settleSeconds = 3;  // Rings differ while an update travels. Only a differ
 
 const state = { view: null, answeredAt: 0, stale: false, events: [], lookup: null, expanded: false };
 
-// fetch() refuses a relative address on a page whose own address has a password.
+// If the page's URL contains a password, fetch() refuses relative URLs. So they are resolved against a URL without one.
 const addressOf = path => new URL(path, location.origin + location.pathname);
 
 async function get(path) {
@@ -72,7 +72,7 @@ async function load() {
 
 let loading = false, outdated = false;
 
-// One load at a time. All calls during a load cause one more.
+// Only one load runs at a time. If this is called during a load, however often, one more load follows it.
 async function refresh() {
   outdated = true;
   if (loading) return;
@@ -86,7 +86,7 @@ async function refresh() {
 
 let stream = null;
 
-// A browser has six connections to a server, so hidden tabs must not hold one each.
+// A browser opens at most six connections to one server, so a hidden tab closes its stream of events.
 function keepCurrent() {
   if (document.hidden) {
     stream?.close();

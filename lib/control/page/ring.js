@@ -1,5 +1,6 @@
-// The ring as a picture, in which area is keys. A member's arc is as long as its share would be if all members served,
-// and is filled as far as it has keys now. So a missing member leaves a gap, and its keys are a rim on the others.
+// Draws the ring so that area is proportional to keys. The length of a member's arc is the share that it would have if
+// all members were serving, and the arc is filled to the extent that the member has those keys now. A missing member
+// therefore leaves a gap, and the keys that others took over from it appear as an outer rim on their arcs.
 
 const transitionMs = 1500;
 const labelledMax = 24;
@@ -8,13 +9,13 @@ const ribbonsMax = 1000;
 // Positions are fractions of a turn, clockwise from the top.
 const point = (turn, radius) =>
   [Math.sin(2 * Math.PI * turn), -Math.cos(2 * Math.PI * turn)].map(unit => +(unit * radius).toFixed(2));
-// In two halves, since one SVG arc can't be a full circle.
+// Drawn in two halves, since one SVG arc cannot be a full circle.
 const along = (from, to, radius) =>
   [(from + to) / 2, to].map(end => `A${radius},${radius} 0 0 ${+(to > from)} ${point(end, radius)}`).join('');
 const sector = (style, { from, to }, inner, outer) => svg('path', { class: style,
   d: `M${point(from, outer)}${along(from, to, outer)}L${point(to, inner)}${along(to, from, inner)}Z` });
 
-// Members sit by zone, so that a lost zone is one gap.
+// Members are sorted by zone, so that a lost zone appears as one gap.
 function layOut(members) {
   const sorted = members.filter(m => m.length > 0).sort((a, b) => compareNames(a.zone, b.zone) || compareNames(a.name, b.name));
   const zones = [...new Set(sorted.map(m => m.zone))];
@@ -38,7 +39,7 @@ function drawArc(arc, radiusAt, rimStyle) {
     arc.fill > 1.001 && sector(rimStyle, arc, radiusAt(1), Math.max(radiusAt(arc.fill), radiusAt(1) + 1)));
 }
 
-// Neighbours that lack their keys for the same reason are one gap.
+// Adjacent members that have lost their keys for the same reason are merged into one gap.
 function gapsOf(arcs) {
   const gaps = [];
   arcs.forEach((arc, i) => {
@@ -49,7 +50,7 @@ function gapsOf(arcs) {
   return gaps;
 }
 
-// From each gap to each member that has taken over keys, as wide as that member's part of them.
+// Draws a ribbon from each gap to each member that has taken over keys. Its width shows how many that member took.
 function drawRibbons(arcs, radius) {
   const gaps = gapsOf(arcs), heirs = arcs.filter(arc => arc.fill > 1.0001);
   if (gaps.length * heirs.length > ribbonsMax) return [];
@@ -68,7 +69,8 @@ function drawRibbons(arcs, radius) {
   });
 }
 
-// Members in trouble and the key's owners come first. A label that would cover another is left out.
+// Labels are placed first for members with a problem and for the owners of the key that was looked up. A label that
+// would overlap another is left out.
 function drawLabels(arcs, owners, radius, lettersMax) {
   const notable = arc => conditionOf(arc) !== 'serving' || owners.includes(arc.name);
   const taken = [];
@@ -107,7 +109,7 @@ function drawRing(members, owners) {
 
 const transition = { goal: '', start: 0, from: new Map(), drawn: [], frame: 0 };
 
-// When shares have changed, the picture moves from what is drawn to the new ones.
+// When the shares have changed, animates the picture from the shares that are drawn to the new ones.
 function showRing(members, owners) {
   const goal = JSON.stringify(members.map(m => [m.name, m.share, m.fullShare]));
   if (goal !== transition.goal) {

@@ -1,4 +1,5 @@
-// Elements and words. Names come from the network, so the page never parses a string as HTML.
+// Helpers that build DOM elements and format text. Names come from the network, so the page never parses a string as
+// HTML.
 
 const byId = id => document.getElementById(id);
 const flatten = content => [content].flat(Infinity).filter(part => part || part === 0);
@@ -12,7 +13,7 @@ const builder = namespace => (tag, attributes, ...content) => {
 const html = builder(document.body.namespaceURI);
 const svg = builder(byId('ring').namespaceURI);
 
-// Replaces only the nodes that differ, so that a selection and a screen reader's position survive.
+// Replaces only the nodes that differ, so that selected text and a screen reader's position are kept.
 function patch(parent, wanted) {
   const existing = [...parent.childNodes];
   wanted.forEach((node, i) => {
@@ -25,7 +26,7 @@ function patch(parent, wanted) {
 }
 const show = (id, ...content) => patch(byId(id), [...html('div', {}, content).childNodes]);
 
-// A template whose values may be elements.
+// A tag for template literals whose values may be DOM elements as well as strings.
 const words = (texts, ...values) => texts.map((text, i) => [text, values[i]]);
 const styled = (style, ...content) => html('span', { class: style }, content);
 const named = name => html('bdi', {}, name);
@@ -46,7 +47,7 @@ function duration(seconds) {
   return `${Math.max(0, Math.floor(seconds / size))}\u00a0${unit}`;
 }
 
-// With the zone, and with the date unless that is today.
+// Formats a time with its time zone, and with the date unless that is today.
 function timeOfDay(seconds) {
   const time = new Date(seconds * 1000);
   const date = time.toDateString() === new Date().toDateString() ? {} : { day: 'numeric', month: 'short' };

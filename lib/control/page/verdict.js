@@ -1,8 +1,8 @@
-// The message on top. A verdict is {alarm, calm, detail}; the gravest one that applies is shown.
+// The summary at the top of the page. A verdict is {alarm, calm, detail}; the most serious one that applies is shown.
 
 const isPresent = member => member.state === 'alive' || member.state === 'suspect';
 
-// When the latest of these members changed, if this process saw it.
+// The time of the most recent change of state among these members, if this process saw it.
 function lastChange(members, now) {
   const age = now - Math.max(...members.map(m => m.since ?? -Infinity));
   return isFinite(age) && html('time', {}, age < 3 ? ' just now' : ` ${duration(age)} ago`);
@@ -70,7 +70,8 @@ const verdictOn = view => aboutSelf(view) || aboutRing(view) || aboutFailures(vi
 function showVerdict({ alarm, calm, detail }) {
   show('headline', alarm && [styled('alarm', alarm), calm && ' '], calm);
   show('detail', detail);
-  // Without its age, the message is read aloud once and not every second.
+  // Screen readers get the message without its age. The age changes every second, and they would read the message aloud
+  // each time.
   const timeless = byId('headline').cloneNode(true);
   timeless.querySelector('time')?.remove();
   show('announcement', timeless.textContent);

@@ -12,17 +12,22 @@ bool is_read(const request& asked) {
   return asked.method == "GET" || asked.method == "HEAD";
 }
 
-/// A browser reaches loopback, and sends a remembered password, on behalf of any site. It adds
-/// Origin to every POST, and our page makes none. Other sites may link to the page.
+/// Whether a page of another web site made the browser send this request (cross-site request
+/// forgery). Any page can make a browser connect to loopback, and the browser adds a password that
+/// it remembers. Browsers send Origin with every POST, and our own page never posts, so a POST with
+/// Origin comes from another site. A link from another site to our page is allowed.
 bool is_cross_site(const request& asked, const caller& from) {
   if (!is_read(asked) && !from.origin.empty()) return true;
   return asked.path != "/" && (from.fetch_site == "cross-site" || from.fetch_site == "same-site");
 }
 
-/// In DNS rebinding, a site points its own name at 127.0.0.1, and Host then carries that name.
+/// In a DNS rebinding attack, a web site makes its own domain name resolve to 127.0.0.1, so that
+/// the browser lets its scripts read our answers. The Host header then carries that domain name, so
+/// only "localhost" and IP addresses are safe.
 bool is_safe_from_rebinding(const caller& from) {
   const auto host = from.host;
-  // Clients of a socket make a host up: a word, or the socket's path. No site has such a name.
+  // Clients of a Unix socket put an arbitrary word or the path of the socket into Host. Neither can
+  // be the domain name of a web site.
   if (from.unix_socket && (host.find('.') == host.npos || host.find_first_of("/%") != host.npos))
     return true;
   return host.empty() || host.substr(0, host.find(':')) == "localhost" || host == "[::1]" ||

@@ -14,7 +14,7 @@ namespace lifering::control {
 namespace {
 
 constexpr int socket_type = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
-constexpr std::size_t v4_offset = 12;  // In endpoint::bytes.
+constexpr std::size_t v4_offset = 12;  // Where an IPv4 address begins in endpoint::bytes.
 
 int checked(int result) {
   if (result < 0) throw std::system_error(errno, std::generic_category());
@@ -67,11 +67,14 @@ void bind_unix(int socket, const std::string& path) {
   if (path.size() >= sizeof address.sun_path)
     throw std::runtime_error("a socket's path may have at most 107 bytes");
   path.copy(address.sun_path, path.size());
-  // The runtime folder is empty after a boot. If this fails, so does bind().
+  // /run is empty after a boot, so the folder of the socket may not exist yet. An error is ignored
+  // here, since bind() then reports it.
   if (const auto slash = path.rfind('/'); slash != path.npos)
     ::mkdir(path.substr(0, slash).c_str(), 0755);
   remove_if_stale(address);
-  checked(::fchmod(socket, 0660));  // Linux gives the file this mode from its first moment.
+  // Linux creates the file with the mode of the socket, so it is never open to others, as it would
+  // be between bind() and a later chmod().
+  checked(::fchmod(socket, 0660));
   bind_to(socket, address);
 }
 

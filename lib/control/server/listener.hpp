@@ -23,7 +23,8 @@ class descriptor {
   const int value_;
 };
 
-/// A non-blocking TCP or Unix socket. The file of a Unix socket is removed with it.
+/// A non-blocking TCP or Unix socket that listens. The destructor removes the file of a Unix
+/// socket.
 class listener {
  public:
   /// Takes the text of `options::control`. Throws std::runtime_error with the reason.
@@ -36,7 +37,9 @@ class listener {
  private:
   const std::string path_;
   const descriptor socket_;
-  ino_t inode_ = 0;  ///< Tells our socket file from one that has replaced it.
+  /// The inode of our socket file. If another process has replaced the file, the destructor must
+  /// not remove it.
+  ino_t inode_ = 0;
 };
 
 bool is_loopback(const sockaddr& peer);

@@ -1,8 +1,9 @@
 // The HTTP server behind `options::control`.
 //
-// One thread runs libmicrohttpd's event loop and answers probes itself. A connection that waits for
-// a worker or for the next event is suspended, and holds no thread. So no number of idle, slow or
-// streaming clients keeps /ready from being answered.
+// One thread runs the event loop of libmicrohttpd, and answers GET /ready and GET /metrics itself.
+// Every other request runs on a worker thread of its own. A connection that waits for its worker,
+// or for the next event of /events, is suspended and does not occupy the event loop. So /ready is
+// answered however many clients are idle, slow or streaming.
 #include <poll.h>
 #include <pthread.h>
 #include <sys/eventfd.h>
@@ -24,11 +25,12 @@
 namespace lifering::control {
 namespace {
 
-/// One more connection closes the one that has been idle for longest.
+/// When this many connections are open, each new one evicts the one that has been idle for longest.
 constexpr std::size_t connections_max = 384;
-/// Connections that have been evicted, and end in the next turn of the loop.
+/// Extra room for evicted connections, which stay open until the next turn of the event loop.
 constexpr std::size_t closing_max = 16;
-/// Further requests of these kinds get 503.
+/// The most requests that run on worker threads, and the most open streams of /events. Requests
+/// beyond these limits get status 503.
 constexpr std::size_t workers_max = 160;
 constexpr std::size_t streams_max = 128;
 static_assert(workers_max + streams_max + closing_max < connections_max, "probes always find room");
@@ -38,10 +40,12 @@ constexpr std::size_t body_bytes_max = 16 << 10;
 constexpr std::size_t token_bytes_max = 255;
 constexpr unsigned idle_seconds_max = 30;
 
-/// A comment on every stream keeps proxies from closing it, and finds clients that are gone.
+/// An idle stream of /events is sent an empty comment this often. That keeps proxies from closing
+/// it, and the failed write reveals a client that is gone.
 constexpr std::chrono::milliseconds heartbeat_interval{2000};
 
-/// A connection and its current request. Only `answer` and `answered` are written by its worker.
+/// A connection and its current request. The worker thread writes `answer` and then sets
+/// `answered`; all other fields belong to the event loop.
 struct connection {
   enum class stage { idle, receiving, working, sending, streaming, evicted };
 
@@ -95,7 +99,9 @@ class server {
   const listener listener_;
   const descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
   const handler handler_;
-  const subscription wake_on_event_;  ///< After the handler, whose listener stores the event.
+  /// Declared after the handler, so that the handler's listener has stored an event before this one
+  /// wakes the event loop.
+  const subscription wake_on_event_;
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
@@ -107,7 +113,8 @@ connection& connection_of(MHD_Connection* handle) {
       MHD_get_connection_info(handle, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context);
 }
 
-/// Hands the pending part of a stream to libmicrohttpd, or suspends the stream.
+/// libmicrohttpd calls this for the next bytes of a stream of /events. If there are none, the
+/// connection is suspended until resume_ready() finds some.
 ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) noexcept {
   auto& client = *static_cast<connection*>(context);
   auto& pending = client.answer.body;
@@ -149,7 +156,8 @@ server::~server() {
 }
 
 MHD_Daemon* server::start_daemon() {
-  // Called for the headers, for each part of the body, for its end, and after each resumption.
+  // libmicrohttpd calls this several times for one request: when the headers have arrived, for each
+  // part of the body, at the end of the body, and whenever the connection is resumed.
   const MHD_AccessHandlerCallback step = [](void* context, MHD_Connection* handle, const char* path,
                                             const char* method, const char*, const char* body,
                                             std::size_t* size, void**) {
@@ -159,7 +167,7 @@ MHD_Daemon* server::start_daemon() {
       if (client.at == stage::idle) return self.on_headers(client, method, path);
       return self.advance(client, {body, std::exchange(*size, 0)});
     } catch (const std::exception&) {
-      return MHD_NO;  // No memory or no thread: closes the connection.
+      return MHD_NO;  // Memory or threads have run out. This closes the connection.
     }
   };
   const MHD_RequestCompletedCallback completed = [](void*, MHD_Connection* handle, void**,
@@ -197,10 +205,12 @@ void server::run() {
   finish_requests();
 }
 
-/// Returns false if the process lacks descriptors or memory. libmicrohttpd's own accept loop would
-/// then spin, or stay deaf until one of its connections ends.
+/// Accepts waiting connections. Returns false if the process has run out of descriptors or memory,
+/// so that the caller pauses before it tries again. We accept connections ourselves because in that
+/// situation libmicrohttpd either spins, or accepts nothing more until one of its connections ends.
 bool server::accept_waiting() {
-  // Counted here, since newer versions of libmicrohttpd report a connection only in the next turn.
+  // The loop counts what it adds, because newer versions of libmicrohttpd report a new connection
+  // to on_connection() only in the next turn.
   const auto live = connections_.size() - count(stage::evicted);
   const auto room = std::min(closing_max, connections_max + closing_max - connections_.size());
   for (std::size_t added = 0; added < room; ++added) {
@@ -243,8 +253,9 @@ void server::resume_ready() {
   }
 }
 
-/// Sends the last answers, such as that to the /leave which ends the process, as far as the sockets
-/// take them at once. Leaves no connection suspended, as MHD_stop_daemon() requires.
+/// Runs when the server stops. Sends the responses that are still due, as far as that is possible
+/// without blocking; the response to the POST /leave that ends the process is one of them. It also
+/// resumes every connection, because MHD_stop_daemon() requires that none is suspended.
 void server::finish_requests() {
   for (auto& client : connections_) {
     if (client.worker.joinable()) client.worker.join();
@@ -252,7 +263,7 @@ void server::finish_requests() {
       client.answer.body += more({});
     client.resume();
   }
-  constexpr int turns = 8;  // A turn writes one of: headers, a part of the body, its end.
+  constexpr int turns = 8;  // Each turn writes only the headers, one part of the body, or its end.
   for (int turn = 0; turn < turns; ++turn)
     MHD_run(daemon_.get());
   LIFERING_CHECK(std::ranges::none_of(connections_, &connection::suspended));
