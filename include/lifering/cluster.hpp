@@ -284,7 +284,7 @@ class LIFERING_API cluster {
   // Peers learn of a new weight or phase only after our own ring has it. After a leave, changes are
   // kept for the next join. Errors: not_started; stopped.
 
-  /// Replaces our metadata. metadata_too_large over `limits.metadata`, or if our record would no
+  /// Replaces our metadata. metadata_too_large over 512 bytes, or if our record would no
   /// longer fit into a datagram.
   void set_metadata(std::string metadata);
   void set_metadata(std::string metadata, std::error_code& error);

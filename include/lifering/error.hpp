@@ -33,7 +33,7 @@ enum class errc {
   cluster_id_too_long,  ///< The cluster id has more than 64 bytes.
   zone_too_long,        ///< The zone has more than 64 bytes.
   service_too_long,     ///< The service address has more than 255 bytes.
-  metadata_too_large,   ///< The metadata exceeds `limits.metadata`.
+  metadata_too_large,   ///< The metadata exceeds 512 bytes.
   message_too_large,    ///< A message is too large for the function that was to send it.
   invalid_address,      ///< Not an address that a member can have.
   invalid_seed,         ///< Not `HOST:PORT`, `HOST`, `[IPV6]:PORT`, `srv:SERVICE`.

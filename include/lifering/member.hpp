@@ -79,7 +79,8 @@ struct member {
   /// Failure domain, up to 64 bytes; replicas spread over distinct zones first. May be empty.
   std::string zone;
 
-  /// Bytes of the application, up to `limits.metadata` of its options.
+  /// Up to 512 bytes that the application chooses. To share more, put a version number here and let
+  /// other members ask for the rest with a query.
   std::string metadata;
 
   bool present() const noexcept {

@@ -92,11 +92,7 @@ struct protocol_options {
 
 /// Bounds on the memory and sockets that input from the network can take up.
 struct limit_options {
-  std::size_t datagram = 1400;  ///< Bytes of UDP payload, 512 to 65507. Below the path's MTU.
-  /// Bytes of a member's metadata, 0 to 16384. Up to 512 bytes are gossiped. Larger metadata is
-  /// pulled over a stream: the `joined` or `updated` event comes without it, and another `updated`
-  /// follows when it has arrived.
-  std::size_t metadata = 16384;
+  std::size_t datagram = 1400;    ///< Bytes of UDP payload, 512 to 65507. Below the path's MTU.
   std::size_t members = 16384;    ///< Present members, 2 to 1,000,000.
   std::size_t tombstones = 4096;  ///< Failed and left members remembered, 16 to 1,000,000.
   /// Streams open at once, 4 to 10,000. Others may open three quarters of them, hosts that aren't
@@ -227,7 +223,7 @@ struct LIFERING_API options {
   std::string service{};      ///< See member::service. Up to 255 bytes.
   service_map services{};     ///< Further addresses by name; see service_map for the limits.
   std::string zone{};         ///< Failure domain, up to 64 bytes. Fixed while the object lives.
-  std::string metadata{};     ///< Up to `limits.metadata` bytes.
+  std::string metadata{};     ///< Up to 512 bytes.
   lifering::weight weight{};  ///< Share of the ring, relative to other members.
   member_phase phase = member_phase::serving;  ///< `joining`: own nothing until ready().
 

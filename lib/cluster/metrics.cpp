@@ -135,8 +135,6 @@ void add_protocol(const swim::stats& n, metric_table& to) {
   to.count("compares_started", "Comparisons of views row by row.", n.compares_started);
   to.count("delta_rows_sent", "Rows of our view sent because a peer's differed.",
            n.delta_rows_sent);
-  to.count("metadata_pulled", "Large metadata of others that was pulled.", n.metadata_pulled);
-  to.count("metadata_served", "Large metadata that we gave to others.", n.metadata_served);
   to.count("updates_sent", "Membership updates sent.", n.updates_sent);
   to.count("updates_received", "Membership updates received.", n.updates_received);
   to.count("updates_new", "Received updates that changed our view.", n.updates_new);

@@ -76,8 +76,7 @@ void check_identity(const options& given, checker& check) {
     return "the phase is " + std::to_string(static_cast<unsigned>(given.phase)) +
            "; it must be serving, joining or draining";
   });
-  check.range("limits.metadata", given.limits.metadata, 0, swim::metadata_max);
-  check.length("metadata", given.metadata, given.limits.metadata, errc::metadata_too_large);
+  check.length("metadata", given.metadata, swim::metadata_max, errc::metadata_too_large);
 }
 
 /// Where a port may follow, an IPv6 address must be in brackets. Somebody who writes ::1:7000 means

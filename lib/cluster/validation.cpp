@@ -15,7 +15,6 @@ namespace {
 /// An upper bound of the largest datagram that a member with this record must be able to send.
 std::size_t datagram_needed(const options& given, swim::record_fields record) {
   record.address = endpoint::v4({10, 0, 0, 1}, 1);
-  swim::hash_metadata(record);
   swim::packet alive;
   alive.from.name = given.name;
   alive.updates.emplace_back().subject = swim::make_record(record);
@@ -63,11 +62,9 @@ swim::record_fields initial_record(const options& given) {
 
 std::optional<problem> check_record(const options& given, const swim::record_fields& record,
                                     errc if_too_large) {
-  if (record.metadata.size() > given.limits.metadata) {
-    auto found = too_long(errc::metadata_too_large, "metadata", record.metadata.size(),
-                          given.limits.metadata);
-    found.text += " (limits.metadata)";
-    return found;
+  if (record.metadata.size() > swim::metadata_max) {
+    return too_long(errc::metadata_too_large, "metadata", record.metadata.size(),
+                    swim::metadata_max);
   }
   if (record.service.size() > swim::service_max) {
     return too_long(errc::service_too_long, "service address", record.service.size(),

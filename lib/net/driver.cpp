@@ -138,7 +138,7 @@ void driver::stop(std::function<void()> done) {
   pending_.when_none(std::move(done));
 }
 
-void driver::command(deferrable_input input) {
+void driver::command(swim::any_input input) {
   if (state_ != state::running) return;
   auto* const join = std::get_if<swim::join_command>(&input);
   if (join != nullptr && !options_.peers.empty()) join->seeds.emplace_back(remembered_peers);
@@ -190,7 +190,7 @@ void driver::batch_ended() {
     carrier_->datagrams().flush();
     if (deferred_.empty() || round == rounds_per_turn) return arm_timer();
     for (const auto& each : std::exchange(deferred_, {}))
-      std::visit([this](const auto& input) { apply(input); }, each);
+      apply(each);
   }
 }
 

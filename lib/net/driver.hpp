@@ -14,7 +14,6 @@
 #include <set>
 #include <span>
 #include <string>
-#include <variant>
 #include <vector>
 
 #include "base/containers/scratch.hpp"
@@ -56,13 +55,6 @@ struct driver_options {
   base::logger log;
 };
 
-/// The inputs that may arise while the machine's effects are being carried out.
-using deferrable_input =
-    std::variant<swim::join_command, swim::leave_command, swim::cancel_command,
-                 swim::update_command, swim::forget_command, swim::agree_command,
-                 swim::probe_command, swim::send_command, swim::query_command, swim::answer_command,
-                 swim::inspect_command, swim::peer_refused, swim::send_failed, swim::stream_ended>;
-
 /// One member on a real network.
 ///
 /// Held by shared_ptr. Pending operations keep the driver alive, so stop() must be called to end
@@ -90,7 +82,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   /// Hands a command to the machine; from within the batch handler, once that has returned.
   /// Commands that are pending at stop(), or given after it, are never completed.
-  void command(deferrable_input input);
+  void command(swim::any_input input);
 
   /// Closes everything, in whatever state; no batch follows. Posts `done` to the strand when no
   /// operation is pending any more. May be called again.
@@ -121,8 +113,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   };
 
   /// Hands one input to the machine and carries out its effects. Never reentered.
-  template <class Input>
-  void apply(const Input& input) {
+  void apply(const swim::any_input& input) {
     if (!begin_input()) return;
     machine_->handle(now(), input, **effects_);
     carry_out_effects();
@@ -177,7 +168,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   std::optional<swim::protocol> machine_;
   std::optional<base::scratch<swim::effects>> effects_;  // Set while an input is being handled.
-  std::vector<deferrable_input> deferred_;
+  std::vector<swim::any_input> deferred_;
 
   io::timer timer_;
   base::time_point armed_for_ = base::never;

@@ -1,9 +1,9 @@
 lifering_layer(swim
   SOURCES
-    machine.cpp protocol.cpp
-    membership/admission.cpp membership/admission_candidates.cpp membership/anti_entropy.cpp
+    protocol.cpp
+    membership/admission.cpp membership/anti_entropy.cpp
     membership/disseminator.cpp membership/failure_detector.cpp membership/joiner.cpp membership/leaver.cpp
-    membership/local_member.cpp membership/membership.cpp membership/metadata_puller.cpp membership/prober.cpp
+    membership/local_member.cpp membership/membership.cpp membership/prober.cpp
     membership/stream_sessions.cpp
     services/agreement_tracker.cpp services/broadcaster.cpp services/inspector.cpp services/querier.cpp
     state/broadcast_queue.cpp state/gossip_queue.cpp state/member_table.cpp state/shared_state.cpp

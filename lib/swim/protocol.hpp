@@ -12,60 +12,66 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <memory>
 #include <span>
 #include <string_view>
 #include <vector>
 
-#include "base/rng.hpp"
-#include "base/time.hpp"
-#include "swim/values/config.hpp"
-#include "swim/values/effect.hpp"
-#include "swim/values/input.hpp"
-#include "swim/values/record.hpp"
-#include "swim/values/stats.hpp"
+#include "swim/membership/admission.hpp"
+#include "swim/membership/anti_entropy.hpp"
+#include "swim/membership/disseminator.hpp"
+#include "swim/membership/failure_detector.hpp"
+#include "swim/membership/joiner.hpp"
+#include "swim/membership/leaver.hpp"
+#include "swim/membership/local_member.hpp"
+#include "swim/membership/membership.hpp"
+#include "swim/membership/prober.hpp"
+#include "swim/membership/stream_sessions.hpp"
+#include "swim/services/agreement_tracker.hpp"
+#include "swim/services/broadcaster.hpp"
+#include "swim/services/inspector.hpp"
+#include "swim/services/querier.hpp"
+#include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
 
-class machine;
-
-/// Not thread-safe: one caller at a time. Movable, not copyable.
+/// Not thread-safe: one caller at a time. The parts refer to each other, so it is neither copied
+/// nor moved.
 class protocol {
  public:
   /// `self` describes this member. Its epoch is chosen here if it is 0, and its incarnation starts
   /// at 1. All randomness comes from `random`.
   protocol(config settings, record_fields self, base::rng random, base::time_point now);
-  ~protocol();
-  protocol(protocol&&) noexcept;
-  protocol& operator=(protocol&&) noexcept;
+  protocol(const protocol&) = delete;
+  protocol& operator=(const protocol&) = delete;
 
   /// When advance() must be called at the latest. Changes with every call.
-  base::time_point next_deadline() const;
+  base::time_point next_deadline() const { return next_deadline_; }
 
   /// Does everything that is due by `now`.
   void advance(base::time_point now, effects& out);
 
   /// Handles one input or command of input.hpp.
-  template <class Input>
-  void handle(base::time_point now, const Input& input, effects& out);
+  void handle(base::time_point now, const any_input& input, effects& out);
 
   /// Sets the fingerprint of the ring that we have published; every packet carries it.
-  void set_ring_fingerprint(std::uint64_t fingerprint) noexcept;
+  void set_ring_fingerprint(std::uint64_t fingerprint) noexcept {
+    agreement_.set_fingerprint(fingerprint);
+  }
 
   /// Starts with this full view instead of joining, for simulated clusters.
   void adopt_view(base::time_point now, std::span<const record_ptr> members);
 
   /// The longest payload of a datagram to one member, of a broadcast, and of a query or its answer.
   std::size_t direct_payload_max() const;
-  std::size_t broadcast_payload_max() const;
-  std::size_t query_payload_max() const;
+  std::size_t broadcast_payload_max() const { return broadcaster_.payload_max(); }
+  std::size_t query_payload_max() const { return querier_.payload_max(); }
 
   /// A packet with as many queued updates as fit into `budget` bytes. They don't count as sent,
   /// since the packet answers a request that can be replayed.
   packet updates_within(std::size_t budget) const;
 
   /// Our own record as it is gossiped now.
-  const record_ptr& self() const noexcept;
+  const record_ptr& self() const noexcept { return shared_.self; }
 
   /// Calls `visit(record, incarnation, state)` for every known member, ourselves and tombstones
   /// included, in no particular order.
@@ -76,41 +82,104 @@ class protocol {
   bool find_member(std::string_view name, view_row& row) const;
 
   /// Whether the member table has that name at that address.
-  bool is_member_at(std::string_view name, const endpoint& address) const noexcept;
+  bool is_member_at(std::string_view name, const endpoint& address) const noexcept {
+    return admission_.is_member_at(name, address);
+  }
 
   /// Present members, ourselves included unless we have left, are held down or are refused.
-  std::size_t present_members() const noexcept;
-  std::size_t tombstones() const noexcept;
-  std::size_t queued_updates() const noexcept;
+  std::size_t present_members() const noexcept { return shared_.table.present(); }
+  std::size_t tombstones() const noexcept { return shared_.table.tombstones(); }
+  std::size_t queued_updates() const noexcept { return shared_.gossip.size(); }
 
   /// Order-independent digest over (name, epoch, incarnation) of the present members.
-  std::uint64_t view_digest() const noexcept;
+  std::uint64_t view_digest() const noexcept { return shared_.table.digest(); }
 
   /// Whether other members count us as one of them; see the effect connectivity_changed.
-  lifering::connectivity connectivity() const noexcept;
+  lifering::connectivity connectivity() const noexcept { return shared_.connectivity; }
 
   /// Whether we are held down or refused. Our own row then says failed, and `failed` and `joined`
   /// events about ourselves frame that time.
-  bool out_of_ring() const noexcept;
+  bool out_of_ring() const noexcept { return shared_.out_of_ring(); }
 
   /// The latest findings of a blocked protocol. Each is renewed whenever the path is tried again.
-  std::span<const blocked_path> blocked_paths() const noexcept;
+  std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
 
   /// The seeds whose last attempt failed, each with the reason.
-  std::span<const seed_report> seed_reports() const noexcept;
+  std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }
 
   /// The other present members, in no particular order. O(members).
-  std::vector<peer_observation> peers() const;
+  std::vector<peer_observation> peers() const { return agreement_.peers(); }
 
   /// Lifeguard's score: 0 is healthy.
-  unsigned local_health() const noexcept;
+  unsigned local_health() const noexcept { return shared_.health.score(); }
 
-  const swim::stats& stats() const noexcept;
+  const swim::stats& stats() const noexcept { return shared_.counters; }
   swim::gauges gauges() const noexcept;
-  const config& settings() const noexcept;
+  const config& settings() const noexcept { return shared_.settings; }
 
  private:
-  std::unique_ptr<machine> machine_;
+  /// These two bracket each call of advance() and handle().
+  void begin(base::time_point now, effects& out);
+  void finish();
+  void advance_parts();
+
+  void handle(const packet_received& input);
+  void handle(const packet_unopened& input) { admission_.on_unopened(input.from); }
+  void handle(const stream_opened& input) { streams_.on_opened(input.stream); }
+  void handle(const stream_accepted& input) { streams_.on_accepted(input.stream, input.from); }
+  void handle(const stream_received& input);
+  void handle(const stream_ended& input) { streams_.on_ended(input); }
+  void handle(const peer_refused& input);
+  void handle(const send_failed& input);
+  void handle(const seed_resolved& input);
+  void handle(const join_command& command);
+  void handle(const leave_command& command);
+  void handle(const agree_command& command) { agreement_.wait(command); }
+  void handle(const cancel_command& command);
+  void handle(const update_command& command);
+  void handle(const forget_command& command);
+  void handle(const probe_command& command);
+  void handle(const send_command& command);
+  void handle(const query_command& command) { querier_.ask(command); }
+  void handle(const answer_command& command) { querier_.answer(command); }
+  void handle(const inspect_command& command) { inspector_.inspect(command); }
+
+  void on_record(row_id id, bool unknown);
+  void answer_replaced(const packet_received& input, const judged_sender& by);
+  void serve(const packet_received& input, const judged_sender& by);
+  void on_ack(const sender& from, const judged_sender& by, const ack& answer);
+  void compare_digests(const sender& from, const judged_sender& by);
+  void stop_parts();
+  void plan_next_call() noexcept;
+
+  base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
+  void notice_lateness();
+  void postpone(base::duration by, base::duration grace);
+  void restart_detection(base::duration paused_for);
+
+  shared_state shared_;
+  failure_detector detector_{shared_};
+  local_member local_{shared_, detector_};
+  membership members_;
+  admission admission_;
+  stream_sessions streams_{shared_, admission_, local_};
+  prober prober_{shared_, local_, detector_, admission_, streams_};
+  anti_entropy anti_entropy_{shared_, admission_, streams_};
+  disseminator disseminator_{shared_};
+  joiner joiner_{shared_, local_, streams_, anti_entropy_};
+  leaver leaver_{shared_, local_, streams_};
+  broadcaster broadcaster_{shared_, local_};
+  agreement_tracker agreement_{shared_};
+  querier querier_{shared_, streams_};
+  inspector inspector_{shared_, streams_, joiner_};
+
+  base::time_point next_deadline_;
+  base::time_point next_send_failure_{};
+
+  // As of begin().
+  std::size_t effects_before_ = 0;
+  std::size_t tombstones_before_ = 0;
+  bool was_active_ = true;
 };
 
 }  // namespace lifering::swim

@@ -103,8 +103,8 @@ int count_bodies(const pb::Packet& packet) {
          packet.has_sync_request() + packet.has_sync_reply() + packet.has_view_rows() +
          packet.has_refusal() + packet.has_user_message() + packet.has_view_compare() +
          packet.has_view_summary() + packet.has_view_delta() + packet.has_broadcast_pull() +
-         packet.has_metadata_pull() + packet.has_metadata_push() + packet.has_query_request() +
-         packet.has_query_reply() + packet.has_inspect_request() + packet.has_inspect_reply();
+         packet.has_query_request() + packet.has_query_reply() + packet.has_inspect_request() +
+         packet.has_inspect_reply();
 }
 
 std::size_t count_items(const pb::Packet& packet) {
@@ -152,22 +152,6 @@ decode_error read_summary(const pb::ViewSummary& from, swim::view_summary& to) {
 decode_error read_view(const pb::ViewRows& from, swim::view_rows& to) {
   to.last = from.last();
   return read_list(from.rows(), to.rows, read_row);
-}
-
-decode_error read_metadata_pull(const pb::MetadataPull& from, swim::metadata_pull& to) {
-  if (from.name().empty()) return decode_error::bad_field;
-  if (from.name().size() > swim::name_max) return decode_error::over_limit;
-  to.name = from.name();
-  to.epoch = from.epoch();
-  to.hash = from.hash();
-  return decode_error::none;
-}
-
-decode_error read_metadata_push(const pb::MetadataPush& from, swim::metadata_push& to) {
-  if (from.content().size() > swim::metadata_max) return decode_error::over_limit;
-  to.hash = from.hash();
-  to.bytes = from.content();
-  return decode_error::none;
 }
 
 decode_error read_pull(const pb::BroadcastPull& from, swim::broadcast_pull& to) {
@@ -250,9 +234,7 @@ decode_error read_one_of(const pb::Packet& from, std::string& spare, swim::body&
   } else if (from.has_sync_request()) {
     to = swim::sync_request{from.sync_request().join(), from.sync_request().fresh()};
   } else if (from.has_sync_reply()) {
-    auto& out = hold<swim::sync_reply>(to);
-    out.remembered_epoch = from.sync_reply().remembered_epoch();
-    return read_endpoint(from.sync_reply().seen_address(), out.seen_address);
+    to = swim::sync_reply{from.sync_reply().remembered_epoch()};
   } else if (from.has_view_rows()) {
     return read_view(from.view_rows(), hold<swim::view_rows>(to));
   } else if (from.has_refusal()) {
@@ -267,10 +249,6 @@ decode_error read_one_of(const pb::Packet& from, std::string& spare, swim::body&
     return read_delta(from.view_delta(), hold<swim::view_delta>(to));
   } else if (from.has_broadcast_pull()) {
     return read_pull(from.broadcast_pull(), hold<swim::broadcast_pull>(to));
-  } else if (from.has_metadata_pull()) {
-    return read_metadata_pull(from.metadata_pull(), hold<swim::metadata_pull>(to));
-  } else if (from.has_metadata_push()) {
-    return read_metadata_push(from.metadata_push(), hold<swim::metadata_push>(to));
   } else if (from.has_query_request()) {
     return read_query_request(from.query_request(), hold<swim::query_request>(to));
   } else if (from.has_query_reply()) {

@@ -74,10 +74,9 @@ void write_record(const swim::record& from, pb::Record& to) {
   if (!from.weight.owns_nothing()) to.set_weight_thousandths(from.weight.thousandths());
   if (from.phase != member_phase::serving) to.set_phase(static_cast<std::uint32_t>(from.phase));
   for (const auto& about : swim::text_descriptions) {
-    const auto text = from.gossiped_text(about.field);
+    const auto text = from.text(about.field);
     if (!text.empty()) (to.*accessors_of(about.field).set)()->assign(text);
   }
-  if (from.metadata_hash != 0) to.set_metadata_hash(from.metadata_hash);
   if (from.broadcasts != 0) to.set_broadcasts(from.broadcasts);
   if (!from.unknown_fields().empty()) {
     to.mutable_unknown_fields()->assign(from.unknown_fields());
@@ -86,8 +85,7 @@ void write_record(const swim::record& from, pb::Record& to) {
 
 decode_error read_record(const pb::Record& from, swim::record_ptr& to) {
   const auto weight = weight::from_thousandths(from.weight_thousandths());
-  const bool twice = from.metadata_hash() != 0 && !from.metadata().empty();
-  if (from.name().empty() || !weight || from.phase() > pb::Phase_MAX || twice) {
+  if (from.name().empty() || !weight || from.phase() > pb::Phase_MAX) {
     return decode_error::bad_field;
   }
   if (from.unknown_fields().size() > swim::unknown_fields_max) return decode_error::over_limit;
@@ -106,7 +104,6 @@ decode_error read_record(const pb::Record& from, swim::record_ptr& to) {
   value.incarnation = from.incarnation();
   value.weight = *weight;
   value.phase = static_cast<member_phase>(from.phase());
-  value.metadata_hash = from.metadata_hash();
   value.broadcasts = from.broadcasts();
   value.unknown_fields = from.unknown_fields();
   to = swim::make_record(value);

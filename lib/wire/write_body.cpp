@@ -78,9 +78,7 @@ struct body_writer {
   }
 
   void operator()(const swim::sync_reply& value) const {
-    auto& out = *to.mutable_sync_reply();
-    out.set_remembered_epoch(value.remembered_epoch);
-    write_endpoint(value.seen_address, *out.mutable_seen_address());
+    to.mutable_sync_reply()->set_remembered_epoch(value.remembered_epoch);
   }
 
   void operator()(const swim::view_rows& value) const {
@@ -95,19 +93,6 @@ struct body_writer {
     out.set_origin(checked(value.origin, swim::name_max));
     out.set_epoch(value.epoch);
     out.set_after(value.after);
-  }
-
-  void operator()(const swim::metadata_pull& value) const {
-    auto& out = *to.mutable_metadata_pull();
-    out.set_name(checked(value.name, swim::name_max));
-    out.set_epoch(value.epoch);
-    out.set_hash(value.hash);
-  }
-
-  void operator()(const swim::metadata_push& value) const {
-    auto& out = *to.mutable_metadata_push();
-    out.set_hash(value.hash);
-    out.set_content(checked(value.bytes, swim::metadata_max));
   }
 
   void operator()(const swim::query_request& value) const {

@@ -127,7 +127,6 @@ class fake_seed {
       made.address = lifering::endpoint::v4({127, 1, static_cast<std::uint8_t>(i / 250), low}, 9);
       made.service = made.address.to_string();
       made.metadata = std::string(64, 'm');
-      swim::hash_metadata(made);
       all.push_back(swim::make_record(made));
     }
     const auto now = clock_type::now().time_since_epoch();
@@ -251,20 +250,6 @@ void measure_small(loop& app, unsigned rounds) {
     });
     LIFERING_CHECK(app.run_until([&] { return is_ready(visit); }));
     visit.get();
-  }
-
-  app.begin("own metadata of 16 KiB, pulled by another");
-  for (unsigned i = 0; i < rounds; ++i) {
-    const std::string metadata(16384, static_cast<char>('a' + i % 26));
-    app.call([&] { subject.set_metadata(metadata); });
-    LIFERING_CHECK(app.run_until([&] { return other.find("subject")->metadata == metadata; }));
-  }
-
-  app.begin("another's metadata of 16 KiB, pulled by us");
-  for (unsigned i = 0; i < rounds; ++i) {
-    const std::string metadata(16384, static_cast<char>('a' + i % 26));
-    other.set_metadata(metadata);
-    LIFERING_CHECK(app.run_until([&] { return subject.find("other")->metadata == metadata; }));
   }
 
   app.begin("rotation of keys");

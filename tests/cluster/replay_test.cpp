@@ -98,10 +98,10 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   one.member->send_reliably("member-2", "reliable");
   one.member->send("member-2", "direct");
   one.member->broadcast("broadcast");
-  one.member->set_metadata(std::string(4'000, 'm'));
+  one.member->set_metadata(std::string(400, 'm'));
   REQUIRE(eventually([&] { return two.times_heard("direct") == 1; }));
   REQUIRE(eventually([&] { return three.times_heard("broadcast") == 1; }));
-  REQUIRE(eventually([&] { return three.member->find("member-1")->metadata.size() == 4'000; }));
+  REQUIRE(eventually([&] { return three.member->find("member-1")->metadata.size() == 400; }));
   // Replaying the packets of a member that has left must not bring it back.
   REQUIRE(four.member->leave() > 0);
   for (auto* each : {&one, &two, &three})

@@ -170,7 +170,7 @@ void watch(cluster& member, std::atomic<int>& inside, std::atomic<bool>& overlap
 TEST_CASE("Of two threads that start an object at once, one does", "[threads]") {
   for (int round = 0; round < 50; ++round) {
     auto options = member_options("started by one of two, round " + std::to_string(round));
-    options.metadata.assign(2000, 'm');
+    options.metadata.assign(500, 'm');
     cluster member(options);
     std::error_code first;
     std::error_code second;

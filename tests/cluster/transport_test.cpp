@@ -61,8 +61,8 @@ TEST_CASE("members find, hear and miss each other over a transport without a soc
   three.member->broadcast("news");
   CHECK(heard(one, "news"));
 
-  // What doesn't fit into gossip is pulled.
-  const std::string metadata(16'384, 'd');
+  // The largest metadata.
+  const std::string metadata(512, 'd');
   four.member->set_metadata(metadata);
   CHECK(eventually([&] { return one.member->find("member-4")->metadata == metadata; }));
   CHECK(eventually([&] { return two.member->find("member-4")->metadata == metadata; }));

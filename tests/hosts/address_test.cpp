@@ -126,7 +126,7 @@ TEST_CASE("members behind a router that translates ports are members like all", 
     CHECK(address_of(*each, "n4") == "10.77.0.4:17946");
     CHECK(address_of(*each, "n5") == "10.77.0.4:17947");
   }
-  const auto text = long_text(8000, 1);
+  const auto text = long_text(512, 1);
   CHECK(all[4]->ask("set-meta " + text).has("ok"));
   await_metadata(all, "n5", text);
   let_pass(seconds(20));
@@ -176,7 +176,7 @@ TEST_CASE("where only 1280 bytes fit, all data arrives all the same", "[hosts][m
       GENERATE(table<std::string, std::string>({{"10.77.0.", "IPv4"}, {"fd77::", "IPv6"}}));
   INFO(name);
   network net(8, prefix, 1280);
-  // Metadata small enough to be gossiped, so that datagrams are filled to their limit.
+  // Nearly the largest metadata, so that datagrams are filled to their limit.
   agents all;
   for (std::size_t host = 0; host < net.size(); ++host) {
     all.push_back(start_on(net, host, 'n' + std::to_string(host),
@@ -184,7 +184,7 @@ TEST_CASE("where only 1280 bytes fit, all data arrives all the same", "[hosts][m
                            {"--meta", long_text(500, static_cast<unsigned>(host))}));
   }
   check_agreement_within(all, 8, heal_bound);
-  for (const std::size_t size : {std::size_t{510}, std::size_t{16384}}) {
+  for (const std::size_t size : {std::size_t{510}, std::size_t{512}}) {
     for (std::size_t i = 0; i < all.size(); ++i) {
       const auto text = long_text(size, static_cast<unsigned>(i * 1000 + size));
       CHECK(all[i]->ask("set-meta " + text).has("ok"));
@@ -222,7 +222,7 @@ TEST_CASE("a path that is narrower than its ends see carries all data", "[hosts]
   all.push_back(
       std::make_unique<agent>("n4", words{net.address(0)}, more, "0.0.0.0:7946", net.at(beyond)));
   check_agreement_within(all, 4, heal_bound);
-  const auto text = long_text(16384, 9);
+  const auto text = long_text(512, 9);
   for (const std::size_t index : {std::size_t{1}, std::size_t{3}}) {
     CHECK(all[index]->ask("set-meta " + text).has("ok"));
     await_metadata(all, all[index]->name(), text);

@@ -23,7 +23,7 @@ bool welcomed(const fixture& s) {
 }  // namespace
 
 TEST_CASE("an unknown instance is admitted once it answers at its advertised address", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields instance = newcomer();
   request_by_stream(s, instance);
   CHECK(pings_for(s, instance).size() == 1);
@@ -44,7 +44,7 @@ TEST_CASE("a silent candidate is refused with a reason after half the stream tim
   config settings = papers();
   settings.timing.stream_timeout =
       std::chrono::duration_cast<std::chrono::milliseconds>(stream_timeout);
-  fixture s = quiet_fixture(settings);
+  quiet_fixture s(settings);
   const record_fields instance = newcomer();
   const auto start = s.now();
   request_by_stream(s, instance);
@@ -65,7 +65,7 @@ TEST_CASE("a silent candidate is refused with a reason after half the stream tim
 }
 
 TEST_CASE("a refusal's text fits into a frame, whatever the address", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields instance =
       newcomer("newcomer", "[2001:0db8:1111:2222:3333:4444:5555:6666]:65535");
   request_by_stream(s, instance);
@@ -76,7 +76,7 @@ TEST_CASE("a refusal's text fits into a frame, whatever the address", "[swim]") 
 
 TEST_CASE("a candidate whose port is closed is refused after a quarter of the timeout", "[swim]") {
   // 14 of 28 growing gaps: 105/406 of five seconds.
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields instance = newcomer();
   const auto start = s.now();
   const bool enough = GENERATE(true, false);
@@ -93,7 +93,7 @@ TEST_CASE("a candidate whose port is closed is refused after a quarter of the ti
 }
 
 TEST_CASE("a candidate that binds late is admitted although its host refused at first", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields instance = newcomer();
   request_by_stream(s, instance);
   for (int i = 0; i < 10; ++i)
@@ -116,7 +116,7 @@ TEST_CASE("a missing route to a newcomer doesn't affect local health", "[swim]")
 }
 
 TEST_CASE("only the instance that was asked can answer for itself", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields instance = newcomer();
   request_by_stream(s, instance);
   const auto sequence = pings_for(s, instance).back().sequence;
@@ -136,7 +136,7 @@ TEST_CASE("only the instance that was asked can answer for itself", "[swim]") {
 
 TEST_CASE("a newer instance at an address that doesn't answer replaces nobody", "[swim]") {
   const bool fresh_below = GENERATE(false, true);
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   record_fields instance = fields_of(*s.part(2));
   instance.address = *endpoint::parse("192.0.2.1:7946");
   instance.epoch = fresh_below ? instance.epoch - 1 : make_epoch(2, 5);
@@ -152,7 +152,7 @@ TEST_CASE("a newer instance at an address that doesn't answer replaces nobody", 
 }
 
 TEST_CASE("a new process is pinged before it is told its epoch, and not again after", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   record_fields instance = fields_of(*s.part(2));
   instance.epoch -= 1;
   request_by_stream(s, instance, true);
@@ -170,7 +170,7 @@ TEST_CASE("a new process is pinged before it is told its epoch, and not again af
 
 TEST_CASE("a failed member that returns by stream must first answer at its address", "[swim]") {
   const bool moved = GENERATE(false, true);
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   s.hear(1, s.failed(2, 1, 3));
   REQUIRE(s.state(2) == member_state::failed);
   record_fields instance = fields_of(*s.part(2));
@@ -186,7 +186,7 @@ TEST_CASE("a failed member that returns by stream must first answer at its addre
 }
 
 TEST_CASE("an instance that another member vouches for needn't answer us", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields instance = newcomer();
   request_by_stream(s, instance);
   s.run_for(100ms);
@@ -200,7 +200,7 @@ TEST_CASE("an instance that another member vouches for needn't answer us", "[swi
 
 TEST_CASE("an unknown sender that gossips its own record is pinged before admission", "[swim]") {
   const bool newer_instance = GENERATE(false, true);
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   record_fields instance = newcomer();
   if (newer_instance) {
     instance.name = s.part(2)->name();
@@ -221,7 +221,7 @@ TEST_CASE("an unknown sender that gossips its own record is pinged before admiss
 }
 
 TEST_CASE("a candidate that asked by datagram gets our view once it is admitted", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields instance = newcomer();
   packet join_request = said_by(s, instance);
   join_request.updates.push_back(update_of(instance));
@@ -238,7 +238,7 @@ TEST_CASE("a candidate that asked by datagram gets our view once it is admitted"
 }
 
 TEST_CASE("one stream has us ping one address, and none once it is gone", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields instance = newcomer();
   request_by_stream(s, instance);
   record_fields elsewhere = instance;
@@ -256,7 +256,7 @@ TEST_CASE("one stream has us ping one address, and none once it is gone", "[swim
 TEST_CASE("a candidate is refused if the cluster filled up during its admission", "[swim]") {
   config settings = papers();
   settings.limits.members = 5;
-  fixture s = quiet_fixture(settings);
+  quiet_fixture s(settings);
   const record_fields instance = newcomer();
   request_by_stream(s, instance);
   const record_fields faster = newcomer("faster", "10.0.0.78:7946");
@@ -280,7 +280,7 @@ TEST_CASE("a joiner admits only a reachable seed, and reports an unreachable one
   const record_fields seed =
       newcomer("seed", how == "connected" ? "10.0.0.9:7946" : "10.0.1.9:7946");
   packet reply = said_by(s, seed);
-  reply.body = sync_reply{0, {}};
+  reply.body = sync_reply{};
   s.give(stream_received{ours, reply});
   s.give(stream_received{ours, own_row(s, seed)});
   CHECK(pings_for(s, seed).size() == (how == "connected" ? 0 : 1));

@@ -13,7 +13,7 @@ TEST_CASE(
     "an instance reported by an unknown sender must answer a ping; one reported by a member "
     "needn't",
     "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   const update item = update_of(other);
   packet said = said_by(s, newcomer());
@@ -32,7 +32,7 @@ TEST_CASE(
 }
 
 TEST_CASE("a member's next instance is an unknown sender until it is admitted", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   record_fields next = newcomer();
   next.name = s.part(2)->name();
   next.epoch = make_epoch(2, 1);
@@ -44,7 +44,7 @@ TEST_CASE("a member's next instance is an unknown sender until it is admitted", 
 }
 
 TEST_CASE("an unknown sender that invents members causes few pings and no admission", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   s.datagrams.clear();
   std::size_t asked = 0;
   for (int i = 0; i < 1000; ++i) {
@@ -63,7 +63,7 @@ TEST_CASE(
     "an instance reported by an unknown sender isn't pinged if it is invalid or already a "
     "candidate",
     "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   record_fields other = newcomer("other", "10.0.0.78:7946");
   const bool is_asked = GENERATE(false, true);
   if (is_asked) {
@@ -81,7 +81,7 @@ TEST_CASE(
 }
 
 TEST_CASE("an unknown sender's gossip on a stream admits no member either", "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   request_by_stream(s, newcomer());
   s.datagrams.clear();
@@ -94,7 +94,7 @@ TEST_CASE("an unknown sender's gossip on a stream admits no member either", "[sw
 
 TEST_CASE("a peer that answers our join request is admitted, and its updates are trusted at once",
           "[swim]") {
-  fixture s = quiet_fixture();
+  quiet_fixture s;
   s.silence();
   const record_fields seed = newcomer("seed", "10.0.0.78:7946");
   const record_fields other = newcomer("other", "10.0.0.79:7946");

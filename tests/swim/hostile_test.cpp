@@ -426,7 +426,7 @@ TEST_CASE("frames out of their order are dropped and change nothing", "[swim][ho
   s.give(stream_received{stream, rows});  // before any request
   CHECK(s.state(9) == member_state::alive);
   CHECK(s.machine.stats().dropped_unexpected_frame == 1);
-  s.give(stream_received{stream, s.saying(1, sync_reply{top, {}})});
+  s.give(stream_received{stream, s.saying(1, sync_reply{top})});
   s.give(stream_received{stream, s.saying(1, ack{1})});
   s.give(stream_received{stream_id{12345}, rows});  // no such stream
   CHECK(s.state(9) == member_state::alive);

@@ -260,7 +260,7 @@ TEST_CASE("only a seed's whole view ends a join, not whatever else it may say", 
   const stream_id to_seed = join_through_seed(s);
   const auto says = [&](const body& said) { s.give(stream_received{to_seed, s.saying(1, said)}); };
   says(ack{0});
-  says(metadata_push{0, ""});
+  says(query_reply{});
   says(view_rows{{}, true});  // before the reply
   says(sync_reply{});
   says(view_rows{{}, false});

@@ -22,12 +22,12 @@ record_fields rival_of(const fixture& s) {
 }
 
 /// A fixture whose machine has run for that long.
-fixture after(base::duration time) {
-  fixture s(5);
-  s.run_for(time);
-  s.datagrams.clear();
-  return s;
-}
+struct running_fixture : fixture {
+  explicit running_fixture(base::duration time) : fixture(5) {
+    run_for(time);
+    datagrams.clear();
+  }
+};
 
 /// The members of a cluster that see that name at that address.
 std::size_t count_members_seeing(test_cluster& v, const std::string& name, const endpoint& at) {
@@ -43,7 +43,7 @@ std::size_t count_members_seeing(test_cluster& v, const std::string& name, const
 }  // namespace
 
 TEST_CASE("a member stops for a newer instance of its name that answers", "[swim][rival]") {
-  fixture s = after(GENERATE(3s, 600s));
+  running_fixture s(GENERATE(3s, 600s));
   const record_fields rival = rival_of(s);
   s.hear(1, update_of(rival));
   REQUIRE(pings_for(s, rival).size() == 1);
@@ -55,7 +55,7 @@ TEST_CASE("a member stops for a newer instance of its name that answers", "[swim
 
 TEST_CASE("a member stops for a newer instance of its name that answers others only",
           "[swim][rival]") {
-  fixture s = after(600s);
+  running_fixture s(600s);
   const record_fields rival = rival_of(s);
   s.hear(1, update_of(rival));
   s.run_for(3s);
@@ -71,7 +71,7 @@ TEST_CASE("a member stops for a newer instance of its name that answers others o
 
 TEST_CASE("a member raises its epoch above a newer instance of its name that is suspect or gone",
           "[swim][rival]") {
-  fixture s = after(GENERATE(3s, 600s));
+  running_fixture s(GENERATE(3s, 600s));
   const record_fields rival = rival_of(s);
   const bool known = GENERATE(true, false);
   if (known) {
@@ -90,7 +90,7 @@ TEST_CASE("a member raises its epoch above a newer instance of its name that is 
 
 TEST_CASE("a member raises its epoch above a newer instance of its name that answers no peer",
           "[swim][rival]") {
-  fixture s = after(600s);
+  running_fixture s(600s);
   const record_fields rival = rival_of(s);
   const base::time_point told = s.now();
   while (s.machine.self()->epoch < rival.epoch && s.now() < told + 10min) {
@@ -106,7 +106,7 @@ TEST_CASE("a member raises its epoch above a newer instance of its name that ans
 
 TEST_CASE("forged newer instances of its name don't make a member ping more often",
           "[swim][rival]") {
-  fixture s = after(600s);
+  running_fixture s(600s);
   record_fields rival = rival_of(s);
   for (std::uint64_t i = 0; i < 30; ++i) {
     rival.epoch = make_epoch(generation_of(s.machine.self()->epoch) + 3 + i, i);
@@ -120,7 +120,7 @@ TEST_CASE("forged newer instances of its name don't make a member ping more ofte
 }
 
 TEST_CASE("a newer instance of its name doesn't keep a member from leaving", "[swim][rival]") {
-  fixture s = after(600s);
+  running_fixture s(600s);
   const record_fields rival = rival_of(s);
   s.hear(1, update_of(rival));
   s.give(leave_command{command_id{1}, 5s});

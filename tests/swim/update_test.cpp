@@ -191,10 +191,12 @@ TEST_CASE("a lone machine keeps its updates for its first peer, and sleeps", "[s
 
 TEST_CASE("a record too large for a datagram causes no endless wake-ups, and travels in views",
           "[swim]") {
-  test_cluster v(4);
+  config narrow;
+  narrow.datagram_budget = 500;
+  test_cluster v(4, narrow);
   v.form();
-  v.command(1, update_command{command_id{1}, std::nullopt, std::nullopt, std::string(4'000, 'x'),
-                              std::nullopt});
+  v.command(1, update_command{command_id{1}, std::nullopt, std::nullopt,
+                              std::string(metadata_max, 'x'), std::nullopt});
   REQUIRE(v.run_until([&] { return v.same_view(); }, 10s));
   std::size_t sent = 0;
   v.filter = [&](std::size_t, std::size_t, const packet&) {
@@ -207,7 +209,7 @@ TEST_CASE("a record too large for a datagram causes no endless wake-ups, and tra
     CHECK(v.machine(i).queued_updates() == 0);
     view_row row;
     REQUIRE(v.machine(i).find_member("m2", row));
-    CHECK(row.subject->metadata().size() == 4'000);
+    CHECK(row.subject->metadata().size() == metadata_max);
   }
 }
 

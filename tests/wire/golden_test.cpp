@@ -131,12 +131,12 @@ swim::record_ptr record_d() {
   made.epoch = 0x1'0002;
   made.incarnation = 2;
   made.address = endpoint::v4({10, 0, 0, 4}, 7946);
-  made.metadata = std::string(600, 'm');
-  swim::hash_metadata(made);
+  // Field 16, the hash of large metadata, has been removed. It is relayed like any unknown field.
+  made.unknown_fields = "\x81\x01\x20\xbb\x9c\xca\xa5\x3b\x5c\xee";
   return swim::make_record(made);
 }
 
-/// A record with a metadata hash, and a failed update with a count of failures.
+/// A record with a removed field, and a failed update with a count of failures.
 swim::packet flapping() {
   auto made = with_body(swim::ack{1});
   swim::update alive;
@@ -161,7 +161,7 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
       {"v1-ack", with_body(swim::ack{0xffff'ffff'ffff'ffff})},
       {"v1-nack", with_body(swim::nack{3})},
       {"v1-sync-request", with_body(swim::sync_request{true, true})},
-      {"v1-sync-reply", with_body(swim::sync_reply{9, *endpoint::parse("[2001:db8::7]:1")})},
+      {"v1-sync-reply", with_body(swim::sync_reply{9})},
       {"v1-view-rows", with_body(rows)},
       {"v1-refusal", with_body(swim::refusal{swim::refusal_reason::name_in_use, "b is a member"})},
       {"v1-refusal-of-a-message",
@@ -178,15 +178,22 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
       {"v1-flapping", flapping()},
       {"v1-old-tombstone",
        with_body(swim::view_delta{{{record_d(), 9, member_state::failed, 2, 3600}}, {}})},
-      {"v1-metadata-pull", with_body(swim::metadata_pull{"d", 0x1'0002, 0x1234})},
-      {"v1-metadata-push", with_body(swim::metadata_push{0x1234, std::string("\x00m", 2)})},
+      {"v1-metadata-pull", from_a()},
+      {"v1-metadata-push", from_a()},
       {"v1-query-request", with_body(swim::query_request{300, 0x1234, "load", "now"})},
       {"v1-query-reply", with_body(swim::query_reply{300, false, "0.5"})},
       {"v1-inspect-request", with_body(swim::inspect_request{300, 4})},
       {"v1-inspect-reply", with_body(swim::inspect_reply{300, endpoint::v4({10, 0, 0, 2}, 7946),
                                                          true, "slots", "none"})},
+      {"v1-sync-reply-without-address", with_body(swim::sync_reply{9})},
   };
   return all;
+}
+
+/// These recordings hold a message or a field that has been removed since. It is skipped when they
+/// are read, and it is no longer written.
+bool has_removed_part(const std::string& name) {
+  return name == "v1-sync-reply" || name == "v1-metadata-pull" || name == "v1-metadata-push";
 }
 
 swim::packet from_b_alone() {
@@ -265,6 +272,7 @@ TEST_CASE("Recorded bytes decode to the packets that they were", "[wire][golden]
 TEST_CASE("Packets encode to the bytes that were recorded", "[wire][golden]") {
   codec with(cluster);
   for (const auto& [name, packet] : packets()) {
+    if (has_removed_part(name)) continue;
     INFO(name);
     bytes out;
     with.encode(packet, out);

@@ -20,7 +20,6 @@ constexpr unsigned broadcasts_field = 3;
 constexpr unsigned ping_field = 4;
 constexpr unsigned ping_request_field = 5;
 constexpr unsigned ack_field = 6;
-constexpr unsigned sync_reply_field = 9;
 constexpr unsigned view_rows_field = 10;
 constexpr unsigned refusal_field = 11;
 constexpr unsigned user_message_field = 12;
@@ -156,7 +155,6 @@ TEST_CASE("An address has 4 or 16 bytes and a port of 16 bits, wherever it stand
   const auto outcome_of_address = [](const std::string& address) {
     const auto in_record = outcome_of_record(raw_bytes(1, "n") + raw_bytes(4, address));
     CHECK(outcome_beside_sender(ping_request_field, raw_bytes(4, address)) == in_record);
-    CHECK(outcome_beside_sender(sync_reply_field, raw_bytes(2, address)) == in_record);
     return in_record;
   };
   for (std::size_t size = 0; size < 20; ++size) {
@@ -176,9 +174,9 @@ TEST_CASE("A v4-mapped address arrives as the IPv4 address that it is", "[wire]"
   codec with("c");
   swim::packet received;
   const auto mapped = std::string(10, '\0') + "\xff\xff" + "\x0a\x01\x02\x03";
-  const auto body = sender + raw_bytes(sync_reply_field, raw_bytes(2, raw_bytes(1, mapped)));
+  const auto body = sender + raw_bytes(ping_request_field, raw_bytes(4, raw_bytes(1, mapped)));
   REQUIRE(with.decode(in_envelope("c", body), received) == decode_error::none);
-  CHECK(std::get<swim::sync_reply>(received.body).seen_address ==
+  CHECK(std::get<swim::ping_request>(received.body).target_address ==
         lifering::endpoint::v4({10, 1, 2, 3}, 0));
 }
 

@@ -116,7 +116,6 @@ class maker {
     made.service = text(swim::service_max);
     if (random_.chance(1, 3)) made.services = {{"http", text(200)}, {"rpc" + text(40), text(200)}};
     made.metadata = text(size_ == extent::small ? 64 : swim::metadata_max);
-    if (random_.chance(1, 3)) made.metadata_hash = number();
     if (random_.chance(1, 4)) made.broadcasts = number();
     made.unknown_fields = unknown_fields();
     return swim::make_record(made);
@@ -127,7 +126,7 @@ class maker {
   }
 
   swim::body body() {
-    switch (random_.below(20)) {
+    switch (random_.below(18)) {
       case 0:
         return swim::ping{number(), text(swim::name_max), number()};
       case 1:
@@ -139,7 +138,7 @@ class maker {
       case 4:
         return swim::sync_request{random_.chance(1, 2), random_.chance(1, 2)};
       case 5:
-        return swim::sync_reply{number(), address()};
+        return swim::sync_reply{number()};
       case 6:
         return view_rows();
       case 7:
@@ -156,17 +155,13 @@ class maker {
       case 12:
         return swim::broadcast_pull{name(), number(), number()};
       case 13:
-        return swim::metadata_pull{name(), number(), number()};
-      case 14:
-        return swim::metadata_push{number(), text(swim::metadata_max)};
-      case 15:
         return swim::query_request{number(), number(), text(100),
                                    text(size_ == extent::small ? 100 : 60'000)};
-      case 16:
+      case 14:
         return swim::query_reply{number(), random_.chance(1, 2), text(1000)};
-      case 17:
+      case 15:
         return swim::inspect_request{number(), number32() % 600};
-      case 18:
+      case 16:
         return swim::inspect_reply{number(), address(), random_.chance(1, 2), text(swim::name_max),
                                    text(swim::name_max)};
       default:

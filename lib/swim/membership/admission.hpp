@@ -43,14 +43,14 @@ struct sender_rights {
 
 constexpr sender_rights rights_of(sender_state state) noexcept {
   // clang-format off
-  switch (state) {                      // answered gossips vouches served
-    case sender_state::invalid:    return {false,   false,  false,  false};
-    case sender_state::replaced:   return {false,   false,  false,  false};
-    case sender_state::namesake:   return {true,    false,  false,  false};
-    case sender_state::unknown_sender:   return {true,    true,   false,  false};
-    case sender_state::key_holder: return {true,    true,   true,   false};
-    case sender_state::tombstone:  return {true,    true,   true,   true};
-    case sender_state::member:     return {true,    true,   true,   true};
+  switch (state) {                          // answered gossips vouches served
+    case sender_state::invalid:        return {false,   false,  false,  false};
+    case sender_state::replaced:       return {false,   false,  false,  false};
+    case sender_state::namesake:       return {true,    false,  false,  false};
+    case sender_state::unknown_sender: return {true,    true,   false,  false};
+    case sender_state::key_holder:     return {true,    true,   true,   false};
+    case sender_state::tombstone:      return {true,    true,   true,   true};
+    case sender_state::member:         return {true,    true,   true,   true};
   }
   // clang-format on
   return {};
@@ -176,7 +176,6 @@ class admission {
   void take_own_row(stream_id stream, const endpoint& peer, const record_ptr& instance,
                     bool is_provisional);
 
-  // In admission_candidates.cpp.
   void nominate(const record_ptr& instance, const judged_sender& by, bool has_answered = false);
   void start_pinging(candidate& waiting);
   void send_ping(candidate& waiting);

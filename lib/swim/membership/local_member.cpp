@@ -15,7 +15,6 @@ void local_member::publish(record_fields changed, gossip_class kind) {
     changed.incarnation = std::max(changed.incarnation, shared_.table.at(id).incarnation);
   }
   ++changed.incarnation;
-  hash_metadata(changed);
   shared_.self = shared_.intern(make_record(changed));
   shared_.set_row(id, shared_.self, changed.incarnation,
                   shared_.out_of_ring() ? member_state::failed : member_state::alive);

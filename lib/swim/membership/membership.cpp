@@ -33,7 +33,7 @@ void membership::apply_alive(const record_ptr& theirs) {
       theirs->incarnation > known.subject->incarnation) {
     // A suspicion has overtaken this record: take its content and keep the suspicion.
     const record_ptr before = known.subject;
-    shared_.set_row(id, with_known_metadata(theirs, *before), known.incarnation, known.state);
+    shared_.set_row(id, shared_.intern(theirs), known.incarnation, known.state);
     report_change(id, *before);
     on_record_(id, false);
   }
@@ -58,8 +58,7 @@ void membership::replace(row_id id, const record_ptr& theirs) {
   if (!before.present() && !new_instance)
     shared_.attach(shared_.datagram(theirs->address), shared_.update_of(id));
   detector_.dismiss(id);
-  shared_.set_row(id, with_known_metadata(theirs, *before.subject), theirs->incarnation,
-                  member_state::alive);
+  shared_.set_row(id, shared_.intern(theirs), theirs->incarnation, member_state::alive);
   ++shared_.counters.updates_new;
   if (!before.present()) {
     if (!new_instance) detector_.on_return();
@@ -108,35 +107,6 @@ bool membership::forget(std::string_view name) {
   if (shared_.table.at(id).state != member_state::failed) return false;
   apply_left(id, shared_.table.at(id).incarnation);
   return true;
-}
-
-// Large metadata.
-
-/// Large metadata that has not changed is carried over instead of being pulled again.
-record_ptr membership::with_known_metadata(const record_ptr& theirs, const record& before) const {
-  if (!theirs->lacks_metadata() || before.metadata_hash != theirs->metadata_hash) {
-    return shared_.intern(theirs);
-  }
-  record_fields whole = fields_of(*theirs);
-  whole.metadata = before.metadata();
-  return shared_.intern(make_record(whole));
-}
-
-void membership::take_metadata(row_id id, std::uint64_t hash, const std::string& bytes) {
-  const row& known = shared_.table.at(id);
-  if (!known.subject || !known.subject->lacks_metadata() || known.subject->metadata_hash != hash) {
-    return;
-  }
-  record_fields whole = fields_of(*known.subject);
-  whole.metadata = bytes;
-  hash_metadata(whole);
-  if (whole.metadata_hash != hash) {
-    ++shared_.counters.dropped_bad_record;
-    return;
-  }
-  shared_.table.complete(id, shared_.intern(make_record(whole)));
-  ++shared_.counters.metadata_pulled;
-  if (known.present()) shared_.notify(event_kind::updated, id);
 }
 
 // Views of peers.

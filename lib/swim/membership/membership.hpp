@@ -5,7 +5,6 @@
 
 #include <cstdint>
 #include <functional>
-#include <string>
 #include <string_view>
 #include <vector>
 
@@ -32,9 +31,6 @@ class membership {
   /// Merges one row of a peer's view. True if our row is newer, so that the peer should get it.
   bool merge(const view_row& theirs, row_id from);
 
-  /// Completes a record with its pulled metadata, unless the record has changed meanwhile.
-  void take_metadata(row_id id, std::uint64_t hash, const std::string& bytes);
-
   /// Marks a failed member as left, here and everywhere. False unless that member is failed.
   bool forget(std::string_view name);
 
@@ -48,7 +44,6 @@ class membership {
   void insert(const record_ptr& theirs);
   void replace(row_id id, const record_ptr& theirs);
   void report_change(row_id id, const record& before);
-  record_ptr with_known_metadata(const record_ptr& theirs, const record& before) const;
   bool has_room() noexcept;
   void apply_left(row_id id, std::uint64_t incarnation);
   void merge_new_tombstone(const view_row& theirs, row_id id);

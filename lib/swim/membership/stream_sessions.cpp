@@ -69,13 +69,6 @@ bool stream_sessions::deliver(const record& to, const std::string& payload, comp
   return true;
 }
 
-bool stream_sessions::fetch(const endpoint& from, const metadata_pull& what, completion done) {
-  session* made =
-      open(from, purpose::fetch, std::move(done), shared_.settings.timing.stream_timeout);
-  if (made != nullptr) shared_.frame(made->stream).body = what;
-  return made != nullptr;
-}
-
 bool stream_sessions::request(const endpoint& to, body content, base::duration deadline,
                               completion done) {
   deadline = std::min<base::duration>(deadline, shared_.settings.timing.stream_timeout);
@@ -136,8 +129,6 @@ void stream_sessions::on_request(session& at, const packet& content, const judge
   } else if (const auto* rows = std::get_if<view_rows>(&content.body);
              rows && at.reached != stage::opening) {
     on_rows(at, from, *rows);
-  } else if (const auto* pull = std::get_if<metadata_pull>(&content.body)) {
-    serve_metadata(at, *pull);
   } else if (std::holds_alternative<ping>(content.body)) {
     serve_ping(at, content, by);
   } else if (const auto* message = std::get_if<user_message>(&content.body)) {
@@ -171,9 +162,6 @@ void stream_sessions::on_reply(session& at, const packet& content, const judged_
   } else if (const auto* rows = std::get_if<view_rows>(&content.body);
              rows && at.reached == stage::receiving) {
     on_rows(at, from, *rows);
-  } else if (const auto* push = std::get_if<metadata_push>(&content.body);
-             push && at.what == purpose::fetch) {
-    close(at, {.metadata = push->bytes});
   } else if (const auto* answer = std::get_if<ack>(&content.body);
              answer && at.sequence != 0 && answer->sequence == at.sequence) {
     if (at.what == purpose::verify) admission_.on_ack(at.sequence, from);
@@ -202,17 +190,6 @@ void stream_sessions::serve_ping(session& at, const packet& content, const judge
     answer.updates.push_back(shared_.update_of(id));
   }
   if (!content.updates.empty()) answer.updates.push_back(shared_.update_of(shared_.self_row));
-  close(at);
-}
-
-void stream_sessions::serve_metadata(session& at, const metadata_pull& request) {
-  if (const row_id id = shared_.find_instance(request.name, request.epoch); id != no_row) {
-    const record& known = *shared_.table.at(id).subject;
-    if (known.metadata_hash == request.hash && request.hash != 0 && !known.lacks_metadata()) {
-      ++shared_.counters.metadata_served;
-      shared_.frame(at.stream).body = metadata_push{request.hash, std::string(known.metadata())};
-    }
-  }
   close(at);
 }
 
@@ -280,7 +257,7 @@ void stream_sessions::resume(session& at) {
     at.reached = stage::answered;
     const row_id id = shared_.table.find(at.peer_name);
     shared_.frame(at.stream).body =
-        sync_reply{id == no_row ? 0 : shared_.table.at(id).subject->epoch, at.peer};
+        sync_reply{id == no_row ? 0 : shared_.table.at(id).subject->epoch};
     return send_view(at.stream);
   }
   // A seed that we cannot admit is good enough if its view has brought us other members.

@@ -1,5 +1,5 @@
 // Everything on streams: exchanges of whole views (memberlist's push/pull), pings over TCP,
-// reliable messages and pulls of large metadata.
+// reliable messages and requests.
 //
 // In an exchange the opener sends `sync_request` and its rows, the other side answers with
 // `sync_reply` and its rows, and the opener closes. An opener that has had to raise its epoch sends
@@ -25,7 +25,6 @@ struct stream_outcome {
   std::string detail{};           ///< The reason for people, if more is known than `error` says.
   bool met_ourselves = false;     ///< The address led back to this very instance.
   bool not_a_member = false;      ///< Of a probe: as in its ack.
-  std::string metadata{};         ///< Of a pull.
   const packet* reply = nullptr;  ///< Of a request; valid during the completion.
   bool connected = false;
 
@@ -44,7 +43,6 @@ class stream_sessions {
   bool exchange(const endpoint& with, bool join, completion done);
   bool probe(const record& target, std::uint64_t sequence, completion done);
   bool deliver(const record& to, const std::string& payload, completion done);
-  bool fetch(const endpoint& from, const metadata_pull& what, completion done);
   /// Sends one frame and waits for one in reply.
   bool request(const endpoint& to, body content, base::duration deadline, completion done);
   /// Pings a candidate; the ack goes to admission.
@@ -72,7 +70,7 @@ class stream_sessions {
   void stop();
 
  private:
-  enum class purpose : std::uint8_t { exchange, probe, verify, deliver, fetch, request, serve };
+  enum class purpose : std::uint8_t { exchange, probe, verify, deliver, request, serve };
 
   /// The progress of an exchange, at either end.
   enum class stage : std::uint8_t {
@@ -106,7 +104,6 @@ class stream_sessions {
   void on_rows(session& at, const sender& from, const view_rows& rows);
   void resume(session& at);
   void serve_ping(session& at, const packet& content, const judged_sender& by);
-  void serve_metadata(session& at, const metadata_pull& request);
   void serve_message(session& at, const judged_sender& by, const user_message& message);
   void refuse(session& at, refusal why);
   void refuse_join(session& at, const sender& from, refusal why);

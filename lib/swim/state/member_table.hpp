@@ -71,9 +71,6 @@ class member_table {
 
   void mark_failures(row_id id, std::uint32_t failures, base::time_point when) noexcept;
 
-  /// Puts pulled metadata into the record that lacked it.
-  void complete(row_id id, record_ptr subject) noexcept { rows_[id].subject = std::move(subject); }
-
   void mark_heard(row_id id, base::time_point now, std::uint64_t fingerprint) noexcept;
   void mark_denial(row_id id, bool denies_us) noexcept { rows_[id].denies_us = denies_us; }
   void mark_round_trip(row_id id, base::duration measured) noexcept;

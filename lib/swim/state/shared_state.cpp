@@ -37,7 +37,6 @@ shared_state::shared_state(config given, record_fields own, base::rng generator,
       sequence_(random.next() >> 16) {
   if (own.epoch == 0) own.epoch = make_epoch(1, epoch_salt(random.next(), own));
   own.incarnation = 1;
-  hash_metadata(own);
   self = intern(make_record(own));
   self_row = table.insert(self, self->incarnation, member_state::alive, false, now, random);
 }
@@ -55,8 +54,7 @@ void shared_state::set_row(row_id id, record_ptr subject, std::uint64_t incarnat
 }
 
 record_ptr shared_state::intern(record_ptr made) const {
-  // A record that lacks its metadata equals the complete one, and must not replace it.
-  return settings.intern && !made->lacks_metadata() ? settings.intern(std::move(made)) : made;
+  return settings.intern ? settings.intern(std::move(made)) : made;
 }
 
 base::duration shared_state::ping_timeout() const noexcept {

@@ -7,10 +7,9 @@
 #include <lifering/event.hpp>
 #include <lifering/member.hpp>
 #include <optional>
-#include <span>
 #include <string>
-#include <string_view>
 #include <system_error>
+#include <variant>
 #include <vector>
 
 #include "base/time.hpp"
@@ -168,5 +167,13 @@ struct inspect_command {
   command_id id;
   endpoint address;
 };
+
+/// Everything that protocol::handle() accepts. `packet_received` and `stream_received` only refer
+/// to their packet, so a caller may keep any input for later except those two.
+using any_input =
+    std::variant<packet_received, packet_unopened, stream_opened, stream_accepted, stream_received,
+                 stream_ended, peer_refused, send_failed, seed_resolved, join_command,
+                 leave_command, agree_command, probe_command, cancel_command, update_command,
+                 forget_command, send_command, query_command, answer_command, inspect_command>;
 
 }  // namespace lifering::swim

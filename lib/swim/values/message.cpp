@@ -26,9 +26,7 @@ struct body_bound {
   std::size_t operator()(const ack&) const noexcept { return prefix + any_varint64 + small; }
   std::size_t operator()(const nack&) const noexcept { return prefix + any_varint64; }
   std::size_t operator()(const sync_request&) const noexcept { return prefix + 2 * small; }
-  std::size_t operator()(const sync_reply& value) const noexcept {
-    return prefix + any_varint64 + address(value.seen_address);
-  }
+  std::size_t operator()(const sync_reply&) const noexcept { return prefix + any_varint64; }
   std::size_t operator()(const view_rows& value) const noexcept {
     std::size_t sum = prefix + small;
     for (const auto& row : value.rows)
@@ -43,12 +41,6 @@ struct body_bound {
   }
   std::size_t operator()(const broadcast_pull& value) const noexcept {
     return tag + prefix + bytes(value.origin) + 2 * any_varint64;  // the field number takes two
-  }
-  std::size_t operator()(const metadata_pull& value) const noexcept {
-    return tag + prefix + bytes(value.name) + any_varint64 + any_fixed64;
-  }
-  std::size_t operator()(const metadata_push& value) const noexcept {
-    return tag + prefix + any_fixed64 + bytes(value.bytes);
   }
   std::size_t operator()(const query_request& value) const noexcept {
     return tag + 3 * prefix + any_varint64 + any_fixed64 + value.topic.size() +

@@ -109,8 +109,6 @@ struct view_rows {
 struct sync_reply {
   /// The greatest epoch remembered for the asker's name, 0 if none: a new instance exceeds it.
   std::uint64_t remembered_epoch = 0;
-  /// The asker's address as the seed saw it, for members behind an address translation.
-  endpoint seen_address;
   friend bool operator==(const sync_reply&, const sync_reply&) = default;
 };
 
@@ -171,21 +169,6 @@ struct user_message {
   friend bool operator==(const user_message&, const user_message&) = default;
 };
 
-/// Requests a member's large metadata, on a stream.
-struct metadata_pull {
-  std::string name;
-  std::uint64_t epoch = 0;
-  std::uint64_t hash = 0;
-  friend bool operator==(const metadata_pull&, const metadata_pull&) = default;
-};
-
-/// Answers a metadata_pull.
-struct metadata_push {
-  std::uint64_t hash = 0;
-  std::string bytes;
-  friend bool operator==(const metadata_push&, const metadata_push&) = default;
-};
-
 /// Requests the missed broadcasts of one instance, those with a sequence number above `after`.
 struct broadcast_pull {
   std::string origin;
@@ -227,10 +210,10 @@ struct inspect_reply {
   friend bool operator==(const inspect_reply&, const inspect_reply&) = default;
 };
 
-using body = std::variant<std::monostate, ping, ping_request, ack, nack, sync_request, sync_reply,
-                          view_rows, refusal, user_message, view_compare, view_summary, view_delta,
-                          broadcast_pull, metadata_pull, metadata_push, query_request, query_reply,
-                          inspect_request, inspect_reply>;
+using body =
+    std::variant<std::monostate, ping, ping_request, ack, nack, sync_request, sync_reply, view_rows,
+                 refusal, user_message, view_compare, view_summary, view_delta, broadcast_pull,
+                 query_request, query_reply, inspect_request, inspect_reply>;
 
 // Updates: the gossip that rides on any packet (SWIM 4.1).
 

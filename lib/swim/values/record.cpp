@@ -40,15 +40,6 @@ std::optional<std::string_view> take_counted(std::string_view& text) noexcept {
   return taken;
 }
 
-/// Whether the gossiped fields that the application sets are equal.
-bool same_settings(const record& a, const record& b) noexcept {
-  for (const auto& about : text_descriptions) {
-    if (a.gossiped_text(about.field) != b.gossiped_text(about.field)) return false;
-  }
-  return a.address == b.address && a.weight == b.weight && a.phase == b.phase &&
-         a.metadata_hash == b.metadata_hash;
-}
-
 }  // namespace
 
 bool from_text(std::string_view text, std::string& value) {
@@ -84,15 +75,9 @@ std::uint64_t hash_bytes(std::string_view bytes) noexcept {
   return finalise(h);
 }
 
-void hash_metadata(record_fields& of) {
-  const bool rides = of.metadata.size() <= metadata_rides_max;
-  of.metadata_hash = rides ? 0 : std::max<std::uint64_t>(1, hash_bytes(of.metadata));
-}
-
 record::record(const record_fields& from) noexcept
     : epoch(from.epoch),
       incarnation(from.incarnation),
-      metadata_hash(from.metadata_hash),
       broadcasts(from.broadcasts),
       address(from.address),
       weight(from.weight),
@@ -130,11 +115,14 @@ void remove_owner(const record* of) noexcept {
 bool operator==(const record& a, const record& b) noexcept {
   return a.epoch == b.epoch && a.incarnation == b.incarnation && a.state == b.state &&
          a.broadcasts == b.broadcasts && a.unknown_fields() == b.unknown_fields() &&
-         same_settings(a, b);
+         same_for_application(a, b);
 }
 
 bool same_for_application(const record& a, const record& b) noexcept {
-  return same_settings(a, b) && a.lacks_metadata() == b.lacks_metadata();
+  for (const auto& about : text_descriptions) {
+    if (a.text(about.field) != b.text(about.field)) return false;
+  }
+  return a.address == b.address && a.weight == b.weight && a.phase == b.phase;
 }
 
 std::size_t size_bound(const record& value) noexcept {
@@ -143,9 +131,8 @@ std::size_t size_bound(const record& value) noexcept {
                     number(value.weight.thousandths()) +
                     flag(value.phase != member_phase::serving) + number(value.broadcasts) +
                     value.unknown_fields().size();
-  if (value.metadata_hash != 0) sum += tag + any_fixed64;
   for (const auto& about : text_descriptions) {
-    const auto text = value.gossiped_text(about.field);
+    const auto text = value.text(about.field);
     if (!text.empty()) sum += bytes(text) + (about.wire_number < 16 ? 0 : tag);
   }
   return nested(sum);
@@ -166,7 +153,7 @@ member to_member(const record& from) {
 }
 
 record_fields fields_of(const record& from) {
-  return {to_member(from), from.metadata_hash, from.broadcasts, std::string(from.unknown_fields())};
+  return {to_member(from), from.broadcasts, std::string(from.unknown_fields())};
 }
 
 record_ptr believed(const record_ptr& from, std::uint64_t incarnation, member_state state) {

@@ -20,25 +20,18 @@ inline constexpr std::size_t zone_max = 64;
 inline constexpr std::size_t service_max = 255;  ///< Also each name and address in `services`.
 /// All names and addresses, plus 2 for each pair.
 inline constexpr std::size_t services_max = 512;
-inline constexpr std::size_t metadata_max = 16384;
+inline constexpr std::size_t metadata_max = 512;
 inline constexpr std::size_t unknown_fields_max = 1024;
 static_assert(services_max < unknown_fields_max, "older members relay it as an unknown field");
 
-/// Metadata up to this size is gossiped; of larger metadata only the hash is, and peers pull it.
-inline constexpr std::size_t metadata_rides_max = 512;
-
 /// The editable form of a record: the public `member`, plus fields that only the protocol uses.
 struct record_fields : member {
-  std::uint64_t metadata_hash = 0;  ///< Of metadata that is too large to be gossiped; otherwise 0.
-  std::uint64_t broadcasts = 0;     ///< Sequence number of this instance's latest broadcast.
+  std::uint64_t broadcasts = 0;  ///< Sequence number of this instance's latest broadcast.
   /// Encoded fields that a later protocol version added; kept and passed on unchanged.
   std::string unknown_fields;
 
   friend bool operator==(const record_fields&, const record_fields&) = default;
 };
-
-/// Sets `metadata_hash` to match `metadata`.
-void hash_metadata(record_fields& of);
 
 // The text fields of a member are described here, once; storage, comparison, limits and size bounds
 // follow from the description. A new field of `member` breaks the build in for_each_text(), and its
@@ -85,7 +78,7 @@ bool within_limits(const service_map& services) noexcept;
 /// incarnation, so (name, epoch, incarnation) identifies the content.
 ///
 /// Every member holds a record of every other, so a record is one allocation with the texts behind
-/// the object: 80 bytes and the texts, where a shared `record_fields` would take 300.
+/// the object: 72 bytes and the texts, where a shared `record_fields` would take 300.
 class record {
  public:
   using pointer = base::intrusive_ptr<const record>;
@@ -102,15 +95,9 @@ class record {
   std::string_view metadata() const noexcept { return text(text_field::metadata); }
   std::string_view unknown_fields() const noexcept { return text_at(text_descriptions.size()); }
 
-  /// As text(), but empty for metadata of which only the hash is gossiped.
-  std::string_view gossiped_text(text_field field) const noexcept {
-    return field == text_field::metadata && metadata_hash != 0 ? std::string_view() : text(field);
-  }
-
   // These mean the same as in record_fields.
   std::uint64_t epoch;
   std::uint64_t incarnation;
-  std::uint64_t metadata_hash;
   std::uint64_t broadcasts;
   endpoint address;
   lifering::weight weight;
@@ -121,13 +108,9 @@ class record {
     return state == member_state::alive || state == member_state::suspect;
   }
 
-  /// Whether the metadata is known only by its hash and has yet to be pulled.
-  bool lacks_metadata() const noexcept { return metadata_hash != 0 && metadata().empty(); }
-
   /// How many pointers own the record, as std::shared_ptr::use_count().
   std::uint32_t owners() const noexcept { return owners_.value(); }
 
-  /// Compares what is gossiped, so it doesn't matter whether large metadata has been pulled.
   friend bool operator==(const record& a, const record& b) noexcept;
 
  private:

@@ -80,14 +80,8 @@ TEST_CASE("what a member is called is checked", "[options]") {
        "at most 64"},
       {"long service", [](options& o) { o.service = std::string(256, 's'); },
        errc::service_too_long, "at most 255"},
-      {"large metadata", [](options& o) { o.metadata = std::string(16385, 'm'); },
-       errc::metadata_too_large, "16385 bytes"},
-      {"metadata over a lower limit",
-       [](options& o) {
-         o.limits.metadata = 10;
-         o.metadata = "eleven char";
-       },
-       errc::metadata_too_large, "at most 10"},
+      {"large metadata", [](options& o) { o.metadata = std::string(513, 'm'); },
+       errc::metadata_too_large, "513 bytes"},
       {"no such phase", [](options& o) { o.phase = static_cast<lifering::member_phase>(9); },
        errc::invalid_option, "the phase is 9"},
   });
@@ -203,8 +197,6 @@ TEST_CASE("limits are checked", "[options]") {
        "datagram is 511"},
       {"great datagrams", [](options& o) { o.limits.datagram = 65508; }, errc::invalid_option,
        "65507"},
-      {"great metadata", [](options& o) { o.limits.metadata = 16385; }, errc::invalid_option,
-       "0 to 16384"},
       {"one member", [](options& o) { o.limits.members = 1; }, errc::invalid_option,
        "members is 1"},
       {"few tombstones", [](options& o) { o.limits.tombstones = 15; }, errc::invalid_option,

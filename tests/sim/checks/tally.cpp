@@ -21,7 +21,6 @@ constexpr std::pair<const char*, field> fields[] = {
     {"refutations", &swim::stats::refutations},
     {"failures_declared", &swim::stats::failures_declared},
     {"hold_downs", &swim::stats::hold_downs},
-    {"metadata_pulled", &swim::stats::metadata_pulled},
     {"dropped_unanswered", &swim::stats::dropped_unanswered},
     {"isolations", &swim::stats::isolations},
     {"syncs_started", &swim::stats::syncs_started},

@@ -30,7 +30,6 @@ TEST_CASE("a record holds every field at each of its limits", "[swim][record]") 
                with_texts(name_max, zone_max, service_max, metadata_max, unknown_fields_max));
   given.epoch = ~std::uint64_t{0};
   given.incarnation = ~std::uint64_t{0} - 1;
-  given.metadata_hash = ~std::uint64_t{0} - 2;
   given.broadcasts = ~std::uint64_t{0} - 3;
   given.address = *endpoint::parse("[fe80::1%7]:65535");
   given.weight = *weight::parse("100");
@@ -42,7 +41,6 @@ TEST_CASE("a record holds every field at each of its limits", "[swim][record]") 
   const record_fields back = fields_of(*kept);
   CHECK(static_cast<const member&>(back) == given);
   CHECK(to_member(*kept) == given);
-  CHECK(back.metadata_hash == given.metadata_hash);
   CHECK(back.broadcasts == given.broadcasts);
   CHECK(back.unknown_fields == given.unknown_fields);
   CHECK(kept->present() == given.present());

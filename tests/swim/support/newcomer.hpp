@@ -90,9 +90,8 @@ inline void answer_ping(fixture& s, const record_fields& instance) {
 }
 
 /// A machine beside three silent others, so that only what concerns the newcomer happens.
-inline fixture quiet_fixture(config settings = papers()) {
-  fixture s(3, std::move(settings));
-  return s;
-}
+struct quiet_fixture : fixture {
+  explicit quiet_fixture(config settings = papers()) : fixture(3, std::move(settings)) {}
+};
 
 }  // namespace lifering::swim::test

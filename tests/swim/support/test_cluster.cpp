@@ -123,38 +123,12 @@ void test_cluster::deliver(std::size_t to, std::function<void()> what) {
     what();
 }
 
-namespace {
-
-/// What the codec leaves of a packet: large metadata doesn't travel with its record.
-packet as_encoded(const packet& whole) {
-  packet made = whole;
-  const auto strip = [](record_ptr& of) {
-    if (!of || of->metadata_hash == 0 || of->lacks_metadata()) return;
-    record_fields lean = fields_of(*of);
-    lean.metadata.clear();
-    of = make_record(lean);
-  };
-  for (update& item : made.updates)
-    strip(item.subject);
-  if (auto* view = std::get_if<view_rows>(&made.body)) {
-    for (view_row& each : view->rows)
-      strip(each.subject);
-  }
-  if (auto* delta = std::get_if<view_delta>(&made.body)) {
-    for (view_row& each : delta->rows)
-      strip(each.subject);
-  }
-  return made;
-}
-
-}  // namespace
-
 void test_cluster::send(std::size_t from, const endpoint& to, const packet& content) {
   const std::size_t target = by_address(to);
   if (target == nobody || is_cut(from, target)) return;
   if (filter && !filter(from, target, content)) return;
   LIFERING_CHECK(size_bound(content) <= settings_.datagram_budget);
-  after(latency, [this, from, target, content = as_encoded(content)] {
+  after(latency, [this, from, target, content] {
     if (!at(target).running) {
       if (!at(target).host_up || is_cut(target, from)) return;
       const endpoint refused = at(target).address;
@@ -234,7 +208,7 @@ void test_cluster::push_frame(std::size_t from, stream_id stream, const packet& 
   const std::size_t target = upwards ? p->server : p->client;
   const stream_id theirs = upwards ? p->server_id : p->client_id;
   if (target == nobody || is_cut(from, target)) return;
-  after(2 * latency, [this, target, theirs, content = as_encoded(content)] {
+  after(2 * latency, [this, target, theirs, content] {
     deliver(target, [this, target, theirs, content] {
       call(target, [&](protocol& m, effects& out) {
         m.handle(now_, stream_received{theirs, content}, out);
