@@ -67,6 +67,7 @@ judged_sender admission::receive(const packet& content, bool holds_key, bool is_
     const bool is_alive = item.kind == update_kind::alive;
     if (is_alive && !item.subject) continue;
     const bool is_about_us = shared_.is_self(item.subject_name());
+    // In this refusal the update is no gossip: it carries the record of the name's holder.
     if (is_alive && refused && refused->reason == refusal_reason::name_in_use) {
       if (is_about_us && (is_reply || by.rights.vouches)) local_.on_name_in_use(item.subject);
     } else if (by.state == sender_state::replaced && is_about_us &&
@@ -78,6 +79,7 @@ judged_sender admission::receive(const packet& content, bool holds_key, bool is_
       break;
     } else if (is_alive && is_reply && by.is(*item.subject) && item.subject->address == source &&
                is_new(*item.subject)) {
+      // The sender has answered us from the address in its record, which satisfies rule 2.
       if (is_valid(*item.subject)) nominate(item.subject, by, true);
       by = judge(from, holds_key);
     } else if (!is_alive || passes(item.subject, by)) {
@@ -129,18 +131,21 @@ bool admission::presumes_alive(row_id id) noexcept {
 bool admission::passes(const record_ptr& instance, const judged_sender& by) {
   if (!is_valid(*instance)) return false;
   if (!is_new(*instance)) return true;
-  if (by.is(*instance)) {  // Many a process is wrong about its own address.
+  // A sender cannot vouch for itself: many processes advertise an address that nobody can reach.
+  if (by.is(*instance)) {
     nominate(instance, by);
     return false;
   }
-  // Once tombstones have expired here, an unknown name may be that of a long dead member.
+  // Once we may have dropped tombstones, an unknown name could be that of a member that died long
+  // ago, gossiped by a peer with an old view. From then on we ping such a name even if it is
+  // vouched for.
   const bool may_be_forgotten =
       shared_.counters.tombstones_evicted > 0 ||
       shared_.now - shared_.started >= shared_.settings.timing.tombstone_time;
   if (by.rights.vouches && !(may_be_forgotten && shared_.table.find(instance->name()) == no_row))
     return true;
-  // While a cluster forms, most unknown senders are about to be members: their hearsay speeds that
-  // up.
+  // We follow up on what unknown senders tell us, too. While a cluster forms, most of them are
+  // about to become members, and their gossip speeds that up.
   if (by.rights.vouches || candidates_.size() < hearsay_max) {
     nominate(instance, by);
   } else {
@@ -159,10 +164,10 @@ bool admission::is_new(const record& instance) const noexcept {
   return known.state == member_state::failed && instance.incarnation > known.incarnation;
 }
 
-/// Counts the reason if the record is not valid.
+/// Whether the record could be that of a real member. If not, a counter records the reason.
 bool admission::is_valid(const record& instance) {
   const row_id id = shared_.table.find(instance.name());
-  if (id == shared_.self_row) return true;  // local_member refutes what is wrong about us.
+  if (id == shared_.self_row) return true;  // local_member refutes false records about us.
   const evidence known = id == no_row ? evidence{} : shared_.table.at(id).evidence();
   const std::uint64_t incarnation = instance.epoch > known.epoch ? 0 : known.incarnation;
   if (shared_.settings.allows && !shared_.settings.allows(instance.address)) {
@@ -180,7 +185,7 @@ bool admission::is_valid(const record& instance) {
   return false;
 }
 
-/// Why no member of this cluster can have that address; empty if one can.
+/// The reason why no member of this cluster can have that address, or an empty text if one can.
 std::string_view admission::address_problem(const endpoint& address) const {
   if (address.port == 0) return "it has no port";
   if (address.is_unspecified()) return "the unspecified address leads nowhere";
@@ -194,7 +199,9 @@ std::string_view admission::address_problem(const endpoint& address) const {
 
 void admission::on_record(row_id id) {
   const record& stored = *shared_.table.at(id).subject;
-  // A member has vouched for a candidate, or for its successor at the same address.
+  // The record may have come by gossip while the same instance, or an earlier epoch at the same
+  // address, still waits on a stream for our decision. Another member has then verified the
+  // address, so the candidate need not wait any longer.
   for (candidate& each : candidates_) {
     if (!each.stream || !each.pending()) continue;
     const record& waiting = *each.instance;
@@ -204,7 +211,8 @@ void admission::on_record(row_id id) {
       has_decided_ = true;
     }
   }
-  // Rule 4: with the first member on another host, the members on loopback are removed.
+  // Rule 4: when the first member on another host appears, the members with loopback addresses are
+  // declared failed, because that host cannot reach them.
   const endpoint& ours = shared_.self->address;
   if (spans_hosts_ || ours.is_loopback() || stored.address.is_loopback() ||
       stored.address.bytes == ours.bytes)
@@ -226,7 +234,8 @@ bool admission::take(const view_row& theirs, const judged_sender& by) {
     return false;
   }
   const row_id id = shared_.table.find(theirs.subject->name());
-  // A tombstone of an unknown name takes room, and no ping can verify it.
+  // We take the tombstone of an unknown name only from a sender that may vouch: it takes up room in
+  // the table, and no ping can show whether that member ever existed.
   const bool has_right =
       by.rights.vouches || (by.rights.gossips && (theirs.present() || id != no_row));
   if (!has_right && id != shared_.self_row) return false;
@@ -245,7 +254,8 @@ std::optional<refusal> admission::check_request(const sender& from,
   }
   const row& known = shared_.table.at(id);
   const bool wants_our_name = request.fresh && id == shared_.self_row;
-  // Two processes that start together under one name must not both refuse the other.
+  // Two processes that start together under one name must not both refuse the other for good. While
+  // we are new ourselves we answer `busy`, which makes the other try again later.
   if (wants_our_name && !shared_.epoch_confirmed &&
       shared_.now - shared_.started < shared_.probe_interval()) {
     return refusal{refusal_reason::busy, "a process of the same name has just started there"};
@@ -272,8 +282,8 @@ void admission::take(stream_id stream, const endpoint& peer, const sender& from,
     }
     by = judge(from, false);
   }
-  // A peer that we chose to connect to vouches; a candidate that connected to us only once
-  // admitted.
+  // A peer to which we connected may vouch for the members in its view, since we chose its address.
+  // A candidate that connected to us may vouch only once it has been admitted.
   const candidate* waiting = candidate_on(stream);
   if (!is_accepted(stream)) {
     by.rights.vouches = true;
@@ -285,10 +295,12 @@ void admission::take(stream_id stream, const endpoint& peer, const sender& from,
     if (!is_own(theirs)) take(theirs, by);
 }
 
+/// Handles the row in which the peer on a stream describes itself as a new member.
 void admission::take_own_row(stream_id stream, const endpoint& peer, const record_ptr& instance,
                              bool is_provisional) {
   if (const candidate* first = candidate_on(stream)) {
-    // The row comes again with its final epoch. No further address is pinged for one stream.
+    // The peer has raised its epoch and sends its row again. We accept it only for the name and
+    // address that we have verified, so that one stream cannot make us ping several addresses.
     const bool is_verified = first->at == candidate::step::admitted &&
                              first->instance->name() == instance->name() &&
                              first->instance->address == instance->address;
@@ -317,10 +329,12 @@ std::string name_in_use_message(const record& holder) {
          "; stop that process first, or give this one another name";
 }
 
-/// Makes a candidate of an instance that no stream waits for.
+/// Makes an instance a candidate, or updates the existing candidate. This is for instances that we
+/// learn of by gossip; take_own_row() handles those that join over a stream. `has_answered` says
+/// that the address is verified already.
 void admission::nominate(const record_ptr& instance, const judged_sender& by, bool has_answered) {
   const bool is_hearsay = !by.is(*instance);
-  // Instances of one name are separate candidates: a dead one must not delay a running one.
+  // Instances of one name are separate candidates, so that a dead one cannot delay a running one.
   auto known = std::find_if(candidates_.begin(), candidates_.end(), [&](const candidate& each) {
     return each.instance->epoch == instance->epoch && each.instance->name() == instance->name() &&
            each.pending() && !each.is_provisional;
@@ -355,8 +369,9 @@ void admission::start_pinging(candidate& waiting) {
 }
 
 void admission::send_ping(candidate& waiting) {
-  // The gaps grow linearly: a single loss costs little, and a burst of loss does not cover all
-  // pings. All of them take half a stream's time, so that a refusal still finds the stream open.
+  // The pauses between pings grow linearly, so that a single lost ping costs little time and a
+  // burst of loss does not hit all of them. Together they take half the timeout of a stream, so
+  // that a refusal can still be sent on the stream on which the candidate waits.
   constexpr std::int64_t gap_units = tries_max * (tries_max + 1) / 2;
   const auto total = std::min<base::duration>(
       base::duration(shared_.settings.timing.stream_timeout) / 2, std::chrono::seconds(5));
@@ -365,7 +380,8 @@ void admission::send_ping(candidate& waiting) {
                                                        : total * waiting.tries / gap_units);
   const record& target = *waiting.instance;
   packet& sent = shared_.send_ping(target, waiting.sequence);
-  // A returning member learns that it was declared failed before it gets its keys back.
+  // If we hold the candidate as failed, the ping says so. Its application thus learns that it had
+  // lost its keys before it gets them back.
   const row_id id = shared_.find_instance(target.name(), target.epoch);
   if (id != no_row && !shared_.table.at(id).present()) shared_.attach(sent, shared_.update_of(id));
   const bool asks_voucher = waiting.voucher && waiting.tries > 1;
@@ -373,7 +389,8 @@ void admission::send_ping(candidate& waiting) {
     const auto timeout = static_cast<std::uint32_t>(shared_.settings.timing.probe_timeout.count());
     shared_.datagram(waiting.voucher->address).set_ping_request(waiting.sequence, target, timeout);
   }
-  // An unknown sender's datagram causes no connection, since it can be forged.
+  // We try TCP only if a member named the candidate or the candidate connected to us. The datagram
+  // of an unknown sender can be forged, and must not make us open connections.
   if (!waiting.tried_stream &&
       (asks_voucher || (waiting.stream && waiting.tries > tries_before_stream))) {
     waiting.tried_stream = ping_by_stream_(target, waiting.sequence);
@@ -404,8 +421,9 @@ bool admission::is_pinging(const endpoint& address) const noexcept {
 
 // Rule 3: the name.
 
-/// The alive member that has this instance's name and is another process, or no_row. Two processes
-/// cannot share an address, and a process keeps its salt when it raises its epoch.
+/// The row of the alive member that holds this instance's name and is a different process, or
+/// no_row. If the address is the same, the old process must be gone. If the epoch's salt is the
+/// same (see record.hpp), it is the same process with a raised epoch.
 row_id admission::holder_of_name(const record& instance) const noexcept {
   const row_id id = shared_.table.find(instance.name());
   if (id == no_row || !shared_.table.at(id).alive()) return no_row;
@@ -416,12 +434,14 @@ row_id admission::holder_of_name(const record& instance) const noexcept {
 }
 
 void admission::on_verified(candidate& waiting) {
-  // Rule 5 ends here: our reply may hold the view, which is larger than the candidate's answer.
+  // The address is verified now, so the limit of rule 5 no longer applies. Our reply may contain
+  // our view, which is larger than the candidate's ack.
   if (unverified_source_ == waiting.instance->address) unverified_source_.reset();
   const row_id holder = holder_of_name(*waiting.instance);
   if (holder == no_row) return admit(waiting);
   waiting.at = candidate::step::probing_holder;
-  waiting.next_try = shared_.now + shared_.probe_timeout();  // The holder may be gone by then.
+  // Check again later, in case the holder leaves or fails and our probe of it is dropped.
+  waiting.next_try = shared_.now + shared_.probe_timeout();
   shared_.urgent_probes.push_back(holder);
 }
 
@@ -433,7 +453,8 @@ bool admission::on_probe_ended(row_id id, bool answered) {
       continue;
     was_awaited = true;
     if (!answered) {
-      // If an earlier candidate has taken the name, this one competes with that.
+      // An earlier candidate in this loop may just have taken the name. This one then has to wait
+      // for a probe of the new holder.
       if (shared_.table.at(id).subject->epoch == probed) admit(each);
       continue;
     }
@@ -457,6 +478,7 @@ void admission::admit(candidate& waiting) {
   has_decided_ = true;
   if (waiting.is_provisional) return;
   members_.apply_alive(waiting.instance);
+  // If the record still isn't in the table, the table was full.
   if (is_new(*waiting.instance)) refuse(waiting, cluster_is_full());
 }
 
@@ -495,7 +517,8 @@ void admission::on_stream_closed(stream_id stream) {
 bool admission::take_decisions() {
   if (!std::exchange(has_decided_, false)) return false;
   std::erase_if(candidates_, [](const candidate& each) { return !each.pending() && !each.stream; });
-  if (candidates_.empty()) candidates_.shrink_to_fit();  // A mass join has needed many.
+  // Frees the memory that a mass join needed.
+  if (candidates_.empty()) candidates_.shrink_to_fit();
   return true;
 }
 

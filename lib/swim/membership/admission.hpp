@@ -1,15 +1,20 @@
-// Admission: the one place that decides whether a sender is believed, and which instances become
-// members. Every packet is judged here first, and every record passes here on its way to the table.
+// Admission is the one place that decides whether a sender is believed, and which instances become
+// members. (An instance is one run of a member's process; it is identified by name and epoch.) SWIM
+// believes every update. We don't, because one misconfigured or invented member would get a share
+// of the keys. So every packet is judged here first, and every record passes through here on its
+// way to the member table. The code refers to these rules by number:
 //
 //   1. A member has one address, the one in its record. Replies go to a packet's source address,
 //      but the source address never changes a record.
-//   2. An instance becomes a member when it has answered at its address, by UDP or TCP: to us, or
-//      to a sender that may vouch for it. The same holds for a failed member that returns.
+//   2. An instance becomes a member only after it has answered at its address, by UDP or TCP. It
+//      must have answered either us or a sender that has the right to vouch for it. The same holds
+//      for a failed member that returns.
 //   3. A name belongs to the instance that answers. A new instance at another address replaces an
 //      alive member only after a probe of that member has failed.
-//   4. Loopback addresses are for clusters on a single host.
-//   5. An unverified address gets no more bytes in reply than came from it.
-//   6. Every sender whose packets can be read may ask who we are (inspector.hpp).
+//   4. Loopback addresses are accepted only while all members run on a single host.
+//   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
+//      flood a third party by forging its address.
+//   6. Every sender whose packets can be read may ask who we are (see inspector.hpp).
 #pragma once
 
 #include <cstdint>
@@ -23,22 +28,25 @@
 
 namespace lifering::swim {
 
-/// What the sender of a packet is to us.
+/// How the sender of a packet relates to our member table. This decides what it may do.
 enum class sender_state : std::uint8_t {
-  invalid,         ///< Has another placement or no name, or is this very instance.
-  replaced,        ///< An older instance of a name in the table.
-  namesake,        ///< Another instance of our own name.
-  unknown_sender,  ///< An instance that is not in the table.
-  key_holder,      ///< An unknown sender whose packet was encrypted with a key of the cluster.
-  tombstone,       ///< Failed or left.
-  member,          ///< Alive or suspect.
+  invalid,  ///< It places keys by another rule, lacks a name or an epoch, or is this very instance.
+  replaced,        ///< The table has a newer instance of its name.
+  namesake,        ///< It is another instance of our own name.
+  unknown_sender,  ///< It is not in the table.
+  key_holder,      ///< It is not in the table, but it has the cluster's encryption key.
+  tombstone,       ///< It is in the table as failed or left.
+  member,          ///< It is in the table as alive or suspect.
 };
 
+/// What a sender is allowed to cause. rights_of() is the table of who has which right.
 struct sender_rights {
-  bool answered;  ///< Its pings are acked, and its acks count.
-  bool gossips;   ///< Its updates about known members apply; new ones that it names are pinged.
-  bool vouches;   ///< New members that it names are admitted without a ping.
-  bool served;    ///< It gets gossip, indirect probes and anti-entropy, and may send messages.
+  bool answered;  ///< We acknowledge its pings, and its acks count for our probes.
+  bool gossips;   ///< We apply its updates about known members, and ping the new ones it names.
+  bool vouches;   ///< We admit the new members that it names without pinging them first.
+  /// We send it gossip, make indirect probes for it, compare views with it, and accept its messages
+  /// to the application.
+  bool served;
 };
 
 constexpr sender_rights rights_of(sender_state state) noexcept {
@@ -62,28 +70,36 @@ struct judged_sender {
   std::uint64_t epoch = 0;
   sender_state state = sender_state::invalid;
   sender_rights rights{};
-  row_id row = no_row;  ///< Set for `tombstone` and `member`.
+  row_id row = no_row;  ///< The sender's row in the table; set only for `tombstone` and `member`.
 
+  /// Whether the record describes the sender itself.
   bool is(const record& instance) const noexcept {
     return instance.epoch == epoch && instance.name() == name;
   }
 };
 
-/// An instance that waits to be admitted.
+/// An instance that we have heard of, and that is being checked before it enters the member table.
 struct candidate {
   enum class step : std::uint8_t {
     pinging,         ///< Rule 2: it has not answered at its address yet.
-    probing_holder,  ///< Rule 3: it has, and the member that holds its name is being probed.
+    probing_holder,  ///< Rule 3: it has answered, and we probe the member that holds its name.
     admitted,
     refused,
   };
 
   record_ptr instance;
-  std::optional<stream_id> stream{};  ///< The view exchange that waits for the decision.
-  bool is_hearsay = false;            ///< A third party has named it: it gets fewer pings.
-  record_ptr voucher{};  ///< The member that last named it, which is asked for an indirect probe.
-  /// Its epoch is below the one in our table. It is stored when it comes again with a higher one.
+  /// If the candidate joins over TCP, its stream, which waits for our decision.
+  std::optional<stream_id> stream{};
+  /// We have only heard of it from a third party, so it gets fewer pings.
+  bool is_hearsay = false;
+  /// The member that last told us of the candidate. If our direct ping gets no answer, we ask this
+  /// member to ping the candidate for us.
+  record_ptr voucher{};
+  /// The candidate is a new process that has not yet learned which epoch we remember for its name,
+  /// so its epoch is too low. We verify its address now, but store its record only when it has
+  /// raised its epoch and sends the record again.
   bool is_provisional = false;
+  /// We have pinged it over TCP, which is done at most once.
   bool tried_stream = false;
   step at = step::pinging;
   std::uint64_t sequence = 0;
@@ -97,7 +113,7 @@ struct candidate {
 
 class admission {
  public:
-  /// Pings a candidate over TCP. False if no stream is free.
+  /// Pings a candidate over TCP. Returns false if too many streams are open.
   using stream_pinger = std::function<bool(const record& target, std::uint64_t sequence)>;
 
   admission(shared_state& shared, membership& members, local_member& local,
@@ -105,32 +121,38 @@ class admission {
 
   // Senders.
 
-  /// Judges the sender of a datagram, and applies the piggybacked updates that it has the right to.
-  /// `is_reply`: the datagram answers one that we have sent to its source address.
+  /// Judges the sender of a datagram, and applies those piggybacked updates that the sender has the
+  /// right to make. `is_reply` says that the datagram answers one that we sent to its source
+  /// address, which shows that the sender can be reached there.
   judged_sender receive(const packet_received& datagram, bool is_reply);
   /// The same for a stream frame.
   judged_sender receive(const stream_received& frame);
 
-  /// Merges a row of the sender's view. True if our row is newer, so that the sender should get it.
+  /// Merges one row of the sender's member table into ours, if the sender has the right to. Returns
+  /// true if our row is newer, in which case the caller should send ours back.
   bool take(const view_row& theirs, const judged_sender& by);
 
-  /// Rule 5: marks the datagrams to unknown senders among the effects from index `first` on.
+  /// Rule 5: among the effects from index `first` on, marks the datagrams that go to unverified
+  /// addresses. The shell enforces the limit, since only it knows the encoded sizes.
   void mark_recipients(std::size_t first);
+  /// Whether the member table has this name at this address, in whatever state.
   bool is_member_at(std::string_view name, const endpoint& address) const noexcept;
 
-  /// When a key is rotated in the wrong order, a member's packets cannot be opened any more. They
-  /// still count as acks until a minute after its last readable packet, which leaves time to repair
-  /// the keyring. A forger can hide a failure for that long and no longer.
+  /// When an encryption key is rotated in the wrong order, we can no longer decrypt the packets of
+  /// a healthy member. To leave the operator time to repair the keyring, presumes_alive() lets such
+  /// packets stand in for acks until one minute after the member's last readable packet. Somebody
+  /// who forges them can hide a failure for that minute and no longer.
   void on_unopened(const endpoint& from);
   bool presumes_alive(row_id id) noexcept;
 
   // View exchanges.
 
-  /// Why we do not serve a sync_request, if there is a reason.
+  /// The reason to refuse a peer's request to exchange views, or nothing if we accept it.
   std::optional<refusal> check_request(const sender& from, const sync_request& request) const;
 
-  /// Merges rows that came on a stream; the sender's own row makes it a candidate, once per stream.
-  /// `peer` is the other end of the stream, and `fresh` the flag of its sync_request.
+  /// Merges the rows of a view that came on a stream. The sender's own row makes the sender a
+  /// candidate, once per stream. `peer` is the address at the other end of the connection, and
+  /// `fresh` is the flag of that name in the sender's sync_request.
   void take(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
             const view_rows& view);
 
@@ -140,12 +162,14 @@ class admission {
 
   // Evidence about candidates.
 
-  /// The candidate whose ping this ack answers, or null.
+  /// If the ack answers our ping to a candidate, counts that candidate's address as verified and
+  /// returns the candidate. Otherwise returns null.
   const candidate* on_ack(std::uint64_t sequence, const sender& from);
   void on_port_closed(const endpoint& address) noexcept;
-  /// A probe of a member has ended. True if a candidate for its name was waiting for that.
+  /// Called when our probe of a member has ended. Decides on the candidates that want this member's
+  /// name (rule 3), and returns true if there was one.
   bool on_probe_ended(row_id id, bool answered);
-  /// A record was stored.
+  /// Called when a record has been stored in row `id` of the member table.
   void on_record(row_id id);
   bool is_pinging(const endpoint& address) const noexcept;
 
@@ -156,12 +180,14 @@ class admission {
   base::time_point next_deadline() const noexcept;
   void stop() noexcept { candidates_.clear(); }
 
-  /// At 40 % loss each way a ping fails with probability 0.64, and 0.64^28 is below 10^-5.
+  /// How often a candidate is pinged before it is refused. At 40 % packet loss a ping or its ack is
+  /// lost with probability 0.64, and 0.64^28 is below 10^-5.
   static constexpr unsigned tries_max = 28;
   static constexpr unsigned hearsay_tries_max = 6;
   /// After this many pings, about a second, a candidate that came by stream is pinged over TCP.
   static constexpr unsigned tries_before_stream = 12;
-  /// A candidate whose port was reported closed `closed_ports_needed` times gets fewer pings.
+  /// A candidate gets only this many pings once `closed_ports_needed` of them were answered by
+  /// "port unreachable". A single report may be an accident, such as a port that opens late.
   static constexpr unsigned closed_port_tries_max = 14;
   static constexpr unsigned closed_ports_needed = 4;
 
@@ -186,6 +212,7 @@ class admission {
   void refuse_address(candidate& waiting, std::string_view problem);
   refusal cluster_is_full() const;
 
+  /// An address from which a datagram came that we could not decrypt.
   struct unopened_source {
     endpoint address;
     base::time_point seen;
@@ -197,19 +224,20 @@ class admission {
   failure_detector& detector_;
   stream_pinger ping_by_stream_;
   std::vector<candidate> candidates_;
-  std::vector<unopened_source> unopened_;      ///< The latest comes last.
-  std::optional<endpoint> unverified_source_;  ///< Of the datagram that is being handled.
-  bool spans_hosts_ = false;                   ///< A member on another host has been admitted.
+  std::vector<unopened_source> unopened_;  ///< The latest comes last.
+  /// The source address of the datagram that is being handled, if rule 5 applies to it.
+  std::optional<endpoint> unverified_source_;
+  bool spans_hosts_ = false;  ///< A member on another host has been admitted.
   bool has_decided_ = false;
 
   static constexpr std::size_t candidates_max = 1024;
-  /// Hearsay of unknown senders is followed up only below this many candidates, so that invented
-  /// members cannot crowd out real ones.
+  /// A member that an unknown sender tells us of becomes a candidate only while there are fewer
+  /// candidates than this. Otherwise invented members could crowd out real ones.
   static constexpr std::size_t hearsay_max = 64;
   static constexpr std::size_t unopened_max = 128;
 };
 
-/// The message for a newcomer whose name this member holds.
+/// The error message for a process that wants to join under the name that `holder` has.
 std::string name_in_use_message(const record& holder);
 
 }  // namespace lifering::swim

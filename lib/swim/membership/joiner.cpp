@@ -8,15 +8,16 @@
 namespace lifering::swim {
 namespace {
 
-constexpr unsigned backoff_max = 4;  // 16 times the first pause
+constexpr unsigned backoff_max = 4;  // The pause grows to at most 2^4 times the first.
 
-/// How often the pause doubles while a member is missing. In a large cluster many members share the
-/// search, so each can try rarely.
+/// How often the pause between reconnects may double while a member is missing. In a large cluster
+/// many members look for the missing one, so each of them can try less often.
 unsigned backoff_limit(std::size_t present) noexcept {
   return std::clamp(static_cast<unsigned>(std::bit_width(present)), 2u, backoff_max + 1) - 1;
 }
 
-/// How many known members are asked beside the seeds; fewer while a large cluster forms.
+/// How many already known members a join asks for their view, in addition to the seeds. A large
+/// cluster that is forming has enough traffic, so there we ask fewer.
 std::size_t further_introductions(std::size_t others) noexcept {
   constexpr std::size_t many = 100;
   return others <= many ? 4 : 2;
@@ -71,7 +72,8 @@ void joiner::on_resolved(const seed_resolved& answer) {
   report(answer.seed, why.empty() ? why : "seed" + why);
   if (joining_) {
     join_attempt& at = *joining_;
-    if (std::erase(at.resolving, answer.seed) == 0) return;  // Looked up before this join.
+    // This answer is for a lookup that began before the join did.
+    if (std::erase(at.resolving, answer.seed) == 0) return;
     if (!answer.is_remembered) at.given.insert(at.given.end(), addresses.begin(), addresses.end());
     if (!why.empty()) append(at.lookups, "seed " + answer.seed + why);
     for (const endpoint& address : addresses) {
@@ -93,7 +95,8 @@ void joiner::on_resolved(const seed_resolved& answer) {
   }
 }
 
-/// A join is tried by datagram as well, since TCP may be blocked.
+/// Exchanges views with this address. With `join` we also introduce ourselves by datagram, since
+/// TCP may be blocked.
 void joiner::reconnect_to(const endpoint& address, bool join) {
   streams_.exchange(address, join, [this, address, join](const stream_outcome& how) {
     if (join) report(address, how);
@@ -105,7 +108,7 @@ void joiner::report(const endpoint& address, const stream_outcome& how) {
   report(address.to_string(), how.error && !how.met_ourselves ? how.why() : "");
 }
 
-/// An empty reason withdraws the report.
+/// Records why a seed failed. An empty reason removes the seed's report.
 void joiner::report(const std::string& seed, const std::string& why) {
   std::erase_if(reports_, [&seed](const seed_report& each) { return each.seed == seed; });
   if (why.empty()) return;
@@ -115,7 +118,7 @@ void joiner::report(const std::string& seed, const std::string& why) {
 
 void joiner::try_more() {
   if (!joining_) return;
-  // The other half of the streams is for incoming connections.
+  // A join uses at most half of the streams, and leaves the rest for incoming connections.
   const std::size_t tries =
       std::min(parallel_tries, std::max<std::size_t>(1, shared_.settings.limits.streams / 2));
   while (joining_->trying.size() < tries && !joining_->untried.empty()) {
@@ -128,7 +131,8 @@ void joiner::try_more() {
   if (at.resolving.empty() && at.trying.empty() && at.untried.empty() && at.busy.empty()) give_up();
 }
 
-/// No address has admitted us. If every seed was ourselves, that founds a cluster.
+/// Ends a join in which no address has admitted us. If every seed led to ourselves, the join
+/// succeeds all the same: we are the first member of a new cluster.
 void joiner::give_up() {
   const join_attempt& at = *joining_;
   if (at.refused) return finish(at.refused, 0);
@@ -159,12 +163,15 @@ void joiner::on_tried(const endpoint& address, const stream_outcome& how) {
     std::erase(at.given, address);
     return try_more();
   }
-  // If our process stalled, that is why the seed's pings went unanswered.
+  // The seed says that we did not answer its pings. If our process has just stalled, that explains
+  // it, and it is worth trying again.
   const bool missed = error == errc::invalid_address && shared_.now < shared_.stale_until;
   if (error == errc::busy || error == errc::timed_out || missed) return retry_later(address);
   if (error == errc::unreachable && how.detail.empty() && fall_back_to_datagrams(address)) return;
   append(at.answers, address.to_string() + ": " + how.why());
-  // An earlier peer's address may have passed to another cluster.
+  // These errors are real refusals, which the join reports instead of "no seed answered". A wrong
+  // cluster id counts only at a given seed: an address that we remember from our last run may
+  // belong to another cluster by now.
   const bool refusal = (error == errc::wrong_cluster && contains(at.given, address)) ||
                        error == errc::wrong_version || error == errc::wrong_placement ||
                        error == errc::wrong_key || error == errc::name_in_use ||
@@ -174,8 +181,9 @@ void joiner::on_tried(const endpoint& address, const stream_outcome& how) {
   try_more();
 }
 
-/// A stream was refused, perhaps by a firewall that lets datagrams through. False if the
-/// address is to be given up.
+/// The address has refused a TCP connection. A firewall may do that and still let datagrams
+/// through, so we introduce ourselves by datagram and try TCP again later. Returns false if the
+/// address has refused too often and should be given up.
 bool joiner::fall_back_to_datagrams(const endpoint& address) {
   constexpr std::ptrdiff_t streams_max = 3;
   join_attempt& at = *joining_;
@@ -198,6 +206,7 @@ void joiner::on_port_closed(const endpoint& address) {
   try_more();
 }
 
+/// Sends our record by datagram to the addresses that have not answered yet.
 void joiner::introduce() {
   join_attempt& at = *joining_;
   at.introduced = true;
@@ -207,12 +216,13 @@ void joiner::introduce() {
     anti_entropy_.introduce_to(address);
   for (const endpoint& address : at.busy)  // A seed without free streams can still admit us.
     anti_entropy_.introduce_to(address);
-  // Addresses that wait for a free stream are tried by datagram meanwhile, some each time.
+  // Addresses that still wait for a free stream get a datagram meanwhile, a batch each time.
   const auto some = static_cast<std::ptrdiff_t>(std::min(at.untried.size(), parallel_tries));
   for (auto each = at.untried.begin(); each != at.untried.begin() + some; ++each)
     anti_entropy_.introduce_to(*each);
   std::rotate(at.untried.begin(), at.untried.begin() + some, at.untried.end());
-  // Known members can send us the view too: under loss, one of several answers arrives.
+  // Members that we already know of can send us the view, too. Asking several makes it likely that
+  // one answer arrives despite packet loss.
   const std::size_t others = shared_.others();
   for (std::size_t more = 0; others > 0 && more < further_introductions(others); ++more)
     anti_entropy_.introduce_to(shared_.address_of(shared_.random_peer()));
@@ -269,6 +279,7 @@ void joiner::advance_join() {
   if (joining_ && next_introduction() <= shared_.now) introduce();
 }
 
+/// Adds a part to an error message, unless the message is long already.
 void joiner::append(std::string& to, const std::string& what) {
   if (to.size() < 1024) to += (to.empty() ? "" : "; ") + what;
 }
@@ -299,6 +310,7 @@ void joiner::reconnect_soon() noexcept {
   next_reconnect_ = std::min(next_reconnect_, shared_.now + pause());
 }
 
+/// The time until the next reconnect: exponential backoff with jitter.
 base::duration joiner::pause() {
   const base::duration first = 4 * shared_.probe_interval();
   const unsigned most = missing_ ? backoff_limit(shared_.table.present()) : backoff_max;
@@ -319,11 +331,13 @@ void joiner::reconnect() {
   const row_id failed = shared_.table.random_failed(shared_.random, 1024);
   const bool is_alone = shared_.others() == 0;
   missing_ = failed != no_row || is_alone || shared_.is_refused();
-  if (shared_.is_refused() && !is_alone) {  // Any member can admit us.
+  // The members refuse us, so we apply again; any of them can admit us.
+  if (shared_.is_refused() && !is_alone) {
     return reconnect_to(shared_.address_of(shared_.random_peer()), true);
   }
   if (failed != no_row) anti_entropy_.check_tombstone(failed);
-  // Seeds and failed members take turns at random. A member that hears no peer tries several seeds.
+  // We pick a seed or a failed member at random. While we hear from no peer at all, we try several
+  // seeds at once.
   if (!seeds_.empty() && (failed == no_row || shared_.random.chance(1, 2))) {
     const bool hears_peers =
         !is_alone && shared_.now - shared_.heard_any < 2 * shared_.probe_interval();

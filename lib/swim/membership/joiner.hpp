@@ -1,5 +1,12 @@
-// Joining through seeds, and reconnecting to seeds and failed members for ever at a bounded rate,
-// so that a member that starts before its seeds, or is partitioned from its peers, finds them.
+// Joining a cluster through seeds, and reconnecting afterwards.
+//
+// A join exchanges views with the seeds over TCP. In case TCP is slow or blocked, it also
+// introduces us by datagram (see anti_entropy.hpp). It succeeds as soon as one seed has admitted
+// us.
+//
+// Reconnecting never stops: now and then we contact a seed or a failed member, at a bounded rate.
+// That is how a member finds the others if it started before its seeds, and how the two sides of a
+// partition find each other again.
 #pragma once
 
 #include <cstdint>
@@ -14,25 +21,32 @@
 
 namespace lifering::swim {
 
-/// A join under way.
+/// The state of a join command that has not completed yet.
 struct join_attempt {
   command_id id{};
   base::time_point deadline{};
   std::vector<endpoint> untried;
-  std::vector<endpoint> busy;             ///< Were busy or slow; tried again at `retry_at`.
-  std::vector<endpoint> refused_streams;  ///< One entry per refused connection.
+  /// Addresses that were busy or slow. They are tried again at `retry_at`.
+  std::vector<endpoint> busy;
+  /// Has an address once for each time that it refused a TCP connection.
+  std::vector<endpoint> refused_streams;
   base::time_point retry_at{};
   unsigned retries = 0;
   std::vector<std::string> resolving;  ///< Seeds whose addresses are not known yet.
-  std::vector<endpoint> given;  ///< Addresses of the given seeds, without those that are ourselves.
-  bool was_member =
-      false;  ///< We had peers before, so their agreement does not complete this join.
+  /// The addresses of the seeds that the application gave, without those that lead to ourselves.
+  std::vector<endpoint> given;
+  /// We were in a cluster when the join began. Agreeing with those old peers does not complete the
+  /// join; only a seed's answer does.
+  bool was_member = false;
+  /// Addresses to which a stream is open now.
   std::vector<endpoint> trying;
+  /// When we next introduce ourselves by datagram, and whether we have done so at all.
   base::time_point introduce_at{};
   bool introduced = false;
+  /// The reason that a seed gave for refusing us; the join's error if no other seed admits us.
   std::error_code refused;
-  std::string lookups;  ///< Messages on why seeds have no addresses.
-  std::string answers;  ///< Messages on why addresses did not admit us.
+  std::string lookups;  ///< For the error message: why seeds have no addresses.
+  std::string answers;  ///< For the error message: why addresses did not admit us.
 };
 
 class joiner {
@@ -43,7 +57,8 @@ class joiner {
   void cancel(command_id target);
   void on_resolved(const seed_resolved& answer);
 
-  /// The view of the member at this address equals ours, which may complete a pending join.
+  /// Called when the member at this address has the same view as we do. A join that went by
+  /// datagrams is complete at that moment.
   void on_agreement(const endpoint& with);
 
   /// The seeds whose last attempt failed.
@@ -93,9 +108,10 @@ class joiner {
   bool missing_ = false;  ///< At the last reconnect a member was failed, or we were alone.
   base::time_point next_reconnect_;
   std::vector<seed_report> reports_;
-  std::size_t lookups_pending_ = 0;  ///< Seeds that reconnect() is having resolved.
+  std::size_t lookups_pending_ = 0;  ///< How many seeds reconnect() has asked the shell to resolve.
 
-  /// Many, so that dead addresses in a seed list do not delay a join.
+  /// Addresses that a join tries at once. They are many, so that dead addresses in a seed list do
+  /// not delay the join.
   static constexpr std::size_t parallel_tries = 32;
   static constexpr std::size_t seeds_per_reconnect_max = 8;
   static constexpr std::size_t reports_max = 16;

@@ -27,7 +27,9 @@ void local_member::on_update(const update& item, row_id from) {
   const record& self = *shared_.self;
   if (!shared_.running() || item.subject_epoch() < self.epoch) return;
   if (item.subject_epoch() > self.epoch) return on_newer_instance(item);
-  if (item.kind == update_kind::left) {  // We were failed and then forgotten, which is final.
+  // We were declared failed, and an operator then marked us as left. That is final for an instance,
+  // so we can only come back as a new one.
+  if (item.kind == update_kind::left) {
     shared_.notify(event_kind::evicted, shared_.self_row);
     return raise_epoch(self.epoch);
   }
@@ -38,10 +40,12 @@ void local_member::on_update(const update& item, row_id from) {
     on_accusation(item, from);
   } else if (item.subject && item.incarnation >= self.incarnation && *item.subject != self &&
              !shared_.held_down) {
-    refute(item.incarnation);  // We never published this record.
+    // We never published this record, so we override it with the true one.
+    refute(item.incarnation);
   }
 }
 
+/// Handles a `suspect` or `failed` update about this instance.
 void local_member::on_accusation(const update& item, row_id from) {
   const bool is_failure = item.kind == update_kind::failed;
   const evidence failure{shared_.self->epoch, item.incarnation, member_state::failed};
@@ -50,12 +54,15 @@ void local_member::on_accusation(const update& item, row_id from) {
     if (!shared_.out_of_ring()) shared_.notify(event_kind::evicted, shared_.self_row);
   }
   if (shared_.held_down) {
-    // A peer that only suspects us has missed our failure, and waits in vain for a refutation.
+    // We don't refute while we are held down. A peer that merely suspects us has missed the
+    // `failed` update, so we send it that update.
     if (!is_failure) send_own_row(from);
   } else if (!is_failure && shared_.now < refute_from_) {
     return;
   } else if (item.incarnation < shared_.self->incarnation) {
-    // Gossip is finite, and under heavy loss a refutation may reach no peer.
+    // We have refuted this accusation already. But an update is gossiped only a limited number of
+    // times, and under heavy loss the refutation may have reached nobody. So we repeat it to this
+    // sender.
     if (shared_.now - refuted_ >= shared_.spread_time()) send_own_row(from);
   } else if (is_failure && item.failures >= 2 && shared_.settings.timing.hold_down.count() > 0) {
     begin_hold_down(item);
@@ -80,6 +87,7 @@ void local_member::send_own_row(row_id to) {
 
 // Out of the ring: held down, or refused.
 
+/// Marks our own row as failed, which takes us out of our own ring.
 void local_member::leave_ring(std::uint64_t incarnation) {
   const row& own = shared_.table.at(shared_.self_row);
   const bool was_present = own.present();
@@ -105,7 +113,8 @@ void local_member::begin_hold_down(const update& failure) {
   shared_.gossip.put(shared_.self_row, gossip_class::failure, shared_.update_of(shared_.self_row));
 }
 
-/// No peer probes a member that is held down, so it counts its further failures itself.
+/// Nobody probes a member that is held down, so nobody would notice that it keeps failing. It
+/// therefore counts further stalls and outages itself, and stays out for longer.
 void local_member::extend_hold_down() {
   LIFERING_CHECK(shared_.held_down);
   if (!std::exchange(relapsed_, true)) ++failures_;
@@ -119,14 +128,17 @@ void local_member::after_stall(bool may_be_failed) {
   const bool is_repeated = last_stall_ != base::never && shared_.now - last_stall_ < memory;
   last_stall_ = shared_.now;
   if (is_repeated) {
-    refute_from_ = shared_.stale_until;  // An early refutation would evade a hold-down.
+    // If we refuted at once, we might never hear that we were declared failed again, and would
+    // escape the hold-down.
+    refute_from_ = shared_.stale_until;
   } else if (!shared_.held_down) {
     publish(fields_of(*shared_.self), gossip_class::refutation);
   }
 }
 
 void local_member::on_answer(bool is_member) noexcept {
-  if (shared_.held_down) return;  // We know that we are no member.
+  // While we are held down, peers rightly say that we are no member.
+  if (shared_.held_down) return;
   if (is_member) {
     shared_.epoch_confirmed = admitted_ = true;
     denials_ = 0;
@@ -138,7 +150,10 @@ void local_member::on_answer(bool is_member) noexcept {
 
 void local_member::update_connectivity() {
   const connectivity before = shared_.connectivity;
-  // Our join takes time to spread, so only lasting denials count; longer while many members join.
+  // A denial is an ack that says that its sender does not count us as a member. News of our join
+  // takes time to spread, so we conclude that we are refused only if the denials go on for a while.
+  // While the view keeps changing, as it does when many members join, we wait up to five times as
+  // long.
   const base::duration patience = 4 * shared_.probe_interval();
   const base::time_point from =
       std::clamp(shared_.view_changed, denied_since_, denied_since_ + 4 * patience);
@@ -189,9 +204,12 @@ bool local_member::has_conflict() const noexcept {
   return conflict_.instance && conflict_.instance->epoch > shared_.self->epoch && shared_.running();
 }
 
+/// Pings the newer instance of our name, directly and through a helper. If it has stayed silent for
+/// long enough, we take the name over by raising our epoch.
 void local_member::probe_conflict() {
   const auto interval = shared_.settings.timing.probe_interval;
-  // While we hear no peer at all, the other instance's silence is no evidence.
+  // While we hear no peer at all, we may be cut off, and the other instance's silence proves
+  // nothing.
   if (shared_.others() > 0 && shared_.now - shared_.heard_any > 2 * interval) {
     conflict_.give_up = std::max(conflict_.give_up, shared_.now + interval);
   }
@@ -229,7 +247,8 @@ const record& local_member::name_holder() const noexcept {
   return *conflict_.instance;
 }
 
-/// Whether peers would reject the epoch that follows this one.
+/// Whether this epoch is so far above ours that peers would reject the one after it (see
+/// generation_window). Counts the dropped update if so.
 bool local_member::exceeds_window(std::uint64_t epoch) noexcept {
   if (generation_of(epoch) - generation_of(shared_.self->epoch) < generation_window) return false;
   ++shared_.counters.dropped_beyond_window;

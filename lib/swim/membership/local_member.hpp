@@ -1,5 +1,9 @@
-// Our own row: publishing changes, refuting suspicions, choosing our epoch, and staying out of our
-// own ring while the other members' rings lack us.
+// Everything that concerns our own entry in the member table: publishing changes of our record,
+// refuting suspicions (SWIM 4.2), choosing our epoch, and settling which of two processes with our
+// name may stay.
+//
+// While the other members do not count us (they refuse us, or we are held down for flapping), our
+// own row says `failed`. Our ring then lacks us just as theirs do, so we claim no keys.
 #pragma once
 
 #include <cstdint>
@@ -20,24 +24,30 @@ class local_member {
   /// An update about our name has arrived. `from` is the sender's row, or no_row.
   void on_update(const update& item, row_id from);
 
-  /// Becomes a new instance with an epoch above `remembered`, unless ours is higher already.
+  /// Continues as a new instance whose epoch is above `remembered`, the epoch that the cluster
+  /// remembers for our name. Does nothing if ours is higher already.
   void raise_epoch(std::uint64_t remembered);
-  /// Whether a ping that is not for us is for an earlier instance of our name, and so is answered
-  /// with our record. An epoch that no member has confirmed is first raised above the target's.
+  /// Called for a ping whose target is not this instance. Returns true if it was meant for an
+  /// earlier instance of our name; the caller then answers with our record, so that the sender
+  /// learns of the restart. If no member has confirmed our epoch yet, it is first raised above the
+  /// target's.
   bool succeeds_target(const ping& request);
 
-  /// True if the ack comes from a newer instance of our name, for which we then stop.
+  /// Returns true if the ack answers our ping to a newer instance of our name. That instance is
+  /// evidently running, so we stop.
   bool on_ack(std::uint64_t sequence);
 
-  /// A member has refused us because `holder` has our name and answers. We stop, unless other
-  /// members have admitted us: then the epochs decide, so that only one of the two stops.
+  /// A member has refused us because `holder` has our name and answers probes. We stop, unless
+  /// other members have admitted us. In that case the holder may be getting the same refusal, so
+  /// the higher epoch decides instead, and only one of the two stops.
   void on_name_in_use(const record_ptr& holder);
-  /// The instance that we have stopped for.
+  /// The instance that holds our name. Only valid after we have stopped because of it.
   const record& name_holder() const noexcept;
 
   /// A peer has answered a probe or a join, and said whether it counts us as a member.
   void on_answer(bool is_member) noexcept;
-  /// Derives our connectivity from those answers. Called after each input.
+  /// Works out from those answers whether we are alone, joined, refused or isolated. Called after
+  /// each input.
   void update_connectivity();
 
   /// Marks our row as left and queues that update.
@@ -45,9 +55,11 @@ class local_member {
   /// Starts a new instance after a leave.
   void rejoin();
 
-  /// Our process did not run: a conflicting instance gets that much more time to answer.
+  /// Our process did not run for that long. A newer instance of our name, which we are pinging,
+  /// gets that much more time to answer.
   void postpone(base::duration by) noexcept { conflict_.give_up += by; }
-  /// Our process has stalled, perhaps for long enough to be declared failed.
+  /// Called after our process has stalled. `may_be_failed` says that the stall was long enough for
+  /// the others to have declared us failed.
   void after_stall(bool may_be_failed);
 
   void advance();
@@ -70,20 +82,22 @@ class local_member {
   shared_state& shared_;
   const failure_detector& detector_;
   base::time_point refuted_{};  ///< When we last refuted an accusation.
-  evidence last_eviction_{};    ///< The newest failure of ours that the application was told of.
+  /// The latest `failed` update about us that we have reported to the application.
+  evidence last_eviction_{};
 
   // Hold-down.
   base::time_point hold_until_{};
   unsigned failures_ = 0;
-  bool relapsed_ = false;  ///< The current spell of bad health has been counted as a failure.
+  /// We are held down, are stalled or cut off again, and have counted that as one more failure.
+  bool relapsed_ = false;
   base::time_point last_stall_ = base::never;
-  /// After repeated stalls we first ask whether we were declared failed; until then we refute no
-  /// suspicion.
+  /// We refute no suspicion before this time. After repeated stalls we first have to learn whether
+  /// we were declared failed, because that would start a hold-down.
   base::time_point refute_from_{};
 
   // Connectivity.
   bool admitted_ = false;  ///< A peer has said that we are a member.
-  unsigned denials_ = 0;   ///< Consecutive answers that said that we are not.
+  unsigned denials_ = 0;   ///< Consecutive answers that said that we are not a member.
   base::time_point denied_since_{};
   base::time_point last_denial_{};
 
@@ -95,7 +109,8 @@ class local_member {
     base::time_point give_up{};
   } conflict_;
 
-  /// At 40 % loss this many pings miss a running instance once in some hundred conflicts.
+  /// How many pings a newer instance of our name gets before we take it for dead. At 40 % packet
+  /// loss, a running instance misses all of them once in several hundred conflicts.
   static constexpr int conflict_pings_max = 10;
   static constexpr unsigned denials_needed = 3;
 };
