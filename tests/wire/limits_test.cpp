@@ -87,8 +87,8 @@ TEST_CASE("A record's texts are limited", "[wire]") {
   CHECK(outcome_of_record(record(raw_bytes(7, of_size(65)))) == decode_error::over_limit);
   CHECK(outcome_of_record(record(raw_bytes(8, of_size(255)))) == decode_error::none);
   CHECK(outcome_of_record(record(raw_bytes(8, of_size(256)))) == decode_error::over_limit);
-  CHECK(outcome_of_record(record(raw_bytes(9, of_size(16384)))) == decode_error::none);
-  CHECK(outcome_of_record(record(raw_bytes(9, of_size(16385)))) == decode_error::over_limit);
+  CHECK(outcome_of_record(record(raw_bytes(9, of_size(512)))) == decode_error::none);
+  CHECK(outcome_of_record(record(raw_bytes(9, of_size(513)))) == decode_error::over_limit);
 }
 
 TEST_CASE("Named services are whole pairs, sorted by name, and limited in sum", "[wire]") {
