@@ -13,7 +13,8 @@
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
-#   asio protobuf spdlog sodium xxhash    the libraries from outside
+#   asio protobuf spdlog sodium xxhash cli11    the libraries from outside
+#   programs  what the programs share, examples/programs/common
 #   support sim catch benchmark        what only tests may see
 #   local     the file's own folder, where that isn't a layer
 cmake_minimum_required(VERSION 3.25)
@@ -42,6 +43,8 @@ set(rules
   "lib/wire                      : std value base swim wire protobuf sodium"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
+  "examples/programs/common/command_line.cpp : std system value programs cli11"
+  "examples/programs             : std impure system public asio local programs"
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure public asio"
   "tests/support                 : std impure system value local support catch"
@@ -55,7 +58,7 @@ set(rules
   "tests/wire                    : std impure system value base swim wire local support catch protobuf sodium"
   "tests/net                     : std impure system value base swim wire net local support catch asio"
   "tests/shards                  : std impure public base shards local support catch asio"
-  "tests/sim                     : std impure system value base ring swim wire sim local support catch"
+  "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
   "tests/fuzz                    : std impure system value base ring swim wire net sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
   "tests/programs                : std impure system public local support catch"
@@ -88,6 +91,10 @@ function(kind_of include own_folder out)
     endif()
   elseif(path MATCHES "^(asio|spdlog|sodium|benchmark)[./]")
     set(kind ${CMAKE_MATCH_1})
+  elseif(path MATCHES "^CLI/")
+    set(kind "cli11")
+  elseif(include MATCHES "^\"common/")
+    set(kind "programs")
   elseif(path STREQUAL "xxhash.h")
     set(kind "xxhash")
   elseif(path MATCHES "^catch2/" OR path STREQUAL "support/catch.hpp")

@@ -10,7 +10,7 @@ set -euo pipefail
 
 build=(
   g++ cmake ninja-build libasio-dev libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev libxxhash-dev
-  libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev pkg-config
+  libcli11-dev libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev pkg-config
 )
 test=(catch2 ccache)
 all=(

@@ -7,7 +7,7 @@
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-program=${1:-$root/build/release}/bin/lifering-ring
+program=${1:-$root/build/release}/bin/lifering
 if [[ ! -x $program ]]; then
   echo "no $program; build it: cmake --preset release && cmake --build --preset release" >&2
   exit 2
@@ -26,7 +26,7 @@ for title, more in plans:
     for nodes in (10, 100, 1000):
         sets = []
         for s in range(1, 21):
-            out = subprocess.run([program, "report", "--placement", kind, "--nodes", str(nodes), "--set", str(s), *more],
+            out = subprocess.run([program, "ring", "report", "--placement", kind, "--nodes", str(nodes), "--set", str(s), *more],
                                  check=True, capture_output=True, text=True).stdout
             sets.append(json.loads(out))
         median = lambda f: statistics.median(f(x) for x in sets)

@@ -40,8 +40,8 @@ endfunction()
 # The static copy is that of this tree; the shared library is built for its symbols and not for its speed.
 set(static_build ${PROJECT_BINARY_DIR})
 set(shared_build ${scratch}/shared_build)
-set(shared_options -D BUILD_SHARED_LIBS=ON -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_SIMULATOR=OFF
-  -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-Og)
+set(shared_options -D BUILD_SHARED_LIBS=ON -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_PROGRAMS=OFF
+  -D LIFERING_BUILD_SIMULATOR=OFF -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-Og)
 set(shared_labels long)
 add_dependencies(short_tests lifering)
 if(LIFERING_CONTROL)

@@ -32,7 +32,8 @@ configure() {
   cmake -G Ninja -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 "-D CMAKE_PREFIX_PATH=$work/prefix;$env" "$@"
 }
 
-configure -S "$here/../.." -B library -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_TESTS=ON -D LIFERING_CONTROL=OFF -D LIFERING_TESTS=wire
+configure -S "$here/../.." -B library -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_PROGRAMS=OFF \
+  -D LIFERING_BUILD_TESTS=ON -D LIFERING_CONTROL=OFF -D LIFERING_TESTS=wire
 cmake --build library --target lifering lifering-compat lifering-shards wire_allocation_test
 library/tests/wire/wire_allocation_test
 cmake --install library --prefix "$work/prefix" >/dev/null

@@ -1,7 +1,7 @@
 # lifering-agent and the examples as separate processes.
 
-if(NOT TARGET lifering-agent)
-  message(STATUS "Tests of processes left out: they need LIFERING_BUILD_EXAMPLES")
+if(NOT TARGET lifering-agent OR NOT TARGET hello_cluster)
+  message(STATUS "Tests of processes left out: they need LIFERING_BUILD_PROGRAMS and LIFERING_BUILD_EXAMPLES")
   return()
 endif()
 
@@ -27,7 +27,7 @@ function(runs_programs test)
 endfunction()
 
 lifering_test(process
-  SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
+  SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp flags_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
   LINKS lifering_stories
   LABELS process
   WAITS)

@@ -27,15 +27,15 @@ if(TARGET ring_allocation_test)
   target_include_directories(ring_allocation_test PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 endif()
 
-if(TARGET lifering-ring)
+if(TARGET lifering-cli)
   lifering_add_test(ring.program
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lifering_ring_test.sh $<TARGET_FILE:lifering-ring> ${CMAKE_CURRENT_SOURCE_DIR}/oracles
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/lifering_ring_test.sh $<TARGET_FILE:lifering-cli> ${CMAKE_CURRENT_SOURCE_DIR}/oracles
     LABELS process long)
 endif()
 
-if(TARGET ring_from_consul AND NOT LIFERING_SANITIZE)
+if(TARGET ring_from_consul AND TARGET lifering-cli AND NOT LIFERING_SANITIZE)
   lifering_add_test(ring.consul
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/consul_test.sh $<TARGET_FILE:ring_from_consul> $<TARGET_FILE:lifering-ring>
+    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/consul_test.sh $<TARGET_FILE:ring_from_consul> $<TARGET_FILE:lifering-cli>
       ${CMAKE_CURRENT_BINARY_DIR}/consul
     LABELS process long WAITS PROPERTIES SKIP_RETURN_CODE 77)
 endif()

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # examples/ring_from_consul beside Consul itself: instances come, go and change weight while it runs, and each change is its
-# ring's, as lifering-ring names the owners.
+# ring's, as `lifering ring` names the owners.
 #
-#   consul_test.sh RING_FROM_CONSUL LIFERING_RING WORK_FOLDER
+#   consul_test.sh RING_FROM_CONSUL LIFERING WORK_FOLDER
 set -euo pipefail
 
 example=$1 tool=$2 work=$3
@@ -61,7 +61,7 @@ agrees() {
   asked=$((asked + 50))
   has_answered() { (($(wc -l <"$work/owners") == asked)); }
   within has_answered
-  "$tool" owner --nodes-file "$work/nodes" key-{1..50} | cut -f2 >"$work/expected"
+  "$tool" ring owner --nodes-file "$work/nodes" key-{1..50} | cut -f2 >"$work/expected"
   tail -n 50 "$work/owners" | cmp -s - "$work/expected"
 }
 

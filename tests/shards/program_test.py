@@ -101,7 +101,7 @@ def protocol():
         expect(talk(0, "set a 0 0 1\r\nx\r\nflush_all 1\r\n"), "STORED\r\nOK\r\n")
         eventually(lambda: talk(1, "get a\r\n") == "END\r\n")
     wrong = subprocess.run([sys.argv[1], "--replicas", "0"], capture_output=True, text=True)
-    expect((wrong.returncode, wrong.stderr), (2, "lifering-cache: --replicas is '0'; give 1 to 8\n"))
+    expect((wrong.returncode, wrong.stderr), (2, 'lifering-cache: --replicas takes a whole number from 1 to 8, not "0"\n'))
 
 
 def memccapable():

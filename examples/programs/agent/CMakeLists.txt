@@ -1,4 +1,4 @@
 lifering_program(lifering-agent
   SOURCES arguments.cpp commands.cpp console.cpp json.cpp keys.cpp main.cpp output.cpp placement_warnings.cpp service.cpp
-  LINKS $<TARGET_NAME_IF_EXISTS:lifering::compat> $<TARGET_NAME_IF_EXISTS:lifering::control>)
+  LINKS lifering_programs_common)
 lifering_install_program(lifering-agent)

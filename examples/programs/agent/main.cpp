@@ -20,6 +20,7 @@
 #include <vector>
 
 #include "arguments.hpp"
+#include "common/exit_codes.hpp"
 #include "console.hpp"
 #include "json.hpp"
 #include "keys.hpp"
@@ -30,6 +31,7 @@
 namespace {
 
 using lifering::log_level;
+using namespace programs;
 using namespace std::chrono_literals;
 
 /// The process ends within 5 s; container runtimes usually wait 10 s between SIGTERM and SIGKILL.
@@ -87,8 +89,7 @@ class agent {
  public:
   explicit agent(const arguments& given)
       : seeds_(given.seeds),
-        joins_(!given.seeds.empty() || !given.options.peers_file.empty() ||
-               !given.options.serve_alone),
+        joins_(given.joins()),
         quit_on_eof_(given.quit_on_eof),
         keys_(given.options.keys),
         warns_(given.options.level <= lifering::log_level::warning),
@@ -254,22 +255,16 @@ int main(int argc, char** argv) {
   }
   if (is_keygen && std::string_view(words[2]) != "--help")
     return fail(exit_usage, "keygen takes no option");
-  const auto given = read_arguments(words.subspan(is_keygen ? 2 : words.empty() ? 0 : 1));
-  if (const auto* wrong = std::get_if<usage_error>(&given))
-    return fail(exit_usage, wrong->explanation);
-  if (const auto* text = std::get_if<help_text>(&given)) {
-    output().write(text->text);
-    return exit_ok;
-  }
-  const auto& settings = std::get<arguments>(given);
-  if (!settings.missing_secret.empty()) {
-    (settings.options.log ? settings.options.log : log_as_text)(
-        log_level::error, "the file " + json_string(settings.missing_secret) +
-                              " is missing or empty; try again when it is there");
-    return exit_try_again;
-  }
   try {
-    return agent(settings).run();
+    const auto given = read_arguments(words.subspan(is_keygen ? 2 : words.empty() ? 0 : 1));
+    if (!given) return exit_ok;
+    if (given->missing_secret.empty()) return agent(*given).run();
+    const lifering::log_sink log = given->options.log ? given->options.log : log_as_text;
+    log(log_level::error, "the file \"" + given->missing_secret +
+                              "\" is missing or empty; try again when it is there");
+    return exit_try_again;
+  } catch (const usage_error& error) {
+    return fail(exit_usage, error.what());
   } catch (const std::exception& error) {
     return fail(exit_failed, error.what());
   }

@@ -1,4 +1,4 @@
 lifering_program(lifering-cache
   SOURCES arguments.cpp command.cpp items.cpp main.cpp server.cpp session.cpp
-  LINKS lifering::shards $<TARGET_NAME_IF_EXISTS:lifering::control>)
+  LINKS lifering::shards lifering_programs_common)
 lifering_install_program(lifering-cache)

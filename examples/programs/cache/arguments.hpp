@@ -1,24 +1,26 @@
 // The command line of lifering-cache.
 #pragma once
 
-#include <lifering/options.hpp>
+#include <cstddef>
+#include <lifering/endpoint.hpp>
 #include <lifering/store.hpp>
+#include <optional>
 #include <span>
+
+#include "common/member_flags.hpp"
 
 namespace memcache {
 
-extern const char* const usage;
-
 struct arguments {
-  lifering::options member;
+  programs::member_settings member;
   lifering::shards::options node{.name = "memcache"};
   lifering::endpoint clients;
-  std::vector<std::string> seeds;
-  std::size_t memory = std::size_t{256} << 20;
+  std::size_t memory = std::size_t{256} << 20;  ///< Bytes.
   unsigned threads = 1;
 };
 
-/// Throws an exception whose text says what is wrong.
-arguments read_arguments(std::span<char*> words);
+/// Reads the words after the program's name, and checks all that can be checked before the start.
+/// Returns nothing if it has printed the help or the version. Throws programs::usage_error.
+std::optional<arguments> read_arguments(std::span<const char* const> words);
 
 }  // namespace memcache

@@ -6,6 +6,8 @@
 #include <lifering/shards.hpp>
 
 #include "arguments.hpp"
+#include "common/escape.hpp"
+#include "common/exit_codes.hpp"
 #include "items.hpp"
 #include "server.hpp"
 
@@ -39,10 +41,10 @@ bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
          cluster.self().state != lifering::member_state::left;
 }
 
-void join(lifering::cluster& cluster, const std::vector<std::string>& seeds) {
-  if (seeds.empty() && cluster.settings().peers_file.empty()) return;
+void join(lifering::cluster& cluster, const programs::member_settings& member) {
+  if (!member.joins()) return;
   std::error_code error;
-  cluster.join(seeds, error, join_timeout);
+  cluster.join(member.seeds, error, join_timeout);
   // The first instance finds no seed. After a refusal, serving alone would hide the mistake.
   if (error && error != lifering::errc::no_seed_answered) {
     throw std::system_error(error, "can't join");
@@ -51,14 +53,14 @@ void join(lifering::cluster& cluster, const std::vector<std::string>& seeds) {
 
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
-  lifering::cluster cluster(given.member);
+  lifering::cluster cluster(given.member.options);
   cluster.report_service("clients", lifering::service_report{.available = false});
   cluster.start();
   memcache::item_store items(given.memory);
   lifering::shards::node node(cluster, items, given.node);
   {
     memcache::server clients(given.clients, given.threads, node, items, given.memory);
-    join(cluster, given.seeds);
+    join(cluster, given.member);
     for (bool ready = false; carries_on(cluster, signals, ready ? 500ms : 0ms);) {
       if (ready || !node.wait_balanced(200ms)) continue;
       clients.start();
@@ -71,36 +73,37 @@ int run(const memcache::arguments& given) {
   if (!handed_over) std::cerr << "lifering-cache: not all entries were handed over\n";
   std::error_code ignored;  // Peers that miss the leave find the port closed.
   cluster.leave(ignored, 2s);
-  return handed_over ? 0 : 1;
+  return handed_over ? programs::exit_ok : programs::exit_failed;
 }
 
-/// The codes of lifering-agent.
-int exit_code(const std::exception& error, bool has_valid_options) {
+int exit_code_for(const std::error_code& error) {
   using lifering::errc;
-  const auto* coded = dynamic_cast<const std::system_error*>(&error);
-  const auto code = coded != nullptr ? coded->code() : std::error_code();
-  if (code == std::errc::no_such_file_or_directory) return 75;
-  if (!has_valid_options) return 2;
-  if (code == errc::name_in_use) return 76;
-  return code == errc::address_in_use || code == errc::invalid_address ||
-                 code == asio::error::address_in_use
-             ? 75
-             : 1;
+  if (error == errc::name_in_use) return programs::exit_name_taken;
+  const bool may_work_later = error == errc::address_in_use || error == errc::invalid_address ||
+                              error == asio::error::address_in_use ||
+                              error == std::errc::no_such_file_or_directory;
+  return may_work_later ? programs::exit_try_again : programs::exit_failed;
+}
+
+int fail(int exit_code, std::string_view message) {
+  std::cerr << "lifering-cache: " << programs::escape(message) << '\n';
+  return exit_code;
 }
 
 }  // namespace
 
-int main(int argc, char** argv) {
-  if (argc == 2 && std::string_view(argv[1]) == "--help") {
-    std::cout << memcache::usage;
-    return 0;
+int main(int argc, char** argv) try {
+  const auto given = memcache::read_arguments({argv + (argc > 0 ? 1 : 0), argv + argc});
+  if (!given) return programs::exit_ok;
+  if (const std::string& path = given->member.missing_secret; !path.empty()) {
+    return fail(programs::exit_try_again,
+                "the file \"" + path + "\" is missing or empty; try again when it is there");
   }
-  std::optional<memcache::arguments> given;
-  try {
-    given = memcache::read_arguments({argv + 1, argv + argc});
-    return run(*given);
-  } catch (const std::exception& error) {
-    std::cerr << "lifering-cache: " << error.what() << '\n';
-    return exit_code(error, given.has_value());
-  }
+  return run(*given);
+} catch (const programs::usage_error& error) {
+  return fail(programs::exit_usage, error.what());
+} catch (const std::system_error& error) {
+  return fail(exit_code_for(error.code()), error.what());
+} catch (const std::exception& error) {
+  return fail(programs::exit_failed, error.what());
 }

@@ -7,6 +7,6 @@ lifering_program(lifering-cli
     status.cpp
     text.cpp
     views.cpp
-  LINKS lifering_ring_tool PkgConfig::lifering_httplib nlohmann_json::nlohmann_json)
+  LINKS lifering_ring_tool lifering_programs_common PkgConfig::lifering_httplib)
 set_target_properties(lifering-cli PROPERTIES OUTPUT_NAME lifering)
 lifering_install_program(lifering-cli)

@@ -1,25 +1,26 @@
-// What the commands of `lifering` are made of. main.cpp has their table.
+// The types and helpers that the commands of `lifering` share. main.cpp has the table of commands.
 #pragma once
 
 #include <chrono>
 #include <functional>
 #include <map>
-#include <nlohmann/json.hpp>
 #include <set>
 #include <stdexcept>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "common/exit_codes.hpp"
+#include "common/json.hpp"
+
 namespace cli {
 
-using json = nlohmann::ordered_json;
+using programs::exit_failed;
+using programs::exit_try_again;
+using programs::exit_usage;
+using programs::json;
 
-constexpr int exit_failed = 1;  ///< Trying again won't help.
-constexpr int exit_usage = 2;
-constexpr int exit_try_again = 75;  ///< EX_TEMPFAIL of sysexits.h
-
-/// Ends the program with that exit code and message.
+/// Thrown to end the program with an exit code and an error message.
 struct failure : std::runtime_error {
   failure(int code, const std::string& explanation, json answer = json::object())
       : runtime_error(explanation), exit_code(code), details(std::move(answer)) {}
@@ -27,12 +28,14 @@ struct failure : std::runtime_error {
   json details;  ///< The member's whole answer, for --json.
 };
 
-/// Asks one member. Anything but a successful answer is thrown as a failure.
+/// An HTTP client for one member's control address. Anything but a successful answer is thrown as a
+/// failure.
 class client {
  public:
   using query = std::multimap<std::string, std::string>;
 
-  /// `address` is a socket's path or HOST:PORT. A member that is silent for `patience` has failed.
+  /// `address` is a socket's path or HOST:PORT. A request fails if the member is silent for
+  /// `patience`.
   client(std::string address, std::string token,
          std::chrono::milliseconds patience = std::chrono::seconds(15))
       : address_(std::move(address)), token_(std::move(token)), patience_(patience) {}
@@ -42,13 +45,14 @@ class client {
     return ask("POST", path, with);
   }
 
-  /// Passes on each new event, until the member goes away.
+  /// Calls `on_event` with each new event of the member. Throws a failure when the member stops.
   [[noreturn]] void watch(const std::function<void(const json&)>& on_event) const;
 
  private:
   json ask(const char* method, const std::string& path, const query& with) const;
 
-  /// Returns the body. Each time that it has grown, `consume` may take from it.
+  /// Sends a request and returns the body of the answer. Whenever more of the body has arrived,
+  /// `consume` is called with it, and may erase the part that it has handled.
   std::string send(const char* method, const std::string& target,
                    const std::function<void(std::string&)>& consume) const;
 
@@ -60,10 +64,11 @@ class client {
 /// $LIFERING_CONTROL, or else the only socket in the runtime folders.
 std::string default_address();
 
+/// What the command line says, and the client for the member that it names.
 struct invocation {
   std::vector<std::string> words;  ///< After the command, without options.
   std::vector<std::string> rest;   ///< After `--`, for a command that runs another program.
-  std::set<std::string> switches;  ///< Those of the command's synopsis, such as --wait.
+  std::set<std::string> switches;  ///< The command's switches that are on, such as --wait.
   bool as_json = false;
   std::chrono::milliseconds timeout{};
   client member{"", ""};
@@ -71,10 +76,8 @@ struct invocation {
 
 // text.cpp
 
-/// Control characters as \xHH, so that a member's name can't steer the terminal.
-std::string printable(std::string_view text);
-
-/// Aligned columns under the first row. A column that is empty in all other rows is left out.
+/// Prints aligned columns, with the first row as headings. A column that is empty in all other rows
+/// is left out.
 void print_table(const std::vector<std::vector<std::string>>& rows);
 
 /// Prints the answer with --json, and otherwise the message. Returns 0.

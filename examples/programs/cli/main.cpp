@@ -4,11 +4,13 @@
 #include <cstdlib>
 #include <iomanip>
 #include <iostream>
-#include <lifering/config.hpp>
 #include <optional>
 #include <span>
+#include <sstream>
 
 #include "cli.hpp"
+#include "common/command_line.hpp"
+#include "common/escape.hpp"
 #include "ring_tool.hpp"
 
 namespace cli {
@@ -16,7 +18,8 @@ namespace {
 
 struct command {
   std::string_view name;
-  /// Each `[--switch]` in it is accepted. With `-- `, the words after `--` are invocation::rest.
+  /// The arguments as --help shows them. The command accepts each switch that stands here as
+  /// `[--switch]`. If `-- ` stands here, the words after `--` are kept apart, in invocation::rest.
   std::string_view synopsis;
   std::size_t words_min;
   std::size_t words_max;
@@ -43,13 +46,9 @@ constexpr command commands[] = {
     {"log", "LEVEL", 1, 1, run_log, "debug, info, warning, error or off"},
 };
 
-constexpr std::string_view options_help = R"(
-  --at ADDRESS   the member's control address: a socket's path or HOST:PORT. The default is
-                 $LIFERING_CONTROL, or the only socket in /run/lifering and
-                 $XDG_RUNTIME_DIR/lifering. Another host wants $LIFERING_CONTROL_TOKEN.
-  --json         print JSON, one object a line
-  --timeout S    seconds to wait for the cluster (default 10; why, keys, a step of rolling: 60)
-  --help, --version
+constexpr const char* help_after_flags = R"(
+Another host than the member's needs $LIFERING_CONTROL_TOKEN. $LIFERING_CONFIG is not read, because
+it names the member's file.
 
 Exit code: 0 done; 75 try again (no answer, or not yet); 1 give up (refused); 2 wrong use.
 )";
@@ -58,58 +57,62 @@ std::string usage_of(const command& of) {
   return std::string(of.name) + (of.synopsis.empty() ? "" : " ") + std::string(of.synopsis);
 }
 
-int print_help() {
-  const auto row = [](std::string_view usage, std::string_view help) {
-    std::cout << "  " << std::left << std::setw(33) << usage << ' ' << help << '\n';
+std::string help_before_flags() {
+  std::ostringstream text;
+  const auto row = [&](std::string_view usage, std::string_view help) {
+    text << "  " << std::left << std::setw(33) << usage << ' ' << help << '\n';
   };
-  std::cout << "Usage: lifering COMMAND [option...]\n\nAsks or steers a running member.\n\n";
+  text << "Usage: lifering COMMAND [option...]\n\nAsks or steers a running member.\n\n";
   for (const auto& each : commands)
     row(usage_of(each), each.help);
   row("ring owner|report|diff ...", "compute rings without a member; see lifering ring --help");
-  std::cout << options_help;
-  return 0;
+  return text.str() + '\n';
 }
 
-std::chrono::milliseconds parse_timeout(const std::string& text) {
+std::chrono::milliseconds parse_timeout(const programs::flag_value& given) {
   char* end = nullptr;
-  const double seconds = std::strtod(text.c_str(), &end);
+  const double seconds = std::strtod(given.text.c_str(), &end);
   if ((*end == '\0' || end == std::string_view("s")) && seconds > 0 && seconds <= 600)
     return std::chrono::ceil<std::chrono::milliseconds>(std::chrono::duration<double>(seconds));
-  throw failure(exit_usage, "--timeout takes seconds above 0 and up to 600, not \"" + text + '"');
+  given.reject("seconds above 0 and up to 600");
 }
 
-/// Sorts the arguments into `call`, and returns the value of --at. Options may stand anywhere.
-std::optional<std::string> read_arguments(std::span<char*> arguments, invocation& call) {
+/// The flags that `invocation` has no field for.
+struct other_flags {
   std::optional<std::string> address;
-  for (auto next = arguments.begin(); next != arguments.end();) {
-    const std::string word = *next++;
-    const auto name = word.substr(0, word.find('='));
-    const auto value = [&]() -> std::string {
-      if (name != word) return word.substr(name.size() + 1);
-      if (next == arguments.end()) throw failure(exit_usage, name + " needs a value");
-      return *next++;
+
+  /// The switches on the command line, which must suit the command. Those from the environment or
+  /// a file apply to many commands, and are ignored by a command that doesn't have them.
+  std::vector<std::string> typed_switches;
+};
+
+programs::syntax syntax_for(invocation& call, other_flags& other) {
+  using programs::flag_value;
+  programs::syntax syntax{
+      .program = "lifering", .takes_words = true, .reads_config_variable = false};
+  syntax.flags = {
+      {"json", "", "print JSON, one object a line", programs::store(call.as_json)},
+      {"at", "ADDRESS",
+       "the member's control address: a socket's path or HOST:PORT. The default is "
+       "$LIFERING_CONTROL, or the only socket in /run/lifering and $XDG_RUNTIME_DIR/lifering",
+       [&other](const flag_value& given) { other.address = given.text; }},
+      {"timeout", "S",
+       "seconds to wait for the cluster (default 10; why, keys, a step of rolling: 60)",
+       [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
+  };
+  for (const std::string_view name : {"all", "wait", "without-left"}) {
+    const auto note = [&call, &other, dashed = "--" + std::string(name)](const flag_value& given) {
+      call.switches.insert(dashed);
+      if (given.source == dashed) other.typed_switches.push_back(dashed);
     };
-    if (word == "--") {
-      call.rest.assign(next, arguments.end());
-      break;
-    }
-    if (name == "--at") {
-      address = value();
-    } else if (name == "--timeout") {
-      call.timeout = parse_timeout(value());
-    } else if (word == "--json") {
-      call.as_json = true;
-    } else if (word.starts_with("--") || word == "-h") {
-      call.switches.insert(word);
-    } else {
-      call.words.push_back(word);
-    }
+    syntax.flags.push_back({name, "", "", note});
   }
-  return address;
+  syntax.help = help_before_flags() + programs::describe(syntax.flags) + help_after_flags;
+  return syntax;
 }
 
 /// Takes the command's name from the words, and checks the rest against its synopsis.
-const command& take_command(invocation& call) {
+const command& take_command(invocation& call, const std::vector<std::string>& typed_switches) {
   const std::string hint = "; lifering --help lists them";
   if (call.words.empty()) throw failure(exit_usage, "a command is missing" + hint);
   if (call.words[0] == "ring") throw failure(exit_usage, "ring must come before all options");
@@ -120,7 +123,7 @@ const command& take_command(invocation& call) {
   const auto has = [&](const std::string& part) { return found->synopsis.find(part) != part.npos; };
   if (!has("-- ")) call.words.insert(call.words.end(), call.rest.begin(), call.rest.end());
   const auto right = "; write: lifering " + usage_of(*found);
-  for (const auto& each : call.switches) {
+  for (const auto& each : typed_switches) {
     if (!has('[' + each + ']')) throw failure(exit_usage, '"' + each + "\" is no option" + right);
   }
   if (call.words.size() < found->words_min) throw failure(exit_usage, "a word is missing" + right);
@@ -129,22 +132,25 @@ const command& take_command(invocation& call) {
   return *found;
 }
 
-int run(std::span<char*> arguments, invocation& call) {
-  const auto address = read_arguments(arguments, call);
-  if (call.switches.contains("--help") || call.switches.contains("-h") ||
-      (!call.words.empty() && call.words[0] == "help"))
-    return print_help();
-  if (call.switches.contains("--version")) {
-    std::cout << "lifering " << LIFERING_VERSION_MAJOR << '.' << LIFERING_VERSION_MINOR << '.'
-              << LIFERING_VERSION_PATCH << '\n';
+int run(std::span<const char* const> arguments, invocation& call) {
+  other_flags other;
+  const auto syntax = syntax_for(call, other);
+  auto operands = programs::parse(syntax, arguments);
+  if (!operands) return 0;
+  call.words = std::move(operands->words);
+  call.rest = std::move(operands->rest);
+  if (std::ranges::count(call.words, "-h") > 0 ||
+      (!call.words.empty() && call.words[0] == "help")) {
+    std::cout << syntax.help;
     return 0;
   }
-  const auto& chosen = take_command(call);
+  const auto& chosen = take_command(call, other.typed_switches);
   if (call.timeout.count() == 0) call.timeout = std::chrono::seconds(chosen.default_timeout);
   const char* token = std::getenv("LIFERING_CONTROL_TOKEN");
-  constexpr std::chrono::seconds grace{5};  // The member itself reports a timeout, with its reason.
-  call.member =
-      client(address ? *address : default_address(), token ? token : "", call.timeout + grace);
+  // We wait longer than the member does, so that we get its explanation of a timeout.
+  constexpr std::chrono::seconds grace{5};
+  call.member = client(other.address ? *other.address : default_address(), token ? token : "",
+                       call.timeout + grace);
   const int exit_code = chosen.run(call);
   if (!std::cout.flush()) throw failure(exit_failed, "stdout can't be written");
   return exit_code;
@@ -152,9 +158,8 @@ int run(std::span<char*> arguments, invocation& call) {
 
 int report(const invocation& call, failure error) {
   error.details["error"] = error.what();
-  if (call.as_json)
-    std::cout << error.details.dump(-1, ' ', false, json::error_handler_t::replace) << '\n';
-  std::cerr << "lifering: " << printable(error.what()) << '\n';
+  if (call.as_json) std::cout << programs::json_line(error.details);
+  std::cerr << "lifering: " << programs::escape(error.what()) << '\n';
   return error.exit_code;
 }
 
@@ -162,13 +167,16 @@ int report(const invocation& call, failure error) {
 }  // namespace cli
 
 int main(int argc, char** argv) {
-  if (argc > 1 && std::string_view(argv[1]) == "ring") return ring_tool::run(argc - 1, argv + 1);
+  if (argc > 1 && std::string_view(argv[1]) == "ring")
+    return ring_tool::run({argv + 2, argv + argc});
   std::signal(SIGPIPE, SIG_IGN);  // A member that hangs up is an error to report.
   cli::invocation call;
   try {
     return cli::run({argv + std::min(argc, 1), argv + argc}, call);
   } catch (const cli::failure& error) {
     return cli::report(call, error);
+  } catch (const programs::usage_error& error) {
+    return cli::report(call, {cli::exit_usage, error.what()});
   } catch (const std::exception& error) {
     return cli::report(call, {cli::exit_failed, error.what()});
   }

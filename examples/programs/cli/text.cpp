@@ -3,6 +3,7 @@
 #include <iostream>
 
 #include "cli.hpp"
+#include "common/escape.hpp"
 
 namespace cli {
 namespace {
@@ -14,22 +15,6 @@ std::size_t code_points(std::string_view text) {
 
 }  // namespace
 
-std::string printable(std::string_view text) {
-  constexpr std::string_view digits = "0123456789abcdef";
-  std::string result;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    const bool is_c1 = result.ends_with('\xc2') && byte >= 0x80 && byte < 0xa0;  // U+0080 to U+009F
-    if (is_c1) result.pop_back();
-    if (is_c1 || byte < 0x20 || byte == 0x7f) {
-      result += {'\\', 'x', digits[byte / 16], digits[byte % 16]};
-    } else {
-      result += c;
-    }
-  }
-  return result;
-}
-
 void print_table(const std::vector<std::vector<std::string>>& rows) {
   std::vector<std::string> lines(rows.size());
   for (std::size_t column = 0; column < rows.at(0).size(); ++column) {
@@ -38,7 +23,7 @@ void print_table(const std::vector<std::vector<std::string>>& rows) {
     const auto width = code_points(std::ranges::max(lines, {}, code_points));
     for (std::size_t i = 0; i < rows.size(); ++i) {
       if (width > 0) lines[i].append(width + 2 - code_points(lines[i]), ' ');
-      lines[i] += is_empty(rows[i]) ? "-" : printable(rows[i][column]);
+      lines[i] += is_empty(rows[i]) ? "-" : programs::escape(rows[i][column]);
     }
   }
   for (const auto& line : lines)
@@ -46,7 +31,7 @@ void print_table(const std::vector<std::vector<std::string>>& rows) {
 }
 
 int print(const invocation& call, const json& answer, const std::string& explanation) {
-  std::cout << (call.as_json ? answer.dump() : printable(explanation)) << std::endl;
+  std::cout << (call.as_json ? answer.dump() : programs::escape(explanation)) << std::endl;
   return 0;
 }
 

@@ -1,94 +1,54 @@
-// Reading flags, numbers and files, with one message for each way to get them wrong.
 #include "arguments.hpp"
 
-#include <algorithm>
-#include <charconv>
 #include <fstream>
 #include <lifering/options.hpp>
-#include <limits>
 #include <utility>
 
-#if defined(LIFERING_COMPAT)
-#include <lifering/compat.hpp>
-#endif
+#include "common/member_flags.hpp"
 
 namespace ring_tool {
-
-bool arguments::next_is_flag() {
-  if (!only_words_ && next_ < words_.size() && words_[next_] == "--") {
-    only_words_ = true;
-    ++next_;
-  }
-  if (only_words_ || next_ == words_.size() || !words_[next_].starts_with("--")) {
-    return false;
-  }
-  flag_ = words_[next_++];
-  value_.reset();
-  if (const auto equals = flag_.find('='); equals != flag_.npos) {
-    value_ = flag_.substr(equals + 1);
-    flag_.erase(equals);
-    if (flag_ == "--hex") {
-      throw usage_error(flag_ + " takes no value");
-    }
-  }
-  return true;
-}
-
-std::string arguments::value() {
-  if (value_) {
-    return *std::exchange(value_, std::nullopt);
-  }
-  if (next_ == words_.size()) {
-    throw usage_error(flag_ + " needs a value");
-  }
-  if (!only_words_ && words_[next_].starts_with("--")) {
-    throw usage_error(flag_ + " needs a value, and " + words_[next_] +
-                      " looks like a flag; if it is meant, write " + flag_ + '=' + words_[next_]);
-  }
-  return words_[next_++];
-}
-
-std::uint32_t arguments::number() {
-  const std::string text = value();
-  std::uint32_t number = 0;
-  const char* end = text.data() + text.size();
-  const auto [stopped, error] = std::from_chars(text.data(), end, number);
-  if (error != std::errc{} || stopped != end || text.empty()) {
-    throw usage_error(flag_ + " is \"" + text + "\"; it must be a whole number, up to " +
-                      std::to_string(std::numeric_limits<std::uint32_t>::max()));
-  }
-  return number;
-}
-
 namespace {
 
-void read_placement(const std::string& text, lifering::placement_options& placement) {
-  if (const auto kind = lifering::parse_placement(text)) {
-    placement.kind = *kind;
-    placement.foreign = {};
-    return;
-  }
-  const std::string name = text.substr(0, text.find(':'));
-  if (lifering::parse_placement(name)) {
-    throw usage_error("placement " + name +
-                      " takes no options after a colon; use --vnodes, --label or --segments");
-  }
-  std::string words = "classic, mixed or slots";
-#if defined(LIFERING_COMPAT)
-  if (lifering::compat::is_name(text)) {
-    lifering::problem wrong;
-    const auto foreign = lifering::compat::parse(text, wrong);
-    if (!foreign) {
-      throw usage_error(wrong.text);
-    }
-    placement.kind = foreign->kind;
-    placement.foreign = foreign->foreign;
-    return;
-  }
-  words = "classic, mixed, slots, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka";
-#endif
-  throw usage_error("placement \"" + name + "\" is unknown; use " + words);
-}
+constexpr const char* help_before_flags = R"(lifering ring: who owns a key, without a network
+
+  lifering ring owner (--nodes a,b,c | --nodes-file F) (KEY ... | --keys-file F)
+                [--replicas R] [--hex] [option...]
+      prints key<TAB>owner[<TAB>second owner...] a line. A nodes file has
+      name[<TAB>weight[<TAB>zone[<TAB>id]]] a line, a keys file a key a line; with --hex,
+      keys are read and printed in hexadecimal. In nodes files and in the output, bytes
+      outside 0x21..0x7e and the backslash are written \xHH. A key without an owner
+      has an empty second field. For other systems' placements the order of nodes is
+      the order of servers, and ids are what they call them. kafka without nodes prints
+      partitions, as slot does.
+
+  lifering ring slot (KEY ... | --keys-file F) [--hex] [--placement P]
+      prints key<TAB>slot a line: of Redis Cluster, unless P is kafka:... or maglev.
+
+  lifering ring report --nodes N [--names ip|pod|padded|uuid] [--set S] [--plot FILE.svg]
+                [option...]
+      prints as JSON how even the shares of N nodes are and what moves. Shares are
+      relative to the fair share; S picks another set of names.
+
+  lifering ring diff (--from a,b | --from-file F) (--to a,b,c | --to-file F) [option...]
+      prints share<TAB>old owner<TAB>new owner for the keys that would move, and their total.
+
+)";
+
+constexpr const char* help_after_flags = R"(
+The default placement is that of a cluster; other programs' rings are mostly classic. Other systems'
+placements are written NAME[:option=value,...]:
+  nginx          method=consistent|modulo points=160 unit=1
+  haproxy        hash=sdbm|djb2|wt6|crc32|none avalanche=on|off number=position|name
+                 key=id|addr|addr-port|guid|id32 unit=1
+  ketama         client=libmemcached|twemproxy weighted=on|off hash=md5|fnv1a_64|...
+                 distribution=ketama|modula hash_tag=TWO-BYTES unit=1
+  envoy_ring     min=1024 max=8388608 hash=xxhash64|murmur2 unit=1
+  maglev         size=65537 unit=1
+  redis_slots    tags=on|off ranges=0-8191@NODE;8192-16383@NODE
+  kafka          partitions=N hash=murmur2|consistent|fnv1a assign=range|round_robin
+
+Exit code: 0, 2 for wrong use, 1 when the output can't be written.
+)";
 
 }  // namespace
 
@@ -96,30 +56,22 @@ lifering::placement_options default_placement() {
   return lifering::options{}.placement;
 }
 
-bool take_placement_flag(arguments& args, lifering::placement_options& placement) {
-  if (args.flag() == "--placement") {
-    read_placement(args.value(), placement);
-  } else if (args.flag() == "--vnodes") {
-    placement.vnodes = args.number();
-  } else if (args.flag() == "--label") {
-    placement.label = args.value();
-  } else if (args.flag() == "--segments") {
-    placement.segments = args.number();
-  } else {
-    return false;
-  }
-  return true;
-}
-
-void check(const lifering::placement_options& placement) {
-  if (const auto found = placement.validate()) {
-    throw usage_error(found->text);
-  }
-}
-
-void unknown_flag(const std::string& flag, std::string_view command) {
-  throw usage_error("flag " + flag + " is unknown to " + std::string{command} +
-                    "; see lifering-ring --help");
+std::optional<std::vector<std::string>> read_arguments(arguments args, std::vector<flag> flags,
+                                                       lifering::placement_options& placement,
+                                                       bool takes_words) {
+  for (flag& row : programs::placement_flags(placement))
+    flags.push_back(std::move(row));
+  const programs::syntax syntax{
+      .program = "lifering ring",
+      .help = help_before_flags + programs::describe(flags) + help_after_flags,
+      .flags = flags,
+      .takes_words = takes_words,
+      .reads_config_variable = false};
+  auto operands = programs::parse(syntax, args);
+  if (!operands) return std::nullopt;
+  if (const auto found = placement.validate()) throw usage_error(found->text);
+  operands->words.insert(operands->words.end(), operands->rest.begin(), operands->rest.end());
+  return std::move(operands->words);
 }
 
 std::vector<std::string> read_lines(const std::string& file) {

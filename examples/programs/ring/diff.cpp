@@ -13,19 +13,15 @@ int run_diff(arguments args) {
   auto placement = default_placement();
   std::optional<node_list> before;
   std::optional<node_list> after;
-  while (!args.done() && args.next_is_flag()) {
-    const std::string flag = args.flag();
-    if (flag == "--from" || flag == "--to") {
-      (flag == "--from" ? before : after) = split_nodes(args.value());
-    } else if (flag == "--from-file" || flag == "--to-file") {
-      (flag == "--from-file" ? before : after) = read_nodes(args.value());
-    } else if (!take_placement_flag(args, placement)) {
-      unknown_flag(flag, "diff");
-    }
-  }
-  if (!before || !after || !args.done())
+  const std::vector<flag> flags{
+      {"from", "NODES", "", [&](const flag_value& given) { before = split_nodes(given.text); }},
+      {"from-file", "F", "", [&](const flag_value& given) { before = read_nodes(given.text); }},
+      {"to", "NODES", "", [&](const flag_value& given) { after = split_nodes(given.text); }},
+      {"to-file", "F", "", [&](const flag_value& given) { after = read_nodes(given.text); }},
+  };
+  if (!read_arguments(args, flags, placement)) return 0;
+  if (!before || !after)
     throw usage_error("diff compares two sets of nodes; use --from a,b --to a,b,c");
-  check(placement);
 
   const auto ring_of = [&](const node_list& list) {
     return make_ring(placed(placement, list), list.nodes).snapshot();

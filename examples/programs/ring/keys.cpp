@@ -5,27 +5,19 @@
 
 namespace ring_tool {
 
-void key_list::take_word(arguments& args) {
-  given_.push_back(args.value());
-  has_keys_ = true;
-}
-
-bool key_list::take_flag(arguments& args) {
-  if (args.flag() == "--keys-file") {
-    for (std::string& line : read_lines(args.value())) {
+std::vector<flag> key_list::flags() {
+  const auto read_file = [this](const flag_value& path) {
+    for (std::string& line : read_lines(path.text)) {
       given_.push_back(std::move(line));
     }
-    has_keys_ = true;
-  } else if (args.flag() == "--hex") {
-    hex_ = true;
-  } else {
-    return false;
-  }
-  return true;
+    has_file_ = true;
+  };
+  return {{"keys-file", "F", "", read_file}, {"hex", "", "", programs::store(hex_)}};
 }
 
-void key_list::check() const {
-  if (!has_keys_) {
+void key_list::complete(const std::vector<std::string>& words) {
+  given_.insert(given_.end(), words.begin(), words.end());
+  if (!has_file_ && words.empty()) {
     throw usage_error("no keys are given; name some, or use --keys-file FILE");
   }
   for (std::size_t i = 0; hex_ && i < given_.size(); ++i) {
@@ -38,7 +30,7 @@ key_list::key key_list::read(std::size_t index) const {
   if (!hex_) {
     return {given, escape(given)};
   }
-  // A keys file of another system; in a key that isn't in hexadecimal the byte may be meant.
+  // The file may have CRLF line ends. Only here is the CR dropped: a plain key may end in one.
   const auto digits = std::string_view(given).substr(0, given.size() - given.ends_with('\r'));
   const auto bytes = from_hex(digits);
   if (!bytes) {

@@ -10,26 +10,26 @@ namespace ring_tool {
 
 class key_list {
  public:
-  /// Takes a word, --keys-file or --hex; false if the flag is another one. The flag, if there is
-  /// one, was taken from the front.
-  void take_word(arguments& args);
-  bool take_flag(arguments& args);
+  /// The flags --keys-file and --hex, which store into this object.
+  std::vector<flag> flags();
 
-  /// Throws usage_error if there is none, or one that read() refuses.
-  void check() const;
+  /// Adds the keys that were given as words, and checks all keys. Throws usage_error if there are
+  /// neither words nor a file, or if read() refuses a key.
+  void complete(const std::vector<std::string>& words);
 
   struct key {
     std::string bytes;
     std::string printed;
   };
-  /// Throws usage_error for what isn't hexadecimal.
+
+  /// With --hex, throws usage_error if the key isn't hexadecimal.
   key read(std::size_t index) const;
   std::size_t size() const { return given_.size(); }
 
  private:
   std::vector<std::string> given_;
   bool hex_ = false;
-  bool has_keys_ = false;
+  bool has_file_ = false;
 };
 
 }  // namespace ring_tool

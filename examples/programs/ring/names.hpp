@@ -1,4 +1,4 @@
-// Names as real clusters have them, for reports and benchmarks.
+// Names as real clusters have them, for reports.
 #pragma once
 
 #include <cstdint>

@@ -145,7 +145,7 @@ lifering::hash_ring make_ring(const lifering::placement_options& placement,
     throw usage_error(refused ? refused->text : fault(nodes, error));
   }
   for (const std::string& warning : placement.warnings(nodes)) {
-    std::cerr << "lifering-ring: warning: " << warning << '\n';
+    std::cerr << "lifering ring: warning: " << warning << '\n';
   }
   return ring;
 }

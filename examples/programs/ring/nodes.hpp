@@ -7,25 +7,26 @@
 
 namespace ring_tool {
 
-/// Nodes in the order in which they are given, which is the order of servers for placements that
-/// have one, and the ids that a file's fourth column gives, in pairs of name and id.
 struct node_list {
+  /// In the order in which they were given. Some placements of other systems depend on it.
   std::vector<lifering::ring_node> nodes;
+
+  /// Pairs of name and id, from the fourth column of a nodes file.
   std::vector<std::pair<std::string, std::string>> ids;
 };
 
-/// Names with commas between.
+/// Reads names with commas between them. Throws usage_error.
 node_list split_nodes(const std::string& list);
 
-/// name[<TAB>weight[<TAB>zone[<TAB>id]]] a line. Throws usage_error.
+/// Reads name[<TAB>weight[<TAB>zone[<TAB>id]]] a line. Throws usage_error.
 node_list read_nodes(const std::string& file);
 
-/// The placement with the list's order and ids, if it is one that has such.
+/// A copy of the placement that knows the list's order and ids, if the placement uses them.
 lifering::placement_options placed(const lifering::placement_options& placement,
                                    const node_list& list);
 
-/// A ring of the nodes. Throws usage_error with what is wrong with one of them; says on stderr what
-/// would surprise.
+/// A ring of the nodes. Throws usage_error if a node is invalid, and prints the placement's
+/// warnings on stderr.
 lifering::hash_ring make_ring(const lifering::placement_options& placement,
                               const std::vector<lifering::ring_node>& nodes);
 

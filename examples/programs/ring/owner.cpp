@@ -1,5 +1,6 @@
-// lifering-ring owner: the owners of given keys among given nodes.
+// lifering ring owner: the owners of given keys among given nodes.
 #include <iostream>
+#include <utility>
 
 #include "arguments.hpp"
 #include "keys.hpp"
@@ -18,40 +19,37 @@ struct question {
   bool has_nodes = false;
 };
 
-question read_question(arguments& args) {
+/// Returns nothing if the help or the version was printed.
+std::optional<question> read_question(arguments args) {
   question q;
-  while (!args.done()) {
-    if (!args.next_is_flag()) {
-      if (!args.done()) {
-        q.keys.take_word(args);
-      }
-    } else if (args.flag() == "--nodes" || args.flag() == "--nodes-file") {
-      if (q.has_nodes) {
-        throw usage_error("nodes are given twice; use one --nodes or one --nodes-file");
-      }
-      q.list = args.flag() == "--nodes" ? split_nodes(args.value()) : read_nodes(args.value());
-      q.has_nodes = true;
-    } else if (args.flag() == "--replicas") {
-      q.replicas = args.number();
-      if (q.replicas == 0) {
-        throw usage_error("--replicas is 0; use 1 or more");
-      }
-    } else if (!q.keys.take_flag(args) && !take_placement_flag(args, q.placement)) {
-      unknown_flag(args.flag(), "owner");
+  const auto set_nodes = [&q](node_list list) {
+    if (std::exchange(q.has_nodes, true)) {
+      throw usage_error("nodes are given twice; use one --nodes or one --nodes-file");
     }
-  }
-  check(q.placement);
+    q.list = std::move(list);
+  };
+  std::vector<flag> flags{
+      {"nodes", "NODES", "", [&](const flag_value& given) { set_nodes(split_nodes(given.text)); }},
+      {"nodes-file", "F", "", [&](const flag_value& given) { set_nodes(read_nodes(given.text)); }},
+      {"replicas", "R", "", [&](const flag_value& given) { q.replicas = given.number(1); }},
+  };
+  for (flag& row : q.keys.flags())
+    flags.push_back(std::move(row));
+  const auto words = read_arguments(args, flags, q.placement, /*takes_words=*/true);
+  if (!words) return std::nullopt;
   if (!q.has_nodes && !has_partitions(q.placement)) {
     throw usage_error("no nodes are given; use --nodes a,b,c or --nodes-file FILE");
   }
-  q.keys.check();
+  q.keys.complete(*words);
   return q;
 }
 
 }  // namespace
 
 int run_owner(arguments args) {
-  const question q = read_question(args);
+  const auto asked = read_question(args);
+  if (!asked) return 0;
+  const question& q = *asked;
   if (!q.has_nodes) {
     print_slots(q.placement, q.keys);
     return 0;

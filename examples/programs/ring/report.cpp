@@ -1,4 +1,5 @@
-// lifering-ring report: how even a placement is and what moves, from exact arcs, not from keys.
+// lifering ring report: how even a placement is, and how many keys a change moves. The figures are
+// exact: they come from the ranges of hashes that each node owns, and not from sample keys.
 #include <algorithm>
 #include <chrono>
 #include <cmath>
@@ -6,10 +7,10 @@
 #include <map>
 
 #include "arguments.hpp"
+#include "common/json.hpp"
 #include "names.hpp"
 #include "nodes.hpp"
 #include "plot.hpp"
-#include "text.hpp"
 
 namespace ring_tool {
 
@@ -27,38 +28,22 @@ struct request {
   std::string plot;
 };
 
-request read_request(arguments& args) {
+/// Returns nothing if the help or the version was printed.
+std::optional<request> read_request(arguments args) {
   request r;
-  bool has_nodes = false;
-  while (!args.done()) {
-    if (!args.next_is_flag()) {
-      throw usage_error("report takes no word \"" + args.value() + "\"; see lifering-ring --help");
-    }
-    if (args.flag() == "--nodes") {
-      r.nodes = args.number();
-      has_nodes = true;
-    } else if (args.flag() == "--names") {
-      const std::string word = args.value();
-      const auto family = parse_family(word);
-      if (!family) {
-        throw usage_error("names \"" + word + "\" are unknown; use ip, pod, padded or uuid");
-      }
-      r.family = *family;
-    } else if (args.flag() == "--set") {
-      r.set = args.number();
-    } else if (args.flag() == "--plot") {
-      r.plot = args.value();
-    } else if (!take_placement_flag(args, r.placement)) {
-      unknown_flag(args.flag(), "report");
-    }
-  }
-  check(r.placement);
-  if (!has_nodes) {
-    throw usage_error("the number of nodes is missing; use --nodes N, 1 to 100000");
-  }
-  if (r.nodes < 1 || r.nodes > 100'000) {
-    throw usage_error("--nodes is " + std::to_string(r.nodes) + "; use 1 to 100000");
-  }
+  const std::vector<flag> flags{
+      {"nodes", "N", "", [&](const flag_value& given) { r.nodes = given.number(1, 100'000); }},
+      {"names", "FAMILY", "",
+       [&](const flag_value& given) {
+         const auto family = parse_family(given.text);
+         if (!family) given.reject("ip, pod, padded or uuid");
+         r.family = *family;
+       }},
+      {"set", "S", "", [&](const flag_value& given) { r.set = given.number(); }},
+      {"plot", "FILE", "", programs::store(r.plot)},
+  };
+  if (!read_arguments(args, flags, r.placement)) return std::nullopt;
+  if (r.nodes == 0) throw usage_error("the number of nodes is missing; use --nodes N, 1 to 100000");
   return r;
 }
 
@@ -88,8 +73,8 @@ double build_time(const lifering::placement_options& placement,
 
 // The standard deviation of a share over the fair one, for random points (papers of Karger and of
 // Lamping and Veach) and for the ranks of `slots`: the variance of the number of segments is
-// S (N - 1) / (N (2 N - 1)). Other systems' rings are held against random points, as many as
-// theirs.
+// S (N - 1) / (N (2 N - 1)). Another system's ring is compared with the same number of random
+// points.
 double theory(const lifering::placement_options& placement, double nodes, double ring_points) {
   if (placement.kind == lifering::placement_kind::slots) {
     return std::sqrt(nodes * (nodes - 1) / (2 * nodes - 1) / std::exp2(placement.segments));
@@ -101,11 +86,12 @@ double theory(const lifering::placement_options& placement, double nodes, double
   return std::sqrt((nodes - 1) / (nodes * points + 1));
 }
 
+// Fractions of all keys that get another owner, except for top_heir.
 struct movement {
   double on_add = 0;
   double on_remove = 0;
-  double of_others = 0;  ///< Of on_remove, what wasn't the removed node's.
-  double top_heir = 0;
+  double of_others = 0;  ///< The part of on_remove that the removed node didn't own.
+  double top_heir = 0;   ///< The largest part of the removed node's keys that one other node got.
 };
 
 // Adds one node; removes up to twenty, one at a time, and takes the mean.
@@ -145,8 +131,10 @@ movement measure_movement(lifering::hash_ring& ring, const std::vector<std::stri
 }  // namespace
 
 int run_report(arguments args) {
-  const request r = read_request(args);
-  // One name more, for the join. The order of names is theirs, so it is another each time.
+  const auto asked = read_request(args);
+  if (!asked) return 0;
+  const request& r = *asked;
+  // One more name is made for the node that joins.
   std::vector<std::string> names = make_names(r.family, r.nodes + 1, r.set);
   const std::string newcomer = names.back();
   names.pop_back();
@@ -168,13 +156,19 @@ int run_report(arguments args) {
   }
 
   const movement m = measure_movement(ring, names, newcomer);
-  std::cout << "{\"placement\":\"" << in_json(s.placement) << "\",\"nodes\":" << r.nodes
-            << ",\"share_max\":" << s.shares.front() << ",\"share_min\":" << s.shares.back()
-            << ",\"share_sd\":" << s.deviation << ",\"share_sd_theory\":" << s.theory
-            << ",\"moved_on_add\":" << m.on_add << ",\"moved_on_remove\":" << m.on_remove
-            << ",\"moved_others\":" << m.of_others << ",\"ideal_move\":" << 1.0 / (r.nodes + 1)
-            << ",\"top_heir\":" << m.top_heir << ",\"build_ms\":" << build_time(r.placement, nodes)
-            << ",\"bytes\":" << full.bytes() << "}\n";
+  std::cout << programs::json_line({{"placement", s.placement},
+                                    {"nodes", r.nodes},
+                                    {"share_max", s.shares.front()},
+                                    {"share_min", s.shares.back()},
+                                    {"share_sd", s.deviation},
+                                    {"share_sd_theory", s.theory},
+                                    {"moved_on_add", m.on_add},
+                                    {"moved_on_remove", m.on_remove},
+                                    {"moved_others", m.of_others},
+                                    {"ideal_move", 1.0 / (r.nodes + 1)},
+                                    {"top_heir", m.top_heir},
+                                    {"build_ms", build_time(r.placement, nodes)},
+                                    {"bytes", full.bytes()}});
   return 0;
 }
 

@@ -1,9 +1,11 @@
-// The commands that compute rings without a network: `lifering ring`, alias lifering-ring.
+// `lifering ring`: the commands that compute rings without a network.
 #pragma once
+
+#include <span>
 
 namespace ring_tool {
 
-/// Takes the arguments of main(), and returns the exit code.
-int run(int count, char** words);
+/// Takes the words after `ring`, and returns the exit code.
+int run(std::span<const char* const> words);
 
 }  // namespace ring_tool

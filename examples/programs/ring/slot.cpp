@@ -1,4 +1,4 @@
-// lifering-ring slot: the slots of keys, for which no node is needed.
+// lifering ring slot: the slots of keys, for which no node is needed.
 #include <iostream>
 
 #include "arguments.hpp"
@@ -26,21 +26,13 @@ void print_slots(const lifering::placement_options& placement, const key_list& k
 int run_slot(arguments args) {
   auto placement = lifering::compat::redis_slots{}.placement();
   key_list keys;
-  while (!args.done()) {
-    if (!args.next_is_flag()) {
-      if (!args.done()) {
-        keys.take_word(args);
-      }
-    } else if (!keys.take_flag(args) && !take_placement_flag(args, placement)) {
-      unknown_flag(args.flag(), "slot");
-    }
-  }
-  check(placement);
+  const auto words = read_arguments(args, keys.flags(), placement, /*takes_words=*/true);
+  if (!words) return 0;
   if (!lifering::compat::slot(placement, "")) {
     throw usage_error("placement " + placement.text() +
                       " has no slots; use redis_slots, kafka:partitions=N or maglev");
   }
-  keys.check();
+  keys.complete(*words);
   print_slots(placement, keys);
   return 0;
 }

@@ -35,32 +35,6 @@ void append_hex(std::string& text, char c) {
 
 }  // namespace
 
-std::string escape(std::string_view bytes) {
-  std::string text;
-  for (const char c : bytes) {
-    if (c > ' ' && c < '\x7f' && c != '\\') {
-      text += c;
-    } else {
-      text += "\\x";
-      append_hex(text, c);
-    }
-  }
-  return text;
-}
-
-std::string in_one_line(std::string_view explanation) {
-  std::string text;
-  for (const char c : explanation) {
-    if (static_cast<unsigned char>(c) < ' ' || c == '\x7f') {
-      text += "\\x";
-      append_hex(text, c);
-    } else {
-      text += c;
-    }
-  }
-  return text;
-}
-
 std::optional<std::string> unescape(std::string_view text) {
   std::string bytes;
   for (std::size_t i = 0; i < text.size(); ++i) {
@@ -96,15 +70,6 @@ std::optional<std::string> from_hex(std::string_view text) {
     bytes += *value;
   }
   return bytes;
-}
-
-std::string in_json(std::string_view text) {
-  std::string result;
-  for (const char c : text) {
-    result += c == '"' || c == '\\' ? "\\" : "";
-    result += c;
-  }
-  return result;
 }
 
 std::string in_xml(std::string_view text) {

@@ -5,13 +5,14 @@
 #include <string>
 #include <string_view>
 
+#include "common/escape.hpp"
+
 namespace ring_tool {
 
-/// Bytes outside 0x21..0x7e and the backslash become \xHH.
-std::string escape(std::string_view bytes);
-
-/// Control bytes become \xHH: a message stays one line, whatever it is about.
-std::string in_one_line(std::string_view explanation);
+/// A key or a name as it is written in the output and in a nodes file.
+inline std::string escape(std::string_view bytes) {
+  return programs::escape(bytes, programs::escaping::reversible);
+}
 
 /// The inverse of escape(); nothing if a backslash doesn't begin \xHH.
 std::optional<std::string> unescape(std::string_view text);
@@ -21,8 +22,7 @@ std::string to_hex(std::string_view bytes);
 /// Nothing unless the text is pairs of hexadecimal digits.
 std::optional<std::string> from_hex(std::string_view text);
 
-/// Inside the quotes of a JSON string, or between the tags of XML; of printable text.
-std::string in_json(std::string_view text);
+/// Printable text as it must be written between the tags of XML.
 std::string in_xml(std::string_view text);
 
 }  // namespace ring_tool

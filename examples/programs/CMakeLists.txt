@@ -1,0 +1,15 @@
+# The programs that are installed. README.md says what each of them does.
+
+add_subdirectory(common)
+add_subdirectory(agent)
+
+if(LIFERING_SHARDS)
+  add_subdirectory(cache)
+endif()
+
+if(lifering_httplib_FOUND)
+  add_subdirectory(ring)
+  add_subdirectory(cli)
+else()
+  message(STATUS "The program lifering left out: it needs pkg-config and cpp-httplib")
+endif()

@@ -1,0 +1,25 @@
+# What the programs share. README.md in the folder above describes it.
+
+find_package(CLI11 2.1 REQUIRED)
+
+# The parser of flags. It needs nothing of the library, so lifering-sim links it too.
+add_library(lifering_command_line STATIC command_line.cpp)
+target_compile_features(lifering_command_line PUBLIC cxx_std_20)
+target_include_directories(lifering_command_line PUBLIC .. PRIVATE ${PROJECT_SOURCE_DIR}/include)
+target_link_libraries(lifering_command_line PRIVATE CLI11::CLI11 lifering_development)
+# Optimising CLI11 takes several times as long as compiling it, and it runs only once, at the start.
+target_compile_options(lifering_command_line PRIVATE -O0 -U_FORTIFY_SOURCE)
+set_target_properties(lifering_command_line PROPERTIES CXX_EXTENSIONS OFF)
+
+if(NOT LIFERING_BUILD_PROGRAMS)
+  return()
+endif()
+
+add_library(lifering_programs_common STATIC escape.cpp log.cpp member_flags.cpp)
+target_link_libraries(lifering_programs_common
+  PUBLIC
+    lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat> $<TARGET_NAME_IF_EXISTS:lifering::control>
+    lifering_command_line nlohmann_json::nlohmann_json
+  PRIVATE lifering_development)
+target_compile_options(lifering_programs_common PRIVATE $<$<CONFIG:Release>:-O1>)
+set_target_properties(lifering_programs_common PROPERTIES CXX_EXTENSIONS OFF)

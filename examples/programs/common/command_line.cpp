@@ -1,0 +1,332 @@
+#include "common/command_line.hpp"
+
+#include <CLI/App.hpp>
+#include <CLI/Config.hpp>
+#include <CLI/Formatter.hpp>
+#include <algorithm>
+#include <cctype>
+#include <charconv>
+#include <cstdlib>
+#include <fstream>
+#include <iostream>
+#include <lifering/config.hpp>
+#include <map>
+#include <sstream>
+#include <utility>
+
+namespace programs {
+namespace {
+
+using word_list = std::vector<std::string>;
+
+/// The values that were given for each flag, by the flag's name. A switch that is off has an entry
+/// without values, which hides the sources below it.
+using value_map = std::map<std::string_view, std::vector<flag_value>>;
+
+const flag config_flag{"config", "FILE", "", {}};
+
+bool is_switch(const flag& row) {
+  return row.value_name.empty();
+}
+
+std::string in_quotes(std::string_view text) {
+  return '"' + std::string(text) + '"';
+}
+
+std::string see_help(const syntax& of) {
+  return "; " + std::string(of.program) + " --help lists them all";
+}
+
+const flag* find_flag(std::span<const flag> flags, std::string_view name) {
+  for (const flag& row : flags) {
+    if (!name.empty() && (name == row.name || name == row.former_name)) return &row;
+  }
+  return nullptr;
+}
+
+/// The flag that a word such as `--zone` or `--zone=a` names, or null.
+const flag* flag_in_word(std::span<const flag> flags, std::string_view word) {
+  return word.starts_with("--") ? find_flag(flags, word.substr(2, word.find('=') - 2)) : nullptr;
+}
+
+// The command line.
+
+/// Refuses two mistakes that CLI11 would accept: a value for a switch, and a forgotten value, for
+/// which it would take the next flag. Also turns `--zone=` into `--zone ""`, because CLI11 would
+/// take the next word as the value there too.
+word_list checked_words(std::span<const flag> flags, const word_list& words) {
+  word_list result;
+  for (auto word = words.begin(); word != words.end(); ++word) {
+    result.push_back(*word);
+    const flag* row = flag_in_word(flags, *word);
+    if (row == nullptr) continue;
+    const std::string name = word->substr(0, word->find('='));
+    if (is_switch(*row)) {
+      if (name != *word) throw usage_error(name + " takes no value");
+    } else if (*word == name + '=') {
+      result.back() = name;
+      result.emplace_back();
+    } else if (*word == name && word + 1 == words.end()) {
+      throw usage_error(name + " needs a value");
+    } else if (*word == name && flag_in_word(flags, word[1]) != nullptr) {
+      throw usage_error(name + " needs a value, and " + in_quotes(word[1]) +
+                        " is an option; if it is meant, write " + name + '=' + word[1]);
+    }
+  }
+  return result;
+}
+
+/// Adds the flags among the words to `values`, and returns the other words.
+word_list read_command_line(std::span<const flag> flags, word_list words, value_map& values) {
+  CLI::App app;
+  app.set_help_flag();
+  app.allow_extras();
+  std::vector<const CLI::Option*> options;
+  for (const flag& row : flags) {
+    std::string names = "--" + std::string(row.name);
+    if (!row.former_name.empty()) names += ",--" + std::string(row.former_name);
+    options.push_back((is_switch(row) ? app.add_flag(names) : app.add_option(names))->take_all());
+  }
+  std::reverse(words.begin(), words.end());  // CLI11 takes them from the back.
+  try {
+    app.parse(words);
+  } catch (const CLI::ParseError& error) {
+    throw usage_error(error.what());
+  }
+  for (std::size_t i = 0; i < flags.size(); ++i) {
+    const flag& row = flags[i];
+    for (const std::string& text : options[i]->results())
+      values[row.name].push_back({is_switch(row) ? "" : text, "--" + std::string(row.name)});
+  }
+  return app.remaining();
+}
+
+// The environment and the file. CLI11 can apply both by itself, but then the file would win over
+// the environment, and an error message couldn't say where a wrong value came from.
+
+/// The values of a flag, from the texts that a variable or a key of the file holds.
+std::vector<flag_value> values_from(const flag& row, const word_list& texts,
+                                    const std::string& source) {
+  std::vector<flag_value> result;
+  for (const std::string& text : texts) {
+    if (!row.is_list || !text.empty()) result.push_back({text, source});
+  }
+  if (!row.is_list && result.size() != 1) {
+    throw usage_error(source + " takes one value; put quotes around one with spaces or commas");
+  }
+  if (!is_switch(row)) return result;
+  const std::string& text = result[0].text;
+  if (text == "true" || text == "1") return {{"", source}};
+  if (text == "false" || text == "0") return {};
+  result[0].reject("true or false");
+}
+
+std::string variable_for(std::string_view name) {
+  std::string variable = "LIFERING_";
+  for (const char c : name)
+    variable += c == '-' ? '_' : static_cast<char>(std::toupper(c));
+  return variable;
+}
+
+/// Adds the flag's variable to `values`, unless the flag is there already.
+///
+/// Only the variables of known flags are read, and others are no error. Kubernetes sets
+/// LIFERING_PORT, LIFERING_SERVICE_HOST and LIFERING_SERVICE_PORT in all pods of a namespace that
+/// has a Service called lifering. So no flag may have one of these names.
+void read_variable(const flag& row, value_map& values) {
+  for (const std::string_view name : {row.name, row.former_name}) {
+    if (name.empty() || values.contains(row.name)) continue;
+    const std::string variable = variable_for(name);
+    const char* set = std::getenv(variable.c_str());
+    if (set == nullptr || *set == '\0') continue;
+    word_list texts(1);
+    for (const char c : std::string_view(set)) {
+      if (row.is_list && (c == ',' || c == ' ' || c == '\n')) {
+        texts.emplace_back();
+      } else {
+        texts.back() += c;
+      }
+    }
+    values[row.name] = values_from(row, texts, variable);
+  }
+}
+
+/// CLI11 2.1 ends a line at a `#` even between quotes, which would cut `label = "{node}#{i}"`
+/// short. Such a `#` is replaced by this byte while CLI11 reads the file.
+constexpr char quoted_hash = '\x01';
+
+std::string with_quoted_hashes_hidden(std::string line) {
+  char open_quote = 0;
+  for (char& c : line) {
+    if (c == '#' && open_quote == 0) break;
+    if (c == '#') c = quoted_hash;
+    if (c == open_quote) {
+      open_quote = 0;
+    } else if (open_quote == 0 && (c == '"' || c == '\'')) {
+      open_quote = c;
+    }
+  }
+  return line;
+}
+
+std::vector<CLI::ConfigItem> read_items(const flag_value& path) {
+  std::ifstream file(path.text);
+  std::stringstream text;
+  for (std::string line; std::getline(file, line);) {
+    // CLI11 would take `[::1]:7946` for the start of a list that goes on in the next lines.
+    if (line.find("]:") < line.find_first_of("\"'#;")) {
+      throw usage_error("the IPv6 address in " + in_quotes(line) + " in " + path.text +
+                        " needs quotes around it");
+    }
+    text << with_quoted_hashes_hidden(line) << '\n';
+  }
+  if (!file.eof()) path.reject("a file that can be read");
+  try {
+    return CLI::ConfigTOML().from_config(text);
+  } catch (const std::exception& error) {
+    throw usage_error(path.text + ": " + error.what());
+  }
+}
+
+/// Adds the keys of the file to `values`, except for the flags that are there already.
+void read_file(const syntax& of, const flag_value& path, value_map& values) {
+  std::map<const flag*, word_list> texts;
+  for (const CLI::ConfigItem& item : read_items(path)) {
+    if (item.name == "++" || item.name == "--") continue;  // A [section] begins or ends.
+    std::string name = item.fullname();
+    std::replace(name.begin(), name.end(), '_', '-');
+    const flag* row = find_flag(of.flags, name);
+    if (row == nullptr) {
+      throw usage_error(in_quotes(item.fullname()) + " in " + path.text + " is no option" +
+                        see_help(of));
+    }
+    for (std::string text : item.inputs) {
+      std::replace(text.begin(), text.end(), quoted_hash, '#');
+      texts[row].push_back(std::move(text));
+    }
+  }
+  for (const auto& [row, given] : texts) {
+    const std::string source = std::string(row->name) + " in " + path.text;
+    values.emplace(row->name, values_from(*row, given, source));
+  }
+}
+
+/// Prints the help or the version if the words ask for it.
+bool prints_answer(const syntax& of, const word_list& words) {
+  for (const std::string& word : words) {
+    if (word == "--help" || (word == "-h" && &word == &words.front())) {
+      std::cout << of.help << std::flush;
+      return true;
+    }
+    if (word == "--version") {
+      std::cout << of.program << ' ' << LIFERING_VERSION_MAJOR << '.' << LIFERING_VERSION_MINOR
+                << '.' << LIFERING_VERSION_PATCH << std::endl;
+      return true;
+    }
+  }
+  return false;
+}
+
+/// One flag of --help: its usage, and beside or below that its help, broken into lines.
+std::string help_entry(const std::string& usage, std::string_view help) {
+  constexpr std::size_t help_column = 22;
+  constexpr std::size_t width = 100;
+  std::string result;
+  std::string line = "  " + usage;
+  const auto end_line = [&] { result += std::exchange(line, {}) + '\n'; };
+  if (line.size() >= help_column) end_line();
+  std::istringstream words{std::string(help)};
+  for (std::string word; words >> word;) {
+    if (line.size() + 1 + word.size() > width) end_line();
+    line.resize(std::max(line.size() + 1, help_column), ' ');
+    line += word;
+  }
+  end_line();
+  return result;
+}
+
+}  // namespace
+
+void flag_value::reject(std::string_view expected) const {
+  throw usage_error(source + " takes " + std::string(expected) + ", not " + in_quotes(text));
+}
+
+unsigned flag_value::number(unsigned min, unsigned max) const {
+  unsigned value = 0;
+  const char* end = text.data() + text.size();
+  const auto [stopped, error] = std::from_chars(text.data(), end, value);
+  if (error == std::errc{} && stopped == end && value >= min && value <= max) return value;
+  const std::string range = min == 0 ? "up" : "from " + std::to_string(min);
+  reject("a whole number " + range + " to " + std::to_string(max));
+}
+
+flag_action store(std::string& to) {
+  return [&to](const flag_value& given) { to = given.text; };
+}
+
+flag_action store(std::vector<std::string>& to) {
+  return [&to](const flag_value& given) { to.push_back(given.text); };
+}
+
+flag_action store(bool& to) {
+  return [&to](const flag_value&) { to = true; };
+}
+
+std::optional<operands> parse(const syntax& of, std::span<const char* const> arguments) {
+  const auto dashes = std::find(arguments.begin(), arguments.end(), std::string_view("--"));
+  const word_list words(arguments.begin(), dashes);
+  if (prints_answer(of, words)) return std::nullopt;
+
+  std::vector<flag> flags = of.flags;
+  flags.push_back(config_flag);
+  value_map values;
+  operands result;
+  result.words = read_command_line(flags, checked_words(flags, words), values);
+  if (dashes != arguments.end()) result.rest.assign(dashes + 1, arguments.end());
+  if (of.reads_environment) {
+    for (const flag& row : of.flags)
+      read_variable(row, values);
+    if (of.reads_config_variable) read_variable(config_flag, values);
+  }
+  if (values.contains(config_flag.name)) read_file(of, values[config_flag.name].back(), values);
+
+  // The actions run before unknown flags are refused, so that --json applies to that error too.
+  for (const flag& row : of.flags) {
+    for (const flag_value& given : values[row.name])
+      row.action(given);
+  }
+  for (const std::string& word : result.words) {
+    if (of.takes_words && !word.starts_with("--")) continue;
+    throw usage_error(in_quotes(word.substr(0, word.find('='))) + " is no option" + see_help(of));
+  }
+  if (!of.takes_words && !result.rest.empty()) {
+    throw usage_error(in_quotes(result.rest[0]) + " is no option" + see_help(of));
+  }
+  for (const std::string_view name : of.required) {
+    if (!values[name].empty()) continue;
+    throw usage_error("--" + std::string(name) + " is required; " + std::string(of.program) +
+                      " --help says more");
+  }
+  return result;
+}
+
+std::string describe(std::span<const flag> flags) {
+  std::string text;
+  for (const flag& row : flags) {
+    if (row.help.empty()) continue;
+    std::string usage = "--" + std::string(row.name);
+    if (!is_switch(row)) usage += ' ' + std::string(row.value_name);
+    text += help_entry(usage, std::string(row.help) + (row.is_list ? "; may be repeated" : ""));
+  }
+  return text +
+         R"(  --config FILE       read options from this file, one a line: some-option = "value"
+  --help, --version
+
+A value follows as the next word or after a `=`. Every option can also be set in the environment:
+--some-option is LIFERING_SOME_OPTION. The command line wins over the environment, and that wins
+over the file. There, an option without a value is true or false. One that may be repeated is a
+list: a,b in the environment, ["a", "b"] in the file.
+)";
+}
+
+}  // namespace programs

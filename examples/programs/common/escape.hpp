@@ -1,0 +1,21 @@
+// Makes text from other members, files and the command line safe to print.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+namespace programs {
+
+/// Which bytes escape() replaces.
+enum class escaping {
+  /// ASCII and Unicode control characters. The result is one line that can't steer a terminal.
+  control_characters,
+  /// All bytes outside 0x21..0x7e, and the backslash. The result is one word, from which the
+  /// original bytes can be restored.
+  reversible,
+};
+
+/// Replaces bytes by \xHH.
+std::string escape(std::string_view bytes, escaping which = escaping::control_characters);
+
+}  // namespace programs

@@ -1,0 +1,219 @@
+#include "common/member_flags.hpp"
+
+#include <chrono>
+#include <filesystem>
+#include <fstream>
+#include <lifering/cluster.hpp>
+#include <memory>
+
+#include "common/log.hpp"
+
+#if defined(LIFERING_COMPAT)
+#include <lifering/compat.hpp>
+#endif
+
+namespace programs {
+namespace {
+
+void read_profile(const flag_value& given, member_settings& to) {
+  if (given.text == "lan") {
+    to.options = lifering::options::lan();
+  } else if (given.text == "wan") {
+    to.options = lifering::options::wan();
+  } else if (given.text == "local") {
+    to.options = lifering::options::local();
+  } else {
+    given.reject("lan, wan or local");
+  }
+}
+
+void read_seed(const flag_value& given, member_settings& to) {
+  if (const auto found = lifering::validate_seed(given.text))
+    throw usage_error(given.source + ": " + found->text);
+  to.seeds.push_back(given.text);
+}
+
+void read_control([[maybe_unused]] const flag_value& given, [[maybe_unused]] member_settings& to) {
+#if defined(LIFERING_CONTROL)
+  to.options.control = given.text;
+#else
+  throw usage_error(given.source +
+                    " needs lifering::control, without which this program was built");
+#endif
+}
+
+/// Whether the file is missing or empty; its path is then noted as the missing secret.
+bool note_if_missing(const std::string& path, member_settings& to) {
+  std::error_code error;
+  const auto size = std::filesystem::file_size(path, error);
+  if (path.empty() || (size != 0 && error != std::errc::no_such_file_or_directory)) return false;
+  to.missing_secret = path;
+  return true;
+}
+
+void read_token_file(const flag_value& given, member_settings& to) {
+  if (note_if_missing(given.text, to)) return;
+  std::ifstream file(given.text);
+  file.width(4096);  // Bounds what is read. The library refuses a token that is too long.
+  if (char more = 0; !(file >> to.options.control_token) || file >> more)
+    given.reject("a readable file with one word");
+}
+
+lifering::keyring& keyring_of(member_settings& settings) {
+  if (!settings.options.keys) settings.options.keys = std::make_shared<lifering::keyring>();
+  return *settings.options.keys;
+}
+
+void read_key_file(const flag_value& given, member_settings& to) {
+  if (note_if_missing(given.text, to)) return;
+  if (const auto found = keyring_of(to).add_file(given.text)) throw usage_error(found->text);
+}
+
+void read_encryption(const flag_value& given, member_settings& to) {
+  to.encryption = lifering::parse_encryption_mode(given.text);
+  if (!to.encryption) given.reject("off, accept or require");
+}
+
+void read_weight(const flag_value& given, member_settings& to) {
+  const auto weight = lifering::weight::parse(given.text);
+  if (!weight) given.reject("0, or 0.01 to 1000000 with at most three decimals");
+  to.options.weight = *weight;
+}
+
+void read_named_service(const flag_value& given, member_settings& to) {
+  const auto equals = given.text.find('=');
+  if (equals == std::string::npos) given.reject("NAME=ADDRESS");
+  to.options.services[given.text.substr(0, equals)] = given.text.substr(equals + 1);
+}
+
+void read_outage(const flag_value& given, member_settings& to) {
+  to.options.protocol.tolerated_outage = std::chrono::milliseconds(given.number());
+}
+
+void read_log_level(const flag_value& given, member_settings& to) {
+  using lifering::log_level;
+  for (const auto level :
+       {log_level::debug, log_level::info, log_level::warning, log_level::error, log_level::off}) {
+    to.options.level = level;
+    if (given.text == to_string(level)) return;
+  }
+  given.reject("debug, info, warning, error or off");
+}
+
+void read_log_format(const flag_value& given, member_settings& to) {
+  to.logs_json = given.text == "json";
+  if (!to.logs_json && given.text != "text") given.reject("text or json");
+}
+
+void read_placement(const flag_value& given, lifering::placement_options& to) {
+  if (const auto kind = lifering::parse_placement(given.text)) {
+    to.kind = *kind;
+    to.foreign = {};
+    return;
+  }
+  const std::string name = given.text.substr(0, given.text.find(':'));
+  if (lifering::parse_placement(name)) {
+    throw usage_error(given.source + ": " + name +
+                      " takes no options after a colon; use --vnodes, --label or --segments");
+  }
+#if defined(LIFERING_COMPAT)
+  if (!lifering::compat::is_name(given.text)) {
+    given.reject(
+        "slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka");
+  }
+  lifering::problem wrong;
+  const auto foreign = lifering::compat::parse(given.text, wrong);
+  if (!foreign) throw usage_error(given.source + ": " + wrong.text);
+  to.kind = foreign->kind;
+  to.foreign = foreign->foreign;
+#else
+  given.reject("slots, mixed or classic");
+#endif
+}
+
+}  // namespace
+
+std::vector<flag> placement_flags(lifering::placement_options& to) {
+  return {
+      {"placement", "P",
+       "slots (default), mixed, classic, or another system's: nginx, haproxy:key=addr-port, "
+       "kafka:partitions=12, ... (see lifering ring --help)",
+       [&to](const flag_value& given) { read_placement(given, to); }},
+      {"vnodes", "N", "classic, mixed: points of a node of weight 1, 1 to 65536 (default 150)",
+       [&to](const flag_value& given) { to.vnodes = given.number(); }},
+      {"label", "L", "classic, mixed: what is hashed for a point (default {node}#{i})",
+       store(to.label)},
+      {"segments", "K", "slots: 2^K segments, 10 to 22 (default 18)",
+       [&to](const flag_value& given) { to.segments = given.number(); }},
+  };
+}
+
+std::vector<flag> member_flags(member_settings& to) {
+  constexpr bool list = true;
+  const auto with = [&to](void (*read)(const flag_value&, member_settings&)) -> flag_action {
+    return [&to, read](const flag_value& given) { read(given, to); };
+  };
+  lifering::options& options = to.options;
+  std::vector<flag> flags{
+      // This row is first because a profile replaces all options.
+      {"profile", "P", "lan (default), wan or local: the protocol's timing", with(read_profile)},
+      {"name", "NAME", "this member's name; unique in the cluster, kept over restarts",
+       store(options.name)},
+      {"cluster", "ID", "the id that all members share", store(options.cluster)},
+      {"bind", "IP:PORT",
+       "where to listen for gossip, UDP and TCP (port 7946 if none is given, 0: any free one)",
+       store(options.bind)},
+      {"join", "HOST:PORT",
+       "a seed to join through; also HOST, [IPV6]:PORT, or a service: srv:_lifering._udp.DOMAIN",
+       with(read_seed), list},
+      {"advertise", "A", "where others reach us, if not at --bind: IP:PORT or HOST:PORT",
+       store(options.advertise)},
+      {"peers-file", "F", "keep addresses of peers there, to try beside the seeds after a restart",
+       store(options.peers_file)},
+      {"allow", "NETWORK", "hear only this network, as 10.0.0.0/8", store(options.allow), list},
+      {"name-server", "IP", "ask this name server for names instead of the system's",
+       store(options.name_server)},
+      {"control", "A",
+       "answer the lifering program, curl and browsers there: IP:PORT, or a socket such as "
+       "/run/lifering/NAME.sock",
+       with(read_control)},
+      {"control-token-file", "F", "a token that lets other hosts use more than /ready and /metrics",
+       with(read_token_file)},
+      {"key-file", "F", "keys to encrypt with, one a line; mode 0600, or root's with mode 0440",
+       with(read_key_file), list},
+      {"encryption", "MODE", "off, accept (send encrypted, take both) or require",
+       with(read_encryption), !list, "seal"},
+      {"weight", "W", "share of the ring: 0, or 0.01 to 1000000 (default 1)", with(read_weight)},
+      {"zone", "Z", "failure domain", store(options.zone)},
+      {"meta", "TEXT", "metadata that others see", store(options.metadata)},
+      {"service", "ADDRESS", "where the application's own traffic goes", store(options.service)},
+      {"named-service", "NAME=ADDRESS", "a further service address", with(read_named_service),
+       list},
+      {"not-ready", "", "own no keys until the command ready",
+       [&options](const flag_value&) { options.phase = lifering::member_phase::joining; }},
+      {"no-serve-alone", "",
+       "own no keys until another member is joined, unless we are the only seed",
+       [&options](const flag_value&) { options.serve_alone = false; }},
+      {"tolerated-outage", "MS",
+       "a host that is silent for this long isn't declared failed (default: by profile)",
+       with(read_outage)},
+      {"log", "LEVEL", "debug, info (default), warning, error or off", with(read_log_level)},
+      {"log-format", "F", "text (default) or json", with(read_log_format)},
+  };
+  for (flag& row : placement_flags(options.placement))
+    flags.push_back(std::move(row));
+  return flags;
+}
+
+void complete(member_settings& settings) {
+  if (settings.encryption && settings.missing_secret.empty()) {
+    if (const auto found = keyring_of(settings).set_mode(*settings.encryption)) {
+      throw usage_error("--encryption " + std::string(to_string(*settings.encryption)) + ": " +
+                        found->text);
+    }
+  }
+  if (const auto found = settings.options.validate()) throw usage_error(found->text);
+  if (settings.logs_json) settings.options.log = json_log(settings.options.name);
+}
+
+}  // namespace programs

@@ -1,0 +1,129 @@
+// Flags from the command line, the environment and a file. All programs share the code for them.
+#include <unistd.h>
+
+#include <filesystem>
+#include <fstream>
+
+#include "support/agent.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering_test;
+
+namespace {
+
+class config_file {
+ public:
+  explicit config_file(const std::string& text) { std::ofstream(path) << text; }
+  config_file(const config_file&) = delete;
+  ~config_file() { std::filesystem::remove(path); }
+
+  const std::string path =
+      std::filesystem::temp_directory_path() / ("lifering-config-" + std::to_string(::getpid()));
+};
+
+/// The command that runs the agent with these variables and flags.
+agent::words agent_command(agent::words variables, const agent::words& flags) {
+  variables.insert(variables.begin(), "/usr/bin/env");
+  variables.push_back(LIFERING_AGENT);
+  variables.insert(variables.end(), flags.begin(), flags.end());
+  return variables;
+}
+
+/// Starts an agent, and returns what it says about itself.
+json own_member(const agent::words& variables, const agent::words& flags) {
+  process running(agent_command(variables, flags));
+  running.write("members\nquit\n");
+  const auto code = running.wait(agent_patience);
+  INFO(running.errors());
+  REQUIRE(code == 0);
+  const auto answer = running.wait_for_line(
+      [](const std::string& line) { return line.starts_with("{\"members\""); }, agent_patience);
+  return json::parse(answer.value())["members"][0];
+}
+
+/// The error message of an agent that refuses its flags.
+std::string refusal(const agent::words& variables, agent::words flags) {
+  flags.insert(flags.begin(), {"--name=a", "--bind=127.0.0.1:0", "--cluster=test"});
+  process running(agent_command(variables, flags));
+  running.write("quit\n");
+  CHECK(running.wait(agent_patience) == 2);
+  return running.errors();
+}
+
+}  // namespace
+
+TEST_CASE("the command line wins over the environment, and that wins over the file", "[flags]") {
+  const config_file file(R"(
+    name = "of-file"
+    cluster = test
+    bind = "127.0.0.1:0"
+    zone = "of-file"
+    meta = "of-file"
+    service = "of-file"
+    not-ready = true
+    named-service = ["a=of-file", "b=of-file"]
+  )");
+  const auto all_three = own_member({"LIFERING_CONFIG=" + file.path, "LIFERING_NAME=of-environment",
+                                     "LIFERING_META=", "LIFERING_ZONE=of-environment",
+                                     "LIFERING_NOT_READY=false", "LIFERING_NAMED_SERVICE=c=1,d=2"},
+                                    {"--name", "of-command-line", "--service=", "--weight", "2"});
+  CHECK(all_three["name"].text() == "of-command-line");
+  CHECK(all_three["service"].text() == "");  // An empty value on the command line is a value.
+  CHECK(all_three["weight"].number() == 2);
+  CHECK(all_three["zone"].text() == "of-environment");
+  CHECK(all_three["phase"].text() == "serving");
+  CHECK(all_three["meta"].text() == "of-file");  // An empty variable counts as not set.
+  CHECK(all_three["services"].size() == 2);      // A list replaces the one below it.
+  CHECK(all_three["services"]["d"].text() == "2");
+
+  const auto file_alone = own_member({}, {"--config", file.path});
+  CHECK(file_alone["name"].text() == "of-file");
+  CHECK(file_alone["phase"].text() == "joining");
+  CHECK(file_alone["services"]["b"].text() == "of-file");
+}
+
+TEST_CASE("a value arrives as it was written, from each source", "[flags]") {
+  const std::string value = GENERATE("a b, c", "{node}#{i} # it's", "[a,b]", "{}", "--zone", "k=v");
+  const config_file file("# It's a comment.\nmeta = \"" + value + "\"  # And \"another\".\n");
+  const auto self = own_member({"LIFERING_NAME=a", "LIFERING_BIND=127.0.0.1:0",
+                                "LIFERING_CLUSTER=test", "LIFERING_ZONE=" + value},
+                               {"--config", file.path, "--service=" + value});
+  for (const char* field : {"meta", "zone", "service"})
+    CHECK(self[field].text() == value);
+}
+
+TEST_CASE("variables that belong to no flag are ignored", "[flags]") {
+  // What Kubernetes sets for a Service called lifering, and what images and scripts often set.
+  const auto self = own_member(
+      {"LIFERING_PORT=tcp://10.0.0.1:7946", "LIFERING_SERVICE_HOST=10.0.0.1",
+       "LIFERING_SERVICE_PORT=7946", "LIFERING_BIN=/bin", "LIFERING_VERSION=1", "LIFERING_HELP=1"},
+      {"--name=a", "--bind=127.0.0.1:0", "--cluster=test", "--seal", "off"});
+  CHECK(self["service"].text() == "");
+}
+
+TEST_CASE("a wrong value is refused with the place where it was given", "[flags]") {
+  using Catch::Matchers::ContainsSubstring;
+  CHECK_THAT(refusal({"LIFERING_WEIGHT=heavy"}, {}),
+             ContainsSubstring("LIFERING_WEIGHT takes 0, or") && ContainsSubstring("\"heavy\""));
+  CHECK_THAT(refusal({"LIFERING_JOIN=a:1,b:x"}, {}),
+             ContainsSubstring("LIFERING_JOIN: ") && ContainsSubstring("\"b:x\""));
+  CHECK_THAT(refusal({"LIFERING_NOT_READY=maybe"}, {}),
+             ContainsSubstring("true or false, not \"maybe\""));
+  CHECK_THAT(refusal({}, {"--config", "/no/such/file"}), ContainsSubstring("\"/no/such/file\""));
+  CHECK_THAT(refusal({}, {"--config", "/"}), ContainsSubstring("--config takes a file"));
+
+  const std::vector<std::pair<std::string, std::string>> rows{
+      {"wieght = 2", "\"wieght\" in "},
+      {"[member]\nzone = a", "\"member.zone\" in "},
+      {"config = other", "\"config\" in "},
+      {"vnodes = many", "vnodes in "},
+      {"zone = [a, b]", "takes one value"},
+      {"zone = a\nmeta = b\nzone = c", "takes one value"},
+      {"advertise = [::1]:7946\nzone = a", "needs quotes"},
+  };
+  for (const auto& [text, named] : rows) {
+    const config_file file(text);
+    CHECK_THAT(refusal({}, {"--config", file.path}),
+               ContainsSubstring(named) && ContainsSubstring(file.path));
+  }
+}
