@@ -159,6 +159,7 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
   CHECK(one.ask("health").has("error"));
   CHECK(one.ask("health so-so")["error"].text().find("\"so-so\"") != std::string::npos);
   CHECK(one.ask("seal on")["error"].text() == "seal takes off, accept or require, not \"on\"");
+  CHECK(one.ask("encryption on")["error"].text().starts_with("encryption takes off,"));
   CHECK(one.ask("key drop x")["error"].text().ends_with(", not \"drop\""));
   CHECK(one.ask("send").has("error"));
   CHECK(one.ask("send nobody text")["error"].text().find("\"nobody\"") != std::string::npos);
@@ -189,6 +190,20 @@ TEST_CASE("a command that stands alone isn't obeyed with something after it", "[
           command + std::string(" takes nothing after it"));
   }
   CHECK(one.ask("members")["members"][0]["phase"].text() == "serving");
+}
+
+TEST_CASE("commands and counters that were renamed keep their old names too", "[conversation]") {
+  agent one("a");
+  CHECK(one.ask("connectivity")["connectivity"].text() == "alone");
+  CHECK(one.ask("standing")["standing"].text() == "alone");
+  CHECK(one.ask("encryption off")["ok"].boolean());
+  CHECK(one.ask("seal off")["ok"].boolean());
+  CHECK(one.ask("keys")["seal"].text() == "off");
+  CHECK(one.stat("connectivity_alone") == 1);
+  CHECK(one.stat("standing_alone") == 1);
+  CHECK(one.stat("standing_joined") == 0);
+  CHECK(one.stat("dropped_not_sealed") == 0);
+  CHECK(one.stat("dropped_cannot_open") == 0);
 }
 
 TEST_CASE("quit ends at once and well", "[conversation]") {

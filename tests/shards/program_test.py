@@ -92,7 +92,7 @@ def protocol():
         ("set a 0 0 1 noreply|x|flush_all noreply|get a|", "END|"),
     ]
     with Instances() as instances:
-        with socket.create_connection((HOST, 11310), PATIENCE) as unknown sender:
+        with socket.create_connection((HOST, 11310), PATIENCE) as unknown_sender:
             unknown_sender.sendall(b"GET / HTTP/1.0\r\n\r\n")
             expect(unknown_sender.recv(1), b"")
         for n in instances:

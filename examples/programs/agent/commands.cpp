@@ -27,9 +27,9 @@ std::string shown(std::string_view given) {
 /// These refuse an argument: an operator who types "leave node-2" doesn't want this member to
 /// leave.
 bool takes_no_argument(std::string_view command) {
-  constexpr std::array<std::string_view, 11> all{"standing",   "members",   "fingerprint", "stats",
-                                                 "tombstones", "agreement", "ready",       "drain",
-                                                 "keys",       "leave",     "quit"};
+  constexpr std::array<std::string_view, 12> all{
+      "connectivity", "standing", "members", "fingerprint", "stats", "tombstones",
+      "agreement",    "ready",    "drain",   "keys",        "leave", "quit"};
   return std::find(all.begin(), all.end(), command) != all.end();
 }
 
@@ -104,12 +104,21 @@ std::string owners_line(const lifering::cluster& cluster, std::string_view rest)
   return json_object().text("key", key).raw("owners", list).line();
 }
 
+/// The name that a counter had before its metric was renamed. Scripts still read it from `stats`.
+std::optional<std::string> former_name(const std::string& name) {
+  if (name == "dropped_not_encrypted") return "dropped_not_sealed";
+  if (name == "dropped_cannot_decrypt") return "dropped_cannot_open";
+  if (name.starts_with("connectivity_")) return "standing" + name.substr(name.find('_'));
+  return std::nullopt;
+}
+
 std::string stats_line(const lifering::cluster& cluster) {
   json_object all;
   for (const auto& row : cluster.stats()) {
     std::string name(row.name);
     if (!row.reason.empty()) name += '_' + std::string(row.reason);
     name == "ring_fingerprint" ? all.text(name, hex(row.value)) : all.number(name, row.value);
+    if (const auto former = former_name(name)) all.number(*former, row.value);
   }
   return json_object().raw("stats", all.str()).line();
 }
@@ -182,8 +191,8 @@ std::optional<std::string> answer_to(lifering::cluster& cluster, std::string_vie
   if (command == "tombstones") return list_line("tombstones", cluster.tombstones());
   if (command == "agreement") return agreement_line(cluster);
   if (command == "agreed") return agreed_line(cluster, rest);
-  if (command == "standing") {
-    return json_object().text("standing", to_string(cluster.connectivity())).line();
+  if (command == "connectivity" || command == "standing") {  // The latter is the older name.
+    return json_object().text(command, to_string(cluster.connectivity())).line();
   }
   if (command == "previous-owner") return previous_owner_line(cluster, rest);
   if (command == "owner") return owner_line(cluster, rest);

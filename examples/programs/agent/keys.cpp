@@ -64,10 +64,12 @@ std::string key_line(keyring& keys, std::string_view rest) {
       .line();
 }
 
-std::string encryption_line(keyring& keys, std::string_view text) {
+std::string encryption_line(keyring& keys, std::string_view command, std::string_view text) {
   const auto mode = lifering::parse_encryption_mode(text);
   if (!mode) {
-    return json_object().text("error", "seal takes off, accept or require" + not_word(text)).line();
+    return json_object()
+        .text("error", std::string(command) + " takes off, accept or require" + not_word(text))
+        .line();
   }
   return outcome_line(keys.set_mode(*mode));
 }
@@ -87,6 +89,6 @@ std::optional<std::string> answer_about_keys(keyring& keys, std::string_view com
                                              std::string_view rest) {
   if (command == "key") return key_line(keys, rest);
   if (command == "keys") return keys_line(keys);
-  if (command == "seal") return encryption_line(keys, rest);
+  if (command == "encryption" || command == "seal") return encryption_line(keys, command, rest);
   return std::nullopt;
 }

@@ -11,6 +11,7 @@
 /// Writes a new key as a line; false if that failed.
 bool generate_key_to(output& out);
 
-/// The answer to `key ...`, `keys` and `seal ...`; nothing for another command.
+/// The answer to `key ...`, `keys` and `encryption ...`, whose older name is `seal`. Nothing for
+/// another command.
 std::optional<std::string> answer_about_keys(lifering::keyring& keys, std::string_view command,
                                              std::string_view rest);
