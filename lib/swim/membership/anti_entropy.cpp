@@ -14,10 +14,7 @@ constexpr std::size_t bytes_per_hash = 8;
 
 /// The largest number of buckets whose digests fit into that many bytes.
 std::size_t bucket_count(std::size_t bytes) noexcept {
-  std::size_t count = view_buckets_max;
-  while (count > 1 && count * bytes_per_hash > bytes)
-    count /= 2;
-  return count;
+  return std::bit_floor(std::clamp<std::size_t>(bytes / bytes_per_hash, 1, view_buckets_max));
 }
 
 }  // namespace
@@ -31,11 +28,9 @@ anti_entropy::anti_entropy(shared_state& shared, admission& gate, stream_session
 
 std::size_t anti_entropy::body_budget() const {
   // What a body may take beside the sender part; a few bytes are left for its own framing.
-  const std::size_t sender_bytes =
-      size_bound(sender{.name = std::string(shared_.self->name()), .epoch = shared_.self->epoch});
   constexpr std::size_t framing = 40;
-  return shared_.settings.datagram_budget -
-         std::min(shared_.settings.datagram_budget, sender_bytes + framing);
+  const std::size_t budget = shared_.settings.datagram_budget;
+  return budget - std::min(budget, shared_.sender_size() + framing);
 }
 
 void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
@@ -43,7 +38,7 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   ++shared_.counters.digest_mismatches;
   // Updates in flight explain a difference, so we wait for them; but only briefly, since on a lossy
   // network some are always in flight.
-  const base::duration gossip = shared_.settings.timing.gossip_interval;
+  const base::duration gossip = shared_.gossip_interval();
   const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed >= gossip;
   if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
   // Overloaded members must not add to the load by comparing views.
@@ -128,10 +123,6 @@ void anti_entropy::exchange_whole_views(row_id peer) {
   if (streams_.exchanges() == 0) streams_.exchange(shared_.address_of(peer), false, nullptr);
 }
 
-bool anti_entropy::periodic() const noexcept {
-  return shared_.settings.timing.push_pull_interval.count() > 0;
-}
-
 base::time_point anti_entropy::next_deadline() const noexcept {
   base::time_point refresh = shared_.view_outdated ? next_refresh_ : base::never;
   if (awaited_ != no_row) refresh = std::min(refresh, retry_at_);
@@ -165,7 +156,7 @@ void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
 // A founder compares no views until a member counts it, and its welcome may have been lost.
 void anti_entropy::on_denial(row_id peer) {
   if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
-  next_compare_ = shared_.now + shared_.settings.timing.gossip_interval;
+  next_compare_ = shared_.now + shared_.gossip_interval();
   introduce_to(shared_.address_of(peer));
 }
 
@@ -186,13 +177,12 @@ bool anti_entropy::may_answer() {
   return scanned_ <= scanned_max && ++answers_ <= answers_max;
 }
 
-std::vector<std::vector<row_id>> anti_entropy::members_of(const std::vector<bool>& wanted,
-                                                          std::size_t count) const {
-  std::vector<std::vector<row_id>> found(count);
+std::vector<std::vector<row_id>> anti_entropy::members_of(const std::vector<bool>& wanted) const {
+  std::vector<std::vector<row_id>> found(wanted.size());
   for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
     const row& stored = shared_.table.at(id);
     if (!stored.present()) continue;
-    const std::size_t bucket = hash_bytes(stored.subject->name()) % count;
+    const std::size_t bucket = hash_bytes(stored.subject->name()) % wanted.size();
     if (wanted[bucket]) found[bucket].push_back(id);
   }
   return found;
@@ -203,13 +193,10 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t their_members,
   const std::size_t count = theirs.buckets.size();
   if (!std::has_single_bit(count) || count > view_buckets_max || !may_answer()) return;
   std::vector<bool> differs(count);
-  bool any = false;
-  for (std::size_t bucket = 0; bucket < count; ++bucket) {
+  for (std::size_t bucket = 0; bucket < count; ++bucket)
     differs[bucket] = shared_.table.bucket_digest(bucket, count) != theirs.buckets[bucket];
-    any = any || differs[bucket];
-  }
-  if (!any) return;
-  const auto members = members_of(differs, count);
+  if (std::find(differs.begin(), differs.end(), true) == differs.end()) return;
+  const auto members = members_of(differs);
   std::vector<view_summary> parts(1);
   // A peer that knows no member needs our record to accept the summary.
   const bool introduce = their_members <= 1;
@@ -258,7 +245,7 @@ void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
   for (std::size_t i = 0; i < theirs.names.size(); ++i) {
     if (covered[theirs.names[i] % count]) listed.emplace_back(theirs.names[i], theirs.digests[i]);
   }
-  std::sort(listed.begin(), listed.end());
+  std::ranges::sort(listed);
   std::vector<row_id> lacking;
   std::vector<std::uint64_t> wanted;
   for (const auto& [name, digest] : listed) {
@@ -274,7 +261,7 @@ void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
       lacking.push_back(id);
     }
   }
-  for (const auto& bucket : members_of(covered, count)) {
+  for (const auto& bucket : members_of(covered)) {
     for (const row_id id : bucket) {
       const std::uint64_t name = hash_bytes(shared_.table.at(id).subject->name());
       const auto at =
@@ -296,7 +283,7 @@ void anti_entropy::on_delta(const judged_sender& by, const view_delta& theirs) {
     const row_id id = shared_.table.find_hash(name);
     if (id != no_row) answer.push_back(id);
   }
-  std::sort(answer.begin(), answer.end());
+  std::ranges::sort(answer);
   answer.erase(std::unique(answer.begin(), answer.end()), answer.end());
   if (!answer.empty()) send_delta(by.row, answer, {});
 }
@@ -317,16 +304,13 @@ void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,
     make_room(bytes_per_hash);
     parts.back().wanted.push_back(name);
   }
-  bool fits = true;
   for (const row_id id : rows) {
     view_row row = shared_.row_of(id);
-    const std::size_t bytes = size_bound(row);
-    fits = fits && bytes <= body_budget();
-    if (!fits) break;
-    make_room(bytes);
+    if (size_bound(row) > body_budget()) return exchange_whole_views(peer);
+    make_room(size_bound(row));
     parts.back().rows.push_back(std::move(row));
   }
-  if (!fits || parts.size() > datagrams_max) return exchange_whole_views(peer);
+  if (parts.size() > datagrams_max) return exchange_whole_views(peer);
   for (view_delta& part : parts) {
     shared_.counters.delta_rows_sent += part.rows.size();
     shared_.datagram(to).body = std::move(part);

@@ -59,13 +59,12 @@ class anti_entropy {
   void compare_with(row_id peer);
   void compare_with_random_peer();
   view_compare compare_of(std::size_t bytes) const;
-  std::vector<std::vector<row_id>> members_of(const std::vector<bool>& wanted,
-                                              std::size_t count) const;
+  std::vector<std::vector<row_id>> members_of(const std::vector<bool>& wanted) const;
   void send_delta(row_id peer, const std::vector<row_id>& rows,
                   const std::vector<std::uint64_t>& wanted);
   void exchange_whole_views(row_id peer);
   bool may_answer();
-  bool periodic() const noexcept;
+  bool periodic() const noexcept { return shared_.settings.timing.push_pull_interval.count() > 0; }
   base::duration push_pull_period() noexcept;
 
   shared_state& shared_;

@@ -36,7 +36,7 @@ void disseminator::advance() {
     schedule_urgent_round();
   }
   if (next_round_ <= shared_.now) {
-    base::duration interval = shared_.settings.timing.gossip_interval;
+    base::duration interval = shared_.gossip_interval();
     if (waiting()) {
       round();
       interval = pace(interval);
@@ -54,7 +54,7 @@ void disseminator::round() {
   carried_ = 0;
   for (std::size_t draws = 0; targets_.size() < wanted && draws < 8 * wanted; ++draws) {
     const row_id drawn = shared_.random_peer();
-    if (std::find(targets_.begin(), targets_.end(), drawn) == targets_.end()) {
+    if (std::ranges::find(targets_, drawn) == targets_.end()) {
       targets_.push_back(drawn);
     }
   }
@@ -70,18 +70,6 @@ void disseminator::round() {
       send_to(gone);
     }
   }
-}
-
-std::size_t disseminator::fresh() const noexcept {
-  return shared_.gossip.fresh() + shared_.broadcasts.fresh();
-}
-
-std::uint64_t disseminator::generation() const noexcept {
-  return shared_.gossip.generation() + shared_.broadcasts.generation();
-}
-
-bool disseminator::waiting() const noexcept {
-  return shared_.gossip.size() + shared_.broadcasts.waiting() > 0;
 }
 
 void disseminator::send_to(row_id id) {

@@ -25,9 +25,12 @@ class disseminator {
   /// update still reaches gossip_peers members per interval.
   base::duration pace(base::duration interval) const noexcept;
 
-  std::size_t fresh() const noexcept;
-  std::uint64_t generation() const noexcept;
-  bool waiting() const noexcept;
+  // Sums over the queue of updates and the queue of broadcasts.
+  std::size_t fresh() const noexcept { return shared_.gossip.fresh() + shared_.broadcasts.fresh(); }
+  std::uint64_t generation() const noexcept {
+    return shared_.gossip.generation() + shared_.broadcasts.generation();
+  }
+  bool waiting() const noexcept { return shared_.gossip.size() + shared_.broadcasts.waiting() > 0; }
 
   shared_state& shared_;
   base::time_point next_round_;

@@ -94,8 +94,8 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
     accusations_.clear();
     accusations_until_ = shared_.now + 10 * shared_.probe_interval();
   }
-  auto found = std::find_if(accusations_.begin(), accusations_.end(),
-                            [by](const auto& each) { return each.accuser == by; });
+  auto found =
+      std::ranges::find_if(accusations_, [by](const auto& each) { return each.accuser == by; });
   if (found == accusations_.end()) found = accusations_.insert(found, {by, 0});
   const auto quota =
       std::max<std::size_t>(shared_.settings.suspicions_per_accuser, shared_.table.present() / 2);
@@ -119,8 +119,7 @@ bool failure_detector::exceeds_window(row_id id, std::uint64_t incarnation) noex
 void failure_detector::correct(row_id peer, row_id about) {
   if (peer == no_row || !shared_.table.at(peer).present()) return;
   const bool is_late_copy = shared_.now - shared_.table.at(about).since < 2 * shared_.spread_time();
-  if (!is_late_copy)
-    shared_.attach(shared_.datagram(shared_.address_of(peer)), shared_.update_of(about));
+  if (!is_late_copy) shared_.send_update(shared_.address_of(peer), about);
 }
 
 void failure_detector::check_for_ourselves(row_id id, std::uint64_t incarnation) {
@@ -142,8 +141,8 @@ void failure_detector::request_refutation(row_id id, const record_ptr& instance,
 // Suspicions.
 
 suspicion* failure_detector::find(row_id id) noexcept {
-  const auto found = std::find_if(suspicions_.begin(), suspicions_.end(),
-                                  [id](const suspicion& each) { return each.subject == id; });
+  const auto found =
+      std::ranges::find_if(suspicions_, [id](const suspicion& each) { return each.subject == id; });
   return found == suspicions_.end() ? nullptr : &*found;
 }
 

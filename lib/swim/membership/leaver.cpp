@@ -27,9 +27,8 @@ std::uint32_t leaver::reachable(bool with_suspects) const {
   // A peer whose port is closed never answers; a suspect may.
   std::uint32_t count = 0;
   for (const row_id id : shared_.table.others()) {
-    const bool refused = std::any_of(notices_.begin(), notices_.end(), [id](const notice& n) {
-      return n.to == id && n.refused && !n.acknowledged;
-    });
+    const bool refused = std::ranges::any_of(
+        notices_, [id](const notice& n) { return n.to == id && n.refused && !n.acknowledged; });
     const bool alive = shared_.table.at(id).state == member_state::alive;
     if (!refused && (alive || with_suspects)) ++count;
   }
@@ -53,10 +52,10 @@ void leaver::notify_peers() {
   for (std::size_t draws = 0; chosen.size() < fanout && draws < 8 * fanout; ++draws) {
     const row_id drawn = shared_.random_peer();
     if (drawn == no_row) break;
-    const bool done = std::any_of(notices_.begin(), notices_.end(), [drawn](const notice& n) {
+    const bool done = std::ranges::any_of(notices_, [drawn](const notice& n) {
       return n.to == drawn && (n.acknowledged || n.refused);
     });
-    if (done || std::find(chosen.begin(), chosen.end(), drawn) != chosen.end()) continue;
+    if (done || std::ranges::find(chosen, drawn) != chosen.end()) continue;
     chosen.push_back(drawn);
   }
   // UDP may be blocked, so the third round goes over TCP as well.
@@ -75,12 +74,11 @@ void leaver::notify_peers() {
 }
 
 bool leaver::on_ack(std::uint64_t sequence) {
-  const auto found = std::find_if(notices_.begin(), notices_.end(),
-                                  [sequence](const notice& n) { return n.sequence == sequence; });
+  const auto found = std::ranges::find_if(
+      notices_, [sequence](const notice& n) { return n.sequence == sequence; });
   if (found == notices_.end()) return false;
-  const bool counted = std::any_of(notices_.begin(), notices_.end(), [&](const notice& n) {
-    return n.to == found->to && n.acknowledged;
-  });
+  const bool counted = std::ranges::any_of(
+      notices_, [&](const notice& n) { return n.to == found->to && n.acknowledged; });
   found->acknowledged = true;
   if (!counted && pending_ && ++acknowledged_ >= wanted_) finish({});
   return true;

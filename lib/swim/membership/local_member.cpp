@@ -82,7 +82,7 @@ void local_member::refute(std::uint64_t accused_incarnation) {
 
 void local_member::send_own_row(row_id to) {
   if (to == no_row) return;
-  shared_.attach(shared_.datagram(shared_.address_of(to)), shared_.update_of(shared_.self_row));
+  shared_.send_update(shared_.address_of(to), shared_.self_row);
 }
 
 // Out of the ring: held down, or refused.

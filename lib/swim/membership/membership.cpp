@@ -55,8 +55,7 @@ void membership::replace(row_id id, const record_ptr& theirs) {
   if (!before.present() && !has_room()) return;
   const bool new_instance = theirs->epoch != before.subject->epoch;
   // A failed member may return through gossip, without having heard that it had lost its keys.
-  if (!before.present() && !new_instance)
-    shared_.attach(shared_.datagram(theirs->address), shared_.update_of(id));
+  if (!before.present() && !new_instance) shared_.send_update(theirs->address, id);
   detector_.dismiss(id);
   shared_.set_row(id, shared_.intern(theirs), theirs->incarnation, member_state::alive);
   ++shared_.counters.updates_new;
@@ -156,8 +155,7 @@ void membership::merge_new_tombstone(const view_row& theirs, row_id id) {
     shared_.table.mark_failures(id, theirs.failures, shared_.now - age);
   } else if (!shared_.table.at(id).present()) {
     replace_by_tombstone(id, theirs);
-  } else if (std::none_of(pending_.begin(), pending_.end(),
-                          [id](const auto& each) { return each.id == id; })) {
+  } else if (std::ranges::none_of(pending_, [id](const auto& each) { return each.id == id; })) {
     pending_.push_back({id, theirs, shared_.now});
     detector_.request_refutation(id, theirs.subject, theirs.incarnation);
     shared_.urgent_probes.push_back(id);

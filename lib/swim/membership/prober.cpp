@@ -61,9 +61,8 @@ row_id prober::successor() {
 
 void prober::start_urgent_probes() {
   for (const row_id id : shared_.urgent_probes) {
-    const bool is_pending = std::any_of(probes_.begin(), probes_.end(), [&](const probe& each) {
-      return each.target == id && is_current(each);
-    });
+    const bool is_pending = std::ranges::any_of(
+        probes_, [&](const probe& each) { return each.target == id && is_current(each); });
     if (is_pending || !shared_.running() || !shared_.table.at(id).present()) continue;
     start(id, shared_.now + shared_.health.scale(shared_.probe_interval()));
   }
@@ -240,8 +239,7 @@ void prober::on_port_closed(const endpoint& address) {
   // path that is known to be closed.
   const row_id id = was_probe ? no_row : shared_.table.find_address(address);
   const auto is_known = [id](const detour& each) { return each.target == id; };
-  if (id != no_row && shared_.table.at(id).alive() &&
-      std::none_of(detours_.begin(), detours_.end(), is_known)) {
+  if (id != no_row && shared_.table.at(id).alive() && std::ranges::none_of(detours_, is_known)) {
     shared_.urgent_probes.push_back(id);
   }
 }
@@ -298,7 +296,7 @@ void prober::on_ping(const endpoint& from, const judged_sender& by, const ping& 
   if (shared_.find_instance(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
     if (local_.succeeds_target(request)) {
-      shared_.attach(shared_.datagram(from), shared_.update_of(shared_.self_row));
+      shared_.send_update(from, shared_.self_row);
     }
     return;
   }

@@ -199,8 +199,8 @@ void stream_sessions::serve_message(session& at, const judged_sender& by,
     ++shared_.counters.dropped_bad_sender;
     return close(at);
   }
-  if (message.sequence !=
-      hash_bytes(shared_.self->name())) {  // Meant for an earlier owner of our address.
+  // A message with another name's hash was meant for an earlier owner of our address.
+  if (message.sequence != hash_bytes(shared_.self->name())) {
     ++shared_.counters.dropped_not_for_us;
     return close(at);
   }
@@ -336,19 +336,18 @@ void stream_sessions::stop() {
 }
 
 stream_sessions::session* stream_sessions::find(stream_id stream) noexcept {
-  const auto found = std::find_if(sessions_.begin(), sessions_.end(),
-                                  [stream](const session& each) { return each.stream == stream; });
+  const auto found = std::ranges::find_if(
+      sessions_, [stream](const session& each) { return each.stream == stream; });
   return found == sessions_.end() ? nullptr : &*found;
 }
 
 std::size_t stream_sessions::count(purpose what) const noexcept {
   return static_cast<std::size_t>(
-      std::count_if(sessions_.begin(), sessions_.end(),
-                    [what](const session& each) { return each.what == what; }));
+      std::ranges::count_if(sessions_, [what](const session& each) { return each.what == what; }));
 }
 
 bool stream_sessions::is_connected(std::uint64_t sequence) const noexcept {
-  return std::any_of(sessions_.begin(), sessions_.end(), [sequence](const session& each) {
+  return std::ranges::any_of(sessions_, [sequence](const session& each) {
     return each.what == purpose::probe && each.sequence == sequence && each.connected;
   });
 }

@@ -52,7 +52,7 @@ void agreement_tracker::complete_if(std::error_code error, Predicate is_meant) {
         result.names.emplace_back(shared_.table.at(id).subject->name());
       }
     }
-    std::sort(result.names.begin(), result.names.end());
+    std::ranges::sort(result.names);
     shared_.out->push(std::move(result));
   }
   std::erase_if(waiters_, is_meant);

@@ -8,11 +8,8 @@ namespace lifering::swim {
 
 std::size_t broadcaster::payload_max() const {
   const std::size_t budget = shared_.settings.datagram_budget;
-  broadcast largest;
-  largest.origin = shared_.self->name();
-  largest.origin_epoch = shared_.self->epoch;
-  largest.sequence = ~std::uint64_t{0};
-  largest.payload.assign(budget, ' ');
+  const broadcast largest{std::string(shared_.self->name()), shared_.self->epoch, ~std::uint64_t{0},
+                          std::string(budget, ' ')};
   // The member that relays it may have the longest possible name.
   const std::size_t sizes =
       size_bound(largest) + size_bound(sender{.name = std::string(name_max, ' ')});
@@ -21,15 +18,9 @@ std::size_t broadcaster::payload_max() const {
 
 bool broadcaster::send(const std::string& payload) {
   if (payload.size() > payload_max()) return false;
-  broadcast made;
-  made.origin = shared_.self->name();
-  made.origin_epoch = shared_.self->epoch;
-  made.sequence = shared_.self->broadcasts + 1;
-  made.payload = payload;
   record_fields changed = fields_of(*shared_.self);
-  changed.broadcasts = made.sequence;
+  shared_.broadcasts.put({changed.name, changed.epoch, ++changed.broadcasts, payload});
   local_.publish(std::move(changed), gossip_class::metadata);
-  shared_.broadcasts.put(made);
   return true;
 }
 
@@ -37,11 +28,7 @@ broadcaster::progress& broadcaster::progress_of(row_id id) {
   const record& subject = *shared_.table.at(id).subject;
   progress& of = progress_[id];
   const std::uint64_t name = hash_bytes(subject.name());
-  if (of.name != name || of.epoch != subject.epoch) {
-    of = progress{};
-    of.name = name;
-    of.epoch = subject.epoch;
-  }
+  if (of.name != name || of.epoch != subject.epoch) of = {.name = name, .epoch = subject.epoch};
   return of;
 }
 
@@ -60,8 +47,8 @@ void broadcaster::on_record(row_id id, bool unknown) {
 
 void broadcaster::on_broadcast(const broadcast& heard) {
   if (shared_.is_self(heard.origin)) return;
-  const row_id id = shared_.table.find(heard.origin);
-  if (id == no_row || shared_.table.at(id).subject->epoch != heard.origin_epoch) {
+  const row_id id = shared_.find_instance(heard.origin, heard.origin_epoch);
+  if (id == no_row) {
     ++shared_.counters.broadcasts_early;  // Pulled when the origin's record arrives.
     return;
   }
@@ -131,22 +118,17 @@ void broadcaster::pull(row_id id, progress& of) {
 }
 
 void broadcaster::on_pull(row_id by, const broadcast_pull& asked) {
-  const endpoint to = shared_.address_of(by);
   packet* answer = nullptr;
-  std::size_t used = 0;
   std::size_t datagrams = 0;
-  shared_.broadcasts.for_each_after(
-      asked.origin, asked.epoch, asked.after, [&](const broadcast& kept) {
-        const std::size_t bytes = size_bound(kept);
-        if (!answer || used + bytes > shared_.settings.datagram_budget) {
-          if (datagrams++ >= answer_max) return;
-          answer = &shared_.datagram(to);
-          used = size_bound(*answer);
-        }
-        if (datagrams > answer_max) return;
-        answer->broadcasts.push_back(kept);
-        used += bytes;
-      });
+  for (const broadcast_queue::entry& kept : shared_.broadcasts.kept()) {
+    const auto& [origin, epoch, sequence, payload] = kept.content;
+    if (origin != asked.origin || epoch != asked.epoch || sequence <= asked.after) continue;
+    if (!answer || size_bound(*answer) + kept.bytes > shared_.settings.datagram_budget) {
+      if (datagrams++ == answer_max) return;
+      answer = &shared_.datagram(shared_.address_of(by));
+    }
+    answer->broadcasts.push_back(kept.content);
+  }
 }
 
 }  // namespace lifering::swim

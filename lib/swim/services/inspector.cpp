@@ -66,7 +66,7 @@ void inspector::take(attempt& at, const sender& from, const inspect_reply& reply
 
 bool inspector::on_datagram(const endpoint& from, const packet& content) {
   if (const auto* request = std::get_if<inspect_request>(&content.body)) {
-    if (std::find(heard_.begin(), heard_.end(), request->sequence) == heard_.end())
+    if (std::ranges::find(heard_, request->sequence) == heard_.end())
       *std::shift_left(heard_.begin(), heard_.end(), 1) = request->sequence;
     shared_.datagram(from).body = inspect_reply{request->sequence, shared_.self->address, true};
     return true;
@@ -86,7 +86,7 @@ bool inspector::on_frame(stream_id stream, const packet& content) {
   const auto* request = std::get_if<inspect_request>(&content.body);
   if (request == nullptr) return false;
   inspect_reply reply{request->sequence, shared_.self->address};
-  reply.heard_datagram = std::find(heard_.begin(), heard_.end(), request->sequence) != heard_.end();
+  reply.heard_datagram = std::ranges::find(heard_, request->sequence) != heard_.end();
   reply.placement = shared_.settings.placement_name.substr(0, name_max);
   if (const auto& reports = joiner_.reports(); !reports.empty())
     reply.join_problem = (reports.back().seed + ": " + reports.back().why).substr(0, name_max);

@@ -10,8 +10,7 @@ namespace lifering::swim {
 
 std::size_t querier::payload_max() const {
   const std::size_t budget = shared_.settings.datagram_budget + shared_.settings.vouching_room;
-  const std::size_t used = size_bound(sender{.name = std::string(shared_.self->name())}) +
-                           size_bound(body(query_request{}));
+  const std::size_t used = shared_.sender_size() + size_bound(body(query_request{}));
   return budget - std::min(budget, used);
 }
 
@@ -23,8 +22,8 @@ void querier::complete_if(std::error_code error, Predicate is_meant) {
     if (!is_meant(query)) continue;
     for (const auto& [name, state] : query.waiting)
       query.result.silent.push_back(name);
-    std::sort(query.result.silent.begin(), query.result.silent.end());
-    std::sort(query.result.declined.begin(), query.result.declined.end());
+    std::ranges::sort(query.result.silent);
+    std::ranges::sort(query.result.declined);
     shared_.out->push(query_ended{query.id, error, std::move(query.result)});
   }
   pending_.remove_if(is_meant);
@@ -145,9 +144,8 @@ void querier::on_request(row_id by, const query_request& request, std::optional<
   }
   static_assert(unanswered_max < remembered_max);
   if (received_.size() == remembered_max) {
-    received_.erase(
-        std::find_if(received_.begin(), received_.end(),
-                     [](const received_query& each) { return each.reply.has_value(); }));
+    received_.erase(std::ranges::find_if(
+        received_, [](const received_query& each) { return each.reply.has_value(); }));
   }
   ++unanswered_;
   received_.push_back({shared_.next_sequence(), asker, request.sequence, stream});

@@ -5,11 +5,8 @@
 namespace lifering::swim {
 
 void broadcast_queue::put(const broadcast& content) {
-  entry added;
-  added.content = content;
-  added.bytes = size_bound(content);
-  bytes_ += added.bytes;
-  entries_.push_back(std::move(added));
+  entries_.push_back({content, size_bound(content)});
+  bytes_ += entries_.back().bytes;
   ++waiting_;
   ++fresh_;
   ++generation_;
@@ -31,9 +28,8 @@ void broadcast_queue::take(std::size_t budget, unsigned limit, std::vector<broad
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     if (entries_[i].waits) order_.push_back(i);
   }
-  std::stable_sort(order_.begin(), order_.end(), [this](std::size_t a, std::size_t b) {
-    return entries_[a].sent < entries_[b].sent;
-  });
+  std::ranges::stable_sort(
+      order_, [this](std::size_t a, std::size_t b) { return entries_[a].sent < entries_[b].sent; });
   for (const std::size_t index : order_) {
     entry& e = entries_[index];
     if (e.bytes > budget) continue;

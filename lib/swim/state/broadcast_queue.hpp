@@ -3,7 +3,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <string_view>
 #include <vector>
 
 #include "swim/values/message.hpp"
@@ -12,6 +11,13 @@ namespace lifering::swim {
 
 class broadcast_queue {
  public:
+  struct entry {
+    broadcast content;
+    std::size_t bytes = 0;
+    unsigned sent = 0;
+    bool waits = true;
+  };
+
   /// Queues a broadcast that isn't kept yet. Over the limits the oldest are forgotten.
   void put(const broadcast& content);
 
@@ -19,18 +25,8 @@ class broadcast_queue {
   /// and counts them as sent; each is sent `limit` times.
   void take(std::size_t budget, unsigned limit, std::vector<broadcast>& out);
 
-  /// Calls `visit` for each kept broadcast of that instance after number `after`, in order of
-  /// arrival.
-  template <class Visit>
-  void for_each_after(std::string_view origin, std::uint64_t epoch, std::uint64_t after,
-                      const Visit& visit) const {
-    for (const entry& e : entries_) {
-      if (e.content.origin == origin && e.content.origin_epoch == epoch &&
-          e.content.sequence > after) {
-        visit(e.content);
-      }
-    }
-  }
+  /// The kept broadcasts, in order of arrival, whether or not they are still being gossiped.
+  const std::vector<entry>& kept() const noexcept { return entries_; }
 
   /// Broadcasts that are still to be sent, and those among them that were never sent.
   std::size_t waiting() const noexcept { return waiting_; }
@@ -43,13 +39,6 @@ class broadcast_queue {
   static constexpr std::size_t bytes_max = std::size_t{256} * 1024;
 
  private:
-  struct entry {
-    broadcast content;
-    std::size_t bytes = 0;
-    unsigned sent = 0;
-    bool waits = true;
-  };
-
   void forget_oldest();
 
   std::vector<entry> entries_;  ///< In order of arrival; few enough for linear search.

@@ -83,10 +83,6 @@ void gossip_queue::remove(row_id subject) noexcept {
   drop(list_of(*item), item);
 }
 
-void gossip_queue::clear() noexcept {
-  drop_spent(0);
-}
-
 std::size_t gossip_queue::take(std::size_t budget, unsigned limit, row_id except,
                                std::vector<update>& out) {
   if (limit < limit_) drop_spent(limit);  // The cluster has shrunk, and the limit with it.

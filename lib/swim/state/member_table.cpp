@@ -8,38 +8,31 @@
 
 namespace lifering::swim {
 
-row_id member_table::find(std::string_view name, std::uint64_t hash) const noexcept {
-  return index_.find(hash, [&](row_id id) { return rows_[id].subject->name() == name; });
+row_id member_table::find(std::string_view name) const noexcept {
+  return index_.find(hash_bytes(name),
+                     [&](row_id id) { return rows_[id].subject->name() == name; });
 }
 
 row_id member_table::insert(record_ptr subject, std::uint64_t incarnation, member_state state,
                             bool probed, base::time_point since, base::rng& random) {
   LIFERING_CHECK(subject && subject->state == member_state::alive);
-  const std::uint64_t hash = hash_bytes(subject->name());
-  LIFERING_CHECK(find(subject->name(), hash) == no_row);
-  row_id id;
+  LIFERING_CHECK(find(subject->name()) == no_row);
   if (free_.empty()) {
-    id = static_cast<row_id>(rows_.size());
+    free_.push_back(static_cast<row_id>(rows_.size()));
     rows_.emplace_back();
-  } else {
-    id = free_.back();
-    free_.pop_back();
   }
+  const row_id id = free_.back();
+  free_.pop_back();
   row& added = rows_[id];
-  added = row{};
   added.subject = std::move(subject);
   added.incarnation = incarnation;
   added.state = state;
   added.since = since;
   added.probed = probed;
-  ++size_;
   index_.insert(id, [this](row_id of) { return hash_of(of); });
-  count(added, hash, true);
-  if (added.present()) {
-    if (probed) enter_order(id, random);
-  } else {
-    add_tombstone(id, since);
-  }
+  count(added, true);
+  if (added.present() && probed) enter_order(id, random);
+  if (!added.present()) add_tombstone(id, since);
   return id;
 }
 
@@ -51,8 +44,7 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
   LIFERING_CHECK(!subject || (subject->name() == known.subject->name() &&
                               subject->state == member_state::alive));
   LIFERING_CHECK(new_instance || state == member_state::left || incarnation >= known.incarnation);
-  const std::uint64_t hash = hash_bytes(known.subject->name());
-  count(known, hash, false);
+  count(known, false);
   if (subject) known.subject = std::move(subject);
   known.incarnation = incarnation;
   if (new_instance) {
@@ -63,26 +55,21 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
   const bool anew = state != known.state || new_instance;
   if (anew) known.since = now;
   known.state = state;
-  count(known, hash, true);
+  count(known, true);
   if (!known.probed) return;  // Our own row is in neither list: it never expires.
-  if (was_present && !known.present()) {
-    leave_order(id);
-    tombstones_.push_back({id, now});
-  } else if (!was_present && known.present()) {
-    enter_order(id, random);
-  } else if (!was_present && !known.present() && anew) {
-    tombstones_.push_back({id, now});  // The older entry is stale now.
-  }
+  if (was_present && !known.present()) leave_order(id);
+  if (!was_present && known.present()) enter_order(id, random);
+  // If the row was a tombstone before, its earlier entry stays in the list and is skipped later.
+  if (!known.present() && anew) add_tombstone(id, now);
 }
 
 void member_table::erase(row_id id) {
   row& gone = rows_[id];
-  count(gone, hash_bytes(gone.subject->name()), false);
+  count(gone, false);
   if (gone.order_index != no_row) leave_order(id);
   index_.erase(id, [this](row_id of) { return hash_of(of); });
   gone = row{};
   free_.push_back(id);
-  --size_;
 }
 
 void member_table::add_tombstone(row_id id, base::time_point since) {
@@ -112,8 +99,8 @@ void member_table::mark_round_trip(row_id id, base::duration measured) noexcept 
 }
 
 row_id member_table::find_address(const endpoint& address) const noexcept {
-  const auto found = std::find_if(order_.begin(), order_.end(),
-                                  [&](row_id id) { return rows_[id].subject->address == address; });
+  const auto found = std::ranges::find_if(
+      order_, [&](row_id id) { return rows_[id].subject->address == address; });
   return found == order_.end() ? no_row : *found;
 }
 
@@ -135,11 +122,8 @@ row_id member_table::random_other(base::rng& random) const {
 
 row_id member_table::oldest_tombstone() {
   while (!tombstones_.empty()) {
-    const tombstone& oldest = tombstones_.front();
-    const row& candidate = rows_[oldest.id];
-    if (candidate.subject && !candidate.present() && candidate.since <= oldest.since) {
-      return oldest.id;
-    }
+    const auto [id, since] = tombstones_.front();
+    if (rows_[id].subject && !rows_[id].present() && rows_[id].since <= since) return id;
     tombstones_.pop_front();
   }
   return no_row;
@@ -147,13 +131,12 @@ row_id member_table::oldest_tombstone() {
 
 row_id member_table::random_failed(base::rng& random, std::size_t within) {
   if (oldest_tombstone() == no_row) return no_row;
-  const std::size_t range = tombstones_.size() < within ? tombstones_.size() : within;
+  const std::size_t range = std::min(tombstones_.size(), within);
   const std::size_t start = tombstones_.size() - range;
   const auto offset = static_cast<std::size_t>(random.below(range));
   for (std::size_t i = 0; i < range; ++i) {
-    const tombstone& at = tombstones_[start + (offset + i) % range];
-    const row& candidate = rows_[at.id];
-    if (candidate.subject && candidate.state == member_state::failed) return at.id;
+    const row_id id = tombstones_[start + (offset + i) % range].id;
+    if (rows_[id].subject && rows_[id].state == member_state::failed) return id;
   }
   return no_row;
 }
@@ -184,8 +167,9 @@ void member_table::leave_order(row_id id) {
   rows_[id].order_index = no_row;
 }
 
-void member_table::count(const row& value, std::uint64_t hash, bool add) noexcept {
+void member_table::count(const row& value, bool add) noexcept {
   if (!value.present()) return;
+  const std::uint64_t hash = hash_bytes(value.subject->name());
   const std::uint64_t part = digest_of(hash, value.subject->epoch, value.subject->incarnation);
   const std::uint64_t change = add ? part : std::uint64_t(0) - part;
   present_ += add ? 1 : std::size_t(0) - 1;

@@ -8,7 +8,6 @@
 #include <deque>
 #include <span>
 #include <string_view>
-#include <utility>
 #include <vector>
 
 #include "base/containers/slot_index.hpp"
@@ -50,7 +49,7 @@ static_assert(sizeof(row) <= 64, "10,000 full views of 10,000 members must fit i
 class member_table {
  public:
   /// Finds a row by name. O(1).
-  row_id find(std::string_view name) const noexcept { return find(name, hash_bytes(name)); }
+  row_id find(std::string_view name) const noexcept;
 
   const row& at(row_id id) const noexcept { return rows_[id]; }
 
@@ -76,7 +75,7 @@ class member_table {
   void mark_round_trip(row_id id, base::duration measured) noexcept;
 
   std::size_t present() const noexcept { return present_; }
-  std::size_t tombstones() const noexcept { return size_ - present_; }
+  std::size_t tombstones() const noexcept { return rows_.size() - free_.size() - present_; }
   std::uint64_t digest() const noexcept { return digest_; }
 
   /// The digest of one bucket of `count` (a power of two up to view_buckets_max): the members whose
@@ -106,12 +105,11 @@ class member_table {
   row_id random_failed(base::rng& random, std::size_t within);
 
  private:
-  row_id find(std::string_view name, std::uint64_t hash) const noexcept;
   std::uint64_t hash_of(row_id id) const noexcept { return hash_bytes(rows_[id].subject->name()); }
   void add_tombstone(row_id id, base::time_point since);
   void enter_order(row_id id, base::rng& random);
   void leave_order(row_id id);
-  void count(const row& value, std::uint64_t hash, bool add) noexcept;
+  void count(const row& value, bool add) noexcept;
 
   std::deque<row> rows_;  ///< Not a vector, which wastes a quarter of its memory on average.
   std::vector<row_id> free_;
@@ -123,7 +121,6 @@ class member_table {
     base::time_point since;
   };
   std::deque<tombstone> tombstones_;  ///< By time; stale entries are skipped.
-  std::size_t size_ = 0;
   std::size_t present_ = 0;
   std::uint64_t digest_ = 0;
   std::array<std::uint64_t, view_buckets_max> buckets_{};

@@ -97,12 +97,18 @@ struct shared_state {
 
   std::uint64_t next_sequence() noexcept { return ++sequence_; }
 
+  /// Writes our name, epoch and view digest into a packet.
   void fill_sender(packet& onto) const;
+  /// The bytes that our sender part takes in every packet.
+  std::size_t sender_size() const { return size_bound(sender{.name = std::string(self->name())}); }
 
   // Each of these adds a send effect and returns its packet, with our sender part filled in.
   packet& datagram(const endpoint& to);
   packet& frame(stream_id stream);
   packet& send_ping(const record& target, std::uint64_t sequence);
+
+  /// Sends a datagram that carries only what our table says about one member.
+  void send_update(const endpoint& to, row_id about) { attach(datagram(to), update_of(about)); }
 
   /// Adds an update to a datagram. False if it does not fit.
   bool attach(packet& onto, update item) const;

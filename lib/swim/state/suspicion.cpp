@@ -37,17 +37,16 @@ bool suspicion::add(const accuser& by) {
 
 std::size_t suspicion::refusals() const noexcept {
   return static_cast<std::size_t>(
-      std::count_if(accusers.begin(), accusers.end(), [](const auto& a) { return a.refused; }));
+      std::ranges::count_if(accusers, [](const auto& a) { return a.refused; }));
 }
 
 bool suspicion::accused_by(std::string_view name) const noexcept {
-  return std::any_of(accusers.begin(), accusers.end(),
-                     [name](const auto& a) { return a.name == name; });
+  return std::ranges::any_of(accusers, [name](const auto& a) { return a.name == name; });
 }
 
 bool suspicion::host_vanished() const noexcept {
   return accusers.size() >= witnesses_max &&
-         std::all_of(accusers.begin(), accusers.end(), [](const auto& a) { return a.unreachable; });
+         std::ranges::all_of(accusers, [](const auto& a) { return a.unreachable; });
 }
 
 }  // namespace lifering::swim

@@ -8,7 +8,6 @@
 #include <optional>
 #include <string>
 
-#include "base/time.hpp"
 #include "swim/values/message.hpp"
 #include "swim/values/record.hpp"
 

@@ -78,11 +78,8 @@ struct body_bound {
 void packet::clear() {
   from.name.clear();
   from = sender{std::move(from.name)};
-  if (auto* asked = std::get_if<ping>(&body)) {
-    spare = std::move(asked->target);
-  } else if (auto* request = std::get_if<ping_request>(&body)) {
-    spare = std::move(request->target);
-  }
+  if (auto* asked = std::get_if<ping>(&body)) spare = std::move(asked->target);
+  if (auto* request = std::get_if<ping_request>(&body)) spare = std::move(request->target);
   body = std::monostate{};
   if (updates.capacity() > updates_kept) updates = std::vector<update>();
   updates.clear();

@@ -80,6 +80,11 @@ struct sync_request {
   friend bool operator==(const sync_request&, const sync_request&) = default;
 };
 
+/// Compares two records by their content; either pointer may be null.
+inline bool same_record(const record_ptr& a, const record_ptr& b) noexcept {
+  return a == b || (a && b && *a == *b);
+}
+
 /// One row of a view: a present member's record, or the tombstone of a failed or left one.
 struct view_row {
   record_ptr subject;             ///< Present members and tombstones alike.
@@ -93,8 +98,7 @@ struct view_row {
   }
   friend bool operator==(const view_row& a, const view_row& b) {
     return a.incarnation == b.incarnation && a.state == b.state && a.failures == b.failures &&
-           a.age_seconds == b.age_seconds &&
-           (a.subject == b.subject || (a.subject && b.subject && *a.subject == *b.subject));
+           a.age_seconds == b.age_seconds && same_record(a.subject, b.subject);
   }
 };
 
@@ -246,16 +250,12 @@ struct update {
   /// one doesn't count (hold_down.hpp).
   std::uint32_t failures = 0;
 
-  std::string_view subject_name() const noexcept {
-    return subject ? std::string_view(subject->name()) : std::string_view(name);
-  }
+  std::string_view subject_name() const noexcept { return subject ? subject->name() : name; }
   std::uint64_t subject_epoch() const noexcept { return subject ? subject->epoch : epoch; }
 
   friend bool operator==(const update& a, const update& b) {
-    const bool same_record =
-        a.subject == b.subject || (a.subject && b.subject && *a.subject == *b.subject);
-    return a.kind == b.kind && same_record && a.name == b.name && a.epoch == b.epoch &&
-           a.incarnation == b.incarnation && a.accuser == b.accuser &&
+    return a.kind == b.kind && same_record(a.subject, b.subject) && a.name == b.name &&
+           a.epoch == b.epoch && a.incarnation == b.incarnation && a.accuser == b.accuser &&
            a.accuser_epoch == b.accuser_epoch && a.refused == b.refused &&
            a.unreachable == b.unreachable && a.witnesses == b.witnesses && a.failures == b.failures;
   }

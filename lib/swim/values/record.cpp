@@ -1,6 +1,5 @@
 #include "swim/values/record.hpp"
 
-#include <algorithm>
 #include <new>
 #include <optional>
 

@@ -118,11 +118,8 @@ TEST_CASE("broadcasts are kept within their limits, the newest of them", "[swim]
   broadcast_queue queue;
   for (std::uint64_t i = 1; i <= 1000; ++i)
     queue.put(numbered(i, 2000));
-  std::uint64_t kept = 0;
-  std::uint64_t first = 0;
-  queue.for_each_after("origin", 7, 0, [&](const broadcast& b) {
-    if (kept++ == 0) first = b.sequence;
-  });
+  const std::uint64_t kept = queue.kept().size();
+  const std::uint64_t first = queue.kept().at(0).content.sequence;
   CHECK(kept > 100);
   CHECK(kept * size_bound(numbered(1000, 2000)) <= broadcast_queue::bytes_max);
   CHECK(first == 1000 - kept + 1);
