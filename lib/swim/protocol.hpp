@@ -1,12 +1,16 @@
-// The protocol machine: SWIM with Lifeguard as a value. It is told what happened and when, and
-// answers with effects. It knows no socket, clock, thread or codec, and allocates nothing per
-// packet in a steady state.
+// The protocol: SWIM with the Lifeguard extensions, as a state machine. It is told what happened
+// and when (values/input.hpp), and answers with a list of things to do (values/effect.hpp). It uses
+// no socket, clock, thread or codec, so the simulator can run it in virtual time. In a steady state
+// it allocates no memory per packet.
 //
-// The duties of the shell that drives it:
-//   1. Call advance(now) when next_deadline() has come; earlier calls do no harm.
-//   2. Pass in the inputs of the transport and the application, one handle() at a time.
-//   3. After each call carry out the effects in order, then clear them.
-//   4. Stop after a `superseded` event.
+// This class only routes each input to the part that is responsible for it, and notices when our
+// own process was not running. The rules are in the parts; lib/README.md has a table of them.
+//
+// The code that drives the protocol is called the shell (net::driver, or the simulator). It must:
+//   1. Call advance(now) when next_deadline() has come. Earlier calls do no harm.
+//   2. Pass in the inputs from the network and the application, one handle() at a time.
+//   3. After each call, carry out the effects in order, and then clear them.
+//   4. Stop after a `superseded` event, which says that another process holds our name.
 #pragma once
 
 #include <cstddef>
@@ -58,16 +62,18 @@ class protocol {
     agreement_.set_fingerprint(fingerprint);
   }
 
-  /// Starts with this full view instead of joining, for simulated clusters.
+  /// Fills the member table without a join, so that a simulation can begin with a formed cluster.
   void adopt_view(base::time_point now, std::span<const record_ptr> members);
 
-  /// The longest payload of a datagram to one member, of a broadcast, and of a query or its answer.
+  /// The longest payloads in bytes: of a datagram to one member, of a broadcast, and of a query or
+  /// its answer.
   std::size_t direct_payload_max() const;
   std::size_t broadcast_payload_max() const { return broadcaster_.payload_max(); }
   std::size_t query_payload_max() const { return querier_.payload_max(); }
 
-  /// A packet with as many queued updates as fit into `budget` bytes. They don't count as sent,
-  /// since the packet answers a request that can be replayed.
+  /// A packet with as many queued updates as fit into `budget` bytes, for the encryption handshake
+  /// to send. The updates don't count as sent: an attacker can replay the request that this packet
+  /// answers, and could otherwise use up their retransmissions.
   packet updates_within(std::size_t budget) const;
 
   /// Our own record as it is gossiped now.
@@ -86,22 +92,26 @@ class protocol {
     return admission_.is_member_at(name, address);
   }
 
-  /// Present members, ourselves included unless we have left, are held down or are refused.
+  /// The number of alive and suspect members. It includes ourselves, unless we have left or are
+  /// out_of_ring().
   std::size_t present_members() const noexcept { return shared_.table.present(); }
   std::size_t tombstones() const noexcept { return shared_.table.tombstones(); }
   std::size_t queued_updates() const noexcept { return shared_.gossip.size(); }
 
-  /// Order-independent digest over (name, epoch, incarnation) of the present members.
+  /// A hash over the name, epoch and incarnation of all alive and suspect members. Two members with
+  /// equal digests have the same view.
   std::uint64_t view_digest() const noexcept { return shared_.table.digest(); }
 
   /// Whether other members count us as one of them; see the effect connectivity_changed.
   lifering::connectivity connectivity() const noexcept { return shared_.connectivity; }
 
-  /// Whether we are held down or refused. Our own row then says failed, and `failed` and `joined`
-  /// events about ourselves frame that time.
+  /// Whether we currently own no keys because the other members refuse us, or because we are held
+  /// down for flapping (state/hold_down.hpp). The application gets a `failed` event about this
+  /// member when that begins, and a `joined` event when it ends.
   bool out_of_ring() const noexcept { return shared_.out_of_ring(); }
 
-  /// The latest findings of a blocked protocol. Each is renewed whenever the path is tried again.
+  /// The peers that were lately reachable by only one of UDP and TCP. An entry is renewed whenever
+  /// the same is found again.
   std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
 
   /// The seeds whose last attempt failed, each with the reason.
@@ -110,7 +120,7 @@ class protocol {
   /// The other present members, in no particular order. O(members).
   std::vector<peer_observation> peers() const { return agreement_.peers(); }
 
-  /// Lifeguard's score: 0 is healthy.
+  /// Our local health score (state/local_health.hpp): 0 is healthy, higher is worse.
   unsigned local_health() const noexcept { return shared_.health.score(); }
 
   const swim::stats& stats() const noexcept { return shared_.counters; }
@@ -118,7 +128,7 @@ class protocol {
   const config& settings() const noexcept { return shared_.settings; }
 
  private:
-  /// These two bracket each call of advance() and handle().
+  /// Every call of advance() and handle() starts with begin() and ends with finish().
   void begin(base::time_point now, effects& out);
   void finish();
   void advance_parts();
@@ -152,6 +162,7 @@ class protocol {
   void stop_parts();
   void plan_next_call() noexcept;
 
+  /// A call that comes later than this after its deadline means that our process was not running.
   base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
   void notice_lateness();
   void postpone(base::duration by, base::duration grace);
@@ -176,7 +187,7 @@ class protocol {
   base::time_point next_deadline_;
   base::time_point next_send_failure_{};
 
-  // As of begin().
+  // The state at begin(), from which finish() tells what the call has changed.
   std::size_t effects_before_ = 0;
   std::size_t tombstones_before_ = 0;
   bool was_active_ = true;

@@ -27,7 +27,8 @@ anti_entropy::anti_entropy(shared_state& shared, admission& gate, stream_session
       next_push_pull_(shared.now + push_pull_period()) {}
 
 std::size_t anti_entropy::body_budget() const {
-  // What a body may take beside the sender part; a few bytes are left for its own framing.
+  // The body gets what is left of a datagram after the sender part and the body's own field
+  // headers.
   constexpr std::size_t framing = 40;
   const std::size_t budget = shared_.settings.datagram_budget;
   return budget - std::min(budget, shared_.sender_size() + framing);
@@ -36,8 +37,8 @@ std::size_t anti_entropy::body_budget() const {
 void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   if (!shared_.epoch_confirmed || shared_.view_outdated) return;
   ++shared_.counters.digest_mismatches;
-  // Updates in flight explain a difference, so we wait for them; but only briefly, since on a lossy
-  // network some are always in flight.
+  // While gossip is spreading an update, views differ for a moment and need no repair. So we wait
+  // until things are quiet, but only briefly, because on a lossy network they never are.
   const base::duration gossip = shared_.gossip_interval();
   const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed >= gossip;
   if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
@@ -45,14 +46,16 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   if (shared_.now < next_compare_ || shared_.now < shared_.overloaded_until) return;
   if (next_compare_ < shared_.view_changed) compares_without_change_ = 0;
   next_compare_ = shared_.now + gossip + shared_.jitter(gossip);
-  // Whole views are exchanged if one side lacks most members, or if deltas have not helped.
+  // Whole views are exchanged if one side knows at most half as many members as the other, or if
+  // several comparisons in a row have changed nothing.
   const std::uint64_t our_members = shared_.table.present();
   const bool far_apart =
       2 * their_members <= our_members || 2 * our_members <= their_members || shared_.is_refused();
   if ((far_apart || ++compares_without_change_ % 4 == 0) && streams_.exchanges() == 0) {
     const endpoint address = shared_.address_of(peer);
     const auto done = [this, address](const stream_outcome& how) {
-      if (how.error == errc::unreachable) introduce_to(address);  // A firewall may refuse only TCP.
+      // A firewall that refuses TCP may still let datagrams through.
+      if (how.error == errc::unreachable) introduce_to(address);
     };
     if (streams_.exchange(address, false, done)) return;
   }
@@ -98,7 +101,7 @@ void anti_entropy::advance() {
     const bool there = stored.present() && !shared_.view_outdated;
     if (there && tries_ < tries_max) {
       compare_with(peer);
-    } else if (there) {  // Datagrams may not get through at all.
+    } else if (there) {  // No datagram was answered, so we try TCP.
       exchange_whole_views(peer);
     }
   }
@@ -147,13 +150,16 @@ void anti_entropy::introduce_to(const endpoint& at) {
 }
 
 void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
-  // Its view_compare, if it sent one, was ignored while it was an unknown sender.
+  // The peer may have asked for our view before it was admitted, and was ignored then. So we answer
+  // as if it had now sent the view_compare of an empty view.
   const bool knows_few = their_members > 0 && 2 * their_members <= shared_.table.present();
   if (!knows_few) return;
   on_compare(peer, their_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
 
-// A founder compares no views until a member counts it, and its welcome may have been lost.
+// Until a member has accepted our epoch we start no comparisons, which is the case if we founded
+// the cluster. If the first peer that we admitted has missed our record, nothing would repair that,
+// so we introduce ourselves again.
 void anti_entropy::on_denial(row_id peer) {
   if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
   next_compare_ = shared_.now + shared_.gossip_interval();
@@ -166,6 +172,7 @@ void anti_entropy::check_tombstone(row_id gone) {
   send_delta(peer, {gone}, {});
 }
 
+/// Counts one more request of a peer, and returns false if we have done enough for this interval.
 bool anti_entropy::may_answer() {
   if (shared_.view_outdated) return false;
   if (shared_.now >= answers_until_) {
@@ -198,7 +205,7 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t their_members,
   if (std::find(differs.begin(), differs.end(), true) == differs.end()) return;
   const auto members = members_of(differs);
   std::vector<view_summary> parts(1);
-  // A peer that knows no member needs our record to accept the summary.
+  // A peer that knows only itself would ignore a summary from us, so we attach our record.
   const bool introduce = their_members <= 1;
   std::size_t used = introduce ? size_bound(shared_.update_of(shared_.self_row)) : 0;
   for (std::size_t bucket = 0; bucket < count; ++bucket) {
@@ -246,6 +253,9 @@ void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
     if (covered[theirs.names[i] % count]) listed.emplace_back(theirs.names[i], theirs.digests[i]);
   }
   std::ranges::sort(listed);
+  // `lacking` are our rows that the peer needs, and `wanted` the names whose rows we need. Where
+  // both have a member but the hashes differ, we cannot tell whose row is newer, so it goes into
+  // both.
   std::vector<row_id> lacking;
   std::vector<std::uint64_t> wanted;
   for (const auto& [name, digest] : listed) {

@@ -1,12 +1,15 @@
-// Anti-entropy: when a peer's view digest differs from ours and no update in flight explains it,
-// the two find in a few datagrams the members on which they differ, and exchange only those.
+// Anti-entropy repairs what gossip has missed. Every packet carries a digest of its sender's view
+// (its member table). When a peer's digest differs from ours, and no update that is still being
+// gossiped explains it, the two find the members on which they differ and exchange only those. For
+// that, members are sorted into buckets by the hash of their name, and four datagrams follow:
 //
-//     view_compare   our digest of each bucket           ->
-//                <-  view_summary   hashes of the members in the buckets that differ
-//     view_delta     what the peer lacks, what we want   ->
-//                <-  view_delta   what we wanted, what we hold too old
+//     we   -> peer   view_compare   a digest of each of our buckets
+//     peer -> we     view_summary   a hash of each member in the buckets that differ
+//     we   -> peer   view_delta     the rows that the peer lacks, and the names whose rows we want
+//     peer -> we     view_delta     the rows that we wanted, and those that we sent in an old
+//     version
 //
-// What would take more than a few datagrams travels as a whole view on a stream instead.
+// If the difference needs more than a few datagrams, whole views are exchanged over TCP instead.
 #pragma once
 
 #include <cstdint>
@@ -22,14 +25,15 @@ class anti_entropy {
  public:
   anti_entropy(shared_state& shared, admission& gate, stream_sessions& streams);
 
-  /// A peer's packet carried another digest than ours; it knows that many present members.
+  /// A peer's packet carried a digest that differs from ours. `their_members` is the number of
+  /// alive and suspect members in the peer's view.
   void digest_differs(row_id peer, std::uint64_t their_members);
 
   /// A peer's packet carried the same digest as ours.
   void digest_agrees() noexcept { awaited_ = no_row; }
 
-  /// Sends our record and a view_compare to an address that need not know us: a join by datagrams,
-  /// for when streams are slow or blocked.
+  /// Sends our record and a view_compare to an address that may not know us yet. This is a join by
+  /// datagrams, for when TCP is slow or blocked.
   void introduce_to(const endpoint& at);
 
   /// Sends a summary of our view to a newly admitted member that knows few others.
@@ -37,8 +41,9 @@ class anti_entropy {
   /// A member's ack has said that it does not count us as a member.
   void on_denial(row_id peer);
 
-  /// Sends a failed member's tombstone to a random peer, which answers if it has a newer row.
-  /// Digests cover only present members, so they do not reveal that we missed a leave.
+  /// Sends a failed member's tombstone to a random peer, which answers if it has a newer row. The
+  /// member may in fact have left, and we would go on trying to reconnect to it. Digests cannot
+  /// reveal that, because they cover only alive and suspect members.
   void check_tombstone(row_id gone);
 
   /// Catches up after our process has stalled. If we may have been declared failed meanwhile, whole
@@ -72,10 +77,12 @@ class anti_entropy {
   stream_sessions& streams_;
   base::time_point next_compare_;
   base::time_point next_push_pull_;
-  base::time_point next_refresh_{};  ///< While our view is outdated.
-  row_id awaited_ = no_row;          ///< The peer that owes an answer to our view_compare.
+  /// When we next ask for a whole view, while shared_state::view_outdated is set.
+  base::time_point next_refresh_{};
+  row_id awaited_ = no_row;  ///< The peer that owes an answer to our view_compare.
   base::time_point retry_at_{};
   unsigned tries_ = 0;
+  /// The end of the period for which `scanned_` and `answers_` count our work for peers.
   base::time_point answers_until_{};
   std::size_t scanned_ = 0;
   unsigned answers_ = 0;
@@ -83,7 +90,8 @@ class anti_entropy {
 
   static constexpr unsigned tries_max = 3;
   static constexpr std::size_t datagrams_max = 8;
-  // Bounds per probe interval on the work that peers can cause: answers, and rows scanned for them.
+  // Limits on the work that peers can cause in one probe interval: the number of requests that we
+  // answer, and the number of table rows that we scan to do so.
   static constexpr unsigned answers_max = 480;
   static constexpr std::size_t scanned_max = std::size_t{256} * 1024;
 };

@@ -5,7 +5,8 @@
 namespace lifering::swim {
 namespace {
 
-// An early round waits a moment for further updates, and keeps a distance from the last one.
+// An early round waits for `gather`, so that updates that arrive together share a packet. Two early
+// rounds are at least `urgent_gap` apart.
 constexpr base::duration gather = std::chrono::milliseconds(1);
 constexpr base::duration urgent_gap = std::chrono::milliseconds(10);
 
@@ -31,7 +32,8 @@ void disseminator::advance() {
     last_urgent_ = shared_.now;
     const std::size_t before = fresh();
     if (before > 0) round();
-    // An update about the only other member may have no recipient; it waits for regular rounds.
+    // Nothing may have been sent: a suspicion of our only peer has nobody to go to. Such an update
+    // is left to the regular rounds, or early rounds would follow each other without end.
     if (fresh() == before) unsendable_ = generation();
     schedule_urgent_round();
   }
@@ -62,7 +64,8 @@ void disseminator::round() {
     if (!waiting()) return;
     send_to(target);
   }
-  // Now and then a recently failed member is a target too: if it is alive, it can then refute.
+  // Now and then we also gossip to a member that has failed recently. If it is in fact alive, it
+  // thus learns of its failure and can refute it.
   if (shared_.random.chance(1, 4)) {
     const row_id gone = shared_.table.random_failed(shared_.random, 32);
     if (gone != no_row &&

@@ -1,4 +1,6 @@
-// Gossip rounds: updates also travel between probes, and the first copies of each at once.
+// Gossip rounds. SWIM sends updates only piggybacked on probes, which is slow. So while updates are
+// queued we also send them to a few random members every gossip_interval, as memberlist does. A new
+// update does not even wait for that: it triggers an early round within milliseconds.
 #pragma once
 
 #include <vector>
@@ -21,8 +23,8 @@ class disseminator {
   void round();
   void send_to(row_id id);
 
-  /// The time until the next round. It shrinks when the queue exceeds one packet, so that each
-  /// update still reaches gossip_peers members per interval.
+  /// The time until the next round. If the queue holds more than fits into one packet, rounds come
+  /// more often, so that each update still reaches gossip_peers members per interval.
   base::duration pace(base::duration interval) const noexcept;
 
   // Sums over the queue of updates and the queue of broadcasts.
@@ -36,7 +38,9 @@ class disseminator {
   base::time_point next_round_;
   base::time_point next_urgent_;
   base::time_point last_urgent_;
-  std::uint64_t unsendable_ = 0;  ///< The queue generation for which an early round sent nothing.
+  /// The value of generation() when an early round last found nothing that it could send. No
+  /// further early round starts until something new is queued.
+  std::uint64_t unsendable_ = 0;
   std::vector<row_id> targets_;
   std::size_t carried_ = 0;  ///< The most updates in a packet of the last round.
 };

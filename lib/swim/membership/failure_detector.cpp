@@ -26,7 +26,8 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
     return;
   }
   if (!known.present()) return;
-  // After a stall the suspicion may be old, and its refutation lost in our full socket buffer.
+  // We have just stalled, so this suspicion may be old, and its refutation may have been dropped
+  // when our socket's buffer was full. We probe the member instead of believing it.
   if (shared_.now < shared_.stale_until) return shared_.urgent_probes.push_back(id);
   if (exceeds_window(id, item.incarnation) || !accepts_accuser(id, item)) return;
   suspect(id, item.incarnation, {item.accuser, item.accuser_epoch, item.refused, item.unreachable});
@@ -38,7 +39,7 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   if (theirs <= known.evidence() || exceeds_window(id, item.incarnation)) return;
   if (!known.present()) return shared_.set_row(id, nullptr, item.incarnation, known.state);
   const row_id by = shared_.table.find(item.accuser);
-  // A member that is held down reports its own failure.
+  // A member that is held down (hold_down.hpp) announces its own failure, which needs no witness.
   if (by == id && from == id)
     return declare_failed(id, item.incarnation, witnesses_max, item.failures);
   if (by == no_row || by == id) {
@@ -50,7 +51,8 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
     if (accepts_accuser(id, item))
       suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
   } else if (!shared_.table.at(by).present()) {
-    // The accuser was on the other side of a partition.
+    // We hold the accuser as failed, so it was probably on the other side of a partition. It would
+    // have failed everybody on our side, so we don't take its word.
     check_for_ourselves(id, item.incarnation);
   } else if (!known.alive() || shared_.now >= merging_until_) {
     declare_failed(id, item.incarnation, item.witnesses, item.failures);
@@ -72,14 +74,17 @@ void failure_detector::on_accusing_row(row_id id, const view_row& theirs, row_id
   shared_.urgent_probes.push_back(id);
   const bool we_suspect = !known.alive() && known.incarnation == theirs.incarnation;
   if (we_suspect && from != no_row && shared_.table.at(from).present()) {
-    // We have missed the `failed` update. The peer must not veto the timeout for a vanished host.
+    // We still suspect a member that the peer has failed, so we have missed the `failed` update.
+    // The peer counts as one more accuser. It is marked `unreachable`, because a single accuser
+    // without that mark would rule out the short timeout for a vanished host.
     const record& by = *shared_.table.at(from).subject;
     suspect(id, theirs.incarnation, {std::string(by.name()), by.epoch, false, true});
   }
 }
 
-/// The accuser must be a present member, and within its quota: that bounds the harm which a sick or
-/// hostile member can do.
+/// Whether we count the accuser that an update names. It must be a present member, and must not
+/// have raised too many suspicions lately. That limits the harm that one sick or hostile member can
+/// do.
 bool failure_detector::accepts_accuser(row_id id, const update& item) {
   const row_id by = shared_.find_instance(item.accuser, item.accuser_epoch);
   const suspicion* running = find(id);
@@ -107,6 +112,7 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
   return true;
 }
 
+/// Whether the incarnation is implausibly far above the one we hold; see incarnation_window.
 bool failure_detector::exceeds_window(row_id id, std::uint64_t incarnation) noexcept {
   LIFERING_CHECK(incarnation >= shared_.table.at(id).incarnation);
   if (incarnation - shared_.table.at(id).incarnation <= incarnation_window) return false;
@@ -114,14 +120,15 @@ bool failure_detector::exceeds_window(row_id id, std::uint64_t incarnation) noex
   return true;
 }
 
-/// A peer that still gossips a settled suspicion has missed the outcome, and would declare a
-/// healthy or departed member failed.
+/// A peer gossips a suspicion whose outcome we already know. Unless it is just a late copy, the
+/// peer has missed that outcome and would wrongly declare the member failed, so we tell it.
 void failure_detector::correct(row_id peer, row_id about) {
   if (peer == no_row || !shared_.table.at(peer).present()) return;
   const bool is_late_copy = shared_.now - shared_.table.at(about).since < 2 * shared_.spread_time();
   if (!is_late_copy) shared_.send_update(shared_.address_of(peer), about);
 }
 
+/// We don't trust an accusation: we ask the member to refute it, and probe the member ourselves.
 void failure_detector::check_for_ourselves(row_id id, std::uint64_t incarnation) {
   request_refutation(id, shared_.table.at(id).subject, incarnation);
   shared_.urgent_probes.push_back(id);
@@ -134,7 +141,7 @@ void failure_detector::request_refutation(row_id id, const record_ptr& instance,
   accusation.accuser_epoch = shared_.self->epoch;
   packet& sent = shared_.send_ping(*shared_.table.at(id).subject, shared_.next_sequence());
   sent.updates.push_back(std::move(accusation));
-  // With long names only the update fits, which is enough.
+  // If the names are so long that not both fit, we drop the ping. The suspicion alone is enough.
   if (size_bound(sent) > shared_.settings.datagram_budget) sent.body = std::monostate{};
 }
 
@@ -150,6 +157,7 @@ void failure_detector::dismiss(row_id id) noexcept {
   std::erase_if(suspicions_, [id](const suspicion& each) { return each.subject == id; });
 }
 
+/// Starts a suspicion of this member, or adds an accuser to the one that is running.
 suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation, const accuser& by) {
   const row& known = shared_.table.at(id);
   LIFERING_CHECK(known.present());
@@ -171,9 +179,11 @@ suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation, const
   suspicions_.push_back({.subject = id, .started = shared_.now, .accusers = {by}});
   set_deadline(suspicions_.back());
   if (was_alive) shared_.notify(event_kind::suspected, id);
-  shared_.gossip.remove(id);  // A queued suspicion is of an older incarnation.
+  shared_.gossip.remove(id);  // Any queued suspicion is about an older incarnation.
   gossip_suspicion(id, by);
-  // About eight members of the cluster probe a new suspect at once, to confirm or clear it.
+  // Waiting for other members' regular probes to confirm the suspicion would take long. So each
+  // member that hears of it probes the suspect at once with a chance that makes about eight in the
+  // whole cluster do so.
   if (!shared_.is_self(by.name) &&
       shared_.random.chance(8, std::max<std::uint64_t>(8, shared_.others()))) {
     shared_.urgent_probes.push_back(id);
@@ -197,7 +207,8 @@ base::duration failure_detector::shortest_suspicion() const noexcept {
   const base::duration shortest =
       suspicion_minimum(shared_.settings.timing.suspicion_multiplier, shared_.table.present(),
                         shared_.probe_interval());
-  // With hardly a member to confirm a suspicion, our own further probes must stand in.
+  // In a cluster of two or three, hardly anybody can confirm a suspicion. It lasts longer there, so
+  // that our own further probes can take the place of confirmations.
   if (shared_.others() <= 1) return shortest * 2;
   return shared_.others() == 2 ? shortest * 3 / 2 : shortest;
 }
@@ -206,31 +217,35 @@ base::duration failure_detector::longest_suspicion() const noexcept {
   return shortest_suspicion() * shared_.settings.timing.suspicion_stretch;
 }
 
+/// How many different accusers the failure of this member needs: three, or as many as there can be.
 std::size_t failure_detector::witnesses_needed(row_id id) const noexcept {
   // Possible witnesses are ourselves and the other alive members, without the subject.
   const std::size_t excluded = suspicions_.size() + (shared_.table.at(id).alive() ? 1 : 0);
   const std::size_t possible =
       shared_.table.present() - std::min(excluded, shared_.table.present());
-  // If all of several peers are suspects the fault may be ours, so one witness is not enough.
+  // If we have several peers and suspect them all, the fault may well be ours. So our own
+  // accusation alone is then not enough.
   return std::clamp<std::size_t>(possible, shared_.others() >= 2 ? 2 : 1, witnesses_max);
 }
 
+/// Sets the suspicion's timeout by the table at the top of failure_detector.hpp.
 void failure_detector::set_deadline(suspicion& running) {
   const base::duration interval = shared_.probe_interval();
   const base::duration shortest = shortest_suspicion();
   const std::size_t needed = witnesses_needed(running.subject);
-  // The outage began at least one failed probe before the suspicion. The margin lets a returning
-  // host receive a ping and refute.
+  // `tolerated_outage` counts from the start of the outage, which was at least one failed probe
+  // before the suspicion. The margin gives a host that returns just in time the chance to refute.
   const base::duration margin = interval / 8;
   const base::duration tolerated = shared_.settings.timing.tolerated_outage - interval + margin;
   if (running.reported_witnesses >= needed || running.refusals() >= needed) {
     running.deadline = running.started + shortest / 4;
   } else if (running.host_vanished()) {
-    // An accuser that did reach the host gets a moment to say so.
+    // The deadline never jumps to less than a moment from now, in case an accuser that did reach
+    // the host is about to say so.
     const base::time_point earliest = std::min(running.deadline, shared_.now + margin / 2);
     running.deadline = std::max(running.started + tolerated, earliest);
   } else {
-    // Lifeguard's K confirmations, or as many as the cluster can give.
+    // Lifeguard expects K confirmations, but a small cluster cannot give that many.
     const auto expected = std::min(shared_.settings.suspicion_confirmations,
                                    static_cast<unsigned>(shared_.others() - 1));
     const auto confirmations = static_cast<unsigned>(running.accusers.size() - 1);
@@ -238,8 +253,9 @@ void failure_detector::set_deadline(suspicion& running) {
         running.started + std::max(tolerated, suspicion_timeout(shortest, longest_suspicion(),
                                                                 confirmations, expected));
   }
-  // The outage may be over before the deadline, and the suspect may not have heard the suspicion.
-  // So each member pings it once more; a member that lacks confirmations makes a full probe.
+  // The suspect may be reachable again before the deadline without ever having heard that it is
+  // suspected. So shortly before the deadline we ping it once more. If we lack witnesses, we make a
+  // full probe instead, which may add ourselves as one.
   if (running.witnesses() < needed) {
     running.final_probe = running.started + std::max(tolerated, longest_suspicion()) - 2 * interval;
   } else {
@@ -252,7 +268,8 @@ void failure_detector::set_deadline(suspicion& running) {
 void failure_detector::postpone(base::duration by, base::duration grace) noexcept {
   grace_until_ = std::max(grace_until_, shared_.now + grace);
   for (suspicion& running : suspicions_) {
-    // Never in the future, since packets of the suspect count only after this time.
+    // The start must not move into the future, because expire() looks for packets that the suspect
+    // has sent since the start.
     running.started = std::min(running.started + by, shared_.now);
     running.deadline = std::max(running.deadline + by, grace_until_);
     if (running.final_probe != base::never) running.final_probe += by;
@@ -284,6 +301,8 @@ base::time_point failure_detector::next_deadline() const noexcept {
   return next;
 }
 
+/// The suspicion's timeout has passed. The member is declared failed, unless we have heard from it
+/// meanwhile, are cut off ourselves, or can still wait for more witnesses.
 void failure_detector::expire(suspicion& running) {
   const row_id id = running.subject;
   const row& known = shared_.table.at(id);
@@ -291,8 +310,9 @@ void failure_detector::expire(suspicion& running) {
   const base::time_point latest = running.started + longest_suspicion();
   if (known.ever_heard && known.heard > running.started &&
       running.extensions++ < suspicion::extensions_max) {
-    // The suspect has sent us packets since, so it is alive and only its refutation is missing.
-    // If that never comes, the suspect cannot be reached at its address.
+    // The suspect has sent us packets since, so it is running and only its refutation is missing.
+    // We ask for that a few times. If it never comes, nobody can reach the suspect at its address,
+    // and it fails after all.
     request_refutation(id, known.subject, known.incarnation);
     running.started = known.heard;
     running.deadline = shared_.now + shortest_suspicion();
@@ -326,7 +346,8 @@ void failure_detector::declare_failed(row_id id, std::uint64_t incarnation, std:
   shared_.gossip.put(id, gossip_class::failure, item);
 }
 
-/// The member's recent failures including this one, or 0 if this one is exempt from hold-down.
+/// How often the member has failed lately, including this time. Returns 0 if this failure is not to
+/// count towards a hold-down, because many members have failed together (see hold_down.hpp).
 std::uint32_t failure_detector::count_failure(row_id id) const {
   const base::duration first = shared_.settings.timing.hold_down;
   if (first.count() == 0) return 0;
@@ -350,7 +371,8 @@ bool failure_detector::isolated() const noexcept {
 }
 
 void failure_detector::on_heard(row_id id) {
-  // Silence during our isolation was no evidence, so the other suspicions start over.
+  // We were cut off until now, so the other suspects' silence proved nothing. Their suspicions
+  // start over.
   if (!suspicions_.empty() && isolated()) {
     for (suspicion& running : suspicions_) {
       if (running.subject == id) continue;

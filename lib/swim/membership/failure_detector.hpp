@@ -1,12 +1,18 @@
-// From a failed probe to a failed member (SWIM 4.2, Lifeguard IV-B): the running suspicions, their
-// timeouts, and which `suspect` and `failed` updates are accepted.
+// The way from a failed probe to a failed member (SWIM 4.2, Lifeguard IV-B): the running
+// suspicions, their timeouts, and the rules for accepting other members' `suspect` and `failed`
+// updates.
 //
-// Beyond the papers, a failure needs up to three independent accusers, so that one sick member
-// removes no healthy one. And the timeout follows the accusers' evidence:
+// A member whose own probe of the suspect has failed is an accuser. We go beyond the papers in two
+// ways. First, a failure normally needs three different accusers (its witnesses), so that one sick
+// member cannot remove a healthy one. Second, the timeout depends on what the accusers found:
 //
-//     the suspect's port is closed    a quarter of the shortest suspicion: the process is dead
-//     its host accepts no connection  until the outage has lasted `tolerated_outage`
-//     anything else                   Lifeguard's timeout, and no less than in the row above
+//     The suspect's port is closed.      The process is dead, so a quarter of the shortest
+//     suspicion
+//                                        is enough.
+//     Its host accepts no connection.    The host is gone or cut off. We wait until the outage has
+//                                        lasted for the option `tolerated_outage`.
+//     Anything else.                     The process may only be slow. We use Lifeguard's timeout,
+//                                        which shrinks with each accuser, but no less than above.
 #pragma once
 
 #include <cstdint>
@@ -21,21 +27,24 @@ class failure_detector {
  public:
   explicit failure_detector(shared_state& shared) noexcept : shared_(shared) {}
 
-  /// Our own probe of this member has failed. The flags are those of `update`.
+  /// Our own probe of this member has failed. `refused` and `unreachable` say how, and mean the
+  /// same as in `update`.
   void accuse(row_id id, bool refused, bool unreachable);
 
   /// A `suspect` or `failed` update about row `id`. `from` is the sender's row, or no_row.
   void on_suspect(row_id id, const update& item, row_id from);
   void on_failed(row_id id, const update& item, row_id from);
 
-  /// The view of peer `from` shows a present member as suspect or failed. Views may be old, so the
-  /// member is asked to refute; the peer counts as an accuser only if we suspect the member too.
+  /// In an exchange of views, peer `from` lists as suspect or failed a member that we hold as
+  /// present. That view may be old, so we only ask the member to refute. The peer counts as an
+  /// accuser only if we suspect the member already.
   void on_accusing_row(row_id id, const view_row& theirs, row_id from);
 
   /// A packet of this present member has arrived.
   void on_heard(row_id id);
 
-  /// A failed member has refuted, so a partition may be healing.
+  /// A failed member has come back. That may mean that a partition is healing, so for a while we
+  /// are more careful with `failed` updates.
   void on_return() noexcept { merging_until_ = shared_.now + longest_suspicion(); }
 
   /// Ends the suspicion of a member, if one is running.
@@ -45,18 +54,21 @@ class failure_detector {
   void declare_failed(row_id id, std::uint64_t incarnation, std::uint32_t witnesses,
                       std::uint32_t failures);
 
-  /// Pings member `id` with a suspicion of `instance`, which has its name, so that it refutes.
+  /// Sends member `id` a ping that carries a suspicion of `instance`, which is an instance of its
+  /// name. If the member is running, it answers with a higher incarnation or epoch.
   void request_refutation(row_id id, const record_ptr& instance, std::uint64_t incarnation);
 
-  /// Our process did not run: extends all suspicions `by` that much, and neither accuses nor fails
-  /// any member during the `grace` period.
+  /// Our process did not run for a while. Extends all suspicions by `by`, and neither accuses nor
+  /// fails any member for the next `grace`, in which waiting packets can be read.
   void postpone(base::duration by, base::duration grace) noexcept;
 
   void advance();
   base::time_point next_deadline() const noexcept;
 
-  /// Whether we know two or more peers and have heard none for the longest suspicion.
+  /// Whether we seem to be cut off: we have at least two peers, and have heard from none of them
+  /// for as long as the longest suspicion lasts.
   bool isolated() const noexcept;
+  /// Lifeguard's bounds of a suspicion's timeout: with all expected accusers, and with only one.
   base::duration shortest_suspicion() const noexcept;
   base::duration longest_suspicion() const noexcept;
   std::size_t suspicions() const noexcept { return suspicions_.size(); }
@@ -85,8 +97,8 @@ class failure_detector {
   std::vector<accusation_count> accusations_;
   base::time_point accusations_until_{};
   base::time_point grace_until_{};
-  /// While a partition heals, a `failed` update may be the other side's opinion of a healthy
-  /// member.
+  /// Until this time a partition may be healing. A `failed` update may then come from the other
+  /// side of it and be about a healthy member.
   base::time_point merging_until_{};
   bool isolation_reported_ = false;
 };

@@ -24,7 +24,7 @@ void leaver::leave(const leave_command& asked) {
 }
 
 std::uint32_t leaver::reachable(bool with_suspects) const {
-  // A peer whose port is closed never answers; a suspect may.
+  // Counts the peers that may still acknowledge. One whose port is closed never will.
   std::uint32_t count = 0;
   for (const row_id id : shared_.table.others()) {
     const bool refused = std::ranges::any_of(
@@ -46,7 +46,7 @@ void leaver::on_port_closed(const endpoint& address) {
 }
 
 void leaver::notify_peers() {
-  // Twice as many peers as acks are missing, so that a dead peer does not delay the leave.
+  // We ping twice as many peers as we still need acks from, so that a dead one does not delay us.
   const std::size_t fanout = 2 * std::size_t{wanted_ - acknowledged_};
   std::vector<row_id> chosen;
   for (std::size_t draws = 0; chosen.size() < fanout && draws < 8 * fanout; ++draws) {

@@ -1,4 +1,6 @@
-// Leaving: our `left` update rides on pings until enough peers have acknowledged it.
+// Leaving the cluster. A process usually exits right after it has left, so it cannot rely on gossip
+// to spread the news. We attach our `left` update to pings, and repeat them until a few peers have
+// acknowledged one. Those peers gossip it on.
 #pragma once
 
 #include <cstdint>
@@ -29,6 +31,7 @@ class leaver {
   base::time_point next_deadline() const noexcept;
 
  private:
+  /// One ping that carried our `left` update.
   struct notice {
     row_id to = no_row;
     std::uint64_t sequence = 0;

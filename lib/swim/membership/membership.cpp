@@ -31,7 +31,8 @@ void membership::apply_alive(const record_ptr& theirs) {
   if (evidence{theirs->epoch, theirs->incarnation} > known.evidence()) return replace(id, theirs);
   if (known.present() && theirs->epoch == known.subject->epoch &&
       theirs->incarnation > known.subject->incarnation) {
-    // A suspicion has overtaken this record: take its content and keep the suspicion.
+    // We heard a suspicion of this incarnation before we got its record. We store the record's
+    // content, and the member stays a suspect.
     const record_ptr before = known.subject;
     shared_.set_row(id, shared_.intern(theirs), known.incarnation, known.state);
     report_change(id, *before);
@@ -54,7 +55,8 @@ void membership::replace(row_id id, const record_ptr& theirs) {
   const row before = shared_.table.at(id);
   if (!before.present() && !has_room()) return;
   const bool new_instance = theirs->epoch != before.subject->epoch;
-  // A failed member may return through gossip, without having heard that it had lost its keys.
+  // A failed member may come back by a change of its record, without ever having heard that it was
+  // failed. We tell it, because its application must learn that it had lost its keys.
   if (!before.present() && !new_instance) shared_.send_update(theirs->address, id);
   detector_.dismiss(id);
   shared_.set_row(id, shared_.intern(theirs), theirs->incarnation, member_state::alive);
@@ -131,7 +133,8 @@ bool membership::merge(const view_row& theirs, row_id from) {
     apply_left(id, theirs.incarnation);
     return false;
   }
-  // The newer record in a tombstone must not revive a member that is failed here too.
+  // The peer has a newer record, which we store. But if both of us hold the member as failed,
+  // storing it would bring the member back to life.
   if (subject.incarnation > known.subject->incarnation && (theirs.present() || known.present())) {
     apply_alive(theirs.subject);
   }
@@ -144,10 +147,13 @@ bool membership::merge(const view_row& theirs, row_id from) {
 
 // Tombstones.
 
-/// The tombstone is of an unknown name (`id` is no_row), or of a newer instance than row `id`.
+/// Merges the tombstone (the row of a failed or left member) of an instance that we don't know.
+/// Either its name is unknown and `id` is no_row, or it is a newer instance of the member in row
+/// `id`.
 void membership::merge_new_tombstone(const view_row& theirs, row_id id) {
   if (id == no_row) {
-    // The tombstone keeps its age, or members would pass it around for ever.
+    // The tombstone keeps its age. If each member started the age anew, they would pass the
+    // tombstone around for ever.
     const base::duration age = std::chrono::seconds(theirs.age_seconds);
     if (age >= shared_.settings.timing.tombstone_time) return;
     id = shared_.table.insert(shared_.intern(theirs.subject), theirs.incarnation, theirs.state,

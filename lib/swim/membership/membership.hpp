@@ -16,7 +16,8 @@ namespace lifering::swim {
 
 class membership {
  public:
-  /// Called for each stored record; `unknown` if its name was not in the table before.
+  /// Called for each record that is stored. `unknown` says that its name was not in the table
+  /// before.
   using record_handler = std::function<void(row_id, bool unknown)>;
 
   membership(shared_state& shared, local_member& local, failure_detector& detector,
@@ -34,7 +35,8 @@ class membership {
   /// Marks a failed member as left, here and everywhere. False unless that member is failed.
   bool forget(std::string_view name);
 
-  /// Our process did not run: members that were asked to answer get their full time again.
+  /// Our process did not run for a while, so the members in `pending_` get their full time to
+  /// answer again.
   void postpone() noexcept;
 
   void advance();
@@ -50,8 +52,11 @@ class membership {
   void replace_by_tombstone(row_id id, const view_row& newer);
   void expire_tombstones();
 
-  /// The tombstone of a newer instance of a present member. It is applied only if the present
-  /// instance stays silent for a probe interval; a running one raises its epoch instead.
+  /// A peer's view says that a member which we hold as present had a newer instance, and that this
+  /// has failed or left. The instance that we know may still be running, for example if the newer
+  /// one was a duplicate that was started by mistake. So we tell it, and apply the tombstone only
+  /// if it stays silent for a probe interval. If it is running, it raises its epoch above the
+  /// tombstone's.
   struct pending_tombstone {
     row_id id;
     view_row newer;

@@ -9,10 +9,11 @@
 namespace lifering::swim {
 namespace {
 
-/// Direct pings of one probe: many, since a false suspicion costs more than they do.
+/// The most direct pings in one probe. They are many, because pings are cheap and a false suspicion
+/// is not.
 constexpr unsigned direct_tries_max = 10;
-/// Helpers and TCP are tried this often in one probe. Few members may have
-/// a path to the target, and the kernel repeats a lost SYN only after a second.
+/// How often one probe asks helpers and opens a TCP connection. Once is not enough: only a few
+/// members may have a path to the target, and the kernel repeats a lost SYN only after a second.
 constexpr unsigned indirect_rounds = 3;
 constexpr int ticks_per_interval = 5;
 
@@ -30,8 +31,8 @@ prober::prober(shared_state& shared, local_member& local, failure_detector& dete
 
 // Choosing targets.
 
-/// Turns fall on ticks, so that the members on one machine wake it together: waking is most of
-/// what an idle member costs.
+/// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
+/// wake up at the same moments, and waking up is most of what an idle member costs.
 base::time_point prober::turn_after(base::duration pause) const noexcept {
   return base::round_up(shared_.now + pause,
                         shared_.settings.timing.probe_interval / ticks_per_interval);
@@ -101,11 +102,12 @@ void prober::retry(probe& pending) {
   if (is_round && !pending.tcp_answered && !pending.udp_refused) {
     try_other_paths(pending, shared_.settings.timing.indirect_probes);
   }
-  // The pings are spread over the whole probe, which outlasts a burst of loss.
+  // The pings are spread over the whole probe, so that a burst of loss does not hit all of them.
   pending.next_try = shared_.now + std::max(shared_.ping_timeout(), interval / direct_tries_max);
   send_ping(pending);
 }
 
+/// Asks that many helpers for an indirect probe, and pings the target over TCP.
 void prober::try_other_paths(probe& pending, std::size_t helpers) {
   if (pending.rounds++ == 0) {
     pending.next_helper = static_cast<std::size_t>(shared_.random.below(shared_.others()));
@@ -119,7 +121,8 @@ void prober::try_other_paths(probe& pending, std::size_t helpers) {
     pending.host_may_exist = true;
 }
 
-/// Helpers are alive members. The one that last reached the target for us is asked first.
+/// Asks up to `wanted` alive members to ping the target. One that has reached the target for us
+/// before is asked first.
 void prober::ask_helpers(probe& pending, std::size_t wanted) {
   const record& target = *shared_.table.at(pending.target).subject;
   const auto left = std::chrono::ceil<std::chrono::milliseconds>(pending.give_up - shared_.now);
@@ -169,6 +172,7 @@ void prober::note_path(const probe& pending, row_id by) {
     if (by != no_row) detours_.push_back({pending.target, by});
     return;
   }
+  // The target answers by UDP, so if a TCP connection to it has just failed, TCP is blocked.
   for (blocked_path& each : shared_.blocked_paths) {
     if (each.peer == shared_.table.at(by).subject && each.seen >= pending.started &&
         !each.is_certain) {
@@ -176,7 +180,8 @@ void prober::note_path(const probe& pending, row_id by) {
       ++shared_.counters.tcp_blocked;
     }
   }
-  if (pending.rounds > 0) return;  // Karn's rule: a repeated ping gives no round trip.
+  // After a repeated ping we cannot tell which one the ack answers (Karn's rule).
+  if (pending.rounds > 0) return;
   const base::duration measured = shared_.now - pending.started;
   shared_.round_trips.sample(measured);
   shared_.table.mark_round_trip(by, measured);
@@ -203,7 +208,8 @@ void prober::on_nack(std::uint64_t sequence) {
 void prober::on_stream_ended(std::uint64_t sequence, const stream_outcome& how) {
   probe* pending = find(sequence);
   if (pending == nullptr) return;
-  // Only silence shows that a host is gone: other errors may be a firewall's, or our own.
+  // Only a timeout shows that the host is gone. Any other error may come from the host itself, from
+  // a firewall, or from our own system.
   if (how.error && how.error != errc::timed_out) pending->host_may_exist = true;
   if (!how.error && !std::exchange(pending->tcp_answered, true)) {
     ++shared_.counters.stream_probes_saved;
@@ -223,8 +229,9 @@ void prober::on_port_closed(const endpoint& address) {
     if (!target || target->address != address) continue;
     was_probe = true;
     if (!is_current(each) || std::exchange(each.udp_refused, true)) continue;
-    // Refusals come fast, so the probe is short. Before a first accusation it asks the helpers of
-    // all rounds at once.
+    // If the process is dead, the helpers will find its port closed at once too, and the probe ends
+    // before a second round. So before we raise a new suspicion, we ask the helpers of all rounds
+    // now.
     const unsigned rounds = shared_.table.at(each.target).alive() ? indirect_rounds : 1;
     try_other_paths(each, std::size_t{rounds} * shared_.settings.timing.indirect_probes);
     shorten_if_refused(each);
@@ -235,8 +242,9 @@ void prober::on_port_closed(const endpoint& address) {
     send_nack(relays_[i]);
     end_relay(i);
   }
-  // Refused gossip is a reason to probe. A refused probe is not, or probes would loop; nor is a
-  // path that is known to be closed.
+  // If the refused datagram was gossip, its receiver may have died, so we probe it now. We don't if
+  // the datagram was itself a probe, since probes would then cause each other without end. Nor do
+  // we if we know that only our direct path to the member is closed.
   const row_id id = was_probe ? no_row : shared_.table.find_address(address);
   const auto is_known = [id](const detour& each) { return each.target == id; };
   if (id != no_row && shared_.table.at(id).alive() && std::ranges::none_of(detours_, is_known)) {
@@ -244,7 +252,8 @@ void prober::on_port_closed(const endpoint& address) {
   }
 }
 
-/// When both ports are closed, only the helpers' answers are still awaited.
+/// When the target has refused both UDP and TCP, we wait only as long as the helpers need to
+/// answer.
 void prober::shorten_if_refused(probe& pending) const noexcept {
   if (!pending.udp_refused || !pending.tcp_refused) return;
   pending.give_up = std::min(pending.give_up, shared_.now + 2 * shared_.ping_timeout());
@@ -259,7 +268,9 @@ void prober::conclude(probe& pending) {
     return shared_.note_blocked(ended.target, transport_protocol::udp, true);
   }
   ++shared_.counters.probes_failed;
-  if (!ended.udp_refused) {  // Helpers that were silent too suggest that the fault is ours.
+  // A helper that sent neither an ack nor a nack suggests that we are the one who cannot hear
+  // (Lifeguard IV-A).
+  if (!ended.udp_refused) {
     shared_.counters.nacks_missed += ended.helpers - ended.nacks;
     shared_.health.worse(ended.helpers - ended.nacks);
   }
@@ -300,12 +311,14 @@ void prober::on_ping(const endpoint& from, const judged_sender& by, const ping& 
     }
     return;
   }
-  // An ack would make another instance of our name stop, although we are leaving.
+  // Another process with our name pings us to see whether the name is taken. We are leaving, so we
+  // stay silent: an ack would make it stop.
   if (!shared_.running() && by.state == sender_state::namesake) return;
   packet& answer = shared_.datagram(from);
   answer.body = ack{request.sequence, by.state != sender_state::member};
   if (!by.rights.served) return;
-  // A suspect learns of the suspicion only at its own address, so a refutation proves that address.
+  // We tell a suspect of the suspicion only at the address in its record. A member that can send
+  // but cannot be reached at that address must not be able to refute, or it would stay for ever.
   const bool is_suspect = shared_.table.at(by.row).state == member_state::suspect;
   if (!is_suspect || from == shared_.address_of(by.row)) shared_.piggyback(answer, by.row);
 }
@@ -328,7 +341,8 @@ void prober::on_ping_request(const endpoint& from, const judged_sender& by,
 }
 
 void prober::send_ping(const relay& pending) {
-  // The requester's address of the target may be newer than ours, but gossip goes only to ours.
+  // We ping the address that the requester gave, which may be newer than the one we know. But we
+  // add gossip only if our own table confirms the address.
   const ping_request& request = pending.request;
   packet& sent = shared_.datagram(request.target_address);
   sent.set_ping(pending.sequence, request.target, request.target_epoch);
@@ -368,7 +382,8 @@ void prober::advance() {
   advance_relays();
   if (next_turn_ > shared_.now) return;
   const base::duration interval = shared_.health.scale(shared_.probe_interval());
-  // A late turn must not shorten its probe.
+  // A probe lasts until the next turn. If this turn is late, the next one moves too, so that the
+  // probe gets its full time.
   const bool in_time = shared_.now - next_turn_ < interval / 8;
   next_turn_ = in_time ? next_turn_ + interval : turn_after(interval);
   if (const row_id target = next_target(); target != no_row) start(target, next_turn_);

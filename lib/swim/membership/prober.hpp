@@ -1,9 +1,11 @@
-// Probing (SWIM 3.1 and 4.3, Lifeguard IV-A): one member per interval, by direct pings, then also
-// through helpers and over TCP. A member is accused only when all of these paths have failed.
+// Probing (SWIM 3.1 and 4.3, Lifeguard IV-A). Once per probe interval we ping one member. If no ack
+// comes in time, we repeat the ping, ask other members (helpers) to ping it for us, and ping it
+// over TCP. The member is accused only when all of these paths have failed.
 //
-// Every second turn goes to our successor in the circle of hashed names, and the others follow a
-// shuffled round robin. So each member is probed at least once in two intervals, whereas random
-// targets alone leave a long tail.
+// SWIM picks targets in a shuffled round robin, in which a member can by bad luck go unprobed for
+// many intervals. We do that only every second turn. The other turns go to our successor when all
+// members are ordered in a circle by the hash of their names. So every member is probed at least
+// once in two intervals.
 #pragma once
 
 #include <cstdint>
@@ -29,8 +31,9 @@ class prober {
   void on_ack(const ack& answer, row_id by);
   void on_nack(std::uint64_t sequence);
 
-  /// A datagram to this address was answered by "port unreachable". A firewall may have sent that,
-  /// so it is evidence about our own path only.
+  /// A datagram to this address was answered by the ICMP error "port unreachable". Usually the
+  /// process is dead. But a firewall between us may have sent the error, so helpers must confirm
+  /// it.
   void on_port_closed(const endpoint& address);
 
   void advance();
@@ -52,23 +55,29 @@ class prober {
     std::uint64_t sequence = 0;
     base::time_point started{};
     base::time_point give_up{};
-    base::time_point next_try{};  ///< Of the direct ping.
+    base::time_point next_try{};  ///< When the direct ping is next repeated.
     unsigned tries = 0;
-    std::size_t next_helper = 0;  ///< An index into the probe order; starts at random.
-    unsigned helpers = 0;         ///< Asked in the first round, and so the nacks expected.
+    /// The next helper to ask, as an index into member_table::others(). It starts at random.
+    std::size_t next_helper = 0;
+    unsigned helpers = 0;  ///< Helpers asked in the first round; each owes us an ack or a nack.
     unsigned nacks = 0;
-    unsigned rounds = 0;        ///< Times that helpers and TCP were tried.
-    bool tcp_answered = false;  ///< The target is alive; pings go on to see if UDP is blocked.
+    unsigned rounds = 0;  ///< Times that helpers and TCP were tried.
+    /// The target has answered over TCP, so it is alive. We go on pinging only to find out whether
+    /// UDP is blocked.
+    bool tcp_answered = false;
     bool udp_refused = false;
     bool tcp_refused = false;
-    bool host_may_exist = false;  ///< The host reacted to a connection, or we could not test that.
+    /// The target's host has reacted to our TCP connection, or we could not test that. The
+    /// accusation then does not claim that the host is unreachable.
+    bool host_may_exist = false;
 
     bool refused_on_all_paths() const noexcept {
       return udp_refused && tcp_refused && nacks == helpers;
     }
   };
 
-  /// A member that our last probe reached only through this helper.
+  /// Remembers that our last probe of `target` was answered only through `helper`, which we will
+  /// then ask first the next time.
   struct detour {
     row_id target;
     row_id helper;
@@ -78,7 +87,7 @@ class prober {
   struct relay {
     endpoint requester;
     ping_request request;
-    bool not_a_member = false;  ///< Of the requester, for the ack.
+    bool not_a_member = false;  ///< We don't count the requester as a member; our ack will say so.
     std::uint64_t sequence = 0;
     base::time_point retry_at{};
     base::time_point nack_at{};
@@ -114,13 +123,15 @@ class prober {
   admission& admission_;
   stream_sessions& streams_;
   std::vector<probe> probes_;
-  std::vector<relay> relays_;  ///< The first `relays_used_` are pending; the rest is storage.
+  /// The first `relays_used_` entries are pending. The others are kept so that their strings can be
+  /// reused without allocating.
+  std::vector<relay> relays_;
   std::size_t relays_used_ = 0;
   std::vector<detour> detours_;  ///< The latest comes last.
   base::time_point next_turn_;
   bool is_successors_turn_;
   row_id successor_ = no_row;
-  std::uint64_t successor_digest_ = 0;  ///< Of the view in which `successor_` was found.
+  std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
 
   static constexpr std::size_t probes_max = 64;
   static constexpr std::size_t relays_max = 512;

@@ -27,7 +27,9 @@ bool stream_sessions::exchange(const endpoint& with, bool join, completion done)
   shared_.frame(made->stream).body = sync_request{join, !shared_.epoch_confirmed};
   if (join || !shared_.is_refused()) {
     send_view(made->stream);
-  } else {  // A refused member only pulls: its own row would get the exchange refused too.
+    // While the members refuse us, we only fetch their view. If we sent our own row, they would
+    // refuse this exchange too.
+  } else {
     shared_.frame(made->stream).body = view_rows{{}, true};
   }
   return true;
@@ -52,7 +54,8 @@ bool stream_sessions::send_ping(const record& target, std::uint64_t sequence, pu
   made->sequence = sequence;
   packet& sent = shared_.frame(made->stream);
   sent.set_ping(sequence, target.name(), target.epoch);
-  // The Buddy System, for a member that no datagram reaches.
+  // If the target is suspect or failed, the ping tells it so (Lifeguard's Buddy System). When UDP
+  // is blocked, this is its only chance to refute.
   const row_id id = shared_.find_instance(target.name(), target.epoch);
   if (id != no_row && !shared_.table.at(id).alive()) sent.updates.push_back(shared_.update_of(id));
   // A leave must reach the peers even if UDP does not.
@@ -175,16 +178,18 @@ void stream_sessions::serve_ping(session& at, const packet& content, const judge
   const ping& request = std::get<ping>(content.body);
   if (shared_.find_instance(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
-    // By datagram the record may not have got through, since it is larger than an unknown sender's
-    // ping.
+    // The ping was meant for an earlier instance of our name, so we answer with our record. That
+    // may have been impossible by datagram, where a reply to an unknown sender must not be larger
+    // than its ping.
     if (local_.succeeds_target(request))
       shared_.frame(at.stream).updates.push_back(shared_.update_of(shared_.self_row));
     return close(at);
   }
   packet& answer = shared_.frame(at.stream);
   answer.body = ack{request.sequence, by.state != sender_state::member};
-  // The sender may get no datagrams: it learns here that it is failed or replaced, and that we
-  // have refuted its accusation of us.
+  // The sender pings over TCP, so our datagrams may not reach it. We therefore tell it here if we
+  // hold it as failed or replaced. If its ping carried an accusation, we add our own row as the
+  // refutation.
   const row_id id = by.state == sender_state::replaced ? shared_.table.find(by.name) : by.row;
   if (id != no_row && by.state != sender_state::member) {
     answer.updates.push_back(shared_.update_of(id));
@@ -247,6 +252,8 @@ void stream_sessions::resume_exchanges() {
     if (sessions_[i].reached != stage::opening) resume(sessions_[i]);
 }
 
+/// Takes the next step of an exchange, if the peer's view has arrived and admission has decided on
+/// the peer.
 void stream_sessions::resume(session& at) {
   const candidate* peer = admission_.candidate_on(at.stream);
   const bool is_refused = peer != nullptr && peer->at == candidate::step::refused;
@@ -260,7 +267,8 @@ void stream_sessions::resume(session& at) {
         sync_reply{id == no_row ? 0 : shared_.table.at(id).subject->epoch};
     return send_view(at.stream);
   }
-  // A seed that we cannot admit is good enough if its view has brought us other members.
+  // We cannot admit the seed itself. The join still succeeds if its view has given us other
+  // members.
   if (is_refused && shared_.others() == 0) {
     return close(at, {errc::unreachable, "the seed is misconfigured: " + peer->refusal.detail});
   }
@@ -282,8 +290,8 @@ void stream_sessions::refuse_join(session& at, const sender& from, refusal why) 
 
 void stream_sessions::refuse(session& at, refusal why) {
   packet& sent = shared_.frame(at.stream);
-  // The holder's record makes the peer stop, so it is sent only if the holder is known to run: it
-  // has just answered a probe, or it is this member.
+  // The record of the name's holder makes the peer stop for good. So we attach it only if the
+  // holder is known to be running: either it has just answered a probe, or it is this member.
   const row_id holder =
       why.reason == refusal_reason::name_in_use ? shared_.table.find(at.peer_name) : no_row;
   if (holder == shared_.self_row || (holder != no_row && admission_.candidate_on(at.stream))) {
@@ -299,13 +307,15 @@ void stream_sessions::on_ended(const stream_ended& input) {
   if (at == nullptr) return;
   const std::error_code error = input.error;
   if (at->what == purpose::serve) {
-    // The envelope of any frame of ours tells the peer our cluster id and version.
+    // The peer cannot read our refusal, but the header of any frame tells it our cluster id and
+    // protocol version, which is all that it needs for its error message.
     if (error == errc::wrong_cluster) return refuse(*at, {refusal_reason::wrong_cluster, ""});
     if (error == errc::wrong_version) return refuse(*at, {refusal_reason::wrong_version, ""});
   } else if (!at->connected && (error == errc::unreachable ||
                                 (error == errc::timed_out && at->what != purpose::probe &&
                                  at->what != purpose::request))) {
-    // TCP is blocked if the member answers a probe by UDP now.
+    // We could not connect. The member may be dead, or TCP may be blocked. We note the latter as a
+    // guess, which the prober confirms if the member answers a ping by UDP.
     const row_id id = shared_.table.find_address(at->peer);
     if (id != no_row && shared_.table.at(id).alive() && shared_.table.at(id).since <= at->opened) {
       shared_.note_blocked(id, transport_protocol::tcp, false);

@@ -1,10 +1,11 @@
-// Everything on streams: exchanges of whole views (memberlist's push/pull), pings over TCP,
-// reliable messages and requests.
+// Everything that happens on streams (TCP connections): exchanges of whole views (memberlist's
+// push/pull), pings, reliable messages and requests. Each stream serves one purpose and is closed.
 //
-// In an exchange the opener sends `sync_request` and its rows, the other side answers with
-// `sync_reply` and its rows, and the opener closes. An opener that has had to raise its epoch sends
-// its own row once more before it closes. Each side waits until admission has decided on the other,
-// usually for one round trip, so a join succeeds only for a member that can be reached.
+// In an exchange, the side that opened the stream sends `sync_request` and the rows of its view.
+// The other side answers with `sync_reply` and its own rows, and the opener closes. If the reply
+// has made the opener raise its epoch, it sends its own row once more before it closes. Each side
+// first waits until admission has verified the other's address, which usually takes one round trip.
+// So a join succeeds only for a member that can be reached.
 #pragma once
 
 #include <cstdint>
@@ -22,10 +23,11 @@ namespace lifering::swim {
 /// The result of a stream that we opened.
 struct stream_outcome {
   std::error_code error{};
-  std::string detail{};           ///< The reason for people, if more is known than `error` says.
-  bool met_ourselves = false;     ///< The address led back to this very instance.
-  bool not_a_member = false;      ///< Of a probe: as in its ack.
-  const packet* reply = nullptr;  ///< Of a request; valid during the completion.
+  std::string detail{};        ///< The reason for people, if more is known than `error` says.
+  bool met_ourselves = false;  ///< The address led back to this very instance.
+  /// For a probe: the ack said that the peer does not count us as a member.
+  bool not_a_member = false;
+  const packet* reply = nullptr;  ///< For a request: the reply, valid only during the completion.
   bool connected = false;
 
   std::string why() const { return detail.empty() ? error.message() : detail; }
@@ -38,8 +40,8 @@ class stream_sessions {
   stream_sessions(shared_state& shared, admission& gate, local_member& local) noexcept
       : shared_(shared), admission_(gate), local_(local) {}
 
-  // Each of these opens a stream and later calls `done`, which may be empty. False, and no call, if
-  // too many streams are open.
+  // Each of these opens a stream and calls `done`, which may be empty, when the stream has ended.
+  // If too many streams are open, it returns false and never calls `done`.
   bool exchange(const endpoint& with, bool join, completion done);
   bool probe(const record& target, std::uint64_t sequence, completion done);
   bool deliver(const record& to, const std::string& payload, completion done);
@@ -77,7 +79,7 @@ class stream_sessions {
     opening,    ///< Neither sync_request nor sync_reply has arrived.
     receiving,  ///< The peer's rows are arriving.
     received,   ///< Its last row has arrived.
-    answered,   ///< serve: our view was sent.
+    answered,   ///< We have answered with our view (accepted streams only).
   };
 
   struct session {
@@ -88,10 +90,11 @@ class stream_sessions {
     base::time_point opened{};
     stage reached{};
     bool connected = false;
-    bool fresh = false;          ///< serve: as in the peer's sync_request.
-    std::string peer_name{};     ///< serve: the sender of that request.
-    std::uint64_t sequence = 0;  ///< probe, verify, deliver: of the expected ack.
-    std::uint64_t epoch = 0;     ///< exchange: ours, when we opened the stream.
+    bool fresh = false;       ///< For `serve`: the flag of that name in the peer's sync_request.
+    std::string peer_name{};  ///< For `serve`: the name of the peer that sent that request.
+    /// For `probe`, `verify` and `deliver`: the sequence number of the ack that we expect.
+    std::uint64_t sequence = 0;
+    std::uint64_t epoch = 0;  ///< For `exchange`: our epoch when we opened the stream.
   };
 
   session* find(stream_id stream) noexcept;
@@ -116,7 +119,8 @@ class stream_sessions {
   std::vector<session> sessions_;
   std::uint64_t last_stream_ = 0;
 
-  /// Candidates choose the addresses that these streams go to, so there are few at a time.
+  /// The most streams that ping candidates at once. A candidate chooses the address that we connect
+  /// to, so it must not be able to make us open many.
   static constexpr std::size_t verifications_max = 8;
 };
 

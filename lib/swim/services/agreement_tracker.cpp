@@ -20,8 +20,8 @@ peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
   const row& peer = shared_.table.at(id);
   if (!peer.ever_heard || peer.heard <= ring_changed_) return peer_agreement::unknown;
   if (peer.fingerprint != shared_.ring_fingerprint) return peer_agreement::differs;
-  // The fingerprint is the same with an earlier instance of our name, which may have another
-  // address.
+  // The fingerprint covers names, not instances. A peer that does not count us as a member has the
+  // same fingerprint if it still holds an earlier instance of our name, perhaps at another address.
   return peer.denies_us && !shared_.out_of_ring() ? peer_agreement::unknown
                                                   : peer_agreement::agrees;
 }
@@ -86,7 +86,7 @@ void agreement_tracker::check() {
 std::size_t agreement_tracker::ping_unconfirmed(std::size_t most) {
   last_round_ = shared_.now;
   sequence_ = shared_.next_sequence();
-  // Each member starts elsewhere, so that no peer gets the pings of all at once.
+  // Each member starts at a random row, so that no peer is pinged by everybody at once.
   const std::size_t rows = shared_.table.id_limit();
   const auto first = static_cast<std::size_t>(shared_.random.below(rows));
   const bool is_overdue =
@@ -99,9 +99,10 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t most) {
       continue;
     ++sent;
     packet& made = shared_.send_ping(*peer.subject, sequence_);
-    // A command usually waits for a change of our own record, which need not wait for gossip.
+    // A command usually waits for peers to learn of a change of our own record. Attaching the
+    // record is faster than gossip.
     if (!waiters_.empty()) shared_.attach(made, shared_.update_of(shared_.self_row));
-    // A full probe also reaches a peer over TCP, or finds it dead.
+    // If the peer stays silent we start a full probe, which also tries TCP or finds the peer dead.
     if (is_overdue && shared_.now - peer.heard >= shared_.probe_timeout())
       shared_.urgent_probes.push_back(id);
   }
@@ -120,7 +121,8 @@ void agreement_tracker::advance() {
     if (next_deadline() <= shared_.now) ping_unconfirmed(pings_per_urgent_round);
     return;
   }
-  // Idle rounds use the prober's wakes, and begin when the peers have had time to follow a change.
+  // Idle rounds set no timer of their own; they run when the prober wakes us anyway. They begin one
+  // probe interval after the last change, when the peers have had time to learn of it.
   const base::duration interval = shared_.probe_interval();
   const bool is_quiet = shared_.now - std::max(ring_changed_, shared_.view_changed) >= interval &&
                         shared_.now >= shared_.overloaded_until;

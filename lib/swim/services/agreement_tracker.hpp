@@ -1,8 +1,10 @@
-// Which peers have the same ring as we do. Every packet carries its sender's ring fingerprint, so a
-// peer agrees if its last packet came after our own last change and had our fingerprint.
+// Tracks which peers have the same hash ring as we do, so that the application can wait until all
+// agree on who owns which key. Every packet carries a fingerprint (a hash) of its sender's ring. A
+// peer agrees if its last packet had our fingerprint and arrived after our own ring last changed.
 //
-// Probes alone would take minutes to reach every peer of a large cluster. So unconfirmed peers get
-// extra pings: a few per interval after each change of the ring, and many while a command waits.
+// Regular probes would take minutes to reach every peer of a large cluster. So peers that have not
+// yet confirmed get extra pings, in rounds. An idle round has a few pings, once per probe interval
+// after a change of the ring. An urgent round has many, and runs while a command waits.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +22,8 @@ class agreement_tracker {
   void set_fingerprint(std::uint64_t fingerprint) noexcept;
   std::vector<peer_observation> peers() const;
 
-  /// Allows idle rounds again, after a change of the view that may leave the ring as it is.
+  /// Lets idle rounds run again. Needed when a member is new or has restarted: the ring may be the
+  /// same as before, but we have not heard from that instance yet.
   void recheck() noexcept;
 
   void wait(const agree_command& command);
@@ -53,10 +56,11 @@ class agreement_tracker {
   base::time_point waiting_since_{};
   base::time_point last_round_{};
   std::uint64_t sequence_ = 0;  ///< Shared by the pings of the last round.
-  /// For rounds without a waiter; bounded, as a peer may never answer.
+  /// The pings that idle rounds may still send. They are limited, because a peer may never answer.
   std::size_t pings_left_ = 0;
 
-  /// Idle rounds cost a ping per pair of members and change, so larger clusters go without them.
+  /// Idle rounds cost one ping for each pair of members after each change, so clusters with more
+  /// peers than this go without them.
   static constexpr std::size_t idle_peers_max = 256;
   static constexpr std::size_t pings_per_idle_round = 8;
   static constexpr std::size_t pings_per_urgent_round = 128;

@@ -49,7 +49,7 @@ void broadcaster::on_broadcast(const broadcast& heard) {
   if (shared_.is_self(heard.origin)) return;
   const row_id id = shared_.find_instance(heard.origin, heard.origin_epoch);
   if (id == no_row) {
-    ++shared_.counters.broadcasts_early;  // Pulled when the origin's record arrives.
+    ++shared_.counters.broadcasts_early;  // We will pull it when the origin's record has arrived.
     return;
   }
   progress& of = progress_of(id);
@@ -86,7 +86,7 @@ void broadcaster::schedule_pull(progress& of) {
     return;
   }
   if (of.pull_at != base::never) return;
-  // Gossip brings a broadcast in a few rounds, or not at all.
+  // We wait a few gossip rounds first. If gossip has not brought the broadcast by then, it won't.
   of.pull_at = shared_.now + 3 * shared_.gossip_interval();
   next_pull_ = std::min(next_pull_, of.pull_at);
 }

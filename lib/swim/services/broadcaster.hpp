@@ -1,6 +1,6 @@
-// Messages of an application to all members: gossiped, delivered once, and pulled by members
-// that missed one. A member's record carries the number of its last broadcast, so a gap is seen by
-// every member that has the record.
+// Broadcasts: messages from the application to all members. They are gossiped like updates, and
+// delivered once. Gossip can miss a member, so each member numbers its broadcasts and publishes the
+// latest number in its record. A member that finds a number missing asks for it (pulls it).
 #pragma once
 
 #include <cstdint>
@@ -32,12 +32,13 @@ class broadcaster {
   base::time_point next_deadline() const noexcept { return next_pull_; }
 
  private:
-  /// What was delivered of one instance's broadcasts.
+  /// Which broadcasts of one instance (their origin) we have delivered to the application.
   struct progress {
-    std::uint64_t name = 0;  ///< Hash, since rows are reused.
+    /// The hash of the origin's name, to notice when its row has been reused.
+    std::uint64_t name = 0;
     std::uint64_t epoch = 0;
     std::uint64_t delivered = 0;  ///< All sequence numbers up to this one were delivered.
-    std::uint64_t later = 0;      ///< Bit i: number delivered + 1 + i was delivered too.
+    std::uint64_t later = 0;      ///< Bit i is set if number `delivered` + 1 + i was delivered too.
     std::uint64_t sent = 0;       ///< The last number that the origin is known to have sent.
     unsigned pulls = 0;
     base::time_point pull_at = base::never;
@@ -56,9 +57,12 @@ class broadcaster {
   std::map<row_id, progress> progress_;  ///< Of the members that have broadcast anything.
   base::time_point next_pull_ = base::never;
 
-  static constexpr unsigned window = 64;        ///< Broadcasts that may be delivered out of order.
-  static constexpr unsigned pulls_max = 16;     ///< After these a missing broadcast is given up.
-  static constexpr std::size_t answer_max = 8;  ///< Datagrams that answer one pull.
+  /// How far a broadcast's number may be ahead of the first missing one; the bits of `later`.
+  static constexpr unsigned window = 64;
+  /// A missing broadcast is given up after this many pulls.
+  static constexpr unsigned pulls_max = 16;
+  /// The most datagrams that we send in answer to one pull.
+  static constexpr std::size_t answer_max = 8;
 };
 
 }  // namespace lifering::swim

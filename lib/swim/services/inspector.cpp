@@ -23,7 +23,8 @@ void inspector::send_datagram(std::uint64_t sequence, attempt& at) {
   at.next_try = shared_.now + shared_.probe_timeout() / 2;
   packet& sent = shared_.datagram(at.address);
   auto& request = sent.body.emplace<inspect_request>(inspect_request{sequence});
-  // The reply to an unknown sender is no larger than the request, and may carry the longest name.
+  // The receiver may not know us, and then sends no more bytes than it got. So we pad the request
+  // to make room for a reply with the longest possible name.
   const std::size_t budget = shared_.settings.datagram_budget;
   request.padding = std::min(2 * name_max, budget - std::min(budget, size_bound(sent)));
 }

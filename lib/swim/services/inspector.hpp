@@ -1,8 +1,9 @@
-// Inspections: finding out what listens at an address, over UDP and TCP separately. They are for
-// processes that failed to become members, so they need no admission and change no view.
+// An inspection finds out what listens at an address, over UDP and TCP separately. It is a
+// diagnostic for processes that have failed to become members, so it needs no admission and changes
+// no view.
 //
-// If only TCP is answered, a second stream asks whether our datagrams have arrived, which tells in
-// which direction UDP is blocked.
+// If only TCP is answered, we ask on a second stream whether our datagrams have arrived. That tells
+// in which direction UDP is blocked.
 #pragma once
 
 #include <array>
@@ -53,9 +54,11 @@ class inspector {
   stream_sessions& streams_;
   const joiner& joiner_;
   std::map<std::uint64_t, attempt> attempts_;  ///< By sequence number.
-  std::array<std::uint64_t, 16> heard_{};      ///< The latest sequence numbers that came by UDP.
+  /// The sequence numbers of the latest requests that reached us by UDP.
+  std::array<std::uint64_t, 16> heard_{};
 
-  /// Half a probe timeout apart. Linux reports a closed port to one host only once a second.
+  /// The datagrams of one inspection, sent half a probe timeout apart. Together they must span more
+  /// than a second, because Linux reports a closed port to the same host only once a second.
   static constexpr unsigned tries_max = 14;
 };
 

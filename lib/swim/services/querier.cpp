@@ -86,7 +86,8 @@ void querier::send_request(const pending_query& query, row_id to, addressee& sta
   if (!streams_.request(target.address, std::move(request), query.deadline - shared_.now, done))
     return;
   ++open_streams_;
-  state.stream_after = 2 * state.tries;  // That stream may be refused or reset.
+  // If this stream fails, we open another after as many tries again.
+  state.stream_after = 2 * state.tries;
 }
 
 void querier::on_reply(const std::string& from, const query_reply& reply) {
@@ -163,8 +164,8 @@ void querier::answer(const answer_command& command) {
   }
 }
 
-/// A datagram goes to the address in the asker's record. The request's source address may be
-/// forged, and an answer may be much larger than its question.
+/// The answer goes to the address in the asker's record, and not to the request's source address.
+/// That could be forged, and an answer may be much larger than its question.
 void querier::send_reply(received_query& query) {
   LIFERING_CHECK(query.reply);
   if (shared_.is_self(query.asker->name()))

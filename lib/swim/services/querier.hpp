@@ -1,8 +1,9 @@
 // Queries: a question of the application to many members, and their answers.
 //
-// Serf gossips its queries and sends each answer once, so packet loss makes members look silent.
-// Since every member sends a packet to the asker anyway, we ask each one directly and repeat the
-// question until it has answered. A member that stays silent is asked over TCP as well.
+// HashiCorp's Serf gossips its queries and sends each answer once, so packet loss makes members
+// look silent. Since every member has to send its answer to the asker anyway, we ask each one
+// directly and repeat the question until it has answered. A member that stays silent is asked over
+// TCP as well.
 #pragma once
 
 #include <cstdint>
@@ -36,9 +37,13 @@ class querier {
   base::time_point next_deadline() const noexcept;
   void stop();
 
-  static constexpr std::size_t queries_max = 128;     ///< Our own, at once.
-  static constexpr std::size_t unanswered_max = 128;  ///< Questions that the application holds.
-  static constexpr std::size_t remembered_max = 256;  ///< Questions whose repeats are recognized.
+  /// The most queries of ours that may be pending.
+  static constexpr std::size_t queries_max = 128;
+  /// The most questions of peers that may wait for our application's answer.
+  static constexpr std::size_t unanswered_max = 128;
+  /// How many questions we remember, so that a repeated one gets the same answer without the
+  /// application being asked again.
+  static constexpr std::size_t remembered_max = 256;
 
  private:
   struct addressee {
@@ -81,7 +86,8 @@ class querier {
   /// The answers to one round must fit into a socket's default receive buffer.
   static constexpr std::size_t requests_per_round = 64;
   static constexpr unsigned tries_before_stream = 5;
-  static constexpr unsigned quick_tries = 20;  ///< Later ones are a probe interval apart.
+  /// The first tries are half a probe timeout apart; after this many, a whole probe interval.
+  static constexpr unsigned quick_tries = 20;
   static constexpr std::size_t streams_max = 16;
 };
 

@@ -18,21 +18,23 @@ class broadcast_queue {
     bool waits = true;
   };
 
-  /// Queues a broadcast that isn't kept yet. Over the limits the oldest are forgotten.
+  /// Queues a broadcast that is not in the queue yet. If that exceeds a limit, the oldest ones are
+  /// forgotten.
   void put(const broadcast& content);
 
-  /// Appends broadcasts of at most `budget` bytes in all to `out`, those sent least often first,
-  /// and counts them as sent; each is sent `limit` times.
+  /// Appends broadcasts of at most `budget` bytes in all to `out`, and counts them as sent. Those
+  /// sent least often come first. A broadcast stops being gossiped when it has been sent `limit`
+  /// times.
   void take(std::size_t budget, unsigned limit, std::vector<broadcast>& out);
 
   /// The kept broadcasts, in order of arrival, whether or not they are still being gossiped.
   const std::vector<entry>& kept() const noexcept { return entries_; }
 
-  /// Broadcasts that are still to be sent, and those among them that were never sent.
+  /// The number of broadcasts that are still being gossiped, and of those that were never sent.
   std::size_t waiting() const noexcept { return waiting_; }
   std::size_t fresh() const noexcept { return fresh_; }
 
-  /// Grows with each broadcast that is queued.
+  /// A counter that grows with each queued broadcast, so that a caller can tell if there is news.
   std::uint64_t generation() const noexcept { return generation_; }
 
   static constexpr std::size_t kept_max = 256;

@@ -7,8 +7,8 @@
 namespace lifering::swim {
 namespace {
 
-/// Reserved shares of a packet in per cent, by class; what a class doesn't use goes to the others
-/// in order of urgency.
+/// The share of a packet that is reserved for each gossip_class, in per cent. What a class does not
+/// use goes to the others, the most urgent first.
 constexpr std::array<std::size_t, gossip_classes> reserved_percent{15, 20, 15, 15, 15, 10};
 
 }  // namespace
@@ -71,7 +71,8 @@ bool gossip_queue::add_accuser(row_id subject, const accuser& by) {
   if (item->sent != 0) ++fresh_;
   ++generation_;
   item->sent = 0;
-  // The newest accuser is named first, and the entry is budgeted with the longest name.
+  // The new accuser is named in the next copy. `bytes` must cover the accuser with the longest
+  // name.
   item->accusers.insert(item->accusers.begin(), by);
   item->bytes = std::max(item->bytes, static_cast<std::uint32_t>(size_bound(item->next_update())));
   return true;
@@ -85,7 +86,7 @@ void gossip_queue::remove(row_id subject) noexcept {
 
 std::size_t gossip_queue::take(std::size_t budget, unsigned limit, row_id except,
                                std::vector<update>& out) {
-  if (limit < limit_) drop_spent(limit);  // The cluster has shrunk, and the limit with it.
+  if (limit < limit_) drop_spent(limit);  // The limit falls when the cluster shrinks.
   limit_ = limit;
   if (size_ == 0) return 0;
   std::size_t used = 0;

@@ -1,9 +1,9 @@
-// The gossip queue: which updates are piggybacked, how often, and in which order (SWIM 4.1).
+// The gossip queue decides which updates are piggybacked on a packet, and how often (SWIM 4.1).
 //
-// One entry per subject: a newer update replaces the older one. Entries are grouped by class, and
-// within a class sent least often first, the freshest first among equals. When not everything fits
-// into a packet, every class has a reserved share of it, so that a flood of joins can't starve a
-// leave nor the other way round.
+// It holds at most one update per member: a newer one replaces the older. Updates are grouped into
+// classes by urgency. Within a class, those that were sent least often go first, and among those
+// the newest. When not everything fits into a packet, every class has a reserved share of it, so
+// that a flood of joins cannot hold up a leave, nor the other way round.
 #pragma once
 
 #include <array>
@@ -19,7 +19,7 @@
 
 namespace lifering::swim {
 
-/// In order of urgency.
+/// The classes of updates, the most urgent first. `metadata` is any other change of a record.
 enum class gossip_class : std::uint8_t { leave, failure, suspicion, refutation, join, metadata };
 inline constexpr std::size_t gossip_classes = 6;
 
@@ -31,8 +31,9 @@ class gossip_queue {
   /// Queues an update, which must have its record, in place of any queued one about `subject`.
   void put(row_id subject, gossip_class kind, const update& item);
 
-  /// Adds an accuser to a queued suspicion, which starts over and names its accusers in turns.
-  /// False if no suspicion of `subject` is queued, or it has no room for another accuser.
+  /// Adds an accuser to the queued suspicion of `subject`. An update names only one accuser, so
+  /// successive copies name them in turn, and the count of copies starts again. Returns false if no
+  /// suspicion of `subject` is queued, or if it has no room for another accuser.
   bool add_accuser(row_id subject, const accuser& by);
 
   void remove(row_id subject) noexcept;
@@ -51,12 +52,13 @@ class gossip_queue {
   std::size_t size(gossip_class of) const noexcept { return counts_[static_cast<std::size_t>(of)]; }
   std::size_t fresh() const noexcept { return fresh_; }
 
-  /// Grows with each update and each accuser that is queued.
+  /// A counter that grows with each queued update or accuser, so that a caller can tell if there is
+  /// news.
   std::uint64_t generation() const noexcept { return generation_; }
 
  private:
-  /// An update without the fields that its record repeats: after a mass join there is one per
-  /// member.
+  /// A queued update. It omits the name and epoch, which its record has, to save memory: after a
+  /// mass join there is an entry for every member.
   struct entry {
     record_ptr about;
     std::uint64_t incarnation = 0;
@@ -84,14 +86,14 @@ class gossip_queue {
 
   std::array<std::vector<list>, gossip_classes> lists_;  ///< By class, then by times sent.
   list taken_;  ///< The entries of the packet that is being filled.
-  list spare_;  ///< Nodes for reuse.
+  list spare_;  ///< List nodes that are kept for reuse, so that queueing allocates nothing.
   std::vector<std::optional<list::iterator>> by_row_;
   std::array<std::size_t, gossip_classes> counts_{};
   std::size_t size_ = 0;
   std::size_t fresh_ = 0;
   std::uint64_t generation_ = 0;
   std::size_t largest_;
-  unsigned limit_ = 0;  ///< Of the last take().
+  unsigned limit_ = 0;  ///< The `limit` of the last call of take().
 };
 
 }  // namespace lifering::swim

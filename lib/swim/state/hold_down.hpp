@@ -1,14 +1,14 @@
-// Hold-down of a flapping member: one that is declared failed, refutes and fails again would move
-// its keys each time. From its second recent failure on it stays out of the ring, for a time that
-// doubles with each further failure.
+// Hold-down keeps a flapping member out of the ring. A member that is declared failed, refutes that
+// and fails again would move its keys back and forth each time. So from its second recent failure
+// on it stays out for a while, and that time doubles with each further failure.
 //
-// All members must agree on when it returns, or their rings differ. So observers run no timers:
-// a `failed` update carries the count of the instance's recent failures, and the member itself
-// delays its refutation.
+// All members must agree on when it returns, or their rings would differ. So the other members run
+// no timers for it. Instead a `failed` update carries the number of the instance's recent failures,
+// and the member itself delays its refutation.
 //
-// A new instance starts with no failures, since restarts are not flapping. Mass failures do not
-// count either: they are a partition, and if both sides held themselves down no member would
-// remain.
+// A new instance starts with no failures, since a restart is not flapping. Failures of many members
+// at once do not count either. They point to a partition, and if both sides of it held themselves
+// down, no member would remain.
 #pragma once
 
 #include <algorithm>
@@ -26,7 +26,8 @@ constexpr base::duration hold_time(unsigned failures, base::duration first) noex
   return first * (std::int64_t{1} << std::min(failures - 2, 4u));
 }
 
-/// How long failures count as recent: until five times `first` after their hold-down.
+/// For how long after the last of that many failures another one counts as a repetition: the
+/// hold-down itself, plus five times `first`.
 constexpr base::duration failure_memory(unsigned failures, base::duration first) noexcept {
   return 5 * first + hold_time(failures, first);
 }

@@ -1,12 +1,14 @@
-// Local Health Awareness (Lifeguard, section IV): an estimate of how slow or cut off we are.
+// Local health (Lifeguard, section IV) estimates how likely it is that we are the slow or badly
+// connected member. SWIM lets such a member accuse healthy ones, because it misses their acks.
 #pragma once
 
 #include "base/time.hpp"
 
 namespace lifering::swim {
 
-/// A saturating score: 0 is healthy, `max` is the worst. Missed acks and nacks and accusations
-/// against ourselves raise it, answered probes lower it; it stretches our own deadlines.
+/// A score from 0 (healthy) to `max`. It rises when helpers fail to answer us or when we are
+/// accused, and falls with each answered probe. A higher score makes us probe less often and wait
+/// longer.
 class local_health {
  public:
   explicit local_health(unsigned max) noexcept : max_(max) {}

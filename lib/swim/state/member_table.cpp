@@ -56,7 +56,7 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
   if (anew) known.since = now;
   known.state = state;
   count(known, true);
-  if (!known.probed) return;  // Our own row is in neither list: it never expires.
+  if (!known.probed) return;  // Our own row is never probed and never expires.
   if (was_present && !known.present()) leave_order(id);
   if (!was_present && known.present()) enter_order(id, random);
   // If the row was a tombstone before, its earlier entry stays in the list and is skipped later.
@@ -157,7 +157,10 @@ void member_table::leave_order(row_id id) {
     rows_[order_[to]].order_index = static_cast<std::uint32_t>(to);
   };
   std::size_t hole = rows_[id].order_index;
-  if (hole < cursor_) {  // Members that wait for their turn must stay behind the cursor.
+  // The last member fills the hole. If the hole is in the part that was already probed in this
+  // round, that member would miss its turn, so we first move the hole to the border between the
+  // parts.
+  if (hole < cursor_) {
     --cursor_;
     move(cursor_, hole);
     hole = cursor_;
@@ -167,6 +170,8 @@ void member_table::leave_order(row_id id) {
   rows_[id].order_index = no_row;
 }
 
+/// Adds a row to the count and the digests of present members, or takes it out. A digest is a sum
+/// of hashes, so it does not depend on order and can be updated in constant time.
 void member_table::count(const row& value, bool add) noexcept {
   if (!value.present()) return;
   const std::uint64_t hash = hash_bytes(value.subject->name());

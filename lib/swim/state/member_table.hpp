@@ -1,5 +1,9 @@
-// All known members: one row each, found by name, with the probe order, the tombstones by age, and
-// a digest over the present members. The table stores; membership.hpp decides what changes.
+// The member table, also called our view. It has one row for each known name. A member is present
+// if it is alive or suspect. The row of a failed or left member is kept for a while as a tombstone,
+// so that old gossip cannot bring the member back.
+//
+// The table also maintains the order of probing, the tombstones by age, and a digest of the present
+// members. It only stores; membership.hpp decides what changes.
 #pragma once
 
 #include <array>
@@ -19,22 +23,25 @@
 
 namespace lifering::swim {
 
-/// Names a row; stable until the row is erased, then reused.
+/// The index of a row. It stays valid until the row is erased, and is then reused for another
+/// member.
 using row_id = std::uint32_t;
 inline constexpr row_id no_row = base::slot_index::none;
 
 struct row {
-  record_ptr subject;                  ///< Null in an erased row.
-  std::uint64_t incarnation = 0;       ///< Recorded; at least the record's own, never goes down.
-  base::time_point since{};            ///< When the member entered its state.
-  base::time_point heard{};            ///< When this instance's last packet arrived.
-  base::time_point failed_at{};        ///< When it was last declared failed, if `failures`.
-  std::uint64_t fingerprint = 0;       ///< Of its ring, as of its last packet.
-  std::uint32_t round_trip = 0;        ///< The last one measured, in microseconds; 0 if none.
-  std::uint32_t order_index = no_row;  ///< In the probe order; none for ourselves and tombstones.
+  record_ptr subject;  ///< The member's record; null in an erased row.
+  /// The highest incarnation that we have heard of. A suspicion can raise it above the record's.
+  std::uint64_t incarnation = 0;
+  base::time_point since{};       ///< When the member entered its state.
+  base::time_point heard{};       ///< When this instance's last packet arrived.
+  base::time_point failed_at{};   ///< When it last failed; valid if `failures` > 0.
+  std::uint64_t fingerprint = 0;  ///< The ring fingerprint in its last packet.
+  std::uint32_t round_trip = 0;   ///< The last one measured, in microseconds; 0 if none.
+  /// Its position in the probe order; no_row for ourselves and for tombstones.
+  std::uint32_t order_index = no_row;
   member_state state = member_state::alive;
-  bool probed = false;        ///< Belongs into the probe order while present.
-  bool ever_heard = false;    ///< `heard` is valid.
+  bool probed = false;        ///< False for our own row, which is never probed.
+  bool ever_heard = false;    ///< A packet of this instance has arrived, so `heard` is valid.
   bool denies_us = false;     ///< Its last ack said that we are not a member.
   std::uint8_t failures = 0;  ///< Recent failures of this instance (hold_down.hpp).
 
@@ -78,8 +85,9 @@ class member_table {
   std::size_t tombstones() const noexcept { return rows_.size() - free_.size() - present_; }
   std::uint64_t digest() const noexcept { return digest_; }
 
-  /// The digest of one bucket of `count` (a power of two up to view_buckets_max): the members whose
-  /// name's hash is `bucket` modulo `count`.
+  /// The digest of the present members whose name's hash is `bucket` modulo `count`. `count` is a
+  /// power of two up to view_buckets_max. Anti-entropy compares these to find where two views
+  /// differ.
   std::uint64_t bucket_digest(std::size_t bucket, std::size_t count) const noexcept;
 
   /// Finds a row by the hash of its name; any of them if several have it.
@@ -88,20 +96,21 @@ class member_table {
   /// The other present member at that address, or no_row. O(members).
   row_id find_address(const endpoint& address) const noexcept;
 
-  /// The present members but ourselves, in probe order.
+  /// The present members except ourselves, in probe order.
   std::span<const row_id> others() const noexcept { return order_; }
 
   /// The next member to probe: a shuffled round robin, reshuffled each round, so that no member
   /// waits longer than 2n - 1 probes for its turn (SWIM 4.3). no_row if there is none.
   row_id next_in_round(base::rng& random);
 
-  /// A present member but ourselves, uniformly. no_row if there is none.
+  /// A random present member other than ourselves, or no_row if there is none.
   row_id random_other(base::rng& random) const;
 
   /// The oldest tombstone, no_row if there is none.
   row_id oldest_tombstone();
 
-  /// A failed (not left) member's tombstone, uniformly among the newest `within`. no_row if none.
+  /// A random failed member among the newest `within` tombstones, or no_row if all of those have
+  /// left.
   row_id random_failed(base::rng& random, std::size_t within);
 
  private:
@@ -120,7 +129,9 @@ class member_table {
     row_id id;
     base::time_point since;
   };
-  std::deque<tombstone> tombstones_;  ///< By time; stale entries are skipped.
+  /// Ordered by time. An entry whose member has since returned or changed is skipped when it is
+  /// read.
+  std::deque<tombstone> tombstones_;
   std::size_t present_ = 0;
   std::uint64_t digest_ = 0;
   std::array<std::uint64_t, view_buckets_max> buckets_{};

@@ -9,7 +9,7 @@
 
 namespace lifering::swim {
 
-/// The unit of durations in counters and gauges.
+/// Converts a duration to the unit that counters and gauges use.
 inline std::uint64_t to_microseconds(base::duration value) noexcept {
   return static_cast<std::uint64_t>(
       std::chrono::duration_cast<std::chrono::microseconds>(value).count());

@@ -9,8 +9,8 @@
 namespace lifering::swim {
 namespace {
 
-/// Mixes the address in, so that two processes with one name and equally seeded generators still
-/// get different epochs.
+/// The random low bits of our epoch. The address is mixed in, so that two processes with the same
+/// name get different epochs even if their random generators were seeded alike.
 std::uint64_t epoch_salt(std::uint64_t drawn, const member& own) {
   const auto* bytes = reinterpret_cast<const char*>(own.address.bytes.data());
   const std::uint64_t address = hash_bytes({bytes, own.address.bytes.size()});
@@ -108,6 +108,7 @@ void shared_state::piggyback(packet& onto, row_id target) {
   const std::size_t budget = settings.datagram_budget;
   std::size_t used = size_bound(onto);
   if (used >= budget) return;
+  // Each update is sent a number of times that grows with the logarithm of the cluster (SWIM 4.1).
   const unsigned retransmits =
       settings.timing.retransmit_multiplier * base::ceil_log10(table.present() + 1);
   // A tenth of each packet is reserved for the application's broadcasts.
@@ -119,7 +120,8 @@ void shared_state::piggyback(packet& onto, row_id target) {
   broadcasts.take(budget - used, retransmits, onto.broadcasts);
 }
 
-/// While we are refused our own row says failed, but we must announce `alive` to be admitted.
+/// The state that we tell peers. While they refuse us, our own row says `failed` to keep us out of
+/// our ring, but we must announce ourselves as alive or they would never admit us.
 member_state shared_state::announced_state(row_id id) const noexcept {
   const bool seeks_admission = id == self_row && is_refused() && !held_down && running();
   return seeks_admission ? member_state::alive : table.at(id).state;

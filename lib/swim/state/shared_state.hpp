@@ -24,7 +24,7 @@ enum class run_state : std::uint8_t {
   running,
   leaving,     ///< Waiting for peers to acknowledge our leave.
   left,        ///< A join starts a new instance.
-  superseded,  ///< Another process holds our name; final.
+  superseded,  ///< Another process holds our name, and we have stopped for good.
 };
 
 struct shared_state {
@@ -41,7 +41,8 @@ struct shared_state {
   broadcast_queue broadcasts;
   local_health health;
   round_trip round_trips;
-  std::vector<row_id> urgent_probes;  ///< Members to probe out of turn, at the end of this call.
+  /// Any part may add members here; the prober probes them out of turn at the end of the call.
+  std::vector<row_id> urgent_probes;
   std::vector<blocked_path> blocked_paths;  ///< The latest finding comes last.
 
   record_ptr self;
@@ -49,19 +50,23 @@ struct shared_state {
   run_state state = run_state::running;
   lifering::connectivity connectivity = connectivity::alone;
   bool held_down = false;  ///< We stay out of the ring for flapping (hold_down.hpp).
-  /// A cluster has accepted our epoch. Until then a higher epoch of our name is taken for that of
-  /// an earlier process, and we raise ours above it.
+  /// Whether another member has accepted our epoch. Until then we assume that a higher epoch of our
+  /// name belongs to an earlier process, and simply raise ours above it.
   bool epoch_confirmed = false;
-  /// We stalled for longer than tombstones last, so our view may hold members that the cluster has
-  /// forgotten. We do not send it until we have merged a peer's view.
+  /// We have stalled for longer than tombstones are kept. Our view may then hold dead members that
+  /// the cluster has forgotten, and sending it would bring them back. So we don't send it until we
+  /// have merged a peer's view.
   bool view_outdated = false;
   std::uint64_t ring_fingerprint = 0;
 
-  base::time_point started = now;           ///< When this machine was made.
-  base::time_point heard_any = now;         ///< When the last packet of a present member arrived.
-  base::time_point view_changed = now;      ///< When the view digest last changed.
-  base::time_point stale_until = now;       ///< After a stall, packets may be as old as the stall.
-  base::time_point overloaded_until = now;  ///< We were called late: optional work waits.
+  base::time_point started = now;       ///< When this machine was made.
+  base::time_point heard_any = now;     ///< When the last packet of a present member arrived.
+  base::time_point view_changed = now;  ///< When the view digest last changed.
+  /// Until this time, the packets that we read may have waited throughout a stall and be out of
+  /// date.
+  base::time_point stale_until = now;
+  /// We were called late, so we put off optional work until this time.
+  base::time_point overloaded_until = now;
 
   bool running() const noexcept { return state == run_state::running; }
   bool active() const noexcept { return running() || state == run_state::leaving; }
@@ -82,7 +87,8 @@ struct shared_state {
   /// stored one.
   void set_row(row_id id, record_ptr subject, std::uint64_t incarnation, member_state to);
 
-  /// The copy of a record that is to be stored; see config::intern.
+  /// Returns the record to store in place of `made`: an equal, shared one in a simulation (see
+  /// config::intern), and otherwise `made` itself.
   record_ptr intern(record_ptr made) const;
 
   base::duration probe_interval() const noexcept { return settings.timing.probe_interval; }
@@ -90,7 +96,8 @@ struct shared_state {
   base::duration gossip_interval() const noexcept { return settings.timing.gossip_interval; }
   /// The time in which gossip brings an update to most members.
   base::duration spread_time() const noexcept { return 2 * gossip_interval(); }
-  /// The current timeout of a direct ping: follows the round trip, scaled by local health.
+  /// How long we wait for the ack of a direct ping. It follows the measured round trip, and grows
+  /// when our local health is poor.
   base::duration ping_timeout() const noexcept;
   /// A random duration in [0, limit).
   base::duration jitter(base::duration limit) noexcept;
@@ -113,17 +120,19 @@ struct shared_state {
   /// Adds an update to a datagram. False if it does not fit.
   bool attach(packet& onto, update item) const;
 
-  /// Fills a datagram for `target` with updates: first a suspicion or tombstone of the target
-  /// itself (Lifeguard's Buddy System), then gossip.
+  /// Fills the rest of a datagram for `target` with gossip. If we hold the target as suspect or
+  /// failed, that update comes first, so that the target can refute it (Lifeguard's Buddy System).
   void piggyback(packet& onto, row_id target);
 
-  /// A row as an update, and as a row of the view that peers are sent.
+  /// What our table says about a member: in the form of gossip, and in the form used to exchange
+  /// views.
   update update_of(row_id id) const;
   view_row row_of(row_id id) const;
 
   /// Adds an event about a row for the application.
   void notify(event_kind kind, row_id id);
 
+  /// Records that UDP or TCP does not reach this peer, for the log and the status.
   void note_blocked(row_id peer, transport_protocol blocked, bool is_certain);
 
  private:
@@ -132,7 +141,7 @@ struct shared_state {
   std::uint64_t sequence_;
 };
 
-/// The update that says what a row of a view says, without an accuser.
+/// Converts a row of a view into an update. The update names no accuser.
 update to_update(const view_row& from);
 
 }  // namespace lifering::swim

@@ -1,7 +1,7 @@
 // A running suspicion: its subject, its accusers and its timeout.
 //
-// LHA-Suspicion (Lifeguard, section IV-B): a suspicion starts with a long timeout that shrinks as
-// independent members confirm it.
+// SWIM's suspicions have a fixed timeout. As in Lifeguard (section IV-B), ours start with a long
+// one, which shrinks as further members confirm the suspicion with failed probes of their own.
 #pragma once
 
 #include <algorithm>
@@ -16,16 +16,19 @@
 
 namespace lifering::swim {
 
-/// The suspicion timeout after `confirmations` beyond the first accusation, of `expected`:
-/// max - (max - min) * log(confirmations + 1) / log(expected + 1), never below min.
+/// Lifeguard's suspicion timeout. `confirmations` counts the accusers after the first, and
+/// `expected` is the number at which the timeout reaches `min`:
+///     max - (max - min) * log(confirmations + 1) / log(expected + 1)
 base::duration suspicion_timeout(base::duration min, base::duration max, unsigned confirmations,
                                  unsigned expected) noexcept;
 
-/// multiplier * max(1, log10(members)) * interval, the logarithm in thousandths.
+/// The shortest suspicion timeout: multiplier * max(1, log10(members)) * interval. It grows with
+/// the cluster, because a refutation needs longer to spread there.
 base::duration suspicion_minimum(unsigned multiplier, std::size_t members,
                                  base::duration interval) noexcept;
 
-/// A member whose probe of the suspect failed, with its evidence as in `update`.
+/// A member whose probe of the suspect has failed. The flags say how, and mean the same as in
+/// `update`.
 struct accuser {
   std::string name;
   std::uint64_t epoch = 0;
@@ -57,7 +60,8 @@ struct suspicion {
   bool accused_by(std::string_view name) const noexcept;
   /// Accusers that found the suspect's port closed.
   std::size_t refusals() const noexcept;
-  /// Whether witnesses_max or more accusers found no host at all, and none says otherwise.
+  /// Whether at least witnesses_max accusers found the suspect's host unreachable, and no accuser
+  /// reached it.
   bool host_vanished() const noexcept;
 
   static constexpr std::size_t accusers_max = 8;

@@ -17,32 +17,37 @@ struct config {
   protocol_options timing{};
   limit_options limits{};
 
-  /// The placement's id goes into every packet, and a peer with another one is refused. The name
-  /// is for the message of that refusal.
+  /// The placement is the rule that maps keys to members. Its id goes into every packet, and a peer
+  /// with another id is refused, since it would disagree about owners. The name is for the error
+  /// message.
   std::uint64_t placement = 0;
   std::string placement_name;
 
   /// Bytes that a packet may take in a datagram: the datagram limit less the codec's overhead.
   std::size_t datagram_budget = 1400;
-  /// Further bytes for a datagram without member records, in which the codec needs no vouchers.
+  /// Additional bytes that a datagram without member records may use. With encryption, the codec
+  /// reserves them in other datagrams for data about each record (wire/encryption/vouchers.hpp).
   std::size_t vouching_room = 0;
 
-  /// Bytes that a packet may take in a stream frame. A frame is handled in one call, so this bounds
-  /// the longest call: some 150 members with little metadata, or 0.3 ms.
+  /// Bytes that a packet may take in a stream frame. A frame is handled in one call, so this limits
+  /// how long a call can take: the default holds some 150 members, which take about 0.3 ms.
   std::size_t frame_budget = std::size_t{20} * 1024;
 
   bool take_all_when_isolated = false;  ///< As options::take_all_when_isolated.
 
-  unsigned local_health_max = 8;         ///< Lifeguard's S: the score's highest value.
-  unsigned suspicion_confirmations = 3;  ///< Lifeguard's K.
-  unsigned suspicions_per_accuser = 16;  ///< In ten probe intervals; more are dropped and counted.
-  unsigned leave_acks = 3;               ///< Peers that must acknowledge a leave.
+  unsigned local_health_max = 8;  ///< The highest local health score (Lifeguard's S).
+  /// Confirmations at which a suspicion's timeout is shortest (Lifeguard's K).
+  unsigned suspicion_confirmations = 3;
+  /// New suspicions that we accept from one accuser in ten probe intervals, or half the cluster's
+  /// size if that is more.
+  unsigned suspicions_per_accuser = 16;
+  unsigned leave_acks = 3;  ///< Peers that must acknowledge a leave.
 
   /// Whether a member may have this address (options::allow). Empty: every address is allowed.
   std::function<bool(const endpoint&)> allows;
 
-  /// Asked before a reliable message of that many bytes is accepted: the application's reason for
-  /// refusing it, if any. Empty: all messages are accepted.
+  /// Called with the size of a reliable message before we accept it. Returns the reason why the
+  /// application cannot take it, if there is one. If the function is empty, all are accepted.
   std::function<std::optional<refusal_reason>(std::size_t)> refuses;
 
   /// Lets the machines of a simulation share equal records. Empty: each keeps its own copies.

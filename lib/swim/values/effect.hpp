@@ -1,5 +1,5 @@
-// What the protocol machine asks for, as data. The shell carries effects out in order and decides
-// nothing.
+// Effects: what the protocol wants done, as plain data. The shell (the code that owns the sockets)
+// carries them out in order and makes no decisions of its own.
 #pragma once
 
 #include <algorithm>
@@ -21,12 +21,15 @@
 
 namespace lifering::swim {
 
-/// What admission knows of a datagram's destination. Source addresses can be forged, so the shell
-/// limits what goes to unknown senders.
+/// How far a datagram's destination is trusted. Source addresses can be forged, so the shell limits
+/// what it sends to addresses that are not known to be a member's.
 enum class recipient : std::uint8_t {
-  member,          ///< No limit.
-  unknown_sender,  ///< A ping to an unverified address: dropped if the socket is short of room.
-  unknown_sender_reply,  ///< The same, and no more bytes in all than the datagram that is answered.
+  member,  ///< No limit.
+  /// A ping to an unverified address. It is dropped if the socket is short of room.
+  unknown_sender,
+  /// A reply to an unverified address. It is dropped likewise, and all such replies together may be
+  /// no larger than the datagram that they answer.
+  unknown_sender_reply,
 };
 
 /// Send packet number `packet` of the buffer to this address.
@@ -60,7 +63,7 @@ struct resolve_seed {
   std::string seed;
 };
 
-/// An event for the application. For `superseded` the shell stops as well.
+/// A membership event for the application. After a `superseded` event the shell must stop.
 struct member_changed {
   event_kind kind;
   record_ptr subject;
@@ -68,8 +71,9 @@ struct member_changed {
   member_state state;
 };
 
-/// A member has raised its incarnation and changed nothing else. That is no event, but member lists
-/// switch to the newer record, so that the older one can be freed.
+/// A member has raised its incarnation and changed nothing that the application can see. This is
+/// not an event. It only lets the shell's list of members switch to the newer record, so that the
+/// older one can be freed.
 struct member_renewed {
   record_ptr subject;
   std::uint64_t incarnation;
@@ -81,27 +85,32 @@ struct connectivity_changed {
   lifering::connectivity connectivity;
 };
 
-/// We have refused to admit an instance. For the log; unknown senders can cause any number of
-/// these.
+/// We have refused to admit an instance. This is for the log, which must limit its rate, because
+/// anybody can cause any number of these.
 struct join_refused {
   std::string name;
   endpoint address;
   std::string why;
   std::error_code reason{};
-  bool is_advertised = false;  ///< Otherwise `address` is the source of its connection.
+  /// True if `address` is the one that the instance advertises; false if it is where it connected
+  /// from.
+  bool is_advertised = false;
 };
 
 /// A command is done.
 struct completed {
   command_id command;
   std::error_code error;
-  std::uint32_t count = 0;  ///< Seeds that answered a join; peers that confirmed a leave or a ring.
-  std::string detail{};     ///< The reason for people, naming the values concerned. May be empty.
-  std::string lookups{};    ///< Of a join: why seeds have no addresses.
-  std::vector<std::string> names{};  ///< Of an agree_command: unconfirmed members, sorted.
+  /// For a join, the seeds that answered. For a leave or an agree_command, the peers that
+  /// confirmed.
+  std::uint32_t count = 0;
+  std::string detail{};   ///< The reason for people, naming the values concerned. May be empty.
+  std::string lookups{};  ///< For a join: why seeds could not be resolved.
+  /// For an agree_command: the members that have not confirmed, sorted.
+  std::vector<std::string> names{};
 };
 
-/// Bytes of the application arrived.
+/// A message from another member's application has arrived.
 struct user_received {
   std::string from;
   std::string payload;
@@ -136,7 +145,7 @@ using effect =
 /// allocates nothing. Not thread-safe.
 class effects {
  public:
-  /// Forgets all effects and keeps the storage, except what a burst of updates has added.
+  /// Removes all effects. The memory is kept for reuse, unless a burst has made it unusually large.
   void clear() noexcept {
     list_.clear();
     if (list_.capacity() > effects_kept) list_ = std::vector<effect>();

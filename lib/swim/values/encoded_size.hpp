@@ -32,7 +32,8 @@ constexpr std::size_t flag(bool value) noexcept {
   return value ? small : 0;
 }
 
-/// A message inside another one, also if it is empty.
+/// The size of a message of `size` bytes inside another one. Even an empty one takes a tag and a
+/// length.
 constexpr std::size_t nested(std::size_t size) noexcept {
   return tag + varint_size(size) + size;
 }

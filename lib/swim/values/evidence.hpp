@@ -16,8 +16,10 @@ struct evidence {
   friend bool operator==(const evidence&, const evidence&) = default;
 };
 
-/// A newer instance beats every update about an older one. Within an instance `left` is final, and
-/// alive(i) < suspect(i) < failed(i) < alive(i + 1) < ...
+/// An update about a higher epoch wins over every update about a lower one. Within one epoch `left`
+/// wins over everything, and the rest is ordered by incarnation i: alive(i) < suspect(i) <
+/// failed(i) < alive(i + 1). Unlike in SWIM, a failed member can thus come back by raising its
+/// incarnation.
 constexpr std::strong_ordering operator<=>(const evidence& a, const evidence& b) noexcept {
   if (const auto order = a.epoch <=> b.epoch; order != 0) return order;
   const bool a_left = a.state == member_state::left;

@@ -17,8 +17,9 @@
 
 namespace lifering::swim {
 
-/// Names a stream between machine and shell. The machine counts its own upwards from 1; streams
-/// that the shell accepted have the top bit set.
+/// Identifies a stream (a TCP connection) between the protocol and the shell. The protocol numbers
+/// the streams that it opens from 1. The shell numbers those that it accepts, and sets their top
+/// bit.
 enum class stream_id : std::uint64_t {};
 
 inline constexpr std::uint64_t accepted_stream_bit = std::uint64_t{1} << 63;
@@ -27,7 +28,8 @@ constexpr bool is_accepted(stream_id id) noexcept {
   return (static_cast<std::uint64_t>(id) & accepted_stream_bit) != 0;
 }
 
-/// Names a command, so that its completion can be told apart. The caller chooses; never reused.
+/// Identifies a command, so that the caller can match it with its completion. The caller chooses
+/// the id and never reuses it.
 enum class command_id : std::uint64_t {};
 
 // From the transport.
@@ -37,10 +39,10 @@ struct packet_received {
   endpoint from;
   const packet& content;
   bool is_verified =
-      false;  ///< It was encrypted, and its sender has passed the encryption handshake.
+      false;  ///< The datagram was encrypted, and the handshake has shown that it is no replay.
 };
 
-/// An encrypted datagram of our cluster arrived, and none of our keys opens it.
+/// An encrypted datagram of our cluster arrived, and none of our keys decrypts it.
 struct packet_unopened {
   endpoint from;
 };
@@ -75,7 +77,8 @@ struct peer_refused {
   endpoint address;
 };
 
-/// A send failed for a local reason (no route, no buffers): evidence about ourselves.
+/// A send failed for a local reason, such as no route or no buffer space. That says something about
+/// our own health, and nothing about the peer's.
 struct send_failed {
   endpoint to;
   std::error_code error;
@@ -86,10 +89,12 @@ struct seed_resolved {
   std::string seed;
   std::vector<endpoint> addresses;
   std::error_code error;
-  bool is_remembered = false;  ///< The addresses are those of earlier peers, not of a given seed.
+  /// These are the addresses of our peers in the last run, not those of a seed that was given.
+  bool is_remembered = false;
 };
 
-// Commands of the application. Each that has an id is completed by one effect, mostly `completed`.
+// Commands of the application. Each command that has an id is answered by exactly one effect, which
+// is `completed` unless the command says otherwise. Deadlines count from now.
 
 /// Contact these seeds; complete when one of them has exchanged its view with ours.
 struct join_command {
@@ -98,9 +103,9 @@ struct join_command {
   base::duration deadline;  ///< From now.
 };
 
-/// Announce that we leave; complete when enough peers acknowledged it, or at the deadline.
-/// During another leave it completes with errc::busy, and brings that one's deadline forward to its
-/// own.
+/// Announce that we leave; complete when enough peers have acknowledged it, or at the deadline. If
+/// a leave is already under way, this command completes with errc::busy, and the earlier leave ends
+/// no later than this one's deadline.
 struct leave_command {
   command_id id;
   base::duration deadline;
@@ -141,10 +146,11 @@ struct forget_command {
   std::string name;
 };
 
-/// Bytes to one present member, best-effort by datagram or reliable by stream, or to all by gossip.
+/// Send a message: to one present member, either best-effort by datagram or reliably over a stream,
+/// or to all members by gossip.
 struct send_command {
   command_id id;
-  std::string to;  ///< Empty: all.
+  std::string to;  ///< The receiver's name; empty to send to all.
   bool reliable = false;
   std::string payload;
 };
@@ -156,7 +162,7 @@ struct query_command {
   base::duration deadline;
 };
 
-/// The application's reply to `query_received`. Only the first for a ticket counts.
+/// The application's reply to `query_received`. Only the first reply with a given ticket counts.
 struct answer_command {
   std::uint64_t ticket;
   std::optional<std::string> payload;  ///< None: the question is declined.

@@ -40,7 +40,8 @@ struct body_bound {
     return prefix + any_varint64 + bytes(value.payload);
   }
   std::size_t operator()(const broadcast_pull& value) const noexcept {
-    return tag + prefix + bytes(value.origin) + 2 * any_varint64;  // the field number takes two
+    // The field's tag takes two bytes.
+    return tag + prefix + bytes(value.origin) + 2 * any_varint64;
   }
   std::size_t operator()(const query_request& value) const noexcept {
     return tag + 3 * prefix + any_varint64 + any_fixed64 + value.topic.size() +

@@ -16,21 +16,22 @@
 
 namespace lifering::swim {
 
-// Further limits, beside those of records.
+// Size limits in bytes. Those of a member's record are in record.hpp.
 inline constexpr std::size_t cluster_id_max = 64;
 inline constexpr std::size_t user_payload_max = std::size_t{1} << 20;
-inline constexpr std::size_t query_payload_max = 65507;  ///< A datagram's limit, on streams too.
+/// The limit of a UDP datagram; it holds on streams too.
+inline constexpr std::size_t query_payload_max = 65507;
 
-/// The sender part of every packet. The digest and the fingerprint let two peers see at once
-/// whether they agree; the placement's id lets a peer that places keys otherwise be refused at any
-/// contact.
+/// The part of every packet that describes its sender. The digest and the fingerprint let two peers
+/// see at once whether they agree on the members and on the ring. The placement lets us refuse, at
+/// any contact, a peer that maps keys to members by another rule.
 struct sender {
   std::string name;
   std::uint64_t epoch = 0;
   std::uint64_t incarnation = 0;
-  std::uint64_t placement = 0;         ///< Placement and its parameters.
-  std::uint64_t view_digest = 0;       ///< Over (name, epoch, incarnation) of present members.
-  std::uint64_t ring_fingerprint = 0;  ///< Over what decides ownership; 0 when not known.
+  std::uint64_t placement = 0;         ///< A hash of the rule that maps keys to members.
+  std::uint64_t view_digest = 0;       ///< A hash of the present members in its view.
+  std::uint64_t ring_fingerprint = 0;  ///< A hash of its ring; 0 if it has none yet.
   std::uint64_t known_members = 0;     ///< Present members in the sender's view, itself included.
 
   /// False in packets of the encryption handshake, which carry no digest and no fingerprint.
@@ -41,8 +42,8 @@ struct sender {
 
 // Bodies. A packet has at most one of them, beside its updates.
 
-/// A direct probe (SWIM 3.1). Names its target instance, so that another instance at the same
-/// address does not answer.
+/// A direct probe (SWIM 3.1). It names its target, so that another process which has taken over the
+/// address does not answer for a dead member.
 struct ping {
   std::uint64_t sequence = 0;
   std::string target;
@@ -67,7 +68,8 @@ struct ack {
   friend bool operator==(const ack&, const ack&) = default;
 };
 
-/// A helper's report that the target has not answered it (Lifeguard, section IV-A).
+/// A helper's report that the target has not answered its ping. It shows the asker that the helper,
+/// at least, can be heard, so the asker's own network is working (Lifeguard, section IV-A).
 struct nack {
   std::uint64_t sequence = 0;
   friend bool operator==(const nack&, const nack&) = default;
@@ -76,7 +78,7 @@ struct nack {
 /// Opens a stream to join or to compare views. Followed by `view_rows` packets of the sender.
 struct sync_request {
   bool join = false;   ///< The sender wants to join.
-  bool fresh = false;  ///< The sender's epoch is provisional: no cluster has confirmed it yet.
+  bool fresh = false;  ///< No member has accepted the sender's epoch yet, so it may still raise it.
   friend bool operator==(const sync_request&, const sync_request&) = default;
 };
 
@@ -87,11 +89,11 @@ inline bool same_record(const record_ptr& a, const record_ptr& b) noexcept {
 
 /// One row of a view: a present member's record, or the tombstone of a failed or left one.
 struct view_row {
-  record_ptr subject;             ///< Present members and tombstones alike.
-  std::uint64_t incarnation = 0;  ///< As recorded; may be above the record's own.
+  record_ptr subject;             ///< The member's record, which tombstones keep too.
+  std::uint64_t incarnation = 0;  ///< As in the sender's table; may be above the record's.
   member_state state = member_state::alive;
   std::uint32_t failures = 0;     ///< How often this instance was declared failed lately.
-  std::uint32_t age_seconds = 0;  ///< Of a tombstone, so that it expires everywhere together.
+  std::uint32_t age_seconds = 0;  ///< A tombstone's age, so that it expires everywhere at once.
 
   bool present() const noexcept {
     return state == member_state::alive || state == member_state::suspect;
@@ -111,14 +113,15 @@ struct view_rows {
 
 /// Answers a sync_request; followed by `view_rows` packets of the sender.
 struct sync_reply {
-  /// The greatest epoch remembered for the asker's name, 0 if none: a new instance exceeds it.
+  /// The epoch that the sender's table has for the asker's name, or 0. A restarted asker raises its
+  /// epoch above this one, so it needs neither a clock nor a file to get a higher epoch.
   std::uint64_t remembered_epoch = 0;
   friend bool operator==(const sync_reply&, const sync_reply&) = default;
 };
 
-// The delta exchange, on datagrams: which parts of two views differ, then which members in them,
-// then only those. A view is cut into buckets by the hash of the name; `view_buckets_max` of them,
-// or a smaller power of two if so many don't fit into a datagram.
+// The three messages of anti-entropy (see membership/anti_entropy.hpp). A view is divided into
+// buckets by the hash of each member's name. There are `view_buckets_max` buckets, or a smaller
+// power of two if the digests of so many don't fit into a datagram.
 
 inline constexpr std::size_t view_buckets_max = 128;
 
@@ -128,16 +131,17 @@ struct view_compare {
   friend bool operator==(const view_compare&, const view_compare&) = default;
 };
 
-/// All present members of some buckets, by hashes. Answers a view_compare.
+/// The answer to a view_compare: a list of the present members in the buckets that differ.
 struct view_summary {
   std::uint32_t bucket_count = 0;
-  std::vector<std::uint32_t> buckets;  ///< Those that are listed here completely.
+  std::vector<std::uint32_t> buckets;  ///< The buckets whose members are all listed here.
   std::vector<std::uint64_t> names;    ///< hash_bytes() of each member's name...
   std::vector<std::uint64_t> digests;  ///< ...and its digest_of(), in the same order.
   friend bool operator==(const view_summary&, const view_summary&) = default;
 };
 
-/// Rows that the other lacks or holds otherwise, and the hashes of names whose rows are wanted.
+/// Rows that the receiver lacks or has in another version, and the hashes of the names whose rows
+/// the sender wants in return.
 struct view_delta {
   std::vector<view_row> rows;
   std::vector<std::uint64_t> wanted;
@@ -158,17 +162,20 @@ enum class refusal_reason : std::uint8_t {
 
 std::error_code to_error(refusal_reason reason) noexcept;
 
-/// Why the sender ends this stream or, in a datagram, does not admit the receiver. Beside
-/// `name_in_use` an alive update carries the record of the member that holds the name.
+/// Says why the sender ends this stream or, in a datagram, why it does not admit the receiver. With
+/// the reason `name_in_use`, the packet may also have an alive update with the record of the name's
+/// holder.
 struct refusal {
   refusal_reason reason{};
   std::string detail;  ///< For people; at most name_max bytes.
   friend bool operator==(const refusal&, const refusal&) = default;
 };
 
-/// Bytes of the application. On a datagram best-effort, on a stream reliable.
+/// A message of the application. It is best-effort in a datagram, and acknowledged on a stream.
 struct user_message {
-  std::uint64_t sequence = 0;  ///< hash_bytes() of the receiver's name; a stream's ack repeats it.
+  /// hash_bytes() of the receiver's name, so that another process at that address ignores the
+  /// message. On a stream, the ack repeats this number.
+  std::uint64_t sequence = 0;
   std::string payload;
   friend bool operator==(const user_message&, const user_message&) = default;
 };
@@ -200,11 +207,13 @@ struct query_reply {
 /// Asks any process of this cluster id who it is, on a datagram or a stream.
 struct inspect_request {
   std::uint64_t sequence = 0;
-  std::size_t padding = 0;  ///< Bytes that make room for the reply.
+  /// Filler bytes: an unknown sender gets no reply larger than its request.
+  std::size_t padding = 0;
   friend bool operator==(const inspect_request&, const inspect_request&) = default;
 };
 
-/// The texts are sent on streams only, and have at most name_max bytes.
+/// The answer to an inspect_request. The two texts are filled in only on a stream, and have at most
+/// name_max bytes each.
 struct inspect_reply {
   std::uint64_t sequence = 0;
   endpoint advertised;
@@ -227,27 +236,31 @@ enum class update_kind : std::uint8_t { alive, suspect, failed, left };
 struct update {
   update_kind kind = update_kind::alive;
 
-  /// alive: the whole record. Otherwise empty on receipt (the three fields below identify the
-  /// member); a sender may leave its own record here and the codec takes name and epoch from it.
+  /// For `alive`, the member's whole record. For the other kinds it is null in a received update,
+  /// and the three fields below identify the member. In an update that we send it may be set for
+  /// any kind, and the codec then takes the name and epoch from it.
   record_ptr subject;
 
   std::string name;               ///< The member's name, for all kinds but alive.
   std::uint64_t epoch = 0;        ///< Likewise.
   std::uint64_t incarnation = 0;  ///< For all kinds.
 
-  std::string accuser;  ///< suspect, failed: the member that raised it.
+  /// For `suspect` and `failed`: the name of the member that makes the accusation.
+  std::string accuser;
   std::uint64_t accuser_epoch = 0;
 
-  /// suspect: the suspect's host reported its port closed, which is evidence of a dead process.
+  /// For `suspect`: the suspect's host said that the port is closed, so the process is probably
+  /// dead.
   bool refused = false;
-  /// suspect: the suspect's host did not even accept a connection, as that of a slow process does.
+  /// For `suspect`: the suspect's host did not even accept a TCP connection. The kernel accepts
+  /// connections for a process that is merely slow, so the host is probably gone.
   bool unreachable = false;
 
-  /// failed: the number of independent accusers.
+  /// For `failed`: how many different members have accused the subject.
   std::uint32_t witnesses = 0;
 
-  /// failed: how often this instance was declared failed lately, this time included. 0 when this
-  /// one doesn't count (hold_down.hpp).
+  /// For `failed`: how often this instance has failed lately, including this time. It is 0 if this
+  /// failure does not count towards a hold-down (see hold_down.hpp).
   std::uint32_t failures = 0;
 
   std::string_view subject_name() const noexcept { return subject ? subject->name() : name; }
@@ -284,8 +297,8 @@ struct packet {
   /// Empties the packet and keeps the storage that a steady state needs.
   void clear();
 
-  // Make the body a ping or a ping request, without taking anything from the heap once the packet
-  // has had one.
+  // These make the body a ping or a ping request. They reuse `spare` for the target's name, so that
+  // a reused packet allocates nothing.
   void set_ping(std::uint64_t sequence, std::string_view target, std::uint64_t epoch);
   void set_ping_request(std::uint64_t sequence, const record& target, std::uint32_t timeout_ms);
 

@@ -1,4 +1,5 @@
-// A member's description of itself: one immutable value that tables, queues and packets share.
+// A record is what a member publishes about itself: its name, address, weight and so on. It is
+// immutable, so the member table, the gossip queue and packets can all share one copy.
 #pragma once
 
 #include <array>
@@ -17,8 +18,10 @@ namespace lifering::swim {
 // Limits in bytes, which every decoder enforces and every size bound relies on.
 inline constexpr std::size_t name_max = 255;
 inline constexpr std::size_t zone_max = 64;
-inline constexpr std::size_t service_max = 255;  ///< Also each name and address in `services`.
-/// All names and addresses, plus 2 for each pair.
+/// The same for each name and address in `services`.
+inline constexpr std::size_t service_max = 255;
+/// The limit for all names and addresses in `services` together, counting 2 more bytes for each
+/// pair.
 inline constexpr std::size_t services_max = 512;
 inline constexpr std::size_t metadata_max = 512;
 inline constexpr std::size_t unknown_fields_max = 1024;
@@ -33,9 +36,9 @@ struct record_fields : member {
   friend bool operator==(const record_fields&, const record_fields&) = default;
 };
 
-// The text fields of a member are described here, once; storage, comparison, limits and size bounds
-// follow from the description. A new field of `member` breaks the build in for_each_text(), and its
-// enumerator breaks it in wire/record.cpp until wire/record.proto has the field too.
+// The text fields of a member are described here once. Storing, comparing, checking limits and
+// computing sizes all loop over this description. If you add a field to `member`, for_each_text()
+// stops compiling until it lists the field, and wire/record.cpp until wire/record.proto has it.
 
 enum class text_field : std::uint8_t { name, zone, service, services, metadata };
 
@@ -75,10 +78,11 @@ bool from_text(std::string_view text, service_map& value);
 bool within_limits(const service_map& services) noexcept;
 
 /// Everything that an `alive` update says about a member. A change of any field comes with a higher
-/// incarnation, so (name, epoch, incarnation) identifies the content.
+/// incarnation, so name, epoch and incarnation together identify the content.
 ///
-/// Every member holds a record of every other, so a record is one allocation with the texts behind
-/// the object: 72 bytes and the texts, where a shared `record_fields` would take 300.
+/// Every member holds a record of every other, so records are compact: one allocation holds the
+/// object and, directly after it, the bytes of all texts. That takes 72 bytes plus the texts, where
+/// a shared `record_fields` would take 300.
 class record {
  public:
   using pointer = base::intrusive_ptr<const record>;
@@ -125,7 +129,8 @@ class record {
   friend void add_owner(const record* of) noexcept { of->owners_.add(); }
   friend void remove_owner(const record* of) noexcept;
 
-  /// Offsets behind the object at which the text fields end, and last the unknown fields.
+  /// Where each text field ends, counted from the end of the object. The last entry is for the
+  /// unknown fields.
   std::array<std::uint16_t, text_descriptions.size() + 1> text_ends_{};
   mutable base::owner_count owners_;
 };
@@ -141,8 +146,8 @@ record_fields fields_of(const record& from);
 /// The record in the form that applications see.
 member to_member(const record& from);
 
-/// The record with the incarnation and state that our member table holds for it. For the
-/// application only: the result is never gossiped.
+/// A copy of the record with the incarnation and state that our member table holds for it, for
+/// example `suspect`. It is only shown to the application, and never gossiped.
 record_ptr believed(const record_ptr& from, std::uint64_t incarnation, member_state state);
 
 /// Whether two records of one instance look alike to the application, which isn't told when only
@@ -162,9 +167,12 @@ std::uint64_t digest_of(std::uint64_t name_hash, std::uint64_t epoch,
 /// A 64-bit hash that identifies one instance (one run) of a member, for use as a table key.
 std::uint64_t instance_id(std::string_view name, std::uint64_t epoch) noexcept;
 
-// An epoch is a generation number above random low bits (the salt), which a process keeps for as
-// long as it runs. So processes that start under one name without knowing of each other still get
-// different epochs, and the replay guard never takes a restarted member for its predecessor.
+// An epoch tells apart the runs (instances) of a member's process: a later run has a higher epoch.
+// Its high bits are a generation number, which a restarted process raises above the one that the
+// cluster remembers. Its low bits are a random salt, which a process keeps for as long as it runs.
+// Thanks to the salt, two processes that start under one name without knowing of each other still
+// get different epochs, and the replay protection never mistakes a restarted member for its
+// predecessor.
 
 inline constexpr unsigned epoch_salt_bits = 32;
 
@@ -180,8 +188,9 @@ constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt)
   return (generation << epoch_salt_bits) | salt_of(salt);
 }
 
-/// An update that is further than this ahead of what we hold for a name is dropped, so that one
-/// forged or corrupt packet can't raise a number beyond the point where it can be refuted.
+/// We drop an update whose generation or incarnation is more than this above the one that we hold.
+/// Otherwise a single forged or corrupt packet could claim the highest possible number, which the
+/// member could never exceed to refute it.
 inline constexpr std::uint64_t generation_window = std::uint64_t{1} << 24;
 inline constexpr std::uint64_t incarnation_window = std::uint64_t{1} << 24;
 

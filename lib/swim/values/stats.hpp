@@ -17,8 +17,8 @@ struct stats {
   std::uint64_t probes_failed = 0;
   std::uint64_t indirect_probes = 0;
   std::uint64_t stream_probes = 0;
-  std::uint64_t stream_probes_saved = 0;  ///< Answered by stream only.
-  std::uint64_t udp_blocked = 0;          ///< Findings of a blocked_path that were certain.
+  std::uint64_t stream_probes_saved = 0;  ///< Probes that were answered over TCP first.
+  std::uint64_t udp_blocked = 0;          ///< Times that a peer answered over TCP but not over UDP.
   std::uint64_t tcp_blocked = 0;
   std::uint64_t presumed_acks = 0;  ///< See admission::presumes_alive().
   std::uint64_t nacks_missed = 0;
@@ -68,7 +68,7 @@ struct stats {
 
   // Broadcasts of applications.
   std::uint64_t broadcasts_delivered = 0;
-  std::uint64_t broadcasts_early = 0;   ///< From an instance that is not known yet.
+  std::uint64_t broadcasts_early = 0;   ///< Arrived before their origin's record.
   std::uint64_t broadcasts_missed = 0;  ///< Not received after all pulls.
 
   friend bool operator==(const stats&, const stats&) = default;
@@ -111,12 +111,13 @@ struct peer_observation {
 
 enum class transport_protocol : std::uint8_t { udp, tcp };
 
-/// One protocol does not reach a member while the other does: usually a firewall.
+/// UDP reaches a member and TCP does not, or the other way round. The cause is usually a firewall.
 struct blocked_path {
   record_ptr peer;
   transport_protocol protocol;  ///< The blocked one.
   base::time_point seen;
-  bool is_certain;  ///< False until the peer has answered by the other protocol: it may be dead.
+  /// False until the peer has answered by the other protocol. Until then it may simply be dead.
+  bool is_certain;
 };
 
 /// Why the last attempt to join through a seed, or one of its addresses, failed.
