@@ -35,20 +35,6 @@ void add_fields(json& to, const connectivity_event& change) {
 
 }  // namespace
 
-json describe(const member& subject) {
-  return {{"name", subject.name},
-          {"state", to_string(subject.state)},
-          {"phase", to_string(subject.phase)},
-          {"zone", subject.zone},
-          {"weight", subject.weight.thousandths() / 1000.0},
-          {"address", subject.address.to_string()},
-          {"service", subject.service},
-          {"services", subject.services},
-          {"meta", subject.metadata},
-          {"epoch", subject.epoch},
-          {"incarnation", subject.incarnation}};
-}
-
 double unix_seconds(std::chrono::system_clock::time_point time) {
   using namespace std::chrono;
   return duration<double>(floor<milliseconds>(time.time_since_epoch())).count();
@@ -71,7 +57,7 @@ response error_reply(int status, const std::string& explanation) {
 }  // namespace control
 
 std::string to_json(const member& subject) {
-  return control::serialize(control::describe(subject));
+  return control::serialize(subject);
 }
 
 std::string to_json(const event& change) {

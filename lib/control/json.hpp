@@ -4,14 +4,13 @@
 #include <chrono>
 #include <cstdint>
 #include <lifering/control.hpp>
+#include <lifering/json.hpp>
 #include <nlohmann/json.hpp>
 #include <string>
 
 namespace lifering::control {
 
 using json = nlohmann::ordered_json;
-
-json describe(const member& subject);
 
 /// Seconds since 1970, to the millisecond.
 double unix_seconds(std::chrono::system_clock::time_point time);

@@ -108,7 +108,7 @@ response get_status(context& on, const request& asked) {
   const auto problems = found.problems();
   auto members = json::array();
   for (const auto& each : found.members)
-    members.push_back(describe(each));
+    members.push_back(each);
   return reply({{"well", problems.empty()},
                 {"problems", problems},
                 {"cluster", on.cluster.settings().cluster},

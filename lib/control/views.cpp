@@ -83,7 +83,7 @@ response get_members(context& on, const request& asked) {
   const auto peers = on.cluster.agreement().peers;
   auto rows = json::array();
   for (const auto& each : listed_members(on, flag_of(asked, "all"))) {
-    auto row = describe(each);
+    json row = each;
     for (const char* unknown : {"since", "heard", "rtt", "ring"})
       row[unknown] = nullptr;
     const auto since =

@@ -10,7 +10,9 @@ add_library(lifering_agents STATIC ../support/agent.cpp ../support/json.cpp ../s
 target_include_directories(lifering_agents PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_compile_features(lifering_agents PUBLIC cxx_std_20)
 target_compile_definitions(lifering_agents PUBLIC LIFERING_AGENT="$<TARGET_FILE:lifering-agent>")
-target_link_libraries(lifering_agents PRIVATE lifering_development)
+target_link_libraries(lifering_agents PUBLIC nlohmann_json::nlohmann_json PRIVATE lifering_development)
+# It only waits for processes, and optimising nlohmann-json would double the time to compile it.
+target_compile_options(lifering_agents PRIVATE -O0)
 set_target_properties(lifering_agents PROPERTIES CXX_EXTENSIONS OFF)
 add_dependencies(lifering_agents lifering-agent)
 add_library(lifering_stories STATIC ../support/stories.cpp)

@@ -6,6 +6,11 @@ foreach(layer base ring swim wire)
   endif()
 endforeach()
 
+find_package(nlohmann_json 3.10 REQUIRED)
+if(NOT TARGET lifering_command_line)
+  add_subdirectory(${PROJECT_SOURCE_DIR}/examples/programs/common command_line)
+endif()
+
 add_library(lifering_sim OBJECT
   checks/checkers.cpp
   checks/run_history.cpp
@@ -14,7 +19,6 @@ add_library(lifering_sim OBJECT
   checks/expectations.cpp
   world/faults.cpp
   world/hosts.cpp
-  json.cpp
   language/line_reader.cpp
   world/network.cpp
   world/node.cpp
@@ -37,13 +41,13 @@ add_library(lifering_sim OBJECT
 target_include_directories(lifering_sim PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(lifering_sim
   PUBLIC lifering_base lifering_ring lifering_swim lifering_wire
-  PRIVATE lifering_development)
+  PRIVATE nlohmann_json::nlohmann_json lifering_development)
 set_target_properties(lifering_sim PROPERTIES CXX_EXTENSIONS OFF)
 
 # Links the object libraries directly, since it uses symbols that aren't exported.
 add_executable(lifering-sim main.cpp)
 target_link_libraries(lifering-sim PRIVATE
-  lifering_sim lifering_base lifering_ring lifering_swim lifering_wire lifering_development)
+  lifering_sim lifering_base lifering_ring lifering_swim lifering_wire lifering_command_line lifering_development)
 set_target_properties(lifering-sim PROPERTIES
   CXX_EXTENSIONS OFF
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)

@@ -1,13 +1,15 @@
 // lifering-sim: runs scenarios, and sweeps of seeds over them.
 #include <algorithm>
+#include <charconv>
 #include <chrono>
 #include <cstdio>
-#include <cstring>
 #include <exception>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "common/command_line.hpp"
 #include "sim/language/random_scenario.hpp"
 #include "sim/report.hpp"
 #include "sim/simulation.hpp"
@@ -20,10 +22,8 @@ constexpr char usage[] =
     "lifering-sim run SCENARIO [--seed S] [--json] [--trace] [--mask FAULT]... [--print]\n"
     "lifering-sim sweep SCENARIO --seeds A..B [--jobs J] [--mask FAULT]... [--verbose]\n";
 
-/// A mistake in the command line.
-struct usage_error {
-  std::string text;
-};
+using programs::flag_value;
+using programs::usage_error;
 
 struct command_line {
   std::string command;
@@ -39,52 +39,43 @@ struct command_line {
   std::vector<std::string> masked;
 };
 
-std::uint64_t parse_count(std::string_view text) {
-  std::uint64_t value = 0;
-  if (text.empty() || text.size() > 18) throw usage_error{"\"" + std::string(text) + "\""};
-  for (const char c : text) {
-    if (c < '0' || c > '9') throw usage_error{"\"" + std::string(text) + "\" is no number"};
-    value = value * 10 + static_cast<std::uint64_t>(c - '0');
-  }
-  return value;
+/// Reads all of `text` as a seed. `given` is the flag that it is a part of.
+std::uint64_t parse_seed(std::string_view text, const flag_value& given) {
+  std::uint64_t seed = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), seed);
+  if (error != std::errc{} || end != text.data() + text.size() || text.size() > 18)
+    given.reject("whole numbers of up to 18 digits");
+  return seed;
 }
 
-command_line parse_command_line(int argc, char** argv) {
-  const std::vector<std::string> words(argv + 1, argv + argc);
-  if (words.size() < 2) throw usage_error{"a command and its subject are needed"};
-  command_line result;
-  result.command = words[0];
-  result.subject = words[1];
-  for (std::size_t i = 2; i < words.size(); ++i) {
-    const auto value = [&]() -> const std::string& {
-      if (++i == words.size()) throw usage_error{words[i - 1] + " needs a value"};
-      return words[i];
-    };
-    if (words[i] == "--seed") {
-      result.seed = parse_count(value());
-    } else if (words[i] == "--seeds") {
-      const std::string range = value();
-      const auto dots = range.find("..");
-      result.first = parse_count(range.substr(0, dots));
-      result.last = dots == std::string::npos ? result.first : parse_count(range.substr(dots + 2));
-    } else if (words[i] == "--jobs") {
-      result.jobs = static_cast<unsigned>(std::min<std::uint64_t>(parse_count(value()), 256));
-    } else if (words[i] == "--mask") {
-      result.masked.push_back(value());
-    } else if (words[i] == "--json") {
-      result.json = true;
-    } else if (words[i] == "--trace") {
-      result.trace = true;
-    } else if (words[i] == "--print") {
-      result.print = true;
-    } else if (words[i] == "--verbose") {
-      result.verbose = true;
-
-    } else {
-      throw usage_error{"\"" + words[i] + "\" is no option"};
-    }
-  }
-  return result;
+/// Returns nothing if the help or the version was printed.
+std::optional<command_line> parse_command_line(int argc, char** argv) {
+  command_line to;
+  const auto read_range = [&](const flag_value& given) {
+    const auto dots = given.text.find("..");
+    to.first = parse_seed(given.text.substr(0, dots), given);
+    to.last = dots == std::string::npos ? to.first : parse_seed(given.text.substr(dots + 2), given);
+  };
+  // The environment is not read, so that a printed command line always repeats its run.
+  programs::syntax syntax{
+      .program = "lifering-sim", .help = usage, .takes_words = true, .reads_environment = false};
+  syntax.flags = {
+      {"seed", "S", "", [&](const flag_value& given) { to.seed = parse_seed(given.text, given); }},
+      {"seeds", "A..B", "", read_range},
+      {"jobs", "J", "", [&](const flag_value& given) { to.jobs = std::min(given.number(), 256U); }},
+      {"mask", "FAULT", "", programs::store(to.masked), /*is_list=*/true},
+      {"json", "", "", programs::store(to.json)},
+      {"trace", "", "", programs::store(to.trace)},
+      {"print", "", "", programs::store(to.print)},
+      {"verbose", "", "", programs::store(to.verbose)},
+  };
+  const auto operands = programs::parse(syntax, {argv + 1, argv + argc});
+  if (!operands) return std::nullopt;
+  if (operands->words.size() != 2 || !operands->rest.empty())
+    throw usage_error{"a command and one scenario are needed"};
+  to.command = operands->words[0];
+  to.subject = operands->words[1];
+  return to;
 }
 
 scenario load(const command_line& given) {
@@ -150,11 +141,9 @@ int sweep(const command_line& given) {
 }
 
 int dispatch(int argc, char** argv) {
-  if (std::find(argv, argv + argc, std::string_view("--help")) != argv + argc) {
-    std::fputs(usage, stdout);
-    return 0;
-  }
-  const command_line given = parse_command_line(argc, argv);
+  const auto parsed = parse_command_line(argc, argv);
+  if (!parsed) return 0;
+  const command_line& given = *parsed;
   if (given.command == "run") return run(given);
   if (given.command == "sweep") return sweep(given);
 
@@ -169,7 +158,7 @@ int main(int argc, char** argv) {
   try {
     return dispatch(argc, argv);
   } catch (const usage_error& error) {
-    std::fprintf(stderr, "%s\n%s", error.text.c_str(), usage);
+    std::fprintf(stderr, "%s\n%s", error.what(), usage);
     return 2;
   } catch (const std::exception& error) {
     std::fprintf(stderr, "%s\n", error.what());

@@ -2,8 +2,7 @@
 
 #include <cstdarg>
 #include <cstdio>
-
-#include "sim/json.hpp"
+#include <nlohmann/json.hpp>
 
 namespace lifering::sim {
 namespace {
@@ -21,23 +20,14 @@ std::string hex(std::uint64_t value) {
   return formatted("%016llx", static_cast<unsigned long long>(value));
 }
 
-void write_rate(json_writer& out, std::string_view name, const distribution& of) {
-  out.key(name).open('{').member("mean", of.mean()).member("p99", of.percentile(99));
-  out.member("max", of.max()).close('}');
+using json = nlohmann::ordered_json;
+
+json number_or_null(const std::optional<double>& number) {
+  return number ? json(*number) : json();
 }
 
-void write_lists(json_writer& out, const result& of) {
-  out.key("expectations").open('[');
-  for (const auto& item : of.expectations) {
-    out.open('{').member("line", item.line).member("text", item.text).member("met", item.met);
-    out.member("detail", item.detail).close('}');
-  }
-  out.close(']').key("violations").open('[');
-  for (const auto& item : of.violations) {
-    out.open('{').member("at_s", std::chrono::duration<double>(item.at).count());
-    out.member("node", std::uint64_t{item.node}).member("what", item.what).close('}');
-  }
-  out.close(']');
+json rate_json(const distribution& of) {
+  return {{"mean", of.mean()}, {"p99", of.percentile(99)}, {"max", of.max()}};
 }
 
 std::string violation_text(const violation& item) {
@@ -56,32 +46,47 @@ std::string replay_line(const result& of) {
 }
 
 std::string to_json(const result& of) {
-  json_writer out;
-  out.open('{').member("scenario", of.scenario).member("seed", of.seed);
-  out.member("virtual_s", of.virtual_s).member("wall_s", of.wall_s);
-  out.member("converged", of.converged).member("agree_s", of.agree_s);
-  out.key("crashes").open('[');
+  auto crashes = json::array();
   for (const auto& crash : of.crashes) {
-    out.open('{').member("node", std::uint64_t{crash.node}).member("at_s", crash.at_s);
-    out.member("first_s", crash.first_s).member("all_s", crash.all_s).close('}');
+    crashes.push_back({{"node", crash.node},
+                       {"at_s", crash.at_s},
+                       {"first_s", number_or_null(crash.first_s)},
+                       {"all_s", number_or_null(crash.all_s)}});
   }
-  out.close(']').member("false_failures", of.false_failures);
-  out.member("false_failure_observers", of.false_failure_observers);
-  out.key("events").open('{');
-  for (const auto& [name, times] : of.events)
-    out.member(name, times);
-  out.close('}').member("fingerprints_max", of.fingerprints_max);
-  out.key("ring_versions").open('{').member("p50", of.ring_versions.percentile(50));
-  out.member("p95", of.ring_versions.percentile(95)).member("max", of.ring_versions.max());
-  out.close('}');
-  write_rate(out, "packets_per_s", of.packets_per_s);
-  write_rate(out, "bytes_per_s", of.bytes_per_s);
-  out.member("largest_datagram", of.largest_datagram).member("disagreement_s", of.disagreement_s);
-  write_lists(out, of);
-  out.member("trace", hex(of.trace)).key("counters").open('{');
-  for (const auto& [name, times] : of.counters)
-    out.member(name, times);
-  return out.close('}').close('}').text();
+  auto expectations = json::array();
+  for (const auto& item : of.expectations) {
+    expectations.push_back(
+        {{"line", item.line}, {"text", item.text}, {"met", item.met}, {"detail", item.detail}});
+  }
+  auto violations = json::array();
+  for (const auto& item : of.violations) {
+    const double at_s = std::chrono::duration<double>(item.at).count();
+    violations.push_back({{"at_s", at_s}, {"node", item.node}, {"what", item.what}});
+  }
+  const json ring_versions{{"p50", of.ring_versions.percentile(50)},
+                           {"p95", of.ring_versions.percentile(95)},
+                           {"max", of.ring_versions.max()}};
+  const json report{{"scenario", of.scenario},
+                    {"seed", of.seed},
+                    {"virtual_s", of.virtual_s},
+                    {"wall_s", of.wall_s},
+                    {"converged", of.converged},
+                    {"agree_s", number_or_null(of.agree_s)},
+                    {"crashes", crashes},
+                    {"false_failures", of.false_failures},
+                    {"false_failure_observers", of.false_failure_observers},
+                    {"events", of.events},
+                    {"fingerprints_max", of.fingerprints_max},
+                    {"ring_versions", ring_versions},
+                    {"packets_per_s", rate_json(of.packets_per_s)},
+                    {"bytes_per_s", rate_json(of.bytes_per_s)},
+                    {"largest_datagram", of.largest_datagram},
+                    {"disagreement_s", of.disagreement_s},
+                    {"expectations", expectations},
+                    {"violations", violations},
+                    {"trace", hex(of.trace)},
+                    {"counters", of.counters}};
+  return report.dump(-1, ' ', false, json::error_handler_t::replace);
 }
 
 std::string to_text(const result& of) {

@@ -1,50 +1,46 @@
-// A small JSON reader, strict about what a line of the agent may hold: RFC 8259, and UTF-8.
+// Reads the JSON that programs print.
+//
+// nlohmann-json does the reading. This class keeps its large header out of the tests, and turns a
+// missing key into an exception, where nlohmann's operator[] would add a null or abort.
 #pragma once
 
-#include <cstdint>
-#include <map>
-#include <stdexcept>
+#include <cstddef>
+#include <memory>
+#include <nlohmann/json_fwd.hpp>
 #include <string>
 #include <string_view>
-#include <variant>
 #include <vector>
 
 namespace lifering_test {
 
-/// A value. Asking for what is not there throws std::runtime_error, which fails the test.
+/// A JSON value, which is cheap to copy. Asking for a key, an item or a type that it doesn't have
+/// throws an std::exception, which fails the test.
 class json {
  public:
-  using array = std::vector<json>;
-  using object = std::map<std::string, json, std::less<>>;
+  /// A null.
+  json();
 
-  /// Reads exactly one value. Throws std::runtime_error that names the place.
+  /// Reads exactly one value. Throws if the text is not valid JSON in UTF-8.
   static json parse(std::string_view text);
 
-  bool is_null() const { return std::holds_alternative<std::monostate>(value_); }
+  bool is_null() const;
   bool has(std::string_view key) const;
-  const json& operator[](std::string_view key) const;
-  const json& operator[](std::size_t index) const { return items().at(index); }
+  json operator[](std::string_view key) const;
+  json operator[](std::size_t index) const;
+
+  /// The number of keys of an object, or of items of an array.
   std::size_t size() const;
 
-  /// Escaped lone surrogates \udc80 to \udcff are given back as the bytes that they stand for.
-  const std::string& text() const { return get<std::string>(); }
+  std::string text() const;
   double number() const;
-  bool boolean() const { return get<bool>(); }
-  const array& items() const { return get<array>(); }
+  bool boolean() const;
+  std::vector<json> items() const;
 
  private:
-  friend class json_reader;
+  /// The value `part` inside `whole`. It keeps the whole document alive.
+  json(const json& whole, const nlohmann::json& part) : value_(whole.value_, &part) {}
 
-  template <class T>
-  const T& get() const {
-    if (const T* held = std::get_if<T>(&value_)) return *held;
-    throw std::runtime_error("a JSON value of another type");
-  }
-
-  struct literal_number {
-    std::string digits;
-  };
-  std::variant<std::monostate, bool, literal_number, std::string, array, object> value_;
+  std::shared_ptr<const nlohmann::json> value_;
 };
 
 }  // namespace lifering_test
