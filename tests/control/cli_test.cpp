@@ -61,6 +61,19 @@ TEST_CASE("lifering finds the only socket, and never guesses among several") {
   CHECK(owner(folder / "lifering/b.sock").out == "b\n");
 }
 
+TEST_CASE("the agent and its control address print a member in the same form") {
+  const scratch_folder folder;
+  agent only("a", {}, {"--control", folder / "a.sock", "--named-service", "http=h:80"});
+  only.ask("members");
+  const std::string start = R"({"members":[)";
+  const auto line = only.own().wait_for_line(
+      [&](const std::string& each) { return each.starts_with(start); }, agent_patience);
+  // The control address adds fields of its own, so the member's closing brace is left off.
+  const auto fields = line.value().substr(start.size(), line->rfind("}]}") - start.size());
+  CHECK_THAT(fields, Contains(R"("weight":1,)") && Contains(R"("services":{"http":"h:80"})"));
+  CHECK_THAT(ask_at(folder / "a.sock", {"members", "--json"}).out, Contains(fields));
+}
+
 TEST_CASE("lifering ring diff needs no member") {
   CHECK(run_to_end({LIFERING_CLI, "ring", "diff", "--from", "a,b", "--to", "a,b,c"}).out ==
         "0.166512\ta\tc\n0.166969\tb\tc\n0.333481\ttotal\n");

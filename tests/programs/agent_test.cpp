@@ -154,7 +154,7 @@ TEST_CASE("messages of each kind are events at their receivers", "[agent]") {
     return json::parse(*line);
   };
   CHECK(all[1]->ask("send n0 by datagram, \xff\xe2\x82\xac")["ok"].boolean());
-  const auto direct = heard(0, "by datagram, \xff\xe2\x82\xac");
+  const auto direct = heard(0, "by datagram, \uFFFD\u20AC");
   CHECK(direct["from"].text() == "n1");
   CHECK(direct["kind"].text() == "direct");
   CHECK(direct["t"].number() > 1.6e9);
@@ -312,17 +312,19 @@ TEST_CASE("many that die at once become few rings, the first of them without del
   if (!is_sanitized) CHECK(quickest < 0.25);
 }
 
-TEST_CASE("names and keys that are no UTF-8 come back as they were given", "[agent]") {
-  const std::string odd = "n\xff\x80\xc3(\xed\xa0\x80\"\\\x01\xe2\x82\xac";
+TEST_CASE("bytes of names and keys that are no UTF-8 are printed as U+FFFD", "[agent]") {
+  const std::string odd = "n\xff\x80\xc3(\"\\\x01\xe2\x82\xac";
+  const std::string printed = "n\uFFFD\uFFFD\uFFFD(\"\\\x01\u20AC";
   agent first("n0");
   agent second(odd, {first.address()});
-  first.wait_for_event("joined", odd);
+  first.wait_for_event("joined", printed);
   const auto answer = first.ask("owner \xfe \xc0\xaf");
-  CHECK(answer["key"].text() == "\xfe \xc0\xaf");
+  CHECK(answer["key"].text() == "\uFFFD \uFFFD\uFFFD");
+  CHECK(first.ask("@\xff fingerprint")["id"].text() == "\uFFFD");
   bool found = false;
   const auto members = first.ask("members")["members"];
   for (const auto& each : members.items())
-    found = found || each["name"].text() == odd;
+    found = found || each["name"].text() == printed;
   CHECK(found);
 }
 

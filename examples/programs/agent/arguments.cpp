@@ -54,7 +54,7 @@ Commands, of which each is answered by one line, in order. After `@ID COMMAND`, 
   encryption MODE     off, accept or require
   leave               drain, wait until all members have the new ring, leave, then exit
   quit                exit at once, without leaving
-A byte that is no UTF-8 comes out as \udc80 to \udcff, as Python's surrogateescape reads it.
+Bytes that are not UTF-8 are printed as U+FFFD.
 )";
 
 }  // namespace

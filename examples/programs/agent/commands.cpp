@@ -7,15 +7,12 @@
 #include <optional>
 #include <sstream>
 #include <string>
+#include <utility>
 
 #include "json.hpp"
 #include "keys.hpp"
 
 namespace {
-
-std::string error_line(std::string_view explanation) {
-  return json_object().text("error", explanation).line();
-}
 
 /// Quotes the input for an error message, unless it is so long that it might be a pasted key.
 std::string shown(std::string_view given) {
@@ -24,8 +21,8 @@ std::string shown(std::string_view given) {
   return '"' + std::string(given) + '"';
 }
 
-/// These refuse an argument: an operator who types "leave node-2" doesn't want this member to
-/// leave.
+/// Whether it is an error if anything follows the command. An operator who types "leave node-2"
+/// doesn't want this member to leave.
 bool takes_no_argument(std::string_view command) {
   constexpr std::array<std::string_view, 12> all{
       "connectivity", "standing", "members", "fingerprint", "stats", "tombstones",
@@ -33,75 +30,80 @@ bool takes_no_argument(std::string_view command) {
   return std::find(all.begin(), all.end(), command) != all.end();
 }
 
-std::string list_line(std::string_view key, const auto& members) {
-  const auto format = [](const lifering::member& member) { return to_json(member); };
-  return json_object().raw(key, json_array(members, format)).line();
+json members_json(const auto& members) {
+  auto list = json::array();
+  for (const lifering::member& member : members)
+    list.push_back(member);
+  return list;
 }
 
-std::string count_or_null(const auto& duration) {
-  return duration ? std::to_string(duration->count()) : "null";
+json count_or_null(const auto& duration) {
+  return duration ? json(duration->count()) : json();
 }
 
-std::string peer_json(const lifering::peer_status& peer) {
-  json_object object;
-  object.text("name", peer.name).raw("heard_ms", count_or_null(peer.heard_ago));
-  object.raw("round_trip_us", count_or_null(peer.round_trip));
-  object.raw("fingerprint", peer.fingerprint ? json_string(hex(*peer.fingerprint)) : "null");
-  return object.raw("agrees", !peer.agrees ? "null" : *peer.agrees ? "true" : "false").str();
+json peer_json(const lifering::peer_status& peer) {
+  return {{"name", peer.name},
+          {"heard_ms", count_or_null(peer.heard_ago)},
+          {"round_trip_us", count_or_null(peer.round_trip)},
+          {"fingerprint", peer.fingerprint ? json(hex(*peer.fingerprint)) : json()},
+          {"agrees", peer.agrees ? json(*peer.agrees) : json()}};
 }
 
-std::string agreed_line(lifering::cluster& cluster, std::string_view text) {
+json agreed_answer(lifering::cluster& cluster, std::string_view text) {
   unsigned timeout = 0;
   const auto [end, wrong] = std::from_chars(text.data(), text.data() + text.size(), timeout);
   if (wrong != std::errc{} || end != text.data() + text.size()) {
-    return error_line("agreed takes a timeout in milliseconds, not " + shown(text));
+    return error_answer("agreed takes a timeout in milliseconds, not " + shown(text));
   }
   std::error_code error;
   const auto lagging = cluster.agreed(std::chrono::milliseconds(timeout), error);
-  json_object answer;
-  answer.raw("agreed", error ? "false" : "true");
-  return answer.raw("lagging", json_array(lagging, json_string)).line();
+  return {{"agreed", !error}, {"lagging", lagging}};
 }
 
-std::string previous_owner_line(const lifering::cluster& cluster, std::string_view key) {
+json previous_owner_answer(const lifering::cluster& cluster, std::string_view key) {
   const auto owner = cluster.previous_owner(key);
-  json_object answer;
-  answer.text("key", key);
-  return answer.raw("previous_owner", owner ? json_string(owner->name) : "null").line();
+  return {{"key", key}, {"previous_owner", owner ? json(owner->name) : json()}};
 }
 
-std::string agreement_line(const lifering::cluster& cluster) {
+json agreement_answer(const lifering::cluster& cluster) {
   const auto seen = cluster.agreement();
-  json_object answer;
-  answer.text("fingerprint", hex(seen.fingerprint)).number("agreeing", seen.agreeing);
-  answer.number("differing", seen.differing).number("unheard", seen.unheard);
-  answer.raw("agreed_ms", count_or_null(seen.agreed_for));
-  answer.raw("peers", json_array(seen.peers, peer_json));
-  return json_object().raw("agreement", answer.str()).line();
+  auto peers = json::array();
+  for (const auto& peer : seen.peers)
+    peers.push_back(peer_json(peer));
+  const json agreement{{"fingerprint", hex(seen.fingerprint)},
+                       {"agreeing", seen.agreeing},
+                       {"differing", seen.differing},
+                       {"unheard", seen.unheard},
+                       {"agreed_ms", count_or_null(seen.agreed_for)},
+                       {"peers", peers}};
+  return {{"agreement", agreement}};
 }
 
-std::string owner_line(const lifering::cluster& cluster, std::string_view key) {
+json owner_answer(const lifering::cluster& cluster, std::string_view key) {
   const auto ring = cluster.ring();
   const auto* owner = ring.owner(key);
-  json_object answer;
-  answer.text("key", key);
-  return answer.raw("owner", owner != nullptr ? json_string(owner->name) : "null").line();
+  // Scripts ask this for many thousands of keys, and an initializer list would be much slower.
+  json answer;
+  answer["key"] = key;
+  answer["owner"] = owner != nullptr ? json(owner->name) : json();
+  return answer;
 }
 
-std::string owners_line(const lifering::cluster& cluster, std::string_view rest) {
+json owners_answer(const lifering::cluster& cluster, std::string_view rest) {
   const std::size_t space = rest.rfind(' ');
   std::size_t count = 0;
   const auto number = space == std::string_view::npos ? "" : rest.substr(space + 1);
   const auto [end, error] = std::from_chars(number.data(), number.data() + number.size(), count);
   if (error != std::errc{} || end != number.data() + number.size()) {
-    return error_line("owners takes a key and a number, as in: owners some key 2; not " +
-                      shown(rest));
+    return error_answer("owners takes a key and a number, as in: owners some key 2; not " +
+                        shown(rest));
   }
   const auto key = rest.substr(0, space);
   const auto ring = cluster.ring();
-  const auto list = json_array(ring.owners(key, std::min(count, ring.size())),
-                               [](const auto* owner) { return json_string(owner->name); });
-  return json_object().text("key", key).raw("owners", list).line();
+  auto names = json::array();
+  for (const auto* owner : ring.owners(key, std::min(count, ring.size())))
+    names.push_back(owner->name);
+  return {{"key", key}, {"owners", names}};
 }
 
 /// The name that a counter had before its metric was renamed. Scripts still read it from `stats`.
@@ -112,102 +114,103 @@ std::optional<std::string> former_name(const std::string& name) {
   return std::nullopt;
 }
 
-std::string stats_line(const lifering::cluster& cluster) {
-  json_object all;
+json stats_answer(const lifering::cluster& cluster) {
+  json all;
   for (const auto& row : cluster.stats()) {
     std::string name(row.name);
     if (!row.reason.empty()) name += '_' + std::string(row.reason);
-    name == "ring_fingerprint" ? all.text(name, hex(row.value)) : all.number(name, row.value);
-    if (const auto former = former_name(name)) all.number(*former, row.value);
+    all[name] = name == "ring_fingerprint" ? json(hex(row.value)) : json(row.value);
+    if (const auto former = former_name(name)) all[*former] = row.value;
   }
-  return json_object().raw("stats", all.str()).line();
+  return {{"stats", all}};
 }
 
 /// Runs a change, and answers with ok or with the error that it throws.
 template <class Change>
-std::string change_line(Change change) {
+json change_answer(Change change) {
   try {
     change();
-    return "{\"ok\":true}\n";
+    return ok_answer();
   } catch (const std::system_error& error) {
-    return error_line(error.what());
+    return error_answer(error.what());
   }
 }
 
-std::string weight_line(lifering::cluster& cluster, std::string_view text) {
+json weight_answer(lifering::cluster& cluster, std::string_view text) {
   const auto weight = lifering::weight::parse(text);
   if (!weight) {
-    return error_line("set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not " +
-                      shown(text));
+    return error_answer("set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not " +
+                        shown(text));
   }
-  return change_line([&] { cluster.set_weight(*weight); });
+  return change_answer([&] { cluster.set_weight(*weight); });
 }
 
-std::string health_line(lifering::cluster& cluster, std::string_view word) {
+json health_answer(lifering::cluster& cluster, std::string_view word) {
   if (word != "good" && word != "bad") {
-    return error_line("health takes good or bad, not " + shown(word));
+    return error_answer("health takes good or bad, not " + shown(word));
   }
-  return change_line([&] { cluster.set_health(word == "good"); });
+  return change_answer([&] { cluster.set_health(word == "good"); });
 }
 
-/// `send NAME TEXT` and `send-reliably NAME TEXT`. A name in quotes may hold spaces, and quotes and
-/// backslashes behind a backslash.
-std::string send_line(lifering::cluster& cluster, std::string_view rest, bool reliable) {
+/// `send NAME TEXT` and `send-reliably NAME TEXT`. A name in double quotes may contain spaces.
+/// Inside the quotes, a backslash escapes a quote or another backslash.
+json send_answer(lifering::cluster& cluster, std::string_view rest, bool reliable) {
   std::istringstream words{std::string(rest)};
   std::string to;
   words >> std::noskipws >> std::quoted(to);
-  if (to.empty()) return error_line("a message needs the name of a member and a text");
+  if (to.empty()) return error_answer("a message needs the name of a member and a text");
   const auto end = words.eof() ? rest.size() : static_cast<std::size_t>(words.tellg());
   const std::string text(rest.substr(std::min(end + 1, rest.size())));
-  return change_line([&] { reliable ? cluster.send_reliably(to, text) : cluster.send(to, text); });
+  return change_answer(
+      [&] { reliable ? cluster.send_reliably(to, text) : cluster.send(to, text); });
 }
 
-/// The commands that have an effect; nothing for any other command.
-std::optional<std::string> run_change(lifering::cluster& cluster, std::string_view command,
-                                      std::string_view rest) {
+/// Runs a command that changes or sends something. Returns nothing for any other command.
+std::optional<json> run_change(lifering::cluster& cluster, std::string_view command,
+                               std::string_view rest) {
   if (command == "set-meta") {
-    return change_line([&] { cluster.set_metadata(std::string(rest)); });
+    return change_answer([&] { cluster.set_metadata(std::string(rest)); });
   }
   if (command == "set-service") {
-    return change_line([&] { cluster.set_service(std::string(rest)); });
+    return change_answer([&] { cluster.set_service(std::string(rest)); });
   }
-  if (command == "set-weight") return weight_line(cluster, rest);
-  if (command == "ready") return change_line([&] { cluster.ready(); });
-  if (command == "drain") return change_line([&] { cluster.drain(); });
-  if (command == "health") return health_line(cluster, rest);
-  if (command == "send") return send_line(cluster, rest, false);
-  if (command == "send-reliably") return send_line(cluster, rest, true);
+  if (command == "set-weight") return weight_answer(cluster, rest);
+  if (command == "ready") return change_answer([&] { cluster.ready(); });
+  if (command == "drain") return change_answer([&] { cluster.drain(); });
+  if (command == "health") return health_answer(cluster, rest);
+  if (command == "send") return send_answer(cluster, rest, false);
+  if (command == "send-reliably") return send_answer(cluster, rest, true);
   if (command == "broadcast") {
-    return change_line([&] { cluster.broadcast(std::string(rest)); });
+    return change_answer([&] { cluster.broadcast(std::string(rest)); });
   }
-  if (command == "suspect") return change_line([&] { cluster.suspect(rest); });
-  if (command == "forget") return change_line([&] { cluster.forget(rest); });
+  if (command == "suspect") return change_answer([&] { cluster.suspect(rest); });
+  if (command == "forget") return change_answer([&] { cluster.forget(rest); });
   return std::nullopt;
 }
 
-std::optional<std::string> answer_to(lifering::cluster& cluster, std::string_view command,
-                                     std::string_view rest) {
-  if (command == "members") return list_line("members", cluster.members());
-  if (command == "tombstones") return list_line("tombstones", cluster.tombstones());
-  if (command == "agreement") return agreement_line(cluster);
-  if (command == "agreed") return agreed_line(cluster, rest);
+std::optional<json> answer_to(lifering::cluster& cluster, std::string_view command,
+                              std::string_view rest) {
+  if (command == "members") return json{{"members", members_json(cluster.members())}};
+  if (command == "tombstones") return json{{"tombstones", members_json(cluster.tombstones())}};
+  if (command == "agreement") return agreement_answer(cluster);
+  if (command == "agreed") return agreed_answer(cluster, rest);
   if (command == "connectivity" || command == "standing") {  // The latter is the older name.
-    return json_object().text(command, to_string(cluster.connectivity())).line();
+    return json{{command, to_string(cluster.connectivity())}};
   }
-  if (command == "previous-owner") return previous_owner_line(cluster, rest);
-  if (command == "owner") return owner_line(cluster, rest);
-  if (command == "owners") return owners_line(cluster, rest);
+  if (command == "previous-owner") return previous_owner_answer(cluster, rest);
+  if (command == "owner") return owner_answer(cluster, rest);
+  if (command == "owners") return owners_answer(cluster, rest);
   if (command == "fingerprint") {
-    return json_object().text("fingerprint", hex(cluster.ring().fingerprint())).line();
+    return json{{"fingerprint", hex(cluster.ring().fingerprint())}};
   }
-  if (command == "stats") return stats_line(cluster);
+  if (command == "stats") return stats_answer(cluster);
   return run_change(cluster, command, rest);
 }
 
 }  // namespace
 
 next_step run_command(lifering::cluster& cluster, lifering::keyring& keys, std::string_view line,
-                      std::string& answers) {
+                      json& answer) {
   if (line.ends_with('\r')) line.remove_suffix(1);
   line.remove_prefix(std::min(line.find_first_not_of(' '), line.size()));
   const std::size_t space = line.find(' ');
@@ -215,18 +218,20 @@ next_step run_command(lifering::cluster& cluster, lifering::keyring& keys, std::
   const auto rest = space == std::string_view::npos ? "" : line.substr(space + 1);
   const bool has_more = rest.find_first_not_of(' ') != std::string_view::npos;
   if (takes_no_argument(command) && has_more) {
-    answers += error_line(std::string(command) + " takes nothing after it");
+    answer = error_answer(std::string(command) + " takes nothing after it");
     return next_step::go_on;
   }
   if (command == "leave") return next_step::leave;
   if (command == "quit") {
-    answers += "{\"quit\":true}\n";
+    answer = {{"quit", true}};
     return next_step::quit;
   }
   auto said = answer_about_keys(keys, command, rest);
   if (!said) said = answer_to(cluster, command, rest);
-  const std::string what = line.empty() ? "an empty line" : shown(command);
-  answers +=
-      said.value_or(error_line(what + " is no command; lifering-agent --help lists them all"));
+  if (!said) {
+    const std::string what = line.empty() ? "an empty line" : shown(command);
+    said = error_answer(what + " is no command; lifering-agent --help lists them all");
+  }
+  answer = std::move(*said);
   return next_step::go_on;
 }

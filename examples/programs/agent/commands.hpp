@@ -3,13 +3,14 @@
 
 #include <lifering/cluster.hpp>
 #include <lifering/keyring.hpp>
-#include <string>
 #include <string_view>
+
+#include "json.hpp"
 
 /// What to do after a command.
 enum class next_step { go_on, leave, quit };
 
-/// Answers one command with one line, which is appended to `answers`. The answer to `leave` is left
-/// to the caller.
+/// Runs the command in `line`, and sets `answer`. The exception is `leave`, which the caller has to
+/// carry out and answer.
 next_step run_command(lifering::cluster& cluster, lifering::keyring& keys, std::string_view line,
-                      std::string& answers);
+                      json& answer);

@@ -55,11 +55,12 @@ next_step console::read_input() {
   std::array<pollfd, 2> waits{{{STDIN_FILENO, POLLIN, 0}, {wakeup_, POLLIN, 0}}};
   if (poll(waits.data(), waits.size(), -1) < 0 || closed_) return next_step::go_on;
   std::array<char, 65536> buffer;
-  input_.reserve(line_max + buffer.size());  // So that growing leaves no copy of a key behind.
+  // A line may contain a key. If the string had to grow, a copy would stay in the freed memory.
+  input_.reserve(line_max + buffer.size());
   const auto length = ::read(STDIN_FILENO, buffer.data(), buffer.size());
   if (length < 0 && (errno == EINTR || errno == EAGAIN)) return next_step::go_on;
   if (length <= 0) {
-    if (!input_.empty()) input_ += '\n';  // A last line without an end.
+    if (!input_.empty()) input_ += '\n';  // The last line had no newline.
     const auto step = run_lines();
     closed_ = true;
     return step == next_step::go_on && quit_on_eof_ ? next_step::quit : step;
@@ -81,15 +82,15 @@ next_step console::run_lines() {
     begin = end + 1;
     if (std::exchange(skipping_, false)) continue;
     id_ = take_id(line);
-    std::string answer;
+    json answer;
     step = run_command(cluster_, *cluster_.settings().keys, line, answer);
-    if (step != next_step::leave) answers += with_id(id_, std::move(answer));
+    if (step != next_step::leave) answers += answer_line(id_, answer);
     if (answers.size() > answers_max) out_.write(std::exchange(answers, {}));
   }
   lifering::wipe(std::span(input_).first(begin));
   input_.erase(0, begin);
   if (input_.size() > line_max) {
-    if (!skipping_) answers += json_object().text("error", "the line is too long").line();
+    if (!skipping_) answers += json_line(error_answer("the line is too long"));
     skipping_ = true;
     lifering::wipe(input_);
     input_.clear();

@@ -9,10 +9,12 @@
 #include "commands.hpp"
 #include "output.hpp"
 
-/// Has a thread of its own, so that a command which waits for the network delays no signal.
+/// Runs on a thread of its own, so that a command which waits for the network doesn't delay the
+/// handling of signals.
 class console {
  public:
-  /// `on_end` is called at most once, on the console's thread, when the input asks for the end.
+  /// `on_end` is called at most once, on the console's thread, after `leave`, `quit`, or the end of
+  /// stdin if `quit_on_eof` is set.
   console(lifering::cluster& cluster, output& out, bool quit_on_eof,
           std::function<void(next_step)> on_end);
 
@@ -22,7 +24,7 @@ class console {
   /// Starts no further command.
   void close() noexcept;
 
-  /// The id of the command that asked for the end, or empty. Call it only after `on_end`.
+  /// The id of the `leave` or `quit` command, or empty. Call it only after `on_end`.
   const std::string& last_id() const noexcept { return id_; }
 
  private:
@@ -34,7 +36,7 @@ class console {
   const bool quit_on_eof_;
   std::string input_;
   std::string id_;
-  bool skipping_ = false;  ///< In a line that is too long to be kept.
+  bool skipping_ = false;  ///< The current line is too long, and is being discarded.
   std::atomic<bool> closed_ = false;
   const int wakeup_;
   std::thread thread_;

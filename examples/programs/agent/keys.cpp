@@ -5,25 +5,23 @@
 #include <array>
 #include <span>
 
-#include "json.hpp"
-
 namespace {
 
 using lifering::keyring;
 
-std::string outcome_line(const std::optional<lifering::problem>& found) {
-  return found ? json_object().text("error", found->text).line() : "{\"ok\":true}\n";
+json outcome_answer(const std::optional<lifering::problem>& found) {
+  return found ? error_answer(found->text) : ok_answer();
 }
 
 /// The argument is a key or the path of a key file. A mistyped key looks like the path of a missing
 /// file, so errors never repeat the argument.
-std::string add_line(keyring& keys, std::string_view what) {
+json add_answer(keyring& keys, std::string_view what) {
   if (what.empty()) {
-    return json_object().text("error", "key add takes a key or the path of a key file").line();
+    return error_answer("key add takes a key or the path of a key file");
   }
   std::string path(what);
   const bool is_file = ::access(path.c_str(), F_OK) == 0;
-  if (is_file) return outcome_line(keys.add_file(path));
+  if (is_file) return outcome_answer(keys.add_file(path));
   lifering::wipe(path);  // It may be the key.
   auto found = keys.add(what);
   if (found && found->text.starts_with("this is no key")) {
@@ -31,47 +29,39 @@ std::string add_line(keyring& keys, std::string_view what) {
         "this is neither a key, which is 64 hexadecimal digits or 44 characters of "
         "base64, nor a file that is there";
   }
-  return outcome_line(found);
+  return outcome_answer(found);
 }
 
-std::string keys_line(const keyring& keys) {
-  std::string list = "[";
-  for (const auto& id : keys.ids()) {
-    if (list.size() > 1) list += ',';
-    list += json_string(id);
-  }
-  return json_object().raw("keys", list + ']').text("seal", to_string(keys.mode())).line();
+json keys_answer(const keyring& keys) {
+  return {{"keys", keys.ids()}, {"seal", to_string(keys.mode())}};
 }
 
-/// A word that was not understood, unless it is so long that it might be a key.
+/// The end of an error message that quotes a wrong word. It is empty if the word is so long that it
+/// might be a key.
 std::string not_word(std::string_view word) {
   return word.empty() || word.size() > 16 ? "" : ", not \"" + std::string(word) + '"';
 }
 
-std::string key_line(keyring& keys, std::string_view rest) {
+json key_answer(keyring& keys, std::string_view rest) {
   const auto space = rest.find(' ');
   const auto what = rest.substr(0, space);
   const auto value = space == std::string_view::npos ? "" : rest.substr(space + 1);
-  if (what == "add") return add_line(keys, value);
-  // An id may have been mistaken for the key itself, which the answer must not repeat.
+  if (what == "add") return add_answer(keys, value);
+  // A longer text may be the key itself instead of its id, so the answer must not repeat it.
   const bool is_id = value.size() <= 16;
   if (what == "use" || what == "remove") {
-    if (!is_id) return json_object().text("error", "a key's id has 16 digits; see keys").line();
-    return outcome_line(what == "use" ? keys.use(value) : keys.remove(value));
+    if (!is_id) return error_answer("a key's id has 16 digits; see keys");
+    return outcome_answer(what == "use" ? keys.use(value) : keys.remove(value));
   }
-  return json_object()
-      .text("error", "key takes add, use or remove, and what" + not_word(what))
-      .line();
+  return error_answer("key takes add, use or remove, and what" + not_word(what));
 }
 
-std::string encryption_line(keyring& keys, std::string_view command, std::string_view text) {
+json encryption_answer(keyring& keys, std::string_view command, std::string_view text) {
   const auto mode = lifering::parse_encryption_mode(text);
   if (!mode) {
-    return json_object()
-        .text("error", std::string(command) + " takes off, accept or require" + not_word(text))
-        .line();
+    return error_answer(std::string(command) + " takes off, accept or require" + not_word(text));
   }
-  return outcome_line(keys.set_mode(*mode));
+  return outcome_answer(keys.set_mode(*mode));
 }
 
 }  // namespace
@@ -85,10 +75,10 @@ bool generate_key_to(output& out) {
   return written;
 }
 
-std::optional<std::string> answer_about_keys(keyring& keys, std::string_view command,
-                                             std::string_view rest) {
-  if (command == "key") return key_line(keys, rest);
-  if (command == "keys") return keys_line(keys);
-  if (command == "encryption" || command == "seal") return encryption_line(keys, command, rest);
+std::optional<json> answer_about_keys(keyring& keys, std::string_view command,
+                                      std::string_view rest) {
+  if (command == "key") return key_answer(keys, rest);
+  if (command == "keys") return keys_answer(keys);
+  if (command == "encryption" || command == "seal") return encryption_answer(keys, command, rest);
   return std::nullopt;
 }

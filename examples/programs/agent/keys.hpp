@@ -1,11 +1,11 @@
-// The agent's keys: made, and changed while it runs. No key is ever printed but by keygen.
+// Generates encryption keys, and changes those of a running agent. Only `keygen` ever prints a key.
 #pragma once
 
 #include <lifering/keyring.hpp>
 #include <optional>
-#include <string>
 #include <string_view>
 
+#include "json.hpp"
 #include "output.hpp"
 
 /// Writes a new key as a line; false if that failed.
@@ -13,5 +13,5 @@ bool generate_key_to(output& out);
 
 /// The answer to `key ...`, `keys` and `encryption ...`, whose older name is `seal`. Nothing for
 /// another command.
-std::optional<std::string> answer_about_keys(lifering::keyring& keys, std::string_view command,
-                                             std::string_view rest);
+std::optional<json> answer_about_keys(lifering::keyring& keys, std::string_view command,
+                                      std::string_view rest);

@@ -49,7 +49,7 @@ void wake(wakeup why) {
   [[maybe_unused]] const auto written = ::write(wake_pipe[1], &why, 1);
 }
 
-/// A negative timeout is none.
+/// Waits for the next call of wake(). A negative timeout waits without limit.
 wakeup await_wakeup(std::chrono::milliseconds timeout) {
   pollfd readable{wake_pipe[0], POLLIN, 0};
   auto why = wakeup::none;
@@ -65,8 +65,8 @@ extern "C" void on_signal(int signal) {
 }
 
 bool prepare_process() {
-  // If stdin, stdout or stderr is closed, a socket must not get its descriptor. Writes to a closed
-  // stdout keep failing.
+  // If stdin, stdout or stderr is closed, /dev/null takes its descriptor before a socket can. For
+  // stdout it is opened read-only, so that writes still fail.
   for (const int standard : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
     const int mode = standard == STDERR_FILENO ? O_WRONLY : O_RDONLY;
     if (fcntl(standard, F_GETFD) < 0 && open("/dev/null", mode) < 0) return false;
@@ -136,12 +136,12 @@ void agent::on_event(const lifering::event& event) {
     notify_service_manager(ready + "STATUS=" + std::string(to_string(now->connectivity)));
   }
   ready_.wait();
-  out_.write(to_json(event));
+  out_.write(event_line(event));
   if (warns_ && std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
   const auto* change = std::get_if<lifering::member_event>(&event);
   if (change == nullptr || change->kind != lifering::event_kind::superseded) return;
   log_(log_level::error, "the member at " + change->subject.address.to_string() +
-                             " already has the name " + json_string(change->subject.name) +
+                             " already has the name " + json_text(change->subject.name) +
                              "; stop that process first, or choose another --name");
   name_taken_ = true;
   wake(wakeup::quit);
@@ -154,19 +154,17 @@ void agent::print_placement_warnings() {
 
 void agent::on_message(const lifering::message& message) {
   ready_.wait();
-  out_.write(to_json(message));
+  out_.write(event_line(message));
 }
 
 void agent::print_ready() {
-  const auto now = std::chrono::system_clock::now().time_since_epoch();
   const auto self = cluster_.self();
-  json_object line;
-  line.text("event", "ready");
-  line.raw("t", std::to_string(std::chrono::duration<double>(now).count()));
-  line.text("name", self.name).text("address", self.address.to_string());
-  line.text("bind", cluster_.local_address().to_string());
-  line.number("pid", static_cast<std::uint64_t>(getpid()));
-  out_.write(line.line());
+  json event = event_object("ready", std::chrono::system_clock::now());
+  event["name"] = self.name;
+  event["address"] = self.address.to_string();
+  event["bind"] = cluster_.local_address().to_string();
+  event["pid"] = getpid();
+  out_.write(json_line(event));
   ready_.count_down();
 }
 
@@ -225,7 +223,7 @@ void agent::reload_keys() {
   if (const auto wrong = keys_->reload())
     return log_(log_level::warning, "the keys stay as they were: " + wrong->text);
   if (cluster_.settings().level <= log_level::info)
-    log_(log_level::info, "read the keys again: " + json_array(keys_->ids(), json_string));
+    log_(log_level::info, "read the keys again: " + json_text(keys_->ids()));
 }
 
 void agent::leave(std::string_view id) {
@@ -236,11 +234,10 @@ void agent::leave(std::string_view id) {
   const bool left = has_left();
   // A leave that came through the control address may have been first.
   if (left && error == lifering::errc::stopped) error.clear();
-  json_object line;
-  line.raw("left", left ? "true" : "false").number("acknowledged", acknowledged);
-  if (!lagging.empty()) line.raw("lagging", json_array(lagging, json_string));
-  if (error) line.text("error", error.message());
-  out_.write(with_id(id, line.line()));
+  json answer{{"left", left}, {"acknowledged", acknowledged}};
+  if (!lagging.empty()) answer["lagging"] = lagging;
+  if (error) answer["error"] = error.message();
+  out_.write(answer_line(id, answer));
 }
 
 }  // namespace

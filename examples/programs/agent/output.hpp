@@ -1,4 +1,4 @@
-// Lines on stdout, whole and in order, from several threads.
+// Writes lines to stdout from several threads, without mixing them.
 #pragma once
 
 #include <mutex>
@@ -19,6 +19,6 @@ class output {
   bool write_all(std::string_view text);
 
   std::mutex mutex_;
-  bool in_line_ = false;  ///< The end of a line was lost.
-  bool losing_ = false;
+  bool in_line_ = false;  ///< The last write stopped in the middle of a line.
+  bool losing_ = false;   ///< The warning was printed, and no write has succeeded since.
 };
