@@ -26,3 +26,8 @@
 #if defined(LIFERING_CONTROL)
 #include <lifering/control.hpp>
 #endif
+
+// Likewise for lifering::shards, which includes Asio.
+#if defined(LIFERING_SHARDS)
+#include <lifering/shards.hpp>
+#endif

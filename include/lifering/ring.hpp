@@ -1,25 +1,36 @@
-// The ring: which node owns a key. Usable alone, without a cluster.
+// A consistent-hash ring, which says which node owns a key. It can be used without a cluster.
 //
-//     lifering::hash_ring ring;                       // 150 points a node, CRC-32
+//     lifering::hash_ring ring;                       // 150 points for each node, CRC-32
 //     ring.add({"10.0.0.1:6379"});
 //     ring.add({"10.0.0.2:6379"});
 //
-//     auto view = ring.view();                        // 2 ns, no lock
+//     auto view = ring.view();                        // takes about 2 ns, and no lock
 //     if (const auto* node = view.owner("user:12345")) send_to(node->name);
 //
-// Three classes read one immutable state: `ring_view` pins it for the moment (cheapest, for the
-// path of a request), `ring_snapshot` owns it for as long as you like, and both offer the questions
-// of `ring_table`. `hash_ring` publishes a new state for each change, whole, by one atomic step.
+// Every key is hashed to a 32-bit number, its token. The tokens form a circle, and the ring's
+// placement (<lifering/placement.hpp>) divides that circle among the nodes.
 //
-// Readers never wait: taking and releasing a view takes no lock, does no read-modify-write on
-// shared memory and allocates nothing, but for the first view of a thread, which registers the
-// thread, and for the ninth view that a thread holds at once. Taking a view tries again only when a
-// publication fell between its two loads. A reader that sleeps inside a view holds up nobody and
-// pins that one state; memory is bounded by one state for each view held.
+// A `hash_ring` holds the set of nodes. Each change builds a new immutable state, which replaces
+// the previous state in one atomic step. You query a state through the functions of `ring_table`,
+// and there are two ways to get one:
+//   - A `ring_view` borrows the current state for a short time. It is the cheapest way, and meant
+//     for handling a request.
+//   - A `ring_snapshot` shares ownership of a state, and can be copied and kept as long as you
+//     like.
 //
-// Threads may come and go; a thread's exit gives its registration to the next. After fork(), the
-// child may read, change and destroy the ring if no other thread was inside a change when it
-// forked; states that other threads had pinned stay allocated in the child as long as the ring.
+// Readers never wait. Taking or releasing a view takes no lock, does no atomic read-modify-write on
+// shared memory and allocates nothing. The exceptions are a thread's first view and the ninth view
+// that a thread holds at the same time, which may each allocate once. If the ring changes at the
+// very moment when a view is taken, the reader tries again. A reader that sleeps while it holds a
+// view blocks nobody; it only keeps that one state in memory.
+//
+// Reading threads may start and end at any time. After fork(), the child may read, change and
+// destroy the ring, provided that no other thread was changing the ring during the fork. States
+// that the parent's other threads were viewing stay allocated in the child until the ring is
+// destroyed.
+//
+// "Checked" in the comments below means that a violation ends the process with a message, in
+// release builds too.
 #pragma once
 
 #include <atomic>
@@ -34,7 +45,6 @@
 #include <span>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -46,218 +56,233 @@ class snapshot;
 class ring_writer;
 }  // namespace ring_detail
 
-/// A node of the ring. Names and weights decide the owners, zones the further replicas.
+/// A node of the ring. The names and weights of the nodes decide who owns a key. Their zones only
+/// influence which nodes hold the key's other replicas.
 struct ring_node {
-  std::string name;           ///< 1 to 255 bytes, any values; what the ring hashes.
-  lifering::weight weight{};  ///< Its share against the others; 0 owns nothing.
-  std::string zone{};         ///< Failure domain, up to 64 bytes, may be empty.
+  std::string name;           ///< Any 1 to 255 bytes. The ring hashes this name.
+  lifering::weight weight{};  ///< Its relative share of the keys. With 0 it owns none.
+  std::string zone{};         ///< A failure domain, such as a rack. 0 to 64 bytes.
 
-  /// Which instance of that name this is: in a cluster, member::epoch. A new epoch means a restart,
-  /// after which the node has lost what it held in memory. It moves no key and is not part of the
-  /// fingerprint, but it is published as a new state, and diff() reports it.
+  /// Tells the runs of one node apart; in a cluster it is member::epoch. A new epoch means that the
+  /// node has restarted and lost what it held in memory. Changing the epoch moves no key and leaves
+  /// the fingerprint as it is, but it does make a new state, and diff() reports the restart.
   std::uint64_t epoch = 0;
 
   friend bool operator==(const ring_node&, const ring_node&) = default;
 };
 
-/// Whether two owners, usually of one key in two states, have the same name and epoch, or are both
-/// null.
+/// Whether two nodes have the same name and the same epoch, or are both null. Use it to compare the
+/// owners of one key in two states of a ring.
 inline bool same_instance(const ring_node* a, const ring_node* b) noexcept {
   return a == nullptr || b == nullptr ? a == b : a->epoch == b->epoch && a->name == b->name;
 }
 
-/// When diff() takes two owners for the same.
+/// Decides whether diff() counts a node that has restarted as the same owner as before.
 enum class diff_by : std::uint8_t {
-  name,      ///< Equal names: a restart moves nothing. For routing, and for data on disk.
-  instance,  ///< same_instance(): all ranges of a restarted node count as moved. For data in
-             ///< memory.
+  /// Nodes with the same name are the same owner, so a restart moves nothing. Choose this for
+  /// routing, and for data on disk.
+  name,
+
+  /// Nodes must also have the same epoch, so all ranges of a restarted node count as moved. Choose
+  /// this for data in memory.
+  instance,
 };
 
-/// A predicate that is true for the nodes to skip. Refers to a callable `bool(const ring_node&)`,
-/// which must outlive the call that it is given to; it is called from within that call only.
-class node_filter {
+/// Refers to a callable of yours that takes a node, without copying the callable or allocating.
+/// Pass a lambda wherever one is expected. It is called only during the call that you pass it to.
+template <class Result>
+class node_function {
  public:
-  template <class Skip>
-  requires std::is_invocable_r_v<bool, Skip&, const ring_node&> &&
-      (!std::is_same_v<std::remove_cvref_t<Skip>, node_filter>)
-          node_filter(Skip&& skip) noexcept  // NOLINT: implicit, so that a lambda can be passed.
-      : context_(const_cast<void*>(static_cast<const void*>(std::addressof(skip)))),
-        call_([](void* context, const ring_node& node) -> bool {
-          return (*static_cast<std::remove_reference_t<Skip>*>(context))(node);
+  template <class Callable>
+  requires std::is_invocable_r_v<Result, Callable&, const ring_node&> &&
+      (!std::is_same_v<std::remove_cvref_t<Callable>, node_function>)
+          node_function(Callable&& callable) noexcept  // NOLINT: implicit on purpose.
+      : context_(const_cast<void*>(static_cast<const void*>(std::addressof(callable)))),
+        call_([](void* context, const ring_node& node) -> Result {
+          return (*static_cast<std::remove_reference_t<Callable>*>(context))(node);
         }) {}
 
-  bool skips(const ring_node& node) const { return call_(context_, node); }
+  Result operator()(const ring_node& node) const { return call_(context_, node); }
 
  private:
   void* context_;
-  bool (*call_)(void*, const ring_node&);
+  Result (*call_)(void*, const ring_node&);
 };
 
-/// The current load of a node, for `ring_table::pick`. As node_filter, with
-/// `std::uint64_t(const ring_node&)`.
-class node_load {
- public:
-  template <class Load>
-  requires std::is_invocable_r_v<std::uint64_t, Load&, const ring_node&> &&
-      (!std::is_same_v<std::remove_cvref_t<Load>, node_load>)
-          node_load(Load&& load) noexcept  // NOLINT: implicit, so that a lambda can be passed.
-      : context_(const_cast<void*>(static_cast<const void*>(std::addressof(load)))),
-        call_([](void* context, const ring_node& node) -> std::uint64_t {
-          return (*static_cast<std::remove_reference_t<Load>*>(context))(node);
-        }) {}
+/// Returns true for the nodes that ring_table::owners() should skip.
+using node_filter = node_function<bool>;
 
-  std::uint64_t of(const ring_node& node) const { return call_(context_, node); }
-
- private:
-  void* context_;
-  std::uint64_t (*call_)(void*, const ring_node&);
-};
+/// Returns a node's current load, for ring_table::pick().
+using node_load = node_function<std::uint64_t>;
 
 class ring_diff;
 class ring_snapshot;
 class ring_table;
 
-/// Compares two states, of one ring or of two, also with different placements. Takes time and
-/// memory in proportion to the rings; keep it off the request path.
+/// Finds the ranges of tokens whose owner differs between two states. The states may belong to
+/// different rings and have different placements. Time and memory grow with the size of the rings,
+/// so don't call this for every request.
 LIFERING_API ring_diff diff(const ring_table& before, const ring_table& after,
                             diff_by identity = diff_by::name);
 
-/// The queries on one state of a ring. All answers of one object are from the
-/// same state; every pointer to a node that it returns lives as long as the object (or any other
-/// that holds the same state).
+/// The queries on one state of a ring: the common base of ring_view and ring_snapshot.
 ///
-/// Const, and safe from any number of threads. Wait-free. Unless a function says otherwise it
-/// allocates nothing and doesn't throw.
+/// All answers of one object come from the same state, even if the hash_ring changes meanwhile. A
+/// pointer to a node stays valid as long as this object, or another that holds the same state,
+/// exists.
+///
+/// Any number of threads may call these functions at once, and none of them waits. Unless its
+/// comment says otherwise, a function allocates nothing and doesn't throw.
 class LIFERING_API ring_table {
  public:
   // Owners.
 
-  /// The owner of a key, or null: an empty key has no owner, and nobody owns anything in a ring
-  /// without nodes of positive weight. Constant time, but for circles on which very many points
-  /// meet: the hash of the key, two reads of a large table (classic, mixed) or one (slots), and one
-  /// of the list of nodes.
+  /// Returns the owner of a key. Returns null if the key is empty, or if the ring has no node of
+  /// positive weight.
+  ///
+  /// Takes constant time: it hashes the key and reads from two or three arrays. Only where
+  /// very many points lie close together is a binary search needed.
   const ring_node* owner(std::string_view key) const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// The owners of many keys, `out[i]` for `keys[i]`: faster than one by one from 8 keys on, as
-  /// reads overlap. `out` must be as long as `keys` (checked).
+  /// Looks up many keys at once, and writes the owner of `keys[i]` to `out[i]`. For eight keys or
+  /// more this is faster than single lookups, because the memory reads overlap. `out` must be as
+  /// long as `keys` (checked).
   void owner(std::span<const std::string_view> keys,
              std::span<const ring_node*> out) const noexcept;
 
-  /// The index of the key's owner in nodes(), or nothing where owner() is null: for arrays of your
-  /// own, such as a connection for each node. Indexes hold for this state only, so keep the array
-  /// with the snapshot that it was made for.
+  /// Returns the index of the key's owner in nodes(), or nothing if the key has no owner. Use it to
+  /// index an array of your own, such as one connection for each node. Indexes differ from state to
+  /// state, so keep such an array together with the snapshot that it was made for.
   std::optional<std::size_t> owner_index(std::string_view key) const noexcept;
 
-  /// A key's place on the circle of 2^32: its CRC-32 or custom hash, mixed in `mixed` and `slots`.
-  /// In a foreign placement, the other system's hash or slot as a place; of a 64-bit hash the upper
-  /// half, moved a step within this very state where that half alone doesn't tell the owner.
-  std::uint32_t place(std::string_view key) const noexcept;
+  /// Returns the key's token: its position on the circle, from 0 to 2^32 - 1.
+  ///   - `classic`: the CRC-32 of the key, or your custom hash of it.
+  ///   - `mixed` and `slots`: mix32() of that hash.
+  ///   - A foreign placement: the other system's hash or slot number, scaled to 32 bits. For a
+  ///     64-bit hash, the token is the upper 32 bits. In the rare case that those bits alone would
+  ///     give the wrong owner, the token is adjusted slightly, and is then valid for this state
+  ///     only.
+  std::uint32_t token(std::string_view key) const noexcept;
 
-  /// The owner of a place, for callers that keep hashes. `owner_at(place(key)) == owner(key)` for
-  /// every key but the empty one, which has no owner but, where other systems give it one, a place.
-  const ring_node* owner_at(std::uint32_t place) const noexcept LIFERING_LIFETIMEBOUND;
+  /// Returns the owner of a token, or null. This is for callers that store tokens instead of keys.
+  /// `owner_at(token(key)) == owner(key)` holds for every key except the empty one, which has a
+  /// token but no owner.
+  const ring_node* owner_at(std::uint32_t token) const noexcept LIFERING_LIFETIMEBOUND;
 
   /// Whether the node of that name owns the key.
   bool owns(std::string_view name, std::string_view key) const noexcept;
 
   // Replicas.
 
-  /// The first n distinct nodes in the key's preference order, fewer if the ring has fewer; none
-  /// for an empty key. The first is `owner(key)`; the list for n is a prefix of the list for n + 1.
+  /// Writes the key's preference list to `out`: the distinct nodes that should hold its replicas,
+  /// starting with `owner(key)`. Returns how many nodes were written. That is `out.size()` unless
+  /// the ring has fewer nodes of positive weight, and 0 for an empty key. A shorter list is always
+  /// a prefix of a longer one.
   ///
-  /// Preference is clockwise order (classic, mixed) or order of score (slots). With zones it is
-  /// taken in rounds: the first node of each zone in that order, then the second of each, and so
-  /// on, so that any number of replicas is spread over the zones as evenly as can be: 4 over 2
-  /// zones are 2 and 2. A zone that has no more nodes is passed over, so 4 over zones of 1 and 9
-  /// nodes are 1 and 3. Nodes without a zone count as one zone. The owner follows the weights
-  /// alone, but replicas follow the zones: nodes of a small zone hold more of them, and the only
-  /// node of a zone holds every key once n reaches the number of zones.
+  /// Without zones, the nodes are listed in the order in which they follow the key on the circle
+  /// (`classic`, `mixed`), or in the order of their scores (`slots`).
   ///
-  /// When a node or a zone goes, each replica that it held is taken over by one other node, and the
-  /// others stay. Without zones the list just closes up: the second takes over
-  /// from the first. With zones the new owner may be another node, as the first's zone becomes
-  /// free. A foreign placement may move more: see <lifering/compat.hpp>.
+  /// With zones, that order is rearranged so that the replicas are spread over the zones as evenly
+  /// as possible: first comes the best node of every zone, then the second best of every zone, and
+  /// so on. Four replicas in two zones are thus two in each, unless one zone has only a single
+  /// node. All nodes without a zone count as one zone. Zones never change a key's owner, but the
+  /// nodes of a small zone hold more replicas than others. The only node of a zone holds every key
+  /// as soon as there are as many replicas as zones.
   ///
-  /// `slots` take time in proportion to the nodes; `classic` and `mixed` to the points passed; with
-  /// zones, each node passed is compared with those before it. Writes to `out` and returns how
-  /// many; allocates only when more than sixteen nodes must be looked at, for a long list or for
-  /// rare zones.
+  /// When a node or a whole zone is removed, each replica that it held goes to one other node, and
+  /// all other replicas stay where they are. Without zones, the second node of the list becomes the
+  /// owner. With zones, the new owner may be a node that was not in the list, because it is in the
+  /// same zone as the removed owner. A foreign placement may move more; see <lifering/compat.hpp>.
+  ///
+  /// The time grows with the number of nodes (`slots`) or with the number of points passed
+  /// (`classic`, `mixed`). With zones, every node passed is also compared with those before it.
+  /// Allocates only if more than sixteen nodes must be examined, which happens for long lists and
+  /// for very small zones.
   std::size_t owners(std::string_view key, std::span<const ring_node*> out) const;
 
-  /// The same without the nodes that the filter skips, for a next choice that passes over members
-  /// known to be bad, without another ring.
+  /// Like the function above, but leaves out the nodes for which `skip` returns true. Use it to
+  /// pass over nodes that you know to be unhealthy, without building another ring.
   std::size_t owners(std::string_view key, std::span<const ring_node*> out, node_filter skip) const;
 
-  /// The same as a vector.
+  /// Like the two functions above, but return the first `n` nodes as a vector.
   std::vector<const ring_node*> owners(std::string_view key, std::size_t n) const;
   std::vector<const ring_node*> owners(std::string_view key, std::size_t n, node_filter skip) const;
 
-  /// The preference list of a place, for callers that keep hashes or walk the ranges of a diff():
-  /// `owners_at(place(key), n) == owners(key, n)` for every key but the empty one.
-  std::size_t owners_at(std::uint32_t place, std::span<const ring_node*> out) const;
-  std::vector<const ring_node*> owners_at(std::uint32_t place, std::size_t n) const;
+  /// The preference list of a token, for callers that store tokens or go through the ranges of a
+  /// diff(). `owners_at(token(key), n) == owners(key, n)` holds for every key except the empty one.
+  std::size_t owners_at(std::uint32_t token, std::span<const ring_node*> out) const;
+  std::vector<const ring_node*> owners_at(std::uint32_t token, std::size_t n) const;
 
-  /// Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018): the first node
-  /// in the order of owners() whose load is below `factor` thousandths of its fair share of
-  /// `total + 1`, or null where the key has no owner. `factor` is above 1000 (checked; 1250: nobody
-  /// gets more than 1.25 times its share, rounded up; lower is more even and moves more keys off
-  /// their owners), and `total` is the sum of all loads. The caller supplies the loads, such as
-  /// requests under way; if they change during the call, the answer is as good as what was read.
-  /// When no node qualifies, as loads changed or `total` is wrong, the owner is returned. A foreign
-  /// placement that has limits of its own (HAProxy's hash-balance-factor) takes those, and an order
-  /// without regard to zones. Takes the time of owners() for as many nodes as are tried.
+  /// Chooses a node for a request by consistent hashing with bounded loads (Mirrokni, Thorup,
+  /// Zadimoghaddam 2018): the key's owner, unless that is overloaded, and otherwise the first node
+  /// in the order of owners() that is not. Returns null if the key has no owner.
+  ///
+  /// `load` returns a node's current load, such as its requests in progress, and `total` is the sum
+  /// of all loads. A node is overloaded when its load has reached `factor` / 1000 times its fair
+  /// share, by weight, of `total + 1`. `factor` must be above 1000 (checked). With 1250, no node
+  /// gets more than 1.25 times its share, rounded up. A lower factor spreads the load more evenly,
+  /// and sends more keys to nodes other than their owners.
+  ///
+  /// The loads may change during the call. If all nodes seem overloaded, because of that or because
+  /// `total` is wrong, the owner is returned. The `haproxy` placement uses HAProxy's own formula
+  /// for the limits (hash-balance-factor), and ignores zones. The time is that of owners() for as
+  /// many nodes as are tried.
   const ring_node* pick(std::string_view key, node_load load, std::uint64_t total,
                         std::uint32_t factor) const LIFERING_LIFETIMEBOUND;
 
-  /// The same with the total taken from the loads: calls `load` once more for each node.
+  /// Like the function above, but computes `total` by calling `load` once for every node.
   const ring_node* pick(std::string_view key, node_load load,
                         std::uint32_t factor) const LIFERING_LIFETIMEBOUND;
 
   // Nodes, size and identity.
 
-  /// All nodes, sorted by name (unsigned bytes), those of weight 0 among them.
+  /// All nodes, including those of weight 0, sorted by name. Names are compared as unsigned bytes.
   std::span<const ring_node* const> nodes() const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// The node of that name, or null. Logarithmic.
+  /// Returns the node of that name, or null. Takes logarithmic time.
   const ring_node* find(std::string_view name) const noexcept LIFERING_LIFETIMEBOUND;
 
   std::size_t size() const noexcept { return nodes().size(); }
   bool empty() const noexcept { return nodes().empty(); }
 
-  /// Points on the circle (classic, mixed) or segments (slots).
+  /// The number of points on the circle (`classic`, `mixed`) or of segments (`slots`).
   std::size_t points() const noexcept;
 
-  /// Bytes that this state occupies, nodes included.
+  /// The memory that this state occupies, in bytes, including its nodes.
   std::size_t bytes() const noexcept;
 
-  /// 64 bits over the placement and the set of (name, weight, zone): two rings, on whatever
-  /// machines, have the same exactly when both are the same, but for a chance of 2^-64. Such rings
-  /// give equal owners and equal lists of replicas for every key.
+  /// A 64-bit hash of the placement and of every node's name, weight and zone. It is the same on
+  /// every machine. Two rings with equal fingerprints give the same owner and the same replicas for
+  /// every key, unless the hashes collide, which has a probability of 2^-64.
   std::uint64_t fingerprint() const noexcept;
 
-  /// Counts the publications of its hash_ring, from 0 for the empty ring.
+  /// The number of changes that the hash_ring had gone through when this state was made. A new ring
+  /// has version 0.
   std::uint64_t version() const noexcept;
 
   const placement_options& placement() const noexcept;
 
-  /// Each node's exact part of the circle, of 2^32 in all, in the order of nodes(). One pass over
-  /// the ring; allocates 8 bytes a point meanwhile.
+  /// For each node, in the order of nodes(), the exact number of tokens that it owns. There are
+  /// 2^32 tokens in all. Goes through the whole ring once, and temporarily allocates 8 bytes for
+  /// each point.
   std::vector<std::uint64_t> shares() const;
 
-  /// One node's part, 0 for an unknown name. Costs as much as shares().
+  /// The number of tokens that one node owns, or 0 for an unknown name. Costs as much as shares().
   std::uint64_t share(std::string_view name) const;
 
   // Other states.
 
-  /// The state that this one would become if the node joined, or replaced the node of its name: for
-  /// example to fetch its keys before it is ready. Publishes nothing, and keeps this version().
-  /// Costs as much as hash_ring::add(), and throws std::system_error for an invalid node likewise.
+  /// Returns the state that would result if `node` were added, or replaced the node of the same
+  /// name. Use it, for example, to fetch a node's keys before it starts to serve. The hash_ring is
+  /// not changed, and the result has the version() of this state. Costs as much as
+  /// hash_ring::add(), and throws the same errors for an invalid node.
   ring_snapshot with(const ring_node& node) const;
 
-  /// Likewise if the node of that name left; this very state if there is none.
+  /// Returns the state that would result if the node of that name were removed. If there is no such
+  /// node, the result is this state.
   ring_snapshot without(std::string_view name) const;
 
-  /// An owning handle on the same state, to keep. An atomic increment on shared memory.
+  /// Returns a snapshot of this state, which you can keep. Costs one atomic increment.
   ring_snapshot keep() const;
 
  protected:
@@ -271,17 +296,18 @@ class LIFERING_API ring_table {
   const ring_detail::snapshot* state_;
 };
 
-/// A state pinned for the moment: take it, ask, let it go. The cheapest way to read.
+/// A state of a ring, borrowed for a short time. This is the cheapest way to read a ring.
 ///
-/// Give it a name for as long as you look at a node that it gave you:
+/// Keep the view in a variable for as long as you use a node that it has returned:
 ///
 ///     if (const auto ring = cluster.ring(); const auto* owner = ring.owner(key)) ...
 ///
-/// `const auto* owner = cluster.ring().owner(key)` would point into a state that is let go already.
+/// Don't write `const auto* owner = cluster.ring().owner(key);`. That view ends at the semicolon,
+/// and leaves the pointer dangling.
 ///
-/// Movable, also to another thread, but meant to live on the stack for the length of a request. One
-/// that is held keeps its state's memory; it doesn't keep the ring from publishing newer ones. Must
-/// be gone before its hash_ring is (checked).
+/// A view is meant to live on the stack while one request is handled, but it can be moved, also to
+/// another thread. It keeps its state in memory, and doesn't prevent changes of the ring. It must
+/// be destroyed before its hash_ring (checked).
 class LIFERING_API ring_view : public ring_table {
  public:
   ring_view(ring_view&& other) noexcept
@@ -303,8 +329,8 @@ class LIFERING_API ring_view : public ring_table {
 
   void release() noexcept {
     if (hazard_ != nullptr) {
-      // (3) Release: what this thread read of the state comes before its reuse by a writer that
-      // finds the hazard pointer null. Pairs with the acquire load (4) of publication::collect.
+      // (3) This release store pairs with the acquire load (4) in hazard_pointers::collect(). It
+      // ensures that our reads of the state are complete before a writer frees the state.
       hazard_->store(nullptr, std::memory_order_release);
       hazard_ = nullptr;
     }
@@ -313,8 +339,9 @@ class LIFERING_API ring_view : public ring_table {
   std::atomic<const void*>* hazard_;
 };
 
-/// A state with shared ownership: copyable, may outlive its hash_ring. For use off the request
-/// path, such as diff() or a report. One that was moved from may only be destroyed or assigned to.
+/// A state of a ring, with shared ownership. It can be copied, and may outlive its hash_ring. Use
+/// it where you need a state for longer than one request, as for diff() or a report. A snapshot
+/// that was moved from may only be destroyed or assigned to.
 class LIFERING_API ring_snapshot : public ring_table {
  public:
   /// A ring without nodes, of the classic placement and version 0.
@@ -328,8 +355,8 @@ class LIFERING_API ring_snapshot : public ring_table {
   std::shared_ptr<const ring_detail::snapshot> owner_;
 };
 
-/// A stretch of the circle that changed its owner: all places from `from` to `to`, both included,
-/// `from <= to`. An owner is null where the ring had none.
+/// A range of tokens that has changed its owner: from `from` to `to`, both included, with `from <=
+/// to`. `old_owner` or `new_owner` is null if the range had no owner in that state.
 struct moved_range {
   std::uint32_t from;
   std::uint32_t to;
@@ -339,26 +366,28 @@ struct moved_range {
   std::uint64_t size() const noexcept { return std::uint64_t{to} - from + 1; }
 };
 
-/// The ranges that changed owner between two states. Holds both states, so that the nodes in its
-/// ranges live as long as it.
+/// The result of diff(): the ranges of tokens that changed their owner. It holds both states, so
+/// the pointers to nodes in its ranges stay valid as long as it exists.
 class LIFERING_API ring_diff {
  public:
-  /// Sorted by place, not overlapping; neighbours with the same two owners are merged (but not over
-  /// the end of the circle).
+  /// All ranges, sorted by token and without overlap. Adjacent ranges with the same old and new
+  /// owner are merged, except that no range wraps around from the last token to 0.
   std::span<const moved_range> ranges() const& noexcept { return ranges_; }
-  std::span<const moved_range> ranges() && = delete;  // They would not outlive the statement.
+  std::span<const moved_range> ranges() && = delete;  // It would dangle.
 
-  /// The ranges that a node gains, or loses: the data that it must fetch, or hand over.
+  /// moved_to() returns the ranges that a node gains, whose data it must fetch. moved_from()
+  /// returns the ranges that it loses, whose data it must hand over.
   std::vector<moved_range> moved_to(std::string_view name) const&;
   std::vector<moved_range> moved_to(std::string_view name) && = delete;
   std::vector<moved_range> moved_from(std::string_view name) const&;
   std::vector<moved_range> moved_from(std::string_view name) && = delete;
 
-  /// The nodes of the later state that the earlier state has with another epoch, sorted by name.
+  /// The nodes that have restarted: both states have them, but with different epochs. The pointers
+  /// are into the later state, and sorted by name.
   std::span<const ring_node* const> restarted() const& noexcept { return restarted_; }
   std::span<const ring_node* const> restarted() && = delete;
 
-  /// The sum of all ranges, of 2^32 in all.
+  /// The number of tokens in all ranges together, out of 2^32.
   std::uint64_t moved() const noexcept;
 
  private:
@@ -374,84 +403,89 @@ class LIFERING_API ring_diff {
 
 /// The result of a change of a hash_ring.
 struct ring_change {
-  bool changed = false;       ///< False: the nodes were the same, so nothing was published.
-  std::uint64_t version = 0;  ///< Of the current state, like the next two.
-  std::uint64_t fingerprint = 0;
-  std::size_t nodes = 0;
-  std::uint64_t moved = 0;  ///< How much of the circle changed owner, exactly, of 2^32.
+  bool changed = false;           ///< False if the call left the nodes as they were.
+  std::uint64_t version = 0;      ///< ring_table::version() after the change.
+  std::uint64_t fingerprint = 0;  ///< ring_table::fingerprint() after the change.
+  std::size_t nodes = 0;          ///< The number of nodes after the change.
+  std::uint64_t moved = 0;        ///< The number of tokens that changed owner, out of 2^32.
 
-  /// The same as a share, 0 to 1; for display.
+  /// `moved` as a fraction from 0 to 1, for display.
   double moved_share() const noexcept { return static_cast<double>(moved) / 4294967296.0; }
 };
 
-/// A consistent-hash ring that threads may change and read at once.
+/// A consistent-hash ring that several threads may change and read at the same time.
 ///
-/// Any function may be called from any thread. Changes are serialised inside, by a lock that no
-/// reader ever meets; each makes one publication. Readers see either the state before a change or
-/// the one after it, never a part. Every change comes as a throwing function and as one that takes
-/// an std::error_code; both throw std::bad_alloc where memory is short. A change that fails leaves
-/// the ring as it was.
+/// Every function may be called from any thread. Changes take a lock, so that they happen one at a
+/// time, but readers never take it. A reader sees either the state before a change or the state
+/// after it, and never a mixture.
 ///
-/// A join or leave takes time in proportion to the bytes of the ring (a copy), a batch about one
-/// build at the most: put many changes into one assign(). In a foreign placement every join or
-/// leave is a build. A change of zones or epochs alone copies only the nodes.
+/// A change with an invalid argument throws std::system_error, whose code is named at the function
+/// and whose message names the node. A change may also throw std::bad_alloc. After an exception the
+/// ring is as it was before.
+///
+/// Adding or removing one node copies the ring's table, so it takes time in proportion to
+/// ring_table::bytes(). Many changes in one assign() cost at most as much as building the ring
+/// once. With a foreign placement, every added or removed node causes a full build. A change of
+/// zones or epochs alone copies only the list of nodes.
 class LIFERING_API hash_ring {
  public:
-  /// An empty ring with the classic placement, 150 points a node: the ring that most programs have.
-  /// A cluster's default is placement_options::slots(), which spreads keys more evenly.
+  /// An empty ring with the `classic` placement and 150 points for each node, as most other
+  /// programs have it. A cluster uses placement_options::slots() by default, which spreads keys
+  /// more evenly.
   hash_ring();
 
-  /// An empty ring. Throws std::system_error (errc::invalid_placement) if `options.validate()`
-  /// finds a fault.
+  /// An empty ring with that placement. Throws std::system_error with errc::invalid_placement if
+  /// `options.validate()` finds a problem.
   explicit hash_ring(placement_options options);
 
-  /// All views of the ring must be gone (checked, but not in a child made by fork()).
+  /// All views of the ring must have been destroyed. This is checked, except in a child process
+  /// made by fork().
   ~hash_ring();
 
-  /// Neither ring may be in use by another thread. One that was moved from may only be destroyed or
-  /// assigned to. Views stay valid; to replace a ring, all views of it must be gone (checked).
+  /// No other thread may be using either ring during a move. Views of the source ring stay valid.
+  /// The target of an assignment must have no views (checked). A ring that was moved from may only
+  /// be destroyed or assigned to.
   hash_ring(hash_ring&&) noexcept;
   hash_ring& operator=(hash_ring&&) noexcept;
 
-  // Changes. Errors of a node: empty_name, name_too_long, zone_too_long, too_many_points.
+  // Changes. An invalid node is refused with errc::empty_name, name_too_long or zone_too_long.
+  // Weights that would need more points than a ring can have are refused with too_many_points.
 
-  /// Adds a node; duplicate_node if the ring has one of that name.
+  /// Adds a node. Throws errc::duplicate_node if the ring already has a node of that name.
   ring_change add(ring_node node);
-  ring_change add(ring_node node, std::error_code& error);
 
-  /// Removes a node; unknown_node if the ring has none of that name, empty_name if it is empty.
+  /// Removes a node. Throws errc::unknown_node if the ring has no node of that name, and
+  /// errc::empty_name if the name is empty.
   ring_change remove(std::string_view name);
-  ring_change remove(std::string_view name, std::error_code& error);
 
-  /// Changes a node's weight; unknown_node as for remove(). Moves keys only to it or from it.
+  /// Changes a node's weight. Keys move only to that node or away from it. Throws as remove() does.
   ring_change set_weight(std::string_view name, lifering::weight value);
-  ring_change set_weight(std::string_view name, lifering::weight value, std::error_code& error);
 
-  /// Makes the ring hold exactly these nodes, in one publication, touching what differs only.
-  /// duplicate_node if two have the same name. Fastest when sorted by name.
+  /// Replaces all nodes by these, in a single change. Work is done only for the nodes that differ,
+  /// and least if they are sorted by name. Throws errc::duplicate_node if two have the same name.
   ring_change assign(std::vector<ring_node> nodes);
-  ring_change assign(std::vector<ring_node> nodes, std::error_code& error);
 
   /// Removes all nodes.
   ring_change reset();
 
   // Reading.
 
-  /// The current state, pinned: see ring_view. Where the first view of a thread, or its ninth at
-  /// once, finds no memory to register with, some 200 bytes, the process ends.
+  /// Borrows the current state; see ring_view. A thread's first view, and the ninth that it holds
+  /// at the same time, may allocate about 200 bytes. If that allocation fails, the process ends.
   ring_view view() const noexcept;
 
-  /// The current state, owned: see ring_snapshot.
+  /// Returns the current state as a snapshot that you can keep; see ring_snapshot.
   ring_snapshot snapshot() const;
 
-  // Shortcuts that take a view each and return copies. For several queries, take one view.
+  // Shortcuts for the functions of ring_table with the same names. Each takes a view of its own and
+  // returns copies. If several answers must come from the same state, take one view instead.
 
-  /// The name of the owner, or nothing for an empty key or ring.
+  /// The name of the key's owner, or nothing if the key has no owner.
   std::optional<std::string> owner(std::string_view key) const;
   std::vector<std::string> owners(std::string_view key, std::size_t n) const;
   std::vector<ring_node> nodes() const;
-  std::size_t size() const noexcept;    ///< Nodes.
-  std::size_t points() const noexcept;  ///< Points or segments.
+  std::size_t size() const noexcept;
+  std::size_t points() const noexcept;
   std::uint64_t fingerprint() const noexcept;
 
   const placement_options& placement() const noexcept;
@@ -459,5 +493,13 @@ class LIFERING_API hash_ring {
  private:
   std::unique_ptr<ring_detail::ring_writer> writer_;
 };
+
+/// Short descriptions for logs and test reports. `std::cout << value` prints the same text.
+LIFERING_API std::string to_string(const ring_node& node);
+LIFERING_API std::string to_string(const ring_table& ring);
+LIFERING_API std::string to_string(const moved_range& range);
+LIFERING_API std::string to_string(const ring_diff& difference);
+LIFERING_API std::string to_string(const ring_change& change);
+LIFERING_API std::string_view to_string(diff_by identity) noexcept;
 
 }  // namespace lifering

@@ -1,42 +1,57 @@
-// Keys with something behind them: a request reaches its key's owner, and entries follow their keys
-// when members come and go. Link lifering::shards.
+// Sharded data on a cluster. A request is routed to the member that owns its key, and the stored
+// entries move to their new owners when members come and go. Link lifering::shards.
 //
-//     cluster.start();
-//     cluster.join(seeds, error);
+// The simplest use is a cache that loads missing values with a function of yours:
+//
 //     lifering::shards::cache users(cluster, [](const std::string& id) { return query(id); });
-//     std::string user = co_await users.async_get(id, asio::use_awaitable);  // or users.get(id)
+//     const auto user = users.get(id);  // or co_await users.async_get(id, asio::use_awaitable)
+//     if (user) show(user.value);
 //
-// For other services, implement a store (<lifering/store.hpp>) and put a node on it:
+// For any other service, implement a store (<lifering/store.hpp>) and run a node on it:
 //
 //     lifering::shards::node node(cluster, my_store, {.replicas = 2});
-//     node.wait_balanced(30s);
-//     std::string response = node.write("key", "any bytes");
-//     node.leave(30s);
-//     cluster.leave();
+//     node.wait_balanced(30s).or_throw();
+//     std::string response = node.write("key", "any bytes").or_throw();
+//     node.leave(30s).or_throw();  // and then cluster.leave()
+//
+// Keys are hashed into a fixed number of shards. Each shard has one owner and `replicas - 1`
+// backups; together these are its holders.
 //
 // Guarantees:
-//   - The requests for one key are linearizable, through whichever nodes they are made. No clock
-//     orders writes; leases only need clocks whose rates differ by less than 6 %.
-//   - Joins, leaves, drains and changes of weight lose no entry, even many at once.
-//   - A node that crashes, or is frozen or cut off until gossip declares it failed, is expelled. If
-//     all holders of a shard are, its entries become absent; they never revert to older values. A
-//     node that was expelled drops its entries and joins again by itself.
-//   - In a partition, only the side with a majority serves. Run three nodes or more: of two, the
-//     younger has no majority while the older is frozen or cut off. It does survive its crash.
+//   - The requests for one key are linearizable, whichever nodes they are sent through. Clocks need
+//     not be synchronized; their rates must only differ by less than 6 %.
+//   - No entry is lost when members join, leave, drain or change their weight, even if many do so
+//     at the same time.
+//   - A node is expelled when it crashes, or when it is frozen or cut off for so long that gossip
+//     declares it failed. If all holders of a shard are expelled, the shard's entries are lost;
+//     they never go back to older values. An expelled node that comes back drops its entries and
+//     joins again by itself.
+//   - In a network partition, only the side that has a majority of the nodes serves requests. If
+//     both sides are equally large, the side with the oldest node serves. Shards whose holders are
+//     all on the other side start again empty there.
+//   - Run at least three nodes. With two, the node that started later stops serving while the older
+//     one is frozen or cut off. It does carry on if the older node's process crashes, because a
+//     refused connection proves that the process is gone.
 //
 // Limits:
-//   - After `options::partition_timeout` a minority serves too, as do nodes that start without
-//     finding the others. When two such groups meet, the smaller drops its entries, and so its
-//     writes are undone. A firewall that rejects connections looks like a crash, with that result.
-//     A node that hears no member at all doesn't serve, unless `take_all_when_isolated` is set.
-//   - While a node is silent but not yet expelled, writes to its shards fail and nothing moves.
-//   - A backup that takes over is the shard's only holder until it has copied it anew. So more than
-//     two replicas cover failures at the same time, but not those during that copy.
+//   - After `options::partition_timeout`, a minority starts to serve as well. So do nodes that
+//     start without finding the others. When two such groups meet, the smaller one drops its
+//     entries, which undoes its writes. A firewall that rejects connections looks like a crash, and
+//     can have the same effect. A node that hears from no member at all doesn't serve, unless the
+//     cluster's option `take_all_when_isolated` is set.
+//   - While a node doesn't answer but is not yet expelled, writes to its shards fail, and no shards
+//     move.
+//   - After a backup has taken over a shard, it is the only holder until it has copied the shard to
+//     new backups. More than two replicas therefore protect against nodes that fail at the same
+//     time, but not against a further failure during that copy.
 //
-// Shards are placed by the members' names, weights and zones. node::owner() equals cluster::owner()
-// only if the cluster's placement is `slots` with `segments` equal to `options::shard_bits`.
-// Every node connects to every other, which suits clusters of up to about a hundred. If the cluster
-// encrypts its packets, these connections are authenticated and encrypted with the same keyring.
+// Shards are assigned by the members' names, weights and zones, on a ring of their own. So
+// node::owner() usually differs from cluster::owner(). The two agree only if the cluster's
+// placement is `slots`, with `segments` equal to `options::shard_bits`.
+//
+// Every node connects to every other, which suits clusters of up to about a hundred members. If the
+// cluster encrypts its packets, these connections are authenticated and encrypted with the same
+// keyring.
 #pragma once
 
 #include <chrono>
@@ -62,74 +77,86 @@ class engine;
 class cache_engine;
 using callback = std::function<void(std::error_code, std::string)>;
 
-/// Calls `begin` with a callback that posts the token's handler. `Results` is std::string or empty.
-template <class CompletionToken, class... Results, class Begin>
+/// Throws if the key is empty, or if the key or the request is too large.
+LIFERING_API void check_request(std::string_view key, std::string_view request = {});
+
+/// Converts the arguments of a callback. After an error, `bytes` is an error message or empty.
+LIFERING_API result<std::string> result_of(std::error_code error, std::string bytes);
+
+/// Calls `begin` with a callback that posts the token's handler. `Value` is std::string or void.
+template <class CompletionToken, class Value, class Begin>
 auto initiate(std::remove_reference_t<CompletionToken>& token, asio::any_io_executor fallback,
               Begin begin) {
   auto initiation = [fallback = std::move(fallback)](auto handler, Begin start) {
-    using posted =
-        cluster_detail::posted_completion<decltype(handler), std::error_code, Results...>;
+    using posted = cluster_detail::posted_completion<decltype(handler), result<Value>>;
     auto work = asio::make_work_guard(handler, fallback);
     auto held = std::make_shared<std::pair<decltype(handler), decltype(work)>>(std::move(handler),
                                                                                std::move(work));
-    start([held = std::move(held)](std::error_code error, [[maybe_unused]] std::string bytes) {
+    start([held = std::move(held)](std::error_code error, std::string bytes) {
       asio::post(held->second.get_executor(),
-                 posted{std::move(held->first), {error, Results(std::move(bytes))...}});
+                 posted{std::move(held->first), result<Value>(result_of(error, std::move(bytes)))});
       held->second.reset();
     });
   };
-  return asio::async_initiate<CompletionToken, void(std::error_code, Results...)>(
-      std::move(initiation), token, std::move(begin));
+  return asio::async_initiate<CompletionToken, void(result<Value>)>(std::move(initiation), token,
+                                                                    std::move(begin));
 }
 
 }  // namespace detail
 
-/// This member's part of a sharded service. It takes the share of the shards that the member's
-/// weight says, and none unless its phase is `serving`.
+/// This member's part of a sharded service. It takes a share of the shards in proportion to the
+/// member's weight, but only while the member's phase is `serving`.
 ///
-/// Threads: every function may be called from any thread, but not by the store or the log sink. The
-/// node has one thread, "lifering-shards". Completion handlers are posted to their associated
-/// executor, by default the cluster's. Requests can't be canceled, and those that are under way
-/// together are not ordered.
+/// Threads. Every function may be called from any thread, except from within the store or the log
+/// sink. The node runs one thread of its own, "lifering-shards". Completion handlers are posted to
+/// their associated executor, or else to the cluster's. Requests can't be canceled, and requests
+/// that overlap in time may be executed in any order.
 ///
-/// Errors are thrown as std::system_error unless you pass an std::error_code.
-///   - Not executed: unreachable (no holder, backup or majority answers); busy; empty_key;
-///     message_too_large; stopped.
-///   - Perhaps executed, even later: timed_out (the deadline passed, or a holder fell silent).
-///   - Executed: std::errc::io_error (the store threw); std::errc::value_too_large (its response).
+/// Errors. An empty key throws std::system_error with errc::empty_key. A key above `key_size_max`
+/// or a request above `value_size_max` throws errc::message_too_large. The `async_` functions throw
+/// these too, before they start anything. All other errors are returned, and their code tells
+/// whether the request was executed:
+///   - Not executed: errc::unreachable (the shard's holders, or a majority of the nodes, don't
+///     answer), errc::busy (too many requests are waiting) and errc::stopped.
+///   - Perhaps executed, possibly even later: errc::timed_out (the deadline passed, or a holder
+///     stopped answering).
+///   - Executed: std::errc::io_error (the store threw an exception) and std::errc::value_too_large
+///     (the store's response exceeds `value_size_max`).
 class LIFERING_API node {
  public:
   using milliseconds = std::chrono::milliseconds;
 
-  /// Opens the port and publishes it in member::services. The cluster must have been started, and
-  /// the store must be empty; both must outlive the node. Let the cluster join before the first
-  /// request or wait_balanced(): a node that then knows no other takes all shards, empty.
-  /// Throws std::system_error: invalid_option; invalid_address; address_in_use; not_started.
+  /// Opens the node's TCP port and publishes its address in member::services. The cluster must have
+  /// been started and the store must be empty. Both must outlive the node.
+  ///
+  /// Join the cluster before the first request and before wait_balanced(). A node that knows no
+  /// other node at that moment concludes that it is the first, and takes all shards, empty.
+  ///
+  /// Throws std::system_error with errc::invalid_option, invalid_address, address_in_use or
+  /// not_started.
   node(cluster& members, store& entries, options settings = {});
 
-  /// Stops without handing over, and fails pending requests. The node also stops with its cluster.
+  /// Stops without handing the entries over, and fails all pending requests. The node also stops
+  /// when its cluster does.
   ~node();
 
   node(const node&) = delete;
   node& operator=(const node&) = delete;
 
-  /// Returns what store::read() answers at the key's owner. Takes one round trip, or at most three
-  /// while the shard moves. Concurrent equal reads share a request. The timeout, at most an hour,
-  /// defaults to `options::request_timeout`.
-  std::string read(std::string key, std::string request, milliseconds timeout = {});
-  std::string read(std::string key, std::string request, std::error_code& error,
-                   milliseconds timeout = {});
+  /// Calls store::read() at the key's owner and returns its response. That takes one round trip, or
+  /// up to three while the shard is moving. Identical reads that overlap in time may share one
+  /// request. The timeout is at most an hour; 0 means `options::request_timeout`.
+  result<std::string> read(std::string key, std::string request, milliseconds timeout = {});
 
-  /// Returns what store::write() answers at the key's owner, once all backups have the entry.
-  std::string write(std::string key, std::string request, milliseconds timeout = {});
-  std::string write(std::string key, std::string request, std::error_code& error,
-                    milliseconds timeout = {});
+  /// Calls store::write() at the key's owner, and returns its response as soon as all backups have
+  /// the changed entry. The timeout is as for read().
+  result<std::string> write(std::string key, std::string request, milliseconds timeout = {});
 
-  /// Erases all entries everywhere, shard by shard. After an error, some shards may be unchanged.
-  void clear();
-  void clear(std::error_code& error);
+  /// Erases all entries on all nodes, shard by shard. After an error, some shards may still have
+  /// their entries.
+  result<> clear();
 
-  /// Asynchronous read() and write(), with the signature `void(std::error_code, std::string)`.
+  /// Asynchronous read() and write(), with the signature `void(result<std::string>)`.
   template <class CompletionToken>
   auto async_read(std::string key, std::string request, CompletionToken&& token,
                   milliseconds timeout = {}) {
@@ -141,29 +168,34 @@ class LIFERING_API node {
     return initiate<CompletionToken>(&node::start_write, key, request, timeout, token);
   }
 
-  /// Asynchronous clear(), with the signature `void(std::error_code)`.
+  /// Asynchronous clear(), with the signature `void(result<>)`.
   template <class CompletionToken>
   auto async_clear(CompletionToken&& token) {
-    return detail::initiate<CompletionToken>(
+    return detail::initiate<CompletionToken, void>(
         token, executor_, [this](detail::callback done) { start_clear(std::move(done)); });
   }
 
-  /// read() on the calling thread, if this node owns the key and can answer at once.
+  /// Like read(), but never waits. If this node owns the key and may serve it right now, calls the
+  /// store on the calling thread and returns its response. Otherwise returns nothing.
   std::optional<std::string> try_read(std::string_view key, std::string_view request);
 
-  /// Waits until this node serves and holds exactly its share: after a join, or after the cluster's
-  /// drain(), ready() or set_weight(). False at the timeout, or if stopped. Requests need not wait
-  /// for this, but the next step of a rolling restart should.
-  bool wait_balanced(milliseconds timeout);
+  /// Waits until this node serves requests and holds exactly the shards that it should. Call it
+  /// after a join, or after the member's phase or weight has changed. Requests need not wait for
+  /// this, but the next step of a rolling restart should. Fails with errc::timed_out or
+  /// errc::stopped.
+  result<> wait_balanced(milliseconds timeout);
 
-  /// Hands all shards over while it keeps serving, and stops; call cluster::leave() afterwards.
-  /// False if it stopped at the timeout instead, or before. The last node's entries go nowhere.
-  bool leave(milliseconds timeout);
+  /// Hands all shards over to the other nodes while it continues to serve requests, and then stops.
+  /// Call cluster::leave() afterwards. At the timeout the node stops anyway, and the result is
+  /// errc::timed_out. If it had already stopped, the result is errc::stopped. The entries of the
+  /// last node of a service are lost.
+  result<> leave(milliseconds timeout);
 
   /// The name of the member that owns the key's shard at the moment, if any.
   std::optional<std::string> owner(std::string_view key) const;
 
-  /// State, progress of moves, and counters. Linear in the number of shards.
+  /// The node's state, the progress of moves, and its counters. The time is linear in the number of
+  /// shards.
   status stats() const;
 
  private:
@@ -172,6 +204,7 @@ class LIFERING_API node {
   template <class CompletionToken>
   auto initiate(auto start, std::string& key, std::string& request, milliseconds timeout,
                 std::remove_reference_t<CompletionToken>& token) {
+    detail::check_request(key, request);
     return detail::initiate<CompletionToken, std::string>(
         token, executor_,
         [this, start, timeout, key = std::move(key),
@@ -187,81 +220,97 @@ class LIFERING_API node {
   std::unique_ptr<detail::engine> engine_;
 };
 
-/// Give all members the same values, except for the limits on memory and threads.
+/// The options of a cache. Give all members the same values, except for `memory` and `loaders`.
 struct LIFERING_API cache_options {
-  /// Bytes of the entries that this member holds, backups included. Near copies may take an eighth
-  /// more. At least 64 KiB.
+  /// The limit for the entries that this member holds as owner or backup, in bytes; at least 64
+  /// KiB. Local copies of other members' values (see `near_time`) may take an eighth of this in
+  /// addition.
   std::size_t memory = std::size_t{64} << 20;
 
   /// How long a loaded value is kept. Up to ten years; 0 keeps it until it is evicted or removed.
   std::chrono::milliseconds expiry{0};
 
-  /// How long a member reuses a value from another, so that a hot key doesn't overload its owner.
-  /// remove() takes this long, and a value may outlast its expiry by as much. 0 (never) to 1 min.
+  /// How long a member reuses its local copy of a value that another member owns, so that a popular
+  /// key doesn't overload its owner. remove() waits this long for the copies to expire, and a value
+  /// may be returned for this long after its `expiry`. Up to 1 min; 0 means no local copies.
   std::chrono::milliseconds near_time{100};
 
-  /// If a member hasn't loaded a key after this long, another may try. 10 ms to 1 h.
+  /// If a member has not finished loading a key after this long, another member may try. 10 ms to 1
+  /// h.
   std::chrono::milliseconds load_timeout{10000};
 
-  /// Threads that call the loader, 1 to 1024.
+  /// The number of threads that call the loader, 1 to 1024.
   unsigned loaders = 8;
 
+  /// The options of the shards::node that holds the entries.
   options node{.name = "cache"};
 
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;
 };
 
-/// A read-through cache over the whole cluster, like groupcache. However many callers on however
-/// many members ask for a missing key, one of those members loads it, once. While the key's owner
-/// is unreachable, each member loads for itself.
+/// A short description for logs and test reports. `std::cout << value` prints the same text.
+LIFERING_API std::string to_string(const cache_options& settings);
+
+/// A read-through cache that spans the whole cluster, like groupcache. If many callers on many
+/// members ask for a missing key at once, only one of those members calls its loader, and only
+/// once. While a key's owner is unreachable, each member loads the key for itself.
 ///
-/// Threads and errors are as for node.
+/// The rules for threads and errors are those of `node`.
 class LIFERING_API cache {
  public:
-  /// Returns a key's value. Called on several threads at once; may block, but must not wait for
-  /// this cache. If it throws, the waiting callers on this member get the code of the
-  /// std::system_error, or else std::errc::io_error, and nothing is cached.
+  /// Returns the value of a key that is not in the cache. It is called on several threads at once.
+  /// It may block, but must not wait for this same cache.
+  ///
+  /// If it throws, nothing is cached, and the callers that wait for the key on this member get an
+  /// error. Its message is the exception's what(). Its code is that of a std::system_error, and
+  /// std::errc::io_error for any other exception.
   using loader = std::function<std::string(const std::string& key)>;
 
   /// See node's constructor.
   cache(cluster& members, loader load, cache_options settings = {});
 
-  /// Waits for running loaders, and fails pending calls. Call leave() first to hand over.
+  /// Waits for running loaders, and fails all pending calls. Call leave() first if other members
+  /// should take over the entries.
   ~cache();
 
-  /// The key's value. Errors: the loader's; empty_key; message_too_large; busy; stopped.
-  std::string get(std::string key);
-  std::string get(std::string key, std::error_code& error);
+  /// Returns the key's value, and loads it if it is not in the cache. Fails with the loader's
+  /// error, errc::busy or errc::stopped.
+  result<std::string> get(std::string key);
 
-  /// After this has succeeded, no get() that begins on any member returns a value whose load began
-  /// before this call. Call it after changing what the loader reads.
-  void remove(std::string key);
-  void remove(std::string key, std::error_code& error);
+  /// Removes a key from the cache; call it after you have changed the data that the loader reads.
+  /// Once it has succeeded, a later get() on any member returns only values whose loading began
+  /// after remove() was called.
+  result<> remove(std::string key);
 
-  /// Asynchronous get(), with the signature `void(std::error_code, std::string)`.
+  /// Asynchronous get(), with the signature `void(result<std::string>)`.
   template <class CompletionToken>
   auto async_get(std::string key, CompletionToken&& token) {
+    detail::check_request(key);
     return detail::initiate<CompletionToken, std::string>(
         token, executor_, [this, key = std::move(key)](detail::callback done) mutable {
           start_get(std::move(key), std::move(done));
         });
   }
 
-  /// Asynchronous remove(), with the signature `void(std::error_code)`.
+  /// Asynchronous remove(), with the signature `void(result<>)`.
   template <class CompletionToken>
   auto async_remove(std::string key, CompletionToken&& token) {
-    return detail::initiate<CompletionToken>(
+    detail::check_request(key);
+    return detail::initiate<CompletionToken, void>(
         token, executor_, [this, key = std::move(key)](detail::callback done) mutable {
           start_remove(std::move(key), std::move(done));
         });
   }
 
-  /// node::leave(), after the running loads for which other members may be waiting.
-  bool leave(std::chrono::milliseconds timeout);
+  /// Waits for the running loads, since other members may be waiting for their values, and then
+  /// calls node::leave().
+  result<> leave(std::chrono::milliseconds timeout);
 
-  /// For wait_balanced(), owner() and stats().
+  /// The node that holds the entries, for its wait_balanced(), owner() and stats().
   shards::node& node() noexcept;
+
+  /// The number and size of the entries that this member holds.
   memory_store::usage used() const noexcept;
 
  private:

@@ -1,4 +1,5 @@
-// What an application brings to <lifering/shards.hpp>: a store for its entries, and options.
+// The types that an application supplies to <lifering/shards.hpp>: a store that holds its entries,
+// and the options of a node.
 #pragma once
 
 #include <chrono>
@@ -15,51 +16,64 @@
 
 namespace lifering::shards {
 
-/// Keys are hashed into 2^`options::shard_bits` shards. A shard moves as a whole.
+/// The number of a shard. Keys are hashed into 2^`options::shard_bits` shards, and all keys of a
+/// shard move between members together.
 using shard_id = std::uint32_t;
 
 inline constexpr std::size_t key_size_max = 65535;
 /// The limit for a request and for a response, in bytes.
 inline constexpr std::size_t value_size_max = std::size_t{16} << 20;
-/// The limit for a saved entry: the largest request, and room for what a store adds.
+/// The limit for what store::save() returns, in bytes: the largest request, plus room for the
+/// store's own data.
 inline constexpr std::size_t saved_size_max = value_size_max + 4096;
 
-/// The entries that one member holds, and the meaning of requests. Each key has at most one entry.
+/// Implement this class to hold one member's entries and to execute requests on them. Each key has
+/// at most one entry. Requests, responses and saved entries are bytes whose format you choose.
 ///
-/// The node calls one function at a time, under its lock, on its own thread or on the thread that
-/// made a request. So a store needs no lock, but must neither block nor call the node. If read() or
-/// write() throws, the request fails with std::errc::io_error. The other functions must not throw.
-/// A store may drop entries by itself, as a cache does.
+/// The node calls only one of these functions at a time, so a store needs no lock of its own. The
+/// calls are made while the node's lock is held, on the node's thread or on the thread that made a
+/// request. They must therefore neither block nor call the node.
+///
+/// If read() or write() throws, the request fails with std::errc::io_error. The other functions
+/// must not throw. A store may drop entries on its own, as a cache does.
 class LIFERING_API store {
  public:
   virtual ~store() = default;
 
-  /// Answers a request without changing the key's entry. May be called on a backup, and repeated.
+  /// Answers a request without changing the key's entry. It may be called on a backup instead of
+  /// the owner, and more than once for the same request.
   virtual std::string read(shard_id shard, std::string_view key, std::string_view request) = 0;
 
-  /// Answers a request that may create, change or erase the key's entry, but no other. Called at
-  /// most once for a request, on the owner. Backups get the result through save() and restore().
+  /// Answers a request, and may create, change or erase the entry of this key, but of no other key.
+  /// It is called at most once for each request, and only on the owner. The node then copies the
+  /// entry to the backups with save() and restore().
   virtual std::string write(shard_id shard, std::string_view key, std::string_view request) = 0;
 
-  /// The key's entry as bytes for restore() on another member, or nothing if there is none. An
-  /// entry over `saved_size_max` would be lost, so write() must not make one.
+  /// Serializes the key's entry, so that restore() can recreate it on another member. Returns
+  /// nothing if the key has no entry. An entry whose serialized form exceeds `saved_size_max` would
+  /// be lost, so write() must not create one.
   virtual std::optional<std::string> save(shard_id shard, std::string_view key) = 0;
 
-  /// Replaces the key's entry with a saved one, or erases it.
+  /// Replaces the key's entry with one that save() has serialized. If `saved` holds nothing, erases
+  /// the entry.
   virtual void restore(shard_id shard, std::string_view key,
                        std::optional<std::string_view> saved) = 0;
 
-  /// The keys of a shard, in any order. Keep entries by shard, so that this and clear() are quick.
+  /// Returns all keys of a shard, in any order. Group your entries by shard, so that this function
+  /// and clear() are fast.
   virtual std::vector<std::string> keys(shard_id shard) = 0;
 
   /// Erases all entries of a shard.
   virtual void clear(shard_id shard) = 0;
 };
 
-/// A store of byte strings with expiry, which evicts the least recently used at a memory limit.
-/// Derive from it, and implement read() and write() with find(), put() and erase(), which take
-/// constant time. An entry moves with its remaining lifetime, so hosts' clocks need not agree.
-/// Recency is local: a backup sees only writes, and an entry that has just moved counts as used.
+/// A base class for stores that keep byte strings in memory. Entries can expire, and at the memory
+/// limit the least recently used entries are evicted. Derive from it, and implement read() and
+/// write() with find(), put() and erase(), which take constant time.
+///
+/// An entry is sent to other members with its remaining lifetime, so their clocks need not agree.
+/// Each member tracks recent use by itself: a backup sees only the writes, and an entry that has
+/// just arrived counts as recently used.
 class LIFERING_API memory_store : public store {
  public:
   using clock = std::chrono::steady_clock;
@@ -76,18 +90,21 @@ class LIFERING_API memory_store : public store {
     std::uint64_t evictions = 0;
   };
 
+  /// `bytes_max` is the limit for `usage::bytes`.
   explicit memory_store(std::size_t bytes_max = SIZE_MAX);
   ~memory_store() override;
 
-  /// The key's entry unless it has expired. Counts as a use.
+  /// Returns the key's entry, unless there is none or it has expired. Marks the entry as recently
+  /// used.
   std::optional<entry> find(shard_id shard, std::string_view key);
-  /// Sets the key's entry. If it is too large to hold or to save, erases it instead and returns
-  /// false.
+  /// Sets the key's entry and returns true. If the value is too large for the memory limit or for
+  /// save(), erases the key's entry instead and returns false.
   bool put(shard_id shard, std::string_view key, std::string_view value,
            clock::time_point expires = never);
   void erase(shard_id shard, std::string_view key);
 
-  /// Unlike the other functions, safe from any thread.
+  /// The current number and size of the entries. Unlike the other functions, this one may be called
+  /// from any thread.
   usage used() const noexcept;
 
   std::optional<std::string> save(shard_id shard, std::string_view key) override;
@@ -101,52 +118,61 @@ class LIFERING_API memory_store : public store {
   std::unique_ptr<table> table_;
 };
 
-/// Nodes that differ in `name`, `shard_bits`, `replicas` or `lease` refuse each other, and log it.
+/// The options of a node. All nodes of a service must have the same `name`, `shard_bits`,
+/// `replicas` and `lease`. Nodes that differ in one of them refuse each other's connections, and
+/// log a warning.
 struct LIFERING_API options {
-  /// The entry of member::services by which nodes find each other, 1 to 64 bytes. Nodes with
-  /// different names can share a cluster.
+  /// The name of the service, 1 to 64 bytes. The node publishes its address under this name in
+  /// member::services, which is how the nodes find each other. Several services with different
+  /// names can run on one cluster.
   std::string name = "shards";
 
-  /// `IP:PORT` for TCP connections from other nodes. Port 0 lets the system choose. Empty: the IP
-  /// address that the cluster is bound to, and port 0. The cluster's `allow` applies to it.
+  /// The `IP:PORT` on which the node listens for TCP connections from other nodes. With port 0 the
+  /// system chooses a port. Empty means the IP address that the cluster is bound to, with port 0.
+  /// The cluster's `allow` list also applies to these connections.
   std::string bind{};
 
-  /// `IP:PORT` at which other nodes reach us. Empty: the bound address, or for 0.0.0.0 and [::] the
-  /// IP address that the cluster advertises.
+  /// The `IP:PORT` at which other nodes can reach this one. Empty means the address in `bind`; if
+  /// that is 0.0.0.0 or [::], the IP address that the cluster advertises is used.
   std::string advertise{};
 
   /// How many members hold each entry, the owner included; 1 to 8. A write waits for all of them.
   unsigned replicas = 1;
 
-  /// log2 of the number of shards, 1 to 16. Allow 50 shards or more for each member.
+  /// The base-2 logarithm of the number of shards, 1 to 16. Allow at least 50 shards for each
+  /// member.
   unsigned shard_bits = 10;
 
-  /// The deadline of a request that names none. 1 ms to 1 h.
+  /// The timeout of requests that don't specify their own. 1 ms to 1 h.
   std::chrono::milliseconds request_timeout{5000};
 
-  /// After a peer has left a ping unanswered for this long, requests stop waiting for it: reads go
-  /// to a backup, and other requests that need it fail at once. 10 ms to 1 h.
+  /// If another node has not answered a ping for this long, requests stop waiting for it. Reads
+  /// then go to a backup, and other requests that need that node fail at once. 10 ms to 1 h.
   std::chrono::milliseconds peer_timeout{500};
 
-  /// A node serves for this long after a majority last answered it, and the others wait this long
-  /// before they take over from one that may still run. Each node pings every other four times in
-  /// this period. 100 ms to 1 min, and at least four round trips.
+  /// A node may serve requests for this long after a majority of the nodes last answered its pings.
+  /// The others wait equally long before they take over from a node that may still be running, so
+  /// that a shard never has two owners. Each node pings every other four times in this period. 100
+  /// ms to 1 min, and at least four round-trip times.
   std::chrono::milliseconds lease{1000};
 
-  /// How long nodes without a majority refuse requests before they carry on by themselves, which
-  /// gives up consistency with the other side. From twice `lease` to ten years.
+  /// How long nodes that can't reach a majority refuse requests. Afterwards they serve again, as a
+  /// group of their own whose data diverges from that of the others. From twice `lease` to ten
+  /// years.
   std::chrono::milliseconds partition_timeout{30000};
 
-  /// Limits for copying shards, in the whole cluster and thus for any one new owner. The previous
-  /// owner serves a shard until it has been copied. 1 to 10^12, or 0 for no limit.
+  /// Rate limits for copying shards to new holders. They apply to the whole cluster, and so also to
+  /// any single new owner. The previous owner serves a shard until its copy is complete. 1 to
+  /// 10^12, or 0 for no limit.
   std::uint64_t move_keys_per_second = 0;
   std::uint64_t move_bytes_per_second = 256 << 20;
 
-  /// Unanswered requests of this node, and likewise those of peers that wait here. Further ones
-  /// fail with errc::busy, as do those beyond 256 MiB in all. 1 to 10,000,000.
+  /// The limit for this node's own unanswered requests, and separately for the requests of other
+  /// nodes that wait here. Further requests fail with errc::busy. So do requests that would make
+  /// the waiting ones exceed 256 MiB together. 1 to 10,000,000.
   std::size_t requests_max = 65536;
 
-  /// Receives the node's warnings, on its thread. Default: the cluster's log.
+  /// Receives the node's warnings, on the node's thread. By default they go to the cluster's log.
   log_sink log{};
 
   /// The first option that is out of range, if any.
@@ -155,22 +181,29 @@ struct LIFERING_API options {
 
 /// A node's state, and its counters since it was constructed.
 struct status {
-  bool serving = false;   ///< It holds a lease from a majority.
-  bool balanced = false;  ///< All nodes agree on who takes part, and `shards_moving` is 0.
-  std::size_t nodes = 0;  ///< Itself included.
+  bool serving = false;   ///< A majority has answered it within `options::lease`.
+  bool balanced = false;  ///< All nodes agree on the set of nodes, and `shards_moving` is 0.
+  std::size_t nodes = 0;  ///< The number of nodes of the service, including this one.
   std::size_t shards_owned = 0;
-  std::size_t shards_held = 0;    ///< As owner or backup.
-  std::size_t shards_moving = 0;  ///< Held or wanted here, and not yet where they belong.
+  std::size_t shards_held = 0;    ///< Shards of which it is the owner or a backup.
+  std::size_t shards_moving = 0;  ///< Shards that still have to move to this node or away from it.
 
-  std::uint64_t entries_sent = 0;      ///< While copying shards.
-  std::uint64_t entries_received = 0;  ///< Copied or replicated.
-  std::uint64_t shards_lost = 0;       ///< Taken over empty, because all their holders were gone.
-  std::uint64_t forwarded = 0;         ///< Requests sent to another node.
-  std::uint64_t redirected = 0;        ///< Requests that found their shard moved.
-  std::uint64_t shared_reads = 0;      ///< Reads answered by the request of another.
-  std::uint64_t backup_reads = 0;      ///< Reads answered here in place of the owner.
-  std::uint64_t failed = 0;            ///< Requests that ended with an error.
-  std::uint64_t resets = 0;            ///< Times that it had to drop its entries and join anew.
+  std::uint64_t entries_sent = 0;      ///< Entries sent while copying shards.
+  std::uint64_t entries_received = 0;  ///< Entries received in copies or as a backup.
+  std::uint64_t shards_lost = 0;   ///< Shards started empty because all their holders were gone.
+  std::uint64_t forwarded = 0;     ///< Requests sent to another node.
+  std::uint64_t redirected = 0;    ///< Requests sent again because their shard had moved.
+  std::uint64_t shared_reads = 0;  ///< Reads that shared the response to an identical read.
+  std::uint64_t backup_reads = 0;  ///< Reads answered here because the owner was silent.
+  std::uint64_t failed = 0;        ///< Requests that ended with an error.
+  std::uint64_t resets = 0;        ///< How often it had to drop its entries and join again.
 };
+
+/// Short descriptions for logs and test reports. `std::cout << value` prints the same text.
+LIFERING_API std::string to_string(const options& settings);
+LIFERING_API std::string to_string(const status& state);
+LIFERING_API std::string to_string(const memory_store::usage& used);
+LIFERING_API std::string to_string(const memory_store::entry& found);
+using lifering::operator<<;
 
 }  // namespace lifering::shards

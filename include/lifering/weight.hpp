@@ -1,8 +1,8 @@
 // A weight: how much of the ring a node owns, relative to the other nodes.
 //
-// Weights are fixed-point thousandths, so that every machine computes the same shares: no floating
-// point takes part in a placement. As text a weight is a decimal with at most three places: "1",
-// "0.5", "12.25".
+// A weight is stored as a whole number of thousandths, so that every machine computes the same
+// shares. As text it is a decimal number with at most three digits after the point, such as "1",
+// "0.5" or "12.25".
 #pragma once
 
 #include <compare>
@@ -15,15 +15,17 @@
 
 namespace lifering {
 
-/// A relative share of the keys: a node of weight 2 owns twice what a node of weight 1 owns.
+/// A relative share of the keys: a node of weight 2 owns twice as many as a node of weight 1.
 ///
-/// Either 0 (a member that owns nothing, such as an observer) or 0.01 to 1000000; an object of this
-/// type never holds anything else. The default is 1. Choose weights by capacity: memory for a
-/// cache, cores for a router; or take those of another system, such as HAProxy's 1 to 256. `slots`
-/// takes any weights at the same cost, but a node whose share is below one segment may own nothing
-/// (see placement_options::warnings). `classic` and `mixed` make `vnodes` points per unit of
-/// weight, so by default their weights may add up to 447,392. A plain value; distinct objects are
-/// safe to use from any threads.
+/// A weight is either 0, or between 0.01 and 1000000; an object of this type can't hold anything
+/// else. The default is 1. A member of weight 0 knows the ring but owns no keys, which suits front
+/// ends and monitoring tools.
+///
+/// Choose weights by capacity, such as memory for a cache or cores for a router, or copy those of
+/// another system, such as HAProxy's 1 to 256. With the placement `slots`, large weights cost
+/// nothing, but a node whose share is smaller than one segment may get no keys;
+/// placement_options::warnings() reports that. With `classic` and `mixed`, each unit of weight
+/// costs `vnodes` points, so with the default of 150 all weights together must not exceed 447,392.
 class weight {
  public:
   /// The smallest positive weight and the largest weight, in thousandths. A smaller weight would
@@ -31,7 +33,7 @@ class weight {
   static constexpr std::uint32_t thousandths_min = 10;
   static constexpr std::uint32_t thousandths_max = 1'000'000'000;
 
-  /// Weight 1, which is right wherever all instances are alike.
+  /// Weight 1, which suits clusters whose machines are all alike.
   constexpr weight() noexcept = default;
 
   /// From a number, rounded to the nearest thousandth: `options.weight = 2.5`. Throws
@@ -92,7 +94,7 @@ class weight {
   std::uint32_t thousandths_ = 1000;
 };
 
-/// The shortest decimal that parse() reads back: "1", "0.5", "12.345".
+/// The shortest decimal number that parse() reads back as this weight: "1", "0.5", "12.345".
 inline std::string to_string(weight value) {
   std::string text = std::to_string(value.thousandths() / 1000);
   if (const std::uint32_t rest = value.thousandths() % 1000; rest != 0) {

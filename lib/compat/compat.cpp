@@ -10,7 +10,7 @@ namespace {
 
 struct system {
   std::string_view name;
-  rule_reader read;
+  placement_options (*read)(option_reader&);
 };
 
 constexpr system systems[] = {
@@ -35,33 +35,16 @@ bool is_name(std::string_view text) noexcept {
   return find(text) != nullptr;
 }
 
-std::optional<placement_options> parse(std::string_view text, problem& wrong) {
+placement_options parse(std::string_view text) {
   const system* found = find(text);
   if (found == nullptr) {
-    wrong = bad_option("placement \"" + std::string{text.substr(0, text.find(':'))} +
-                       "\" is unknown; use nginx, haproxy, ketama, envoy_ring, maglev, redis_slots "
-                       "or kafka");
-    return std::nullopt;
+    throw_if(invalid_placement(
+        "placement \"" + std::string{text.substr(0, text.find(':'))} +
+        "\" is unknown; use nginx, haproxy, ketama, envoy_ring, maglev, redis_slots "
+        "or kafka"));
   }
-  option_list given;
-  if (auto fault = split_options(text, given)) {
-    wrong = *std::move(fault);
-    return std::nullopt;
-  }
-  auto rule = found->read(given, wrong);
-  if (rule == nullptr) {
-    return std::nullopt;
-  }
-  return placement_by(std::move(rule));
-}
-
-placement_options parse(std::string_view text) {
-  problem wrong;
-  auto result = parse(text, wrong);
-  if (!result) {
-    throw_if(std::move(wrong));
-  }
-  return *std::move(result);
+  option_reader given{text};
+  return found->read(given);
 }
 
 placement_options with_servers(const placement_options& placement, std::vector<std::string> order,

@@ -1,5 +1,6 @@
-// Shared by Envoy's two placements: the check of servers, weights as parts of their sum in
-// double precision, and the table of its ring, which also takes hashes.
+// Code that Envoy's two placements, ring_hash and Maglev, have in common: the validation of
+// servers, and weights as fractions of their sum. The table of ring_hash is declared here too, so
+// that tests can look up the raw hashes that Envoy's own tests use.
 #pragma once
 
 #include <cstdint>
@@ -54,10 +55,10 @@ class envoy_table final : public ring_detail::foreign_table {
   envoy_table(envoy_ring::hashes hash, wide_circle circle)
       : hash_(hash), circle_(std::move(circle)) {}
 
-  std::uint32_t place(std::string_view key) const noexcept override;
+  std::uint32_t token(std::string_view key) const noexcept override;
 
-  /// The place of a request's hash.
-  std::uint32_t place_of(std::uint64_t hash) const noexcept { return circle_.place(hash); }
+  /// The token of a key whose 64-bit hash is already known.
+  std::uint32_t token_of(std::uint64_t hash) const noexcept { return circle_.token(hash); }
 
   std::size_t bytes() const noexcept override { return sizeof *this + circle_.bytes(); }
 

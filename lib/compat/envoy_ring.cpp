@@ -1,4 +1,5 @@
-// Envoy's ring_hash (ring_hash_lb.cc), whose rule gRPC took over (proposal A42).
+// The placement of Envoy's ring_hash load balancer (its file ring_hash_lb.cc). gRPC uses the same
+// algorithm (gRPC proposal A42).
 #include <algorithm>
 #include <charconv>
 
@@ -36,7 +37,7 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
   static void describe(envoy_ring& o, Visitor& visit) {
     visit.number("min", o.minimum, std::uint64_t{1}, ring_max);
     visit.number("max", o.maximum, std::uint64_t{1}, ring_max);
-    visit.word("hash", o.hash, std::array<std::string_view, 2>{"xxhash64", "murmur2"});
+    visit.word("hash", o.hash);
     visit.number("unit", o.unit, 1U, 1000U);
     visit.order(o.order);
     visit.ids(o.ids);
@@ -92,8 +93,8 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
  private:
   std::optional<problem> check() const override {
     if (options().minimum > options().maximum) {
-      return bad_option("envoy_ring: min is " + std::to_string(options().minimum) +
-                        ", above max, which is " + std::to_string(options().maximum));
+      return invalid_placement("envoy_ring: min is " + std::to_string(options().minimum) +
+                               ", above max, which is " + std::to_string(options().maximum));
     }
     return std::nullopt;
   }
@@ -105,16 +106,16 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
 
 }  // namespace
 
-std::uint32_t envoy_table::place(std::string_view key) const noexcept {
-  return place_of(point_hash(hash_, key));
+std::uint32_t envoy_table::token(std::string_view key) const noexcept {
+  return token_of(point_hash(hash_, key));
 }
 
 placement_options envoy_ring::placement() const {
   return placement_by(std::make_shared<const envoy_ring_rule>(*this));
 }
 
-std::shared_ptr<const compat_rule> read_envoy_ring(const option_list& given, problem& wrong) {
-  return read_rule<envoy_ring_rule, envoy_ring>(given, wrong);
+placement_options read_envoy_ring(option_reader& given) {
+  return read_rule<envoy_ring_rule, envoy_ring>(given);
 }
 
 }  // namespace lifering::compat

@@ -1,4 +1,5 @@
-// A table of slots as stretches of the circle of 2^32: slot by slot, as even as whole places allow.
+// Maps the numbered slots of another system onto our circle of 2^32 tokens. Each slot gets one
+// range of tokens, and the ranges are as equal in size as possible.
 #pragma once
 
 #include <cstdint>
@@ -15,12 +16,14 @@ class even_slots {
 
   std::uint32_t count() const noexcept { return count_; }
 
-  /// The first place of a slot below count(): slot / count of the circle, by a multiplication.
-  constexpr std::uint32_t place(std::uint32_t slot) const noexcept {
+  /// The first token of a slot, which must be below count(). That is slot / count of the way around
+  /// the circle; a multiplication replaces the division.
+  constexpr std::uint32_t token(std::uint32_t slot) const noexcept {
     return static_cast<std::uint32_t>((slot * step_) >> 32);
   }
 
-  /// Appends a point at the end of each stretch of slots of one owner, which `owner(slot)` tells.
+  /// Appends one point at the end of each run of consecutive slots that have the same owner.
+  /// `owner(slot)` returns the node number of a slot's owner.
   template <class Owner>
   void append(std::vector<ring_detail::point>& points, Owner owner) const {
     for (std::uint32_t slot = 0; slot < count_; ++slot) {
@@ -28,7 +31,7 @@ class even_slots {
       if (slot + 1 == count_) {
         points.push_back({~std::uint32_t{0}, own});
       } else if (own != owner(slot + 1)) {
-        points.push_back({place(slot + 1) - 1, own});
+        points.push_back({token(slot + 1) - 1, own});
       }
     }
   }

@@ -1,6 +1,6 @@
-// HAProxy: lb_chash.c and hash.c.
+// The placement of HAProxy's `hash-type consistent`. Function names in the comments refer to
+// HAProxy's files lb_chash.c and hash.c.
 #include <algorithm>
-#include <charconv>
 #include <lifering/endpoint.hpp>
 #include <lifering/hash.hpp>
 
@@ -18,7 +18,10 @@ namespace {
 constexpr std::uint32_t points_per_weight = 16;
 constexpr std::uint32_t haproxy_weight_max = 256;
 constexpr std::uint32_t number_max = 0x7fff'ffff;
-constexpr std::uint32_t distinct_numbers = 0x000f'ffff;  ///< Modulo 2^20, without 0.
+
+/// Only the low 20 bits of a server's number affect its points. This is the mask for those bits,
+/// and also how many different non-zero values they can have.
+constexpr std::uint32_t distinct_numbers = 0x000f'ffff;
 
 class haproxy_table final : public foreign_table {
  public:
@@ -31,16 +34,17 @@ class haproxy_table final : public foreign_table {
     }
   }
 
-  std::uint32_t place(std::string_view key) const noexcept override {
+  std::uint32_t token(std::string_view key) const noexcept override {
     const std::uint32_t hash = haproxy_hash(hash_, key);
     return avalanche_ ? haproxy_mix(hash) : hash;
   }
 
-  /// chash_server_is_eligible(): the total capacity is divided by weight, and the remainder is
-  /// dealt out along the list of servers.
+  /// The limit that HAProxy's chash_server_is_eligible() applies. The total capacity is divided
+  /// among the servers by weight, and the remainder of that division is spread over them in their
+  /// configured order.
   std::optional<std::uint64_t> load_limit(ring_detail::node_number node, std::uint64_t total,
                                           std::uint32_t factor) const noexcept override {
-    LIFERING_CHECK(sum_ > 0);  // Only nodes with points are asked about.
+    LIFERING_CHECK(sum_ > 0);  // pick() asks only about nodes of positive weight.
     const auto [own, before] = weights_[node - 1];
     const std::uint64_t capacity = ((total + 1) * factor + 999) / 1000;
     const std::uint64_t rest = capacity % sum_;
@@ -65,18 +69,16 @@ class haproxy_table final : public foreign_table {
   std::vector<server_weight> weights_;  ///< In the order of names.
 };
 
-/// A server's number from its id.
+/// Reads a server's id as its number. Returns nothing unless it is a number that HAProxy accepts.
 std::optional<std::uint32_t> read_number(std::string_view text) {
   std::uint32_t number = 0;
-  const char* end = text.data() + text.size();
-  const auto [stopped, error] = std::from_chars(text.data(), end, number);
-  return error == std::errc{} && stopped == end && number >= 1 && number <= number_max
-             ? std::optional{number}
-             : std::nullopt;
+  if (!read_whole_number(text, number) || number < 1 || number > number_max) return std::nullopt;
+  return number;
 }
 
-/// The numbers of servers in their order. A number that an id gives comes first; two servers with
-/// one number, which HAProxy refuses, have it both.
+/// Returns each server's number. Numbers that are given in `ids` are reserved first, and the other
+/// servers then get free ones. If `ids` gives two servers the same number, both keep it here, and
+/// refuse() reports that.
 std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<server>& servers) {
   const bool by_name = options.number == haproxy::numbers::name;
   std::vector<std::uint32_t> numbers(servers.size());
@@ -98,7 +100,8 @@ std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<
       rest.push_back(i);
     }
   }
-  if (by_name) {  // Hash collisions are resolved by name, not by the order of servers.
+  // If two names hash to the same number, the smaller name gets it, whatever the servers' order.
+  if (by_name) {
     std::sort(rest.begin(), rest.end(), [&servers](std::size_t a, std::size_t b) {
       return servers[a].node->name < servers[b].node->name;
     });
@@ -123,12 +126,10 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
 
   template <class Visitor>
   static void describe(haproxy& o, Visitor& visit) {
-    visit.word("hash", o.hash,
-               std::array<std::string_view, 5>{"sdbm", "djb2", "wt6", "crc32", "none"});
+    visit.word("hash", o.hash);
     visit.flag("avalanche", o.avalanche);
-    visit.word("key", o.key,
-               std::array<std::string_view, 5>{"id", "addr", "addr-port", "guid", "id32"});
-    visit.word("number", o.number, std::array<std::string_view, 2>{"position", "name"});
+    visit.word("key", o.key);
+    visit.word("number", o.number);
     visit.number("unit", o.unit, 1U, 1000U);
     visit.order(o.order);
     visit.ids(o.ids);
@@ -139,14 +140,15 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     const auto all = servers(nodes);
     for (const server& each : all) {
       if (uses_addresses() && !endpoint::parse(each.id)) {
-        return bad_option("haproxy: " + base::quoted(each.id) +
-                          " is no address, which key=addr and key=addr-port need; name nodes "
-                          "IP:PORT, or give their addresses as ids");
+        return invalid_placement(
+            "haproxy: " + base::quoted(each.id) +
+            " is no address, which key=addr and key=addr-port need; name nodes "
+            "IP:PORT, or give their addresses as ids");
       }
       if (uses_numbers() && each.has_id && !read_number(each.id)) {
-        return bad_option("haproxy: the id of " + base::quoted(each.node->name) + " is " +
-                          base::quoted(each.id) + "; it must be a number, 1 to " +
-                          std::to_string(number_max));
+        return invalid_placement("haproxy: the id of " + base::quoted(each.node->name) + " is " +
+                                 base::quoted(each.id) + "; it must be a number, 1 to " +
+                                 std::to_string(number_max));
       }
       texts.emplace_back(identity(each), each.node);
     }
@@ -193,7 +195,7 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
         }
       }
     }
-    ring_detail::sort_by_place(own);
+    ring_detail::sort_by_token(own);
     append_nearest(own, points);
     return std::make_unique<haproxy_table>(options(), all);
   }
@@ -214,7 +216,8 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     return options().key == haproxy::keys::addr || options().key == haproxy::keys::addr_port;
   }
 
-  /// The value that must differ between servers. Numbers that HAProxy assigns always do.
+  /// The text by which refuse() detects two servers that would have the same points. A server that
+  /// is numbered automatically can't collide, so it is represented by its unique name.
   std::string identity(const server& each) const {
     if (uses_addresses()) {
       auto address = endpoint::parse(each.id).value_or(endpoint{});
@@ -230,7 +233,9 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     return std::string{each.id};
   }
 
-  /// chash_compute_server_key(). Nothing for a server without the address that is asked for.
+  /// The value from which a server's points are computed, as in HAProxy's
+  /// chash_compute_server_key(). Returns nothing if `key` needs an address and the server's id is
+  /// none.
   std::optional<std::uint32_t> server_key(const server& each, std::uint32_t number) const {
     switch (options().key) {
       case haproxy::keys::id:
@@ -258,24 +263,25 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
                     port == 0 ? 0 : haproxy_mix(port));
   }
 
-  /// Translates "the nearest point" into "the first point at or after": a point owns the arc from
-  /// halfway to the one before, until halfway to the next, halfway itself included. Where several
-  /// share a place, the first has what is before it, the last what is after.
+  /// In HAProxy a key belongs to the nearest point, but in our ring to the first point at or after
+  /// it. To get the same owners, we add a second point for each of HAProxy's, halfway to the next
+  /// one and with the same owner. If several points have the same token, the first of them owns the
+  /// tokens before it and the last owns those after it.
   static void append_nearest(const std::vector<point>& own, std::vector<point>& points) {
     const std::size_t old = points.size();
     bool wraps = false;
     for (std::size_t first = 0, end = 0; first < own.size(); first = end) {
-      const std::uint32_t place = own[first].place;
-      while (end < own.size() && own[end].place == place) {
+      const std::uint32_t token = own[first].token;
+      while (end < own.size() && own[end].token == token) {
         points.push_back(own[end++]);
       }
-      const std::uint32_t next = own[end == own.size() ? 0 : end].place;
-      const std::uint32_t gap = next - place;  // 0 if all points share one place.
-      const std::uint32_t halfway = place + (gap == 0 ? 0x8000'0000U : gap / 2);
+      const std::uint32_t next = own[end == own.size() ? 0 : end].token;
+      const std::uint32_t gap = next - token;  // 0 if all points share one token.
+      const std::uint32_t halfway = token + (gap == 0 ? 0x8000'0000U : gap / 2);
       points.push_back({halfway, own[end - 1].owner});
-      wraps = halfway < place;
+      wraps = halfway < token;
     }
-    if (wraps) {  // The midpoint after the last point lies beyond 0, so it sorts first.
+    if (wraps) {  // The last added point has wrapped around past token 0, so move it to the front.
       std::rotate(points.begin() + static_cast<std::ptrdiff_t>(old), points.end() - 1,
                   points.end());
     }
@@ -292,13 +298,7 @@ std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(
     const placement_options& placement, std::span<const ring_node> nodes) {
   const auto* rule = dynamic_cast<const haproxy_rule*>(placement.foreign.rule());
   LIFERING_CHECK(rule != nullptr);
-  std::vector<const ring_node*> sorted;
-  for (const ring_node& node : nodes) {
-    sorted.push_back(&node);
-  }
-  std::sort(sorted.begin(), sorted.end(),
-            [](const ring_node* a, const ring_node* b) { return a->name < b->name; });
-  const auto servers = rule->servers(sorted);
+  const auto servers = rule->servers(ring_detail::sorted_by_name(nodes));
   const auto numbers = rule->numbers(servers);
   std::vector<std::pair<std::string, std::uint32_t>> result;
   for (std::size_t i = 0; i < servers.size(); ++i) {
@@ -307,8 +307,8 @@ std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(
   return result;
 }
 
-std::shared_ptr<const compat_rule> read_haproxy(const option_list& given, problem& wrong) {
-  return read_rule<haproxy_rule, haproxy>(given, wrong);
+placement_options read_haproxy(option_reader& given) {
+  return read_rule<haproxy_rule, haproxy>(given);
 }
 
 }  // namespace lifering::compat

@@ -1,5 +1,5 @@
-// Kafka: how producers' partitioners map a key, and how consumers' assignors deal out
-// partitions.
+// The placement `kafka`. It maps a key to a partition as Kafka's producers do, and assigns the
+// partitions to nodes as Kafka's consumer groups do.
 #include <algorithm>
 #include <lifering/hash.hpp>
 
@@ -15,7 +15,8 @@ namespace {
 constexpr std::uint32_t partitions_max = 1'000'000;
 constexpr std::uint32_t kafka_seed = 0x9747'b28c;
 
-/// rd_fnv1a(): the absolute value, as of a signed number.
+/// FNV-1a as in librdkafka's rd_fnv1a(), which treats the hash as a signed number and returns its
+/// absolute value.
 std::uint32_t fnv1a(std::string_view key) noexcept {
   std::uint32_t hash = 2'166'136'261;
   for (const char c : key) {
@@ -40,8 +41,8 @@ class kafka_table final : public foreign_table {
  public:
   explicit kafka_table(const kafka& options) : options_(options), slots_(options.partitions) {}
 
-  std::uint32_t place(std::string_view key) const noexcept override {
-    return slots_.place(partition_of(options_, key));
+  std::uint32_t token(std::string_view key) const noexcept override {
+    return slots_.token(partition_of(options_, key));
   }
 
  private:
@@ -57,8 +58,8 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
   template <class Visitor>
   static void describe(kafka& o, Visitor& visit) {
     visit.number("partitions", o.partitions, 1U, partitions_max);
-    visit.word("hash", o.hash, std::array<std::string_view, 3>{"murmur2", "consistent", "fnv1a"});
-    visit.word("assign", o.assign, std::array<std::string_view, 2>{"range", "round_robin"});
+    visit.word("hash", o.hash);
+    visit.word("assign", o.assign);
   }
 
   void warn(node_span nodes, std::vector<std::string>& found) const override {
@@ -78,7 +79,8 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
     if (!all.empty()) {
       const auto count = static_cast<std::uint32_t>(all.size());
       const std::uint32_t each = options().partitions / count;
-      const std::uint32_t longer = options().partitions % count;  // Nodes with one extra.
+      // The number of nodes that get one partition more than the others.
+      const std::uint32_t longer = options().partitions % count;
       even_slots{options().partitions}.append(points, [&](std::uint32_t partition) {
         std::uint32_t node = partition % count;
         if (options().assign == kafka::assignments::range) {
@@ -103,8 +105,8 @@ placement_options kafka::placement() const {
   return placement_by(std::make_shared<const kafka_rule>(*this));
 }
 
-std::shared_ptr<const compat_rule> read_kafka(const option_list& given, problem& wrong) {
-  return read_rule<kafka_rule, kafka>(given, wrong);
+placement_options read_kafka(option_reader& given) {
+  return read_rule<kafka_rule, kafka>(given);
 }
 
 }  // namespace lifering::compat

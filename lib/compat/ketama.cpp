@@ -1,8 +1,10 @@
-// libmemcached (libmemcached/hosts.cc, libhashkit) and twemproxy (hashkit/nc_ketama.c).
+// The placement `ketama`, as implemented by libmemcached (libmemcached/hosts.cc and libhashkit) and
+// by twemproxy (hashkit/nc_ketama.c).
 #include <algorithm>
 
 #include "base/text.hpp"
 #include "compat/even_slots.hpp"
+#include "compat/hash_tag.hpp"
 #include "compat/hashes/md5.hpp"
 #include "compat/hashes/memcached_hash.hpp"
 #include "compat/servers.hpp"
@@ -18,8 +20,10 @@ constexpr std::uint32_t unweighted_labels = 100;
 constexpr std::uint32_t ketama_weight_max = 100'000;
 constexpr std::size_t twemproxy_label_max = 85;  ///< twemproxy truncates longer labels.
 
-/// Labels of a server with weights, in the single precision of both clients and with the fraction
-/// that they add against rounding. Each step is rounded, so each is a statement.
+/// The number of labels of a server in the weighted form; each label yields four points. To get
+/// exactly the clients' results, we compute in single precision as they do, and add the same 1e-10
+/// before rounding down. Each operation is a statement of its own, so that its result is rounded to
+/// float.
 std::uint32_t labels_of(std::uint32_t weight, std::uint64_t weights, std::size_t servers,
                         bool twemproxy) {
   const float part = static_cast<float>(weight) / static_cast<float>(weights);
@@ -31,12 +35,12 @@ std::uint32_t labels_of(std::uint32_t weight, std::uint64_t weights, std::size_t
   return static_cast<std::uint32_t>(lifted);  // floor(), as the value isn't negative.
 }
 
-/// The part of a point's label before "-i".
+/// The text that identifies a server in its labels. Label number i is this text followed by "-i".
 std::string label_of(const ketama& options, const server& each) {
   std::string_view host = each.id;
   std::string_view port = "11211";
   if (host.starts_with('/')) {
-    port = "0";  // A socket.
+    port = "0";  // The path of a Unix domain socket.
   } else if (const std::size_t colon = host.rfind(':'); colon != host.npos) {
     port = host.substr(colon + 1);
     host = host.substr(0, colon);
@@ -53,17 +57,6 @@ std::string label_of(const ketama& options, const server& each) {
   return port == "11211" ? std::string{host} : std::string{host} + ':' + std::string{port};
 }
 
-/// hash_tag: the part of the key between the two tag bytes, or the whole key if there is none.
-std::string_view tagged(std::string_view key, const std::array<char, 2>& tag) {
-  if (const std::size_t open = key.find(tag[0]); open != key.npos) {
-    const std::size_t close = key.find(tag[1], open + 1);
-    if (close != key.npos && close > open + 1) {
-      return key.substr(open + 1, close - open - 1);
-    }
-  }
-  return key;
-}
-
 class ketama_table final : public foreign_table {
  public:
   ketama_table(const ketama& options, even_slots slots)
@@ -77,10 +70,10 @@ class ketama_table final : public foreign_table {
     }
   }
 
-  std::uint32_t place(std::string_view key) const noexcept override {
-    const std::string_view hashed = has_tag_ ? tagged(key, tag_) : key;
+  std::uint32_t token(std::string_view key) const noexcept override {
+    const std::string_view hashed = has_tag_ ? hash_tag_of(key, tag_[0], tag_[1]) : key;
     const std::uint32_t hash = hashed.empty() && empty_is_zero_ ? 0 : memcached_hash(hash_, hashed);
-    return is_modula_ ? slots_.place(hash % slots_.count()) : hash;
+    return is_modula_ ? slots_.token(hash % slots_.count()) : hash;
   }
 
  private:
@@ -109,7 +102,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
                                   : (options.weighted ? hashes::md5 : hashes::one_at_a_time);
     }
     if (options.weighted) {
-      options.ring_hash = hashes::automatic;  // Points are words of MD5.
+      options.ring_hash = hashes::automatic;  // The weighted form always takes its points from MD5.
     } else if (options.ring_hash == hashes::automatic) {
       options.ring_hash = options.hash;
     }
@@ -118,14 +111,11 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
 
   template <class Visitor>
   static void describe(ketama& o, Visitor& visit) {
-    constexpr std::array<std::string_view, 14> hash_words{
-        "automatic", "one_at_a_time", "md5",      "crc",   "crc16",  "crc32a",  "fnv1_64",
-        "fnv1a_64",  "fnv1_32",       "fnv1a_32", "hsieh", "murmur", "murmur3", "jenkins"};
-    visit.word("client", o.client, std::array<std::string_view, 2>{"libmemcached", "twemproxy"});
+    visit.word("client", o.client);
     visit.flag("weighted", o.weighted);
-    visit.word("distribution", o.distribution, std::array<std::string_view, 2>{"ketama", "modula"});
-    visit.word("hash", o.hash, hash_words);
-    visit.word("ring_hash", o.ring_hash, hash_words);
+    visit.word("distribution", o.distribution);
+    visit.word("hash", o.hash);
+    visit.word("ring_hash", o.ring_hash);
     visit.flag("allow_crc", o.allow_crc);
     visit.flag("spy", o.spy);
     visit.text("hash_tag", o.hash_tag);
@@ -140,9 +130,9 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
       texts.emplace_back(label_of(options(), each), each.node);
       const std::size_t longest = texts.back().first.size() + sizeof "-99999";
       if (is_twemproxy() && longest > twemproxy_label_max) {
-        return bad_option("ketama: " + base::quoted(texts.back().first) +
-                          " makes labels that twemproxy cuts off; use at most " +
-                          std::to_string(twemproxy_label_max - sizeof "-99999") + " bytes");
+        return invalid_placement("ketama: " + base::quoted(texts.back().first) +
+                                 " makes labels that twemproxy cuts off; use at most " +
+                                 std::to_string(twemproxy_label_max - sizeof "-99999") + " bytes");
       }
     }
     auto found = refuse_weights(name, nodes, options().unit, ketama_weight_max);
@@ -188,7 +178,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
         append_label(label + std::to_string(i), each.owner, points);
       }
     }
-    ring_detail::sort_by_place(points);
+    ring_detail::sort_by_token(points);
     return std::make_unique<ketama_table>(options(), even_slots{1});
   }
 
@@ -196,15 +186,15 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
   std::optional<problem> check() const override {
     const ketama& o = options();
     if (o.hash_tag.size() != 0 && o.hash_tag.size() != 2) {
-      return bad_option("ketama: hash_tag has " + std::to_string(o.hash_tag.size()) +
-                        " bytes; use two, such as {}, or none");
+      return invalid_placement("ketama: hash_tag has " + std::to_string(o.hash_tag.size()) +
+                               " bytes; use two, such as {}, or none");
     }
     if (is_twemproxy() && (!o.weighted || o.spy || !o.order.empty())) {
-      return bad_option(
+      return invalid_placement(
           "ketama: weighted=off, spy and order are libmemcached's; twemproxy has none of them");
     }
     if (o.hash == hashes::crc && o.weighted && !is_modula() && !o.allow_crc) {
-      return bad_option(
+      return invalid_placement(
           "ketama: hash is crc, fifteen bits of CRC-32, with which every key goes to one server; "
           "use crc32a, or allow_crc=on to reproduce it");
     }
@@ -214,7 +204,8 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
   bool is_twemproxy() const { return options().client == ketama::clients::twemproxy; }
   bool is_modula() const { return options().distribution == ketama::distributions::modula; }
 
-  /// The servers, in the order that decides the owner of a shared point.
+  /// The servers in the client's order. If two of them have a point in common, the earlier one owns
+  /// it.
   std::vector<server> servers(node_span nodes) const {
     auto all =
         with_positive_weight(servers_of(nodes, options().order, options().ids, options().unit));
@@ -259,8 +250,8 @@ placement_options ketama::placement() const {
   return placement_by(std::make_shared<const ketama_rule>(*this));
 }
 
-std::shared_ptr<const compat_rule> read_ketama(const option_list& given, problem& wrong) {
-  return read_rule<ketama_rule, ketama>(given, wrong);
+placement_options read_ketama(option_reader& given) {
+  return read_rule<ketama_rule, ketama>(given);
 }
 
 }  // namespace lifering::compat

@@ -1,4 +1,5 @@
-// Envoy's Maglev (maglev_lb.cc), after Eisenbud et al. 2016 with weights.
+// The placement of Envoy's Maglev load balancer (its file maglev_lb.cc), which extends the
+// algorithm of Eisenbud et al. 2016 with weights.
 #include <algorithm>
 
 #include "compat/envoy.hpp"
@@ -16,8 +17,8 @@ class maglev_table final : public foreign_table {
  public:
   explicit maglev_table(std::uint32_t size) : slots_(size) {}
 
-  std::uint32_t place(std::string_view key) const noexcept override {
-    return slots_.place(static_cast<std::uint32_t>(xxhash64(key, 0) % slots_.count()));
+  std::uint32_t token(std::string_view key) const noexcept override {
+    return slots_.token(static_cast<std::uint32_t>(xxhash64(key, 0) % slots_.count()));
   }
 
  private:
@@ -33,7 +34,9 @@ bool is_prime(std::uint32_t number) {
   return number >= 2;
 }
 
-/// A server's own order of the slots, and how many of them it has looked at.
+/// A server's state while the table is filled. It tries the slots `offset`, `offset + skip`, and so
+/// on, modulo the table's size; `next` counts those tried. `target` decides in which round it may
+/// claim its next slot.
 struct turn {
   std::uint64_t offset;
   std::uint64_t skip;
@@ -88,8 +91,9 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
  private:
   std::optional<problem> check() const override {
     if (!is_prime(options().size)) {
-      return bad_option("maglev: size is " + std::to_string(options().size) +
-                        "; it must be a prime, such as 65537, or servers would not see all slots");
+      return invalid_placement(
+          "maglev: size is " + std::to_string(options().size) +
+          "; it must be a prime, such as 65537, or servers would not see all slots");
     }
     return std::nullopt;
   }
@@ -100,7 +104,9 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
     return all;
   }
 
-  /// The owner of each slot. A server of half the greatest weight takes one in every other round.
+  /// Returns the owner of each slot. In every round, the servers take turns to claim their next
+  /// free slot. Lighter servers sit out some rounds: one with half the greatest weight takes part
+  /// in every other round.
   std::vector<std::uint32_t> fill(const std::vector<server>& all) const {
     const std::uint64_t size = options().size;
     std::vector<turn> turns;
@@ -137,8 +143,8 @@ placement_options maglev::placement() const {
   return placement_by(std::make_shared<const maglev_rule>(*this));
 }
 
-std::shared_ptr<const compat_rule> read_maglev(const option_list& given, problem& wrong) {
-  return read_rule<maglev_rule, maglev>(given, wrong);
+placement_options read_maglev(option_reader& given) {
+  return read_rule<maglev_rule, maglev>(given);
 }
 
 }  // namespace lifering::compat

@@ -1,4 +1,5 @@
-// nginx: ngx_http_upstream_hash_module.c, which follows Cache::Memcached::Fast.
+// The placement of nginx's `hash` directive (its file ngx_http_upstream_hash_module.c), which is
+// compatible with Perl's Cache::Memcached::Fast.
 #include <algorithm>
 #include <lifering/hash.hpp>
 
@@ -10,11 +11,12 @@ namespace lifering::compat {
 
 namespace {
 
-/// A key's place is its CRC-32 (`consistent`), or 15 bits of that, shifted to the top (`modulo`).
+/// With `consistent` (Shift is 0), a key's token is its CRC-32. With `modulo`, nginx uses only 15
+/// bits of the CRC-32, which we shift to the top of the token.
 template <unsigned Shift>
 class nginx_table final : public foreign_table {
  public:
-  std::uint32_t place(std::string_view key) const noexcept override {
+  std::uint32_t token(std::string_view key) const noexcept override {
     if constexpr (Shift == 0) {
       return crc32(key);
     } else {
@@ -26,8 +28,8 @@ class nginx_table final : public foreign_table {
 constexpr std::uint32_t modulo_slots = 0x8000;
 constexpr std::uint32_t nginx_weight_max = 100'000'000;
 
-/// "HOST\0PORT" of a server: nginx takes as its port what follows the last colon, if that is
-/// digits.
+/// The text that nginx hashes for a server: its host, a zero byte, and its port. The port is what
+/// follows the last colon if that consists of digits, and is otherwise empty.
 std::string hashed_name(std::string_view id) {
   constexpr std::string_view socket = "unix:";
   const auto same_letter = [](char a, char b) { return a == (b >= 'A' && b <= 'Z' ? b + 32 : b); };
@@ -52,7 +54,7 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
 
   template <class Visitor>
   static void describe(nginx& o, Visitor& visit) {
-    visit.word("method", o.method, std::array<std::string_view, 2>{"consistent", "modulo"});
+    visit.word("method", o.method);
     visit.number("points", o.points, 1U, 65536U);
     visit.number("unit", o.unit, 1U, 1000U);
     visit.order(o.order);
@@ -67,7 +69,8 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
     for (auto& [text, node] : texts) {
       std::replace(text.begin(), text.end(), '\0', ':');
     }
-    // The Perl client alone has other numbers of points, and weights that aren't whole.
+    // nginx accepts only whole weights. Another number of points than nginx's means that the Perl
+    // client is imitated, which also accepts fractions.
     const bool whole = options().points == nginx{}.points;
     auto found = refuse_points(name, count_points(nodes));
     if (!found && whole) found = refuse_weights(name, nodes, options().unit, nginx_weight_max);
@@ -80,7 +83,7 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
       std::erase_if(idle, [this](const server& each) { return points_of(*each.node) > 0; });
       return warn_of_idle(name, idle, "the weight rounds to no point", found);
     }
-    std::uint64_t sum = 0;  // Of the weights before a server.
+    std::uint64_t sum = 0;  // The sum of the weights of the preceding servers.
     std::erase_if(idle, [&sum](const server& each) {
       return std::exchange(sum, sum + each.weight) < modulo_slots;
     });
@@ -114,9 +117,9 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
         points.push_back({previous, each.owner});
       }
     }
-    ring_detail::sort_by_place(points);
+    ring_detail::sort_by_token(points);
     points.erase(std::unique(points.begin(), points.end(),
-                             [](const point& a, const point& b) { return a.place == b.place; }),
+                             [](const point& a, const point& b) { return a.token == b.token; }),
                  points.end());
     return std::make_unique<nginx_table<0>>();
   }
@@ -126,7 +129,7 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
     return servers_of(nodes, options().order, options().ids, options().unit);
   }
 
-  /// int(points * weight + 0.5), as the Perl client has it.
+  /// The number of a node's points: int(points * weight + 0.5), as in the Perl client.
   std::uint64_t points_of(const ring_node& node) const {
     return (std::uint64_t{node.weight.thousandths()} * options().unit * options().points + 500) /
            1000;
@@ -134,7 +137,8 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
 
   void append_modulo(node_span nodes, std::vector<point>& points) const {
     const auto all = with_positive_weight(servers(nodes));
-    std::vector<std::uint64_t> ends;  // Of each server's stretch of the sum of weights.
+    // For each server, the sum of its weight and of the weights of all servers before it.
+    std::vector<std::uint64_t> ends;
     std::uint64_t sum = 0;
     for (const server& each : all) {
       ends.push_back(sum += each.weight);
@@ -154,8 +158,8 @@ placement_options nginx::placement() const {
   return placement_by(std::make_shared<const nginx_rule>(*this));
 }
 
-std::shared_ptr<const compat_rule> read_nginx(const option_list& given, problem& wrong) {
-  return read_rule<nginx_rule, nginx>(given, wrong);
+placement_options read_nginx(option_reader& given) {
+  return read_rule<nginx_rule, nginx>(given);
 }
 
 }  // namespace lifering::compat

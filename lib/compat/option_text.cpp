@@ -1,4 +1,4 @@
-// Lists, escapes and complaints of placements as text.
+// Reads, writes and validates the options of foreign placements, including lists and \xHH escapes.
 #include "compat/option_text.hpp"
 
 #include <algorithm>
@@ -34,13 +34,9 @@ std::optional<std::string> unescape(std::string_view text) {
       bytes += text[i];
       continue;
     }
-    if (i + 3 >= text.size() || text[i + 1] != 'x') {
-      return std::nullopt;
-    }
     unsigned value = 0;
-    const char* end = text.data() + i + 4;
-    if (const auto [stopped, error] = std::from_chars(end - 2, end, value, 16);
-        error != std::errc{} || stopped != end) {
+    if (i + 3 >= text.size() || text[i + 1] != 'x' ||
+        !read_whole_number(text.substr(i + 2, 2), value, 16)) {
       return std::nullopt;
     }
     bytes += static_cast<char>(value);
@@ -59,29 +55,14 @@ std::vector<std::string_view> split(std::string_view text, char separator) {
   return parts;
 }
 
-/// Two texts around an @.
-struct pair_of_texts {
-  std::string first;
-  std::string second;
-};
-
-std::optional<pair_of_texts> split_pair(std::string_view text) {
+/// Splits "A@B" at the @, and unescapes both parts.
+std::optional<std::pair<std::string, std::string>> split_pair(std::string_view text) {
   const std::size_t at = text.find('@');
-  if (at == text.npos) {
-    return std::nullopt;
-  }
+  if (at == text.npos) return std::nullopt;
   auto first = unescape(text.substr(0, at));
   auto second = unescape(text.substr(at + 1));
-  if (!first || !second) {
-    return std::nullopt;
-  }
-  return pair_of_texts{*std::move(first), *std::move(second)};
-}
-
-bool read_number(std::string_view text, std::uint32_t& to) {
-  const char* end = text.data() + text.size();
-  const auto [stopped, error] = std::from_chars(text.data(), end, to);
-  return error == std::errc{} && stopped == end && !text.empty();
+  if (!first || !second) return std::nullopt;
+  return std::pair{*std::move(first), *std::move(second)};
 }
 
 template <class List, class Write>
@@ -95,122 +76,98 @@ std::string join(const List& list, Write write) {
 
 }  // namespace
 
-problem bad_option(std::string text) {
-  return {errc::invalid_placement, std::move(text)};
+std::string to_string(const server_id& server) {
+  return escape(server.name) + '@' + escape(server.id);
 }
 
-std::optional<problem> split_options(std::string_view text, option_list& to) {
-  const std::size_t colon = text.find(':');
-  to.name = text.substr(0, colon);
-  if (colon == text.npos) {
-    return std::nullopt;
-  }
-  for (const std::string_view option : split(text.substr(colon + 1), ',')) {
+std::string to_string(const redis_slots::range& slots) {
+  return std::to_string(slots.first) + '-' + std::to_string(slots.last) + '@' + escape(slots.node);
+}
+
+option_reader::option_reader(std::string_view text) : system_(text.substr(0, text.find(':'))) {
+  if (system_.size() == text.size()) return;
+  for (const std::string_view option : split(text.substr(system_.size() + 1), ',')) {
     const std::size_t equals = option.find('=');
     if (equals == option.npos || equals == 0) {
-      return bad_option(to.name + ": \"" + std::string{option} +
-                        "\" is no option; write option=value, with commas between");
+      throw_if(invalid_placement(system_ + ": \"" + std::string{option} +
+                                 "\" is no option; write option=value, with commas between"));
     }
-    to.options.push_back(
-        {std::string{option.substr(0, equals)}, std::string{option.substr(equals + 1)}});
+    unread_.emplace_back(option.substr(0, equals), option.substr(equals + 1));
   }
-  return std::nullopt;
 }
 
-const std::string* option_reader::take(std::string_view name) {
+std::optional<std::string_view> option_reader::take(std::string_view name) {
   known_ += (known_.empty() ? "" : ", ") + std::string(name);
-  const std::string* found = nullptr;
-  for (std::size_t i = 0; i < taken_.size(); ++i) {
-    if (given_.options[i].name == name) {
-      if (found != nullptr && !wrong_) {
-        wrong_ = bad_option(given_.name + ": " + std::string{name} + " is given twice");
-      }
-      found = &given_.options[i].value;
-      taken_[i] = true;
-    }
+  const auto has_name = [name](const auto& option) { return option.first == name; };
+  const auto found = std::find_if(unread_.begin(), unread_.end(), has_name);
+  if (found == unread_.end()) return std::nullopt;
+  const std::string_view value = found->second;
+  if (std::erase_if(unread_, has_name) > 1) {
+    throw_if(invalid_placement(system_ + ": " + std::string{name} + " is given twice"));
   }
-  return found;
+  return value;
 }
 
-void option_reader::complain(std::string_view name, std::string_view value,
-                             const std::string& rule) {
-  if (!wrong_) {
-    wrong_ = bad_option(given_.name + ": " + std::string{name} + " is \"" + std::string{value} +
-                        "\"; " + rule);
-  }
+void option_reader::refuse(std::string_view name, std::string_view value,
+                           const std::string& advice) const {
+  throw_if(invalid_placement(system_ + ": " + std::string{name} + " is \"" + std::string{value} +
+                             "\"; " + advice));
+}
+
+std::string option_reader::unescaped(std::string_view name, std::string_view value) const {
+  const auto bytes = unescape(value);
+  if (!bytes) refuse(name, value, "a backslash begins \\xHH");
+  return bytes.value();
 }
 
 void option_reader::flag(std::string_view name, bool& to) {
-  if (const std::string* value = take(name)) {
+  if (const auto value = take(name)) {
     to = *value == "on";
-    if (!to && *value != "off") {
-      complain(name, *value, "use on or off");
-    }
+    if (!to && *value != "off") refuse(name, *value, "use on or off");
   }
 }
 
 void option_reader::text(std::string_view name, std::string& to) {
-  if (const std::string* value = take(name)) {
-    if (auto bytes = unescape(*value)) {
-      to = *std::move(bytes);
-    } else {
-      complain(name, *value, "a backslash begins \\xHH");
-    }
-  }
+  if (const auto value = take(name)) to = unescaped(name, *value);
 }
 
 void option_reader::order(std::vector<std::string>& to) {
-  if (const std::string* value = take("order")) {
+  if (const auto value = take("order")) {
     for (const std::string_view part : split(*value, ';')) {
-      if (auto name = unescape(part)) {
-        to.push_back(*std::move(name));
-      } else {
-        complain("order", part, "a backslash begins \\xHH");
-      }
+      to.push_back(unescaped("order", part));
     }
   }
 }
 
 void option_reader::ids(std::vector<server_id>& to) {
-  if (const std::string* value = take("ids")) {
+  if (const auto value = take("ids")) {
     for (const std::string_view part : split(*value, ';')) {
-      if (auto both = split_pair(part)) {
-        to.push_back({std::move(both->first), std::move(both->second)});
-      } else {
-        complain("ids", part, "write NAME@ID, with semicolons between");
-      }
+      const auto both = split_pair(part);
+      if (!both) refuse("ids", part, "write NAME@ID, with semicolons between");
+      to.push_back({both.value().first, both.value().second});
     }
   }
 }
 
 void option_reader::ranges(std::vector<redis_slots::range>& to) {
-  if (const std::string* value = take("ranges")) {
+  if (const auto value = take("ranges")) {
     for (const std::string_view part : split(*value, ';')) {
-      auto both = split_pair(part);
-      const std::string slots = both ? both->first : "";
-      const std::size_t dash = std::min(slots.find('-'), slots.size());
-      redis_slots::range range{};
-      const std::string_view last =
-          dash == slots.size() ? std::string_view{slots} : std::string_view{slots}.substr(dash + 1);
-      if (read_number(std::string_view{slots}.substr(0, dash), range.first) &&
-          read_number(last, range.last)) {
-        range.node = std::move(both->second);
-        to.push_back(std::move(range));
-      } else {
-        complain("ranges", part, "write FIRST-LAST@NAME, with semicolons between");
+      const auto [slots, node] = split_pair(part).value_or(std::pair{"", ""});
+      const auto ends = split(slots, '-');  // A single slot is both the first and the last.
+      redis_slots::range range{0, 0, node};
+      if (ends.size() > 2 || !read_whole_number(ends.front(), range.first) ||
+          !read_whole_number(ends.back(), range.last)) {
+        refuse("ranges", part, "write FIRST-LAST@NAME, with semicolons between");
       }
+      to.push_back(std::move(range));
     }
   }
 }
 
-std::optional<problem> option_reader::finish() {
-  for (std::size_t i = 0; i < taken_.size() && !wrong_; ++i) {
-    if (!taken_[i]) {
-      wrong_ = bad_option(given_.name + " has no option \"" + given_.options[i].name +
-                          "\"; it has " + known_);
-    }
-  }
-  return wrong_;
+void option_reader::finish() const {
+  if (unread_.empty()) return;
+  throw_if(invalid_placement(system_ + " has no option \"" + std::string{unread_.front().first} +
+                             "\"; it has " + known_));
 }
 
 void option_writer::write(std::string_view name, std::string value) {
@@ -228,20 +185,11 @@ void option_writer::order(const std::vector<std::string>& from) {
 }
 
 void option_writer::ids(const std::vector<server_id>& from) {
-  if (!from.empty()) {
-    write("ids", join(from, [](const server_id& each) {
-            return escape(each.name) + '@' + escape(each.id);
-          }));
-  }
+  if (!from.empty()) write("ids", join(from, [](const auto& each) { return to_string(each); }));
 }
 
 void option_writer::ranges(const std::vector<redis_slots::range>& from) {
-  if (!from.empty()) {
-    write("ranges", join(from, [](const redis_slots::range& each) {
-            return std::to_string(each.first) + '-' + std::to_string(each.last) + '@' +
-                   escape(each.node);
-          }));
-  }
+  if (!from.empty()) write("ranges", join(from, [](const auto& each) { return to_string(each); }));
 }
 
 std::string option_writer::joined(std::string_view name, const option_writer& defaults) const {
@@ -259,8 +207,8 @@ std::string option_writer::joined(std::string_view name, const option_writer& de
 void option_checker::complain(std::string_view name, std::string_view value,
                               const std::string& rule) {
   if (!wrong) {
-    wrong = bad_option(std::string{system_} + ": " + std::string{name} + " is " +
-                       std::string{value} + "; " + rule);
+    wrong = invalid_placement(std::string{system_} + ": " + std::string{name} + " is " +
+                              std::string{value} + "; " + rule);
   }
 }
 
@@ -289,7 +237,7 @@ void option_checker::ids(const std::vector<server_id>& value) {
 
 void option_checker::ranges(const std::vector<redis_slots::range>& value) {
   std::uint32_t next = 0;
-  for (const redis_slots::range& each : value) {  // Sorted by the rule.
+  for (const redis_slots::range& each : value) {  // They are sorted by their first slot.
     if (each.first < next || each.last < each.first || each.last >= redis_slots::count) {
       complain("ranges",
                "a list with " + std::to_string(each.first) + '-' + std::to_string(each.last),

@@ -1,11 +1,14 @@
-// Placements as text, "NAME:option=value,...": reading, writing and checking them.
+// The text form of a foreign placement, "NAME:option=value,...".
 //
-// Each system describes its options once, in a function that shows them to a visitor one by one.
-// The four visitors here do the rest. Equality and ids of placements are based on the written text,
-// so an option that has its default is left out, and there is one way to write a value.
+// Each system lists its options only once, in a function describe() that calls a visitor for each
+// option. This file has the four visitors: one reads options, one writes them, one checks their
+// ranges, and one replaces the lists of servers.
+//
+// Placements are compared, and their ids computed, by their written text. That text must therefore
+// be canonical: options at their defaults are left out, and each value has only one spelling.
 #pragma once
 
-#include <array>
+#include <algorithm>
 #include <charconv>
 #include <cstdint>
 #include <lifering/compat.hpp>
@@ -15,60 +18,52 @@
 #include <utility>
 #include <vector>
 
+#include "ring/foreign.hpp"
+
 namespace lifering::compat {
 
-/// Text taken apart at its separators; values as they stand.
-struct option_list {
-  struct option {
-    std::string name;
-    std::string value;
-  };
-  std::string name;
-  std::vector<option> options;
-};
+using ring_detail::invalid_placement;
 
-/// Splits `NAME[:option=value,...]`; returns the syntax error, if any.
-std::optional<problem> split_options(std::string_view text, option_list& to);
+/// Reads a text that consists of nothing but a number, and returns whether it did.
+template <class Number>
+bool read_whole_number(std::string_view text, Number& to, int base = 10) {
+  const char* end = text.data() + text.size();
+  const auto [stopped, error] = std::from_chars(text.data(), end, to, base);
+  return error == std::errc{} && stopped == end;
+}
 
-problem bad_option(std::string text);
-
-/// "a, b or c"
-template <std::size_t Count>
-std::string listed(const std::array<std::string_view, Count>& words) {
-  std::string text;
-  for (std::size_t i = 0; i < Count; ++i) {
-    text += i == 0 ? "" : (i + 1 == Count ? " or " : ", ");
-    text += words[i];
+/// The valid values of an enum, for an error message: "use a, b or c".
+template <class Enum>
+std::string choices_of(Enum value) {
+  const auto names = names_of(value);
+  std::string text = "use ";
+  for (std::size_t i = 0; i < names.size(); ++i) {
+    text += i == 0 ? "" : (i + 1 == names.size() ? " or " : ", ");
+    text += names[i];
   }
   return text;
 }
 
-/// Takes options from a list. The first thing that is wrong is kept.
+/// The visitor that fills in options from a text. It throws errc::invalid_placement at the first
+/// thing that is wrong. The text must outlive it.
 class option_reader {
  public:
-  explicit option_reader(const option_list& given) : given_(given), taken_(given.options.size()) {}
+  /// Splits `NAME[:option=value,...]` into its options.
+  explicit option_reader(std::string_view text);
 
-  template <class Enum, std::size_t Count>
-  void word(std::string_view name, Enum& to, const std::array<std::string_view, Count>& words) {
-    if (const std::string* value = take(name)) {
-      for (std::size_t i = 0; i < Count; ++i) {
-        if (*value == words[i]) {
-          to = static_cast<Enum>(i);
-          return;
-        }
-      }
-      complain(name, *value, "use " + listed(words));
+  template <class Enum>
+  void word(std::string_view name, Enum& to) {
+    if (const auto value = take(name)) {
+      const auto names = names_of(to);
+      const auto found = std::find(names.begin(), names.end(), *value);
+      if (found == names.end()) refuse(name, *value, choices_of(to));
+      to = static_cast<Enum>(found - names.begin());
     }
   }
   template <class Number>
   void number(std::string_view name, Number& to, Number /*min*/, Number /*max*/) {
-    if (const std::string* value = take(name)) {
-      const char* end = value->data() + value->size();
-      const auto [stopped, error] = std::from_chars(value->data(), end, to);
-      if (value->empty() || error != std::errc{} || stopped != end) {
-        complain(name, *value, "it must be a whole number");
-      }
-    }
+    const auto value = take(name);
+    if (value && !read_whole_number(*value, to)) refuse(name, *value, "it must be a whole number");
   }
   void flag(std::string_view name, bool& to);
   void text(std::string_view name, std::string& to);
@@ -76,29 +71,24 @@ class option_reader {
   void ids(std::vector<server_id>& to);
   void ranges(std::vector<redis_slots::range>& to);
 
-  /// The first invalid or unknown option, if any.
-  std::optional<problem> finish();
+  /// Throws if the text has an option that none of the functions above has asked for.
+  void finish() const;
 
  private:
-  const std::string* take(std::string_view name);
-  void complain(std::string_view name, std::string_view value, const std::string& rule);
+  /// Removes the option of that name from `unread_`, and returns its value.
+  std::optional<std::string_view> take(std::string_view name);
+  std::string unescaped(std::string_view name, std::string_view value) const;
+  void refuse(std::string_view name, std::string_view value, const std::string& advice) const;
 
-  const option_list& given_;
-  std::vector<bool> taken_;
-  std::string known_;  ///< The names of all options that can be given.
-  std::optional<problem> wrong_;
+  std::string system_;
+  std::vector<std::pair<std::string_view, std::string_view>> unread_;  ///< Names and values.
+  std::string known_;  ///< The names of the options asked for so far, for an error message.
 };
 
-/// Collects "option=value" of all options.
+/// The visitor that writes options as "option=value".
 class option_writer {
  public:
-  template <class Enum, std::size_t Count>
-  void word(std::string_view name, const Enum& from,
-            const std::array<std::string_view, Count>& words) {
-    // An invalid enumerator is written as a number; option_checker refuses it.
-    const auto index = static_cast<std::size_t>(from);
-    write(name, index < Count ? std::string{words[index]} : std::to_string(index));
-  }
+  void word(std::string_view name, auto from) { write(name, to_string(from)); }
   template <class Number>
   void number(std::string_view name, Number from, Number /*min*/, Number /*max*/) {
     write(name, std::to_string(from));
@@ -118,16 +108,15 @@ class option_writer {
   std::vector<std::string> entries_;
 };
 
-/// Checks that values are in range.
+/// The visitor that checks that each value is within its range. The first problem is kept in
+/// `wrong`.
 class option_checker {
  public:
   explicit option_checker(std::string_view name) : system_(name) {}
 
-  template <class Enum, std::size_t Count>
-  void word(std::string_view name, const Enum& value,
-            const std::array<std::string_view, Count>& words) {
-    if (static_cast<std::size_t>(value) >= Count) {
-      complain(name, std::to_string(static_cast<std::size_t>(value)), "use " + listed(words));
+  void word(std::string_view name, auto value) {
+    if (static_cast<std::size_t>(value) >= names_of(value).size()) {
+      complain(name, to_string(value), choices_of(value));
     }
   }
   template <class Number>
@@ -151,14 +140,12 @@ class option_checker {
   std::string_view system_;
 };
 
-/// Replaces the lists of servers.
+/// The visitor that replaces the options `order` and `ids`, for compat::with_servers().
 struct server_setter {
   std::vector<std::string> new_order;
   std::vector<server_id> new_ids;
 
-  template <class Enum, std::size_t Count>
-  void word(std::string_view /*name*/, Enum& /*to*/,
-            const std::array<std::string_view, Count>& /*words*/) {}
+  void word(std::string_view /*name*/, auto /*value*/) {}
   template <class Number>
   void number(std::string_view /*name*/, Number& /*to*/, Number /*min*/, Number /*max*/) {}
   void flag(std::string_view /*name*/, bool& /*to*/) {}

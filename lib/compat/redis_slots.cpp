@@ -1,8 +1,10 @@
-// Redis Cluster: keyHashSlot() in cluster.c, and how redis-cli spreads slots over masters.
+// The placement of Redis Cluster. Keys map to slots as in keyHashSlot() of Redis's cluster.c, and
+// slots are spread over the nodes as redis-cli does it.
 #include <algorithm>
 #include <set>
 
 #include "compat/even_slots.hpp"
+#include "compat/hash_tag.hpp"
 #include "compat/hashes/crc16.hpp"
 #include "compat/servers.hpp"
 #include "compat/system_rule.hpp"
@@ -13,30 +15,23 @@ namespace {
 
 constexpr even_slots slots{redis_slots::count};
 
-/// A key's hash tag is the text between its first { and the next }, if not empty.
 std::uint32_t slot_of(std::string_view key, bool tags) noexcept {
-  if (const std::size_t open = tags ? key.find('{') : key.npos; open != key.npos) {
-    const std::size_t close = key.find('}', open + 1);
-    if (close != key.npos && close > open + 1) {
-      key = key.substr(open + 1, close - open - 1);
-    }
-  }
-  return crc16(key) % redis_slots::count;
+  return crc16(tags ? hash_tag_of(key, '{', '}') : key) % redis_slots::count;
 }
 
 class redis_table final : public foreign_table {
  public:
   explicit redis_table(bool tags) : tags_(tags) {}
 
-  std::uint32_t place(std::string_view key) const noexcept override {
-    return slots.place(slot_of(key, tags_));
+  std::uint32_t token(std::string_view key) const noexcept override {
+    return slots.token(slot_of(key, tags_));
   }
 
  private:
   bool tags_;
 };
 
-/// To the nearest whole number, halves away from 0, as lround().
+/// Rounds like lround(), which we avoid because the ring doesn't use libm.
 std::int64_t nearest(float value) {
   return value < 0 ? -static_cast<std::int64_t>(0.5 - static_cast<double>(value))
                    : static_cast<std::int64_t>(static_cast<double>(value) + 0.5);
@@ -105,7 +100,8 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
     return owners;
   }
 
-  /// clusterManagerCommandCreate(), in its single precision.
+  /// Spreads the slots evenly over the servers. Like clusterManagerCommandCreate() in redis-cli, it
+  /// computes in single precision, so that the ranges end at the same slots.
   static void spread(const std::vector<server>& all, std::vector<std::uint32_t>& owners) {
     const float each = redis_slots::count / static_cast<float>(all.size());
     std::int64_t first = 0;
@@ -129,8 +125,8 @@ placement_options redis_slots::placement() const {
   return placement_by(std::make_shared<const redis_slots_rule>(*this));
 }
 
-std::shared_ptr<const compat_rule> read_redis_slots(const option_list& given, problem& wrong) {
-  return read_rule<redis_slots_rule, redis_slots>(given, wrong);
+placement_options read_redis_slots(option_reader& given) {
+  return read_rule<redis_slots_rule, redis_slots>(given);
 }
 
 }  // namespace lifering::compat

@@ -90,10 +90,10 @@ std::optional<problem> refuse_equal(
   if (twice == sorted.end()) {
     return std::nullopt;
   }
-  return bad_option(std::string{system} + ": " + base::quoted(twice->second->name) + " and " +
-                    base::quoted(std::next(twice)->second->name) + " are both " +
-                    base::quoted(twice->first) +
-                    " there and would share all points; name or number them apart");
+  return invalid_placement(std::string{system} + ": " + base::quoted(twice->second->name) +
+                           " and " + base::quoted(std::next(twice)->second->name) + " are both " +
+                           base::quoted(twice->first) +
+                           " there and would share all points; name or number them apart");
 }
 
 void warn_of_idle(std::string_view system, const std::vector<server>& idle, std::string_view why,

@@ -1,4 +1,5 @@
-// Nodes as another system lists them: an order, whole weights, and ids.
+// Converts the ring's nodes into the list of servers that another system would be configured with:
+// in that system's order, with whole-number weights and with its ids.
 #pragma once
 
 #include <cstdint>
@@ -14,14 +15,15 @@ namespace lifering::compat {
 
 struct server {
   const ring_node* node;
-  ring_detail::node_number owner;  ///< How points refer to this server.
-  std::uint32_t weight;            ///< Whole, as the other system counts.
-  std::string_view id;             ///< Its id or, if it has none, its name.
+  ring_detail::node_number owner;  ///< The node's number, which its points carry.
+  std::uint32_t weight;            ///< The node's weight times `unit`, rounded.
+  std::string_view id;             ///< Its entry in `ids`, or else the node's name.
   bool has_id;
 };
 
-/// All nodes in the order given, the rest by name; those of weight 0 too, which have their place in
-/// a list. `ids` are sorted by name.
+/// Returns a server for every node: first those that `order` names, in that order, and then the
+/// others sorted by name. Nodes of weight 0 are included, because they can affect the numbering of
+/// the others. `ids` must be sorted by name.
 std::vector<server> servers_of(ring_detail::node_span nodes, const std::vector<std::string>& order,
                                const std::vector<server_id>& ids, std::uint32_t unit);
 
@@ -31,19 +33,19 @@ std::vector<server> with_positive_weight(std::vector<server> servers);
 /// The sum of weights.
 std::uint64_t total_weight(const std::vector<server>& servers);
 
-/// Refuses a weight that isn't whole, or is above `max`.
+/// Returns a problem if some node's weight times `unit` is not a whole number, or exceeds `max`.
 std::optional<problem> refuse_weights(std::string_view system, ring_detail::node_span nodes,
                                       std::uint32_t unit, std::uint32_t max);
 
-/// Refuses two servers whose hashed texts are equal, as they would share all points.
+/// Returns a problem if two nodes have the same text, from which they would get the same points.
 std::optional<problem> refuse_equal(
     std::string_view system, const std::vector<std::pair<std::string, const ring_node*>>& texts);
 
-/// Warns of servers that get no key, if there are any.
+/// Appends one warning that the servers in `idle` get no keys, unless that list is empty.
 void warn_of_idle(std::string_view system, const std::vector<server>& idle, std::string_view why,
                   std::vector<std::string>& found);
 
-/// Refuses more points than a ring may have.
+/// Returns a problem if `points` is more than a ring may have.
 std::optional<problem> refuse_points(std::string_view system, std::uint64_t points);
 
 }  // namespace lifering::compat

@@ -1,4 +1,5 @@
-// What the rules of all systems have in common: their options as text, and their servers.
+// The base classes of all foreign placements. They derive a placement's text form, its validation
+// and with_servers() from the description of its options (see option_text.hpp).
 #pragma once
 
 #include <algorithm>
@@ -20,7 +21,7 @@ using ring_detail::point;
 /// The base of every foreign_rule, with the operations that only this library uses.
 class compat_rule : public ring_detail::foreign_rule {
  public:
-  /// The same with other servers: see compat::with_servers().
+  /// A copy of this rule with another order and other ids; see compat::with_servers().
   virtual std::shared_ptr<const compat_rule> with_servers(std::vector<std::string> order,
                                                           std::vector<server_id> ids) const = 0;
 
@@ -31,25 +32,15 @@ class compat_rule : public ring_detail::foreign_rule {
   virtual std::optional<std::uint32_t> slot(std::string_view /*key*/) const { return std::nullopt; }
 };
 
-template <class System>
-concept has_ids = requires(System system) {
-  system.ids;
-};
-
-template <class Rule, class System>
-concept has_canonical_form = requires(System system) {
-  Rule::canonical(system);
-};
-
-template <class Rule, class System>
-concept sorts_by_itself = requires(System system) {
-  Rule::has_order(system);
-};
-
-/// `Rule` is the derived class, with `static constexpr std::string_view name`, a static template
-/// `describe(System&, Visitor&)` and, if it needs them, `check()`, a static `canonical(System)`
-/// that gives equivalent options one form, and a static `has_order(System)` that says whether the
-/// order of servers is a parameter.
+/// The base of one system's rule. `System` is the public struct with that system's options. `Rule`
+/// is the derived class, which must have:
+///   - `static constexpr std::string_view name`, the system's name in the text form;
+///   - a static template `describe(System&, Visitor&)`, which calls the visitor for each option.
+///
+/// It may also have:
+///   - `check()`, for conditions that involve more than the range of one option;
+///   - a static `canonical(System)`, which rewrites equivalent options into one form;
+///   - a static `has_order(System)`, which returns false if these options take no order of servers.
 template <class Rule, class System>
 class system_rule : public compat_rule {
  public:
@@ -67,7 +58,7 @@ class system_rule : public compat_rule {
 
   std::shared_ptr<const compat_rule> with_servers(std::vector<std::string> order,
                                                   std::vector<server_id> ids) const final {
-    if constexpr (sorts_by_itself<Rule, System>) {
+    if constexpr (requires { Rule::has_order(options_); }) {
       if (!Rule::has_order(options_)) order.clear();
     }
     System copy = options_;
@@ -84,11 +75,11 @@ class system_rule : public compat_rule {
 
  private:
   static System normal(System options) {
-    if constexpr (has_ids<System>) {
+    if constexpr (requires { options.ids; }) {
       std::sort(options.ids.begin(), options.ids.end(),
                 [](const server_id& a, const server_id& b) { return a.name < b.name; });
     }
-    if constexpr (has_canonical_form<Rule, System>) {
+    if constexpr (requires { Rule::canonical(options); }) {
       options = Rule::canonical(std::move(options));
     }
     return options;
@@ -115,33 +106,24 @@ inline placement_options placement_by(std::shared_ptr<const compat_rule> rule) {
   return result;
 }
 
-/// Reads a system's options from text; on an error returns null and sets `wrong`.
+/// Reads one system's options and makes its placement. Throws if an option is wrong.
 template <class Rule, class System>
-std::shared_ptr<const compat_rule> read_rule(const option_list& given, problem& wrong) {
+placement_options read_rule(option_reader& given) {
   System options{};
-  option_reader reader{given};
-  Rule::describe(options, reader);
-  auto found = reader.finish();
-  std::shared_ptr<const Rule> rule;
-  if (!found) {
-    rule = std::make_shared<const Rule>(std::move(options));
-    found = rule->validate();
-  }
-  if (found) {
-    wrong = *std::move(found);
-    return nullptr;
-  }
-  return rule;
+  Rule::describe(options, given);
+  given.finish();
+  auto rule = std::make_shared<const Rule>(std::move(options));
+  throw_if(rule->validate());
+  return placement_by(std::move(rule));
 }
 
-// One for each system, in its own file.
-using rule_reader = std::shared_ptr<const compat_rule> (*)(const option_list&, problem&);
-std::shared_ptr<const compat_rule> read_nginx(const option_list& given, problem& wrong);
-std::shared_ptr<const compat_rule> read_haproxy(const option_list& given, problem& wrong);
-std::shared_ptr<const compat_rule> read_ketama(const option_list& given, problem& wrong);
-std::shared_ptr<const compat_rule> read_envoy_ring(const option_list& given, problem& wrong);
-std::shared_ptr<const compat_rule> read_maglev(const option_list& given, problem& wrong);
-std::shared_ptr<const compat_rule> read_redis_slots(const option_list& given, problem& wrong);
-std::shared_ptr<const compat_rule> read_kafka(const option_list& given, problem& wrong);
+// These call read_rule(). Each is defined in its system's file, where the rule's class is known.
+placement_options read_nginx(option_reader& given);
+placement_options read_haproxy(option_reader& given);
+placement_options read_ketama(option_reader& given);
+placement_options read_envoy_ring(option_reader& given);
+placement_options read_maglev(option_reader& given);
+placement_options read_redis_slots(option_reader& given);
+placement_options read_kafka(option_reader& given);
 
 }  // namespace lifering::compat

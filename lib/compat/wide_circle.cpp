@@ -1,4 +1,4 @@
-// Narrowing 64-bit points to places that keep their order.
+// Maps 64-bit points to distinct 32-bit tokens in the same order.
 #include "compat/wide_circle.hpp"
 
 #include <algorithm>
@@ -12,22 +12,22 @@ wide_circle::wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::
   wide.erase(std::unique(wide.begin(), wide.end(),
                          [](const wide_point& a, const wide_point& b) { return a.hash == b.hash; }),
              wide.end());
-  std::vector<std::uint64_t> places;
+  std::vector<std::uint64_t> tokens;
   for (const wide_point& each : wide) {
-    const std::uint64_t free = places.empty() ? 0 : places.back() + 1;
-    places.push_back(std::max(each.hash >> 32, free));
+    const std::uint64_t free = tokens.empty() ? 0 : tokens.back() + 1;
+    tokens.push_back(std::max(each.hash >> 32, free));
     hashes_.push_back(each.hash);
   }
   // Points that were pushed past 2^32 move back, displacing their predecessors if necessary.
   std::uint64_t end = std::uint64_t{1} << 32;
-  for (std::size_t i = places.size(); i-- > 0 && places[i] >= end; end = places[i]) {
-    places[i] = end - 1;
+  for (std::size_t i = tokens.size(); i-- > 0 && tokens[i] >= end; end = tokens[i]) {
+    tokens[i] = end - 1;
   }
   for (std::size_t i = 0; i < wide.size(); ++i) {
-    places_.push_back(static_cast<std::uint32_t>(places[i]));
-    points.push_back({places_[i], wide[i].owner});
+    tokens_.push_back(static_cast<std::uint32_t>(tokens[i]));
+    points.push_back({tokens_[i], wide[i].owner});
   }
-  // One bucket for each point, more or less.
+  // Index the points by their top bits, with one to two buckets for each point.
   const auto bits = std::max(1U, static_cast<unsigned>(std::bit_width(hashes_.size())));
   shift_ = 64 - bits;
   buckets_.assign((std::size_t{1} << bits) + 1, 0);
@@ -39,20 +39,20 @@ wide_circle::wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::
   }
 }
 
-std::uint32_t wide_circle::place(std::uint64_t hash) const noexcept {
+std::uint32_t wide_circle::token(std::uint64_t hash) const noexcept {
   std::size_t next = buckets_[hash >> shift_];
   while (next < hashes_.size() && hashes_[next] < hash) {
     ++next;
   }
   const std::uint64_t upper = hash >> 32;
-  const std::uint64_t first = next == 0 ? 0 : std::uint64_t{places_[next - 1]} + 1;
-  const std::uint64_t last = next == hashes_.size() ? ~std::uint32_t{0} : places_[next];
-  // If no place is left after the last point, place 0 has the same owner.
+  const std::uint64_t first = next == 0 ? 0 : std::uint64_t{tokens_[next - 1]} + 1;
+  const std::uint64_t last = next == hashes_.size() ? ~std::uint32_t{0} : tokens_[next];
+  // If the last point has the very last token, the keys after it wrap around to token 0.
   return first > last ? 0 : static_cast<std::uint32_t>(std::clamp(upper, first, last));
 }
 
 std::size_t wide_circle::bytes() const noexcept {
-  return hashes_.capacity() * sizeof(hashes_[0]) + places_.capacity() * sizeof(places_[0]) +
+  return hashes_.capacity() * sizeof(hashes_[0]) + tokens_.capacity() * sizeof(tokens_[0]) +
          buckets_.capacity() * sizeof(buckets_[0]);
 }
 

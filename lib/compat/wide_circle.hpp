@@ -1,9 +1,12 @@
-// A circle of 2^64 on that of 2^32, exactly: for systems whose hashes have 64 bits.
+// Maps a circle of 64-bit hashes, as Envoy has it, onto our circle of 32-bit tokens without
+// changing the owner of any key.
 //
-// A point's place is the upper half of its hash, or the next one that is free where others have it
-// already; so places keep the order of points, and no two meet. A key's place is the upper half of
-// its hash too, moved only where that would put it on the wrong side of a point: of 1024 points it
-// is one key in four million.
+// A point's token is the upper half of its hash. If an earlier point already has that token, it
+// takes the next free one, so the points keep their order and stay distinct.
+//
+// A key's token is also the upper half of its hash, unless that would put the key on the wrong side
+// of a point. It is then moved just far enough. With 1024 points, that concerns one key in four
+// million.
 #pragma once
 
 #include <cstddef>
@@ -14,7 +17,7 @@
 
 namespace lifering::compat {
 
-/// A point of the wide circle, with the owner of a ring_detail::point.
+/// A point with a 64-bit hash. `owner` is a node number.
 struct wide_point {
   std::uint64_t hash;
   std::uint32_t owner;
@@ -22,18 +25,22 @@ struct wide_point {
 
 class wide_circle {
  public:
-  /// In any order; of points of equal hash the first counts. Appends to `points` in order.
+  /// Takes the 64-bit points in any order, and appends their 32-bit counterparts to `points`,
+  /// sorted by token. If several have the same hash, only the first is kept.
   wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::point>& points);
 
-  /// A place that lies between the same two points as the 64-bit hash does.
-  std::uint32_t place(std::uint64_t hash) const noexcept;
+  /// A token that lies between the same two points as the 64-bit hash does.
+  std::uint32_t token(std::uint64_t hash) const noexcept;
 
   std::size_t bytes() const noexcept;
 
  private:
-  std::vector<std::uint64_t> hashes_;   ///< Of the points, sorted.
-  std::vector<std::uint32_t> places_;   ///< The place of each hash.
-  std::vector<std::uint32_t> buckets_;  ///< Where hashes begin, by their top bits.
+  std::vector<std::uint64_t> hashes_;  ///< The hashes of the points, sorted.
+  std::vector<std::uint32_t> tokens_;  ///< The token of each hash.
+
+  /// For each value of the top bits, the index of the first hash that has these bits or higher
+  /// ones.
+  std::vector<std::uint32_t> buckets_;
   unsigned shift_ = 63;
 };
 

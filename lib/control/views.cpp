@@ -48,9 +48,12 @@ ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_nod
   };
   if (std::ranges::all_of(nodes, serves)) return current;
   hash_ring full(current.placement());
-  std::error_code error;
-  full.assign(nodes, error);
-  return error ? current : full.snapshot();
+  try {
+    full.assign(nodes);
+  } catch (const std::system_error&) {
+    return current;
+  }
+  return full.snapshot();
 }
 
 /// The reason why a load balancer should send no requests to this member, or an empty string if it

@@ -1,4 +1,4 @@
-// How many of eight ascending numbers are below another, without a branch.
+// A search among up to eight sorted numbers that uses no branch.
 #pragma once
 
 #include <bit>
@@ -10,12 +10,15 @@
 
 namespace lifering::ring_detail {
 
-// How many of the first `count` of eight ascending entries are below `sought`. Without a branch:
-// which entry it is can't be predicted, and a wrong guess costs more than all of this.
+// Counts how many of the first `count` entries are below `sought`. The entries are ascending,
+// `count` is at most 8, and eight entries must be readable. There is no branch, because the
+// processor can't predict where a hash falls, and one misprediction costs more than this whole
+// function.
 #if defined(__SSE2__)
 inline std::uint32_t count_below(const std::uint32_t* entries, std::uint32_t count,
                                  std::uint32_t sought) noexcept {
-  // SSE2 compares signed numbers; flipping the top bits turns the order of unsigned ones into it.
+  // SSE2 can only compare signed numbers. Flipping the top bit of both sides makes that comparison
+  // give the unsigned order.
   const __m128i flip = _mm_set1_epi32(std::bit_cast<int>(0x8000'0000U));
   const __m128i limit = _mm_xor_si128(_mm_set1_epi32(std::bit_cast<int>(sought)), flip);
   const auto* lanes = reinterpret_cast<const __m128i*>(entries);
@@ -23,7 +26,8 @@ inline std::uint32_t count_below(const std::uint32_t* entries, std::uint32_t cou
   const __m128i high = _mm_cmplt_epi32(_mm_xor_si128(_mm_loadu_si128(lanes + 1), flip), limit);
   const __m128i bytes = _mm_packs_epi16(_mm_packs_epi32(low, high), _mm_setzero_si128());
   const auto below = static_cast<std::uint32_t>(_mm_movemask_epi8(bytes));
-  // Ascending entries set a prefix of the bits; those past `count` belong to other buckets.
+  // `below` has one bit for each entry that is smaller. We mask out the bits from `count` on, whose
+  // entries belong to other buckets, and count the rest.
   return static_cast<std::uint32_t>(std::countr_one(below & ((1U << count) - 1)));
 }
 #else

@@ -7,13 +7,15 @@
 namespace lifering::ring_detail {
 namespace {
 
-// Vector types rather than intrinsics, so that each compiler makes of them what the machine has.
+// We use the compiler's generic vector types instead of intrinsics, so that the same code compiles
+// to whatever vector instructions the target processor has.
 constexpr std::size_t lanes = 8;
 constexpr std::size_t vectors = equal_ranks_batch / lanes;
 using words = std::uint32_t __attribute__((vector_size(lanes * 4)));
 using signs = std::int32_t __attribute__((vector_size(lanes * 4)));
 
-/// Ranks are below 2^22, so comparing them as signed numbers is right, and cheaper.
+/// Greater than every rank. Ranks are below 2^22, so they can be compared as signed numbers, for
+/// which processors have a cheaper vector instruction.
 constexpr std::uint32_t beyond_all_ranks = 0x7fff'ffff;
 
 __attribute__((always_inline)) inline void run(std::span<const permutation> orders, unsigned bits,
@@ -33,7 +35,7 @@ __attribute__((always_inline)) inline void run(std::span<const permutation> orde
   for (std::uint32_t node = 0; node < orders.size(); ++node) {
     const permutation& order = orders[node];
     for (std::size_t v = 0; v < vectors; ++v) {
-      words x = (segment[v] ^ order.flips) & mask;  // permutation::rank(), in lanes
+      words x = (segment[v] ^ order.flips) & mask;  // permutation::rank() for eight segments.
       x = (x * order.multipliers[0]) & mask;
       x ^= x >> half;
       x = (x * order.multipliers[1]) & mask;
@@ -61,7 +63,8 @@ __attribute__((always_inline)) inline void run(const inverse_permutation& order,
   const auto& inverses = order.inverses();
   constexpr words steps{0, 1, 2, 3, 4, 5, 6, 7};
   for (std::size_t v = 0; v < vectors; ++v) {
-    words x = steps + rank + static_cast<std::uint32_t>(v * lanes);  // segment(), in lanes
+    // inverse_permutation::segment(), for eight consecutive ranks at once.
+    words x = steps + rank + static_cast<std::uint32_t>(v * lanes);
     x = ((x - forward.offset) * inverses[2]) & mask;
     x ^= x >> half;
     x = (x * inverses[1]) & mask;
@@ -73,7 +76,7 @@ __attribute__((always_inline)) inline void run(const inverse_permutation& order,
 
 using decide_function = void (*)(std::span<const permutation>, unsigned, segment_batch&) noexcept;
 using invert_function = void (*)(const inverse_permutation&, std::uint32_t, unsigned,
-                        std::uint32_t*) noexcept;
+                                 std::uint32_t*) noexcept;
 
 void plain(std::span<const permutation> orders, unsigned bits, segment_batch& batch) noexcept {
   run(orders, bits, batch);

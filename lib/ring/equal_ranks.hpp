@@ -1,6 +1,6 @@
-// The winner of a segment where all nodes weigh the same: the node in whose order it comes first.
-// No logarithm is needed, and many segments are decided at once. Likewise the other direction: the
-// segments that come first in a node's order, many at once.
+// A fast path of the placement `slots` for the usual case that all nodes have the same weight. A
+// segment then goes to the node that gives it the smallest rank (see score.hpp), so no logarithm is
+// needed. These functions process sixteen segments at once with vector instructions.
 #pragma once
 
 #include <cstddef>
@@ -11,22 +11,24 @@
 
 namespace lifering::ring_detail {
 
-/// Segments that are decided together.
+/// The number of segments that one call processes.
 inline constexpr std::size_t equal_ranks_batch = 16;
 
 struct segment_batch {
   std::uint32_t segments[equal_ranks_batch];  ///< The input.
-  std::uint32_t winners[equal_ranks_batch];   ///< The first of the nodes with the smallest rank.
-  std::uint32_t ranks[equal_ranks_batch];     ///< That rank.
-  std::uint32_t ties[equal_ranks_batch];      ///< Not 0 where another node has that rank too.
+  std::uint32_t winners[equal_ranks_batch];   ///< The first node that has the smallest rank.
+  std::uint32_t ranks[equal_ranks_batch];     ///< The winner's rank.
+  std::uint32_t ties[equal_ranks_batch];      ///< Not 0 if another node has the same rank.
 };
 
-/// Decides a batch over the orders, fitted to `bits`, of one node or more. About 0.4 ns for each
-/// node and segment with AVX2.
+/// Finds the winner of each segment of the batch. `orders` holds the permutation of every node, at
+/// least one, each fitted to 2^`bits` segments. Takes about 0.4 ns for each pair of node and
+/// segment with AVX2.
 void decide_by_rank(std::span<const permutation> orders, unsigned bits,
                     segment_batch& batch) noexcept;
 
-/// The segments of as many ranks of one node, from `rank` on; ranks past the last begin again.
+/// Lists the segments to which one node gives the ranks `rank`, `rank + 1`, and so on. Ranks beyond
+/// the last one wrap around to 0.
 void segments_by_rank(const inverse_permutation& order, std::uint32_t rank, unsigned bits,
                       std::uint32_t (&segments)[equal_ranks_batch]) noexcept;
 

@@ -1,4 +1,5 @@
-// The placement `foreign`: a circle of the points that another system's rule supplies.
+// The placement `foreign`. It adapts a foreign_rule, which imitates another system, to the ring's
+// interface for placements, and keeps the points that the rule supplies in a point_table.
 #include "ring/foreign.hpp"
 
 #include <algorithm>
@@ -12,9 +13,9 @@ namespace {
 struct foreign_hash {
   const foreign_table* table;
 
-  std::uint32_t operator()(std::string_view key) const noexcept { return table->place(key); }
-  void operator()(std::span<const std::string_view> keys, place_batch& places) const noexcept {
-    std::transform(keys.begin(), keys.end(), places.begin(), *this);
+  std::uint32_t operator()(std::string_view key) const noexcept { return table->token(key); }
+  void operator()(std::span<const std::string_view> keys, token_batch& tokens) const noexcept {
+    std::transform(keys.begin(), keys.end(), tokens.begin(), *this);
   }
 };
 
@@ -40,7 +41,10 @@ class foreign_point_table : public point_table {
 
  private:
   std::unique_ptr<const foreign_table> foreign_;
-  std::vector<bool> has_point_;  ///< By node number: a small weight may round to no point.
+
+  /// Indexed by node number. A node may lack points although its weight is positive, if the other
+  /// system rounds that weight down.
+  std::vector<bool> has_point_;
 };
 
 class foreign_adapter final : public placement_rule {
@@ -81,7 +85,8 @@ class foreign_adapter final : public placement_rule {
     if (rule.count_points(nodes) > points_max) return {};
     std::vector<point> points;
     auto foreign = rule.build(nodes, points);
-    // In other systems a change of one node may move the points of all, so none is reused.
+    // In some systems, a change of one node moves the points of all nodes. So we mark every node as
+    // changed, and no point of the previous table is reused.
     node_changes all = changes;
     std::fill(all.unchanged.begin(), all.unchanged.end(), no_node);
     const foreign_hash hash{foreign.get()};

@@ -1,10 +1,12 @@
-// The interface between the ring and lifering::compat, which implements it once for each system.
+// The interface between the ring and lifering::compat, which implements it once for each of the
+// other systems (nginx, HAProxy, and so on).
 //
-// A rule turns a set of nodes into points on the circle of 2^32 and hashes keys to places. A key
-// belongs to the first point at or after its place. Systems that work otherwise are translated into
-// this form: a table of slots becomes a point at the end of each run of slots of one owner, "the
-// nearer of two points" becomes a point halfway between them, and a circle of 2^64 becomes one of
-// 2^32 on which no two points meet.
+// An implementation turns a set of nodes into points on the circle of 2^32 tokens, and hashes keys
+// to tokens. A key belongs to the first point at or after its token. Systems that work differently
+// are translated into this form:
+//   - A table of slots gets one point at the end of each run of slots that have the same owner.
+//   - Where a key goes to the nearer of two points, a point is added halfway between them.
+//   - 64-bit points are mapped to distinct 32-bit points in the same order.
 #pragma once
 
 #include <cstddef>
@@ -19,14 +21,14 @@
 
 namespace lifering::ring_detail {
 
-/// What the other system needs for a lookup, besides the points. Immutable, safe from any thread.
-/// May outlive the nodes that it was built for.
+/// Hashes keys as the other system does, for one set of nodes. It is immutable and may be used from
+/// any thread. It may outlive the nodes that it was built for, so it must not point to them.
 class foreign_table {
  public:
   virtual ~foreign_table() = default;
 
-  /// The place of a key, the empty one too.
-  virtual std::uint32_t place(std::string_view key) const noexcept = 0;
+  /// The token of a key. The key may be empty.
+  virtual std::uint32_t token(std::string_view key) const noexcept = 0;
 
   /// The load from which a node takes no more requests, if the system has bounded loads. `total`
   /// and `factor` are those of ring_table::pick().
@@ -35,11 +37,11 @@ class foreign_table {
     return std::nullopt;
   }
 
-  /// Memory of this object.
+  /// The memory that this object occupies, in bytes.
   virtual std::size_t bytes() const noexcept { return sizeof(*this); }
 };
 
-/// A system with its parameters. Immutable.
+/// The placement rule of another system, with its parameters. Immutable.
 class foreign_rule {
  public:
   virtual ~foreign_rule() = default;
@@ -53,14 +55,16 @@ class foreign_rule {
   /// The first name or weight among the nodes that the system would not accept, if any.
   virtual std::optional<problem> refuse(node_span nodes) const = 0;
 
-  /// Appends a message for each surprise with these nodes, such as a node that gets no key.
+  /// Appends a message for everything that is valid but probably unintended with these nodes, such
+  /// as a node that gets no keys.
   virtual void warn(node_span nodes, std::vector<std::string>& found) const = 0;
 
   /// An upper bound of the number of points that build() makes.
   virtual std::uint64_t count_points(node_span nodes) const = 0;
 
-  /// Appends the points, sorted by place; of equal places the first one owns. An arc without an
-  /// owner ends in a point of no_node.
+  /// Appends the points of these nodes to `points`, sorted by token. If several points have the
+  /// same token, the first one owns it. To leave a range without an owner, end it with a point of
+  /// no_node.
   virtual std::unique_ptr<const foreign_table> build(node_span nodes,
                                                      std::vector<point>& points) const = 0;
 };

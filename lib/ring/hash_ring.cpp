@@ -1,4 +1,5 @@
-// The public ring: changes, one at a time, each of them published whole.
+// The public class hash_ring. Each change takes the writer's lock, builds a new snapshot from the
+// new list of nodes, and publishes that snapshot to the readers in one step.
 #include <unistd.h>
 
 #include <algorithm>
@@ -27,32 +28,30 @@ class ring_writer {
   ring_writer(const ring_writer&) = delete;
   ring_writer& operator=(const ring_writer&) = delete;
 
-  /// Publishes the ring of the nodes that `edit(current snapshot)` returns, unless they are the
-  /// same or `edit` sets `error`.
+  /// Calls `edit(current snapshot)` for the new list of nodes, and publishes their ring unless they
+  /// are the same as before. If anything throws, the ring is unchanged.
   template <class Edit>
-  ring_change change(std::error_code& error, Edit edit) {
+  ring_change change(Edit edit) {
     const std::lock_guard lock{mutex_};
     const auto current = published_.latest();
-    error.clear();
-    std::vector<ring_node> nodes = edit(*current);
-    const auto next =
-        error ? current : current->successor(std::move(nodes), current->version() + 1, error);
+    const auto next = current->successor(edit(*current), current->version() + 1);
     const bool changed = next != current;
     if (changed) published_.publish(next);
     return {changed, next->version(), next->fingerprint(), next->nodes().size(),
             changed ? next->moved() : 0};
   }
 
-  /// A change of the node of that name, by `edit(nodes, iterator to the node)`.
+  /// Changes the node of that name by calling `edit(nodes, iterator to the node)`.
   template <class Edit>
-  ring_change change_node(std::string_view name, std::error_code& error, Edit edit) {
-    return change(error, [&](const snapshot& current) {
-      auto nodes = current.copy_nodes();
-      if (const node_number number = current.find(name); number != no_node) {
-        edit(nodes, nodes.begin() + (number - 1));
-      } else {
-        error = name.empty() ? errc::empty_name : errc::unknown_node;
+  ring_change change_node(std::string_view name, Edit edit) {
+    return change([&](const snapshot& current) {
+      const node_number number = current.find(name);
+      if (number == no_node) {
+        throw_if(problem{name.empty() ? errc::empty_name : errc::unknown_node,
+                         "the ring has no node named " + base::quoted(name)});
       }
+      auto nodes = current.copy_nodes();
+      edit(nodes, nodes.begin() + (number - 1));
       return nodes;
     });
   }
@@ -61,8 +60,9 @@ class ring_writer {
   const placement_options& placement() const noexcept { return placement_; }
 
  private:
-  /// Whether a view outlives the ring. publication::is_pinned() can be true for a moment without a
-  /// view, so only a pin that lasts for a second counts.
+  /// Whether a view of this ring still exists, which is an error when the ring is destroyed.
+  /// publication::is_pinned() can be true for a moment without any view, so we report only a pin
+  /// that lasts for a whole second.
   bool stays_pinned() noexcept {
     for (int looks = 0; looks < 1000; ++looks) {
       if (!published_.is_pinned()) return false;
@@ -74,94 +74,46 @@ class ring_writer {
   placement_options placement_;
   std::mutex mutex_;
   publication<snapshot> published_;
-  // In a child made by fork(), hazard pointers of the parent's other threads stay set for ever.
+  // The process that made the ring. The destructor skips its check in a child made by fork(), where
+  // the hazard pointers of the parent's other threads are never cleared.
   pid_t process_ = ::getpid();
 };
 
-namespace {
-
-placement_options checked(placement_options options) {
-  throw_if(options.validate());
-  return options;
-}
-
-/// Throws if the change failed, naming the call. Allocates nothing after a success, because an
-/// exception promises that the ring is unchanged.
-ring_change value_or_throw(const std::error_code& error, ring_change change,
-                           std::string_view function, std::optional<std::string_view> node = {}) {
-  if (error) {
-    std::string what = "hash_ring::" + std::string{function};
-    if (node) what += '(' + base::quoted(*node) + ')';
-    throw std::system_error(error, what);
-  }
-  return change;
-}
-
-}  // namespace
-
 }  // namespace ring_detail
-
-using ring_detail::value_or_throw;
 
 hash_ring::hash_ring() : hash_ring(placement_options{}) {}
 
-hash_ring::hash_ring(placement_options options)
-    : writer_(
-          std::make_unique<ring_detail::ring_writer>(ring_detail::checked(std::move(options)))) {}
+hash_ring::hash_ring(placement_options options) {
+  throw_if(options.validate());
+  writer_ = std::make_unique<ring_detail::ring_writer>(std::move(options));
+}
 
 hash_ring::~hash_ring() = default;
 hash_ring::hash_ring(hash_ring&&) noexcept = default;
 hash_ring& hash_ring::operator=(hash_ring&&) noexcept = default;
 
-ring_change hash_ring::add(ring_node node, std::error_code& error) {
-  return writer_->change(error, [&node](const ring_detail::snapshot& current) {
+ring_change hash_ring::add(ring_node node) {
+  return writer_->change([&node](const ring_detail::snapshot& current) {
     auto nodes = current.copy_nodes();
     nodes.push_back(std::move(node));
     return nodes;
   });
 }
 
-ring_change hash_ring::remove(std::string_view name, std::error_code& error) {
-  return writer_->change_node(name, error, [](auto& nodes, auto node) { nodes.erase(node); });
+ring_change hash_ring::remove(std::string_view name) {
+  return writer_->change_node(name, [](auto& nodes, auto node) { nodes.erase(node); });
 }
 
-ring_change hash_ring::set_weight(std::string_view name, lifering::weight value,
-                                  std::error_code& error) {
-  return writer_->change_node(name, error, [value](auto&, auto node) { node->weight = value; });
+ring_change hash_ring::set_weight(std::string_view name, lifering::weight value) {
+  return writer_->change_node(name, [value](auto&, auto node) { node->weight = value; });
 }
 
-ring_change hash_ring::assign(std::vector<ring_node> nodes, std::error_code& error) {
-  return writer_->change(error,
-                         [&nodes](const ring_detail::snapshot&) { return std::move(nodes); });
+ring_change hash_ring::assign(std::vector<ring_node> nodes) {
+  return writer_->change([&nodes](const ring_detail::snapshot&) { return std::move(nodes); });
 }
 
 ring_change hash_ring::reset() {
   return assign({});
-}
-
-ring_change hash_ring::add(ring_node node) {
-  std::error_code error;
-  const std::string name = node.name;
-  const ring_change change = add(std::move(node), error);
-  return value_or_throw(error, change, "add", name);
-}
-
-ring_change hash_ring::remove(std::string_view name) {
-  std::error_code error;
-  const ring_change change = remove(name, error);
-  return value_or_throw(error, change, "remove", name);
-}
-
-ring_change hash_ring::set_weight(std::string_view name, lifering::weight value) {
-  std::error_code error;
-  const ring_change change = set_weight(name, value, error);
-  return value_or_throw(error, change, "set_weight", name);
-}
-
-ring_change hash_ring::assign(std::vector<ring_node> nodes) {
-  std::error_code error;
-  const ring_change change = assign(std::move(nodes), error);
-  return value_or_throw(error, change, "assign");
 }
 
 ring_view hash_ring::view() const noexcept {

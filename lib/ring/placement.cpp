@@ -1,5 +1,5 @@
-// The list of placements, and placement_options, which asks the rule of its kind.
-#include <algorithm>
+// The list of all kinds of placement, and the functions of placement_options, most of which forward
+// to the placement_rule of the selected kind.
 #include <lifering/placement.hpp>
 
 #include "base/check.hpp"
@@ -29,7 +29,8 @@ constexpr known_placement known_placements[] = {
     {placement_kind::foreign, "foreign", foreign_adapter_rule},
 };
 
-// Raised whenever a rule changes so that owners change: peers with another revision are refused.
+// Part of every placement's id. Raise it whenever a change of the code gives keys other owners, so
+// that members of the old and the new version refuse each other instead of disagreeing silently.
 constexpr std::uint64_t revision = 1;
 
 const known_placement* find_placement(placement_kind kind) noexcept {
@@ -37,16 +38,6 @@ const known_placement* find_placement(placement_kind kind) noexcept {
     if (each.kind == kind) return &each;
   }
   return nullptr;
-}
-
-std::vector<const ring_node*> sorted_by_name(std::span<const ring_node> nodes) {
-  std::vector<const ring_node*> pointers;
-  for (const ring_node& node : nodes) {
-    pointers.push_back(&node);
-  }
-  std::sort(pointers.begin(), pointers.end(),
-            [](const ring_node* a, const ring_node* b) { return a->name < b->name; });
-  return pointers;
 }
 
 }  // namespace
@@ -122,6 +113,14 @@ std::vector<std::string> placement_options::warnings(std::span<const ring_node> 
 
 std::string placement_options::text() const {
   return std::string{foreign ? foreign.text() : to_string(kind)};
+}
+
+std::string to_string(const placement_options& placement) {
+  return placement.text();
+}
+
+std::string_view to_string(const foreign_placement& placement) noexcept {
+  return placement.text();
 }
 
 std::uint64_t placement_options::id() const noexcept {

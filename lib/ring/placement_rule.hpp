@@ -1,8 +1,9 @@
 // The interface between the ring and a placement.
 //
-// A placement is one file that implements the two classes below: virtual_nodes.cpp, slots.cpp,
-// foreign.cpp. Beyond that file it needs its enumerator in <lifering/placement.hpp> and its row in
-// placement.cpp. Snapshots, zones, bounded loads and diffs work on this interface alone.
+// Each placement implements `placement_rule` and `owner_table` in one file: virtual_nodes.cpp,
+// slots.cpp or foreign.cpp. A new one also needs an enumerator in <lifering/placement.hpp> and a
+// row in placement.cpp. Snapshots, zones, bounded loads and diffs use only this interface, so they
+// work with every placement.
 #pragma once
 
 #include <algorithm>
@@ -20,28 +21,31 @@
 
 namespace lifering::ring_detail {
 
-/// Maps keys to node numbers for one list of names and weights. Immutable; keeps no pointer to a
-/// node, so snapshots that differ only in zones or epochs share one table.
+/// The lookup table that a placement builds for one list of names and weights. It maps keys to node
+/// numbers, and is immutable. It holds no pointers to nodes, so snapshots that differ only in zones
+/// or epochs can share one table.
 class owner_table {
  public:
   virtual ~owner_table() = default;
 
-  virtual std::uint32_t place(std::string_view key) const noexcept = 0;
-  virtual node_number owner_at(std::uint32_t place) const noexcept = 0;
+  virtual std::uint32_t token(std::string_view key) const noexcept = 0;
+  virtual node_number owner_at(std::uint32_t token) const noexcept = 0;
 
-  /// `by_number[owner_at(place(key))]` in one virtual call, for one key and for many. Implemented
-  /// by table_with_lookups.
+  /// These compute `by_number[owner_at(token(key))]`, for one key or for many, with a single
+  /// virtual call instead of two for each key. table_with_lookups implements them.
   virtual const ring_node* look_up(std::string_view key,
                                    const ring_node* const* by_number) const noexcept = 0;
   virtual void look_up(std::span<const std::string_view> keys, const ring_node* const* by_number,
                        const ring_node** owners) const noexcept = 0;
 
-  /// Whether a node of positive weight appears in preference lists.
+  /// Whether a node of positive weight is a candidate, which means that it appears in preference
+  /// lists. That is false only for a node to which a foreign placement gives no point.
   virtual bool is_candidate(node_number /*node*/) const noexcept { return true; }
 
-  /// Fills `list` with the start of the preference list of a place that has an owner, ignoring
-  /// zones. `list` is no longer than there are candidates. Allocates only beyond `short_list_max`.
-  virtual void preference_list(std::uint32_t place, std::span<node_number> list) const = 0;
+  /// Fills `list` with the first nodes of a token's preference list, without regard to zones. The
+  /// token must have an owner, and `list` must not be longer than the number of candidates.
+  /// Allocates only if `list` is longer than `short_list_max`.
+  virtual void preference_list(std::uint32_t token, std::span<node_number> list) const = 0;
   static constexpr std::size_t short_list_max = 16;
 
   /// The load from which a node takes no more requests, if the placement has a bound of its own.
@@ -50,20 +54,24 @@ class owner_table {
     return std::nullopt;
   }
 
-  /// The whole circle as points of strictly ascending places, the last one at 2^32 - 1.
+  /// Describes the owners of the whole circle. Each point ends a range of tokens and names the
+  /// owner of that range. The tokens are strictly ascending, and the last one is 2^32 - 1.
   virtual std::vector<point> arcs() const = 0;
 
-  virtual std::size_t size() const noexcept = 0;  ///< Points or segments.
+  virtual std::size_t size() const noexcept = 0;  ///< The number of points or segments.
   virtual std::size_t bytes() const noexcept = 0;
 };
 
-/// How the nodes of a table correspond to those of the previous table.
+/// How the nodes of a new table correspond to those of the previous table. A node's number is its
+/// position in the list sorted by name, so every join or leave renumbers the nodes that follow it.
 struct node_changes {
   static constexpr node_number removed = ~node_number{0};
 
-  /// By old number: the new number of the same name, or `removed`. no_node maps to itself.
+  /// Maps each old number to the new number of the node with the same name, or to `removed`.
+  /// no_node maps to itself.
   std::vector<node_number> same_name{no_node};
-  /// By old number: the new number if name and weight are unchanged, else no_node.
+  /// Maps each old number to the new number if the node is still there with the same weight, and
+  /// otherwise to no_node.
   std::vector<node_number> unchanged{no_node};
   /// The new numbers of the nodes that joined or changed their weight, ascending.
   std::vector<node_number> added;
@@ -71,13 +79,14 @@ struct node_changes {
 
 struct built_table {
   std::shared_ptr<const owner_table> table;
-  std::uint64_t moved = 0;  ///< Places whose owner has another name than in the previous table.
+  std::uint64_t moved = 0;  ///< How many tokens have another owner than in the previous table.
 };
 
 /// One kind of placement. Stateless: the parameters are in the options.
 class placement_rule {
  public:
-  /// The overloads of placement_options::validate(); the second is given valid options.
+  /// These implement the functions of placement_options with the same names. The two that take
+  /// nodes are called only with valid options.
   virtual std::optional<problem> validate(const placement_options& options) const = 0;
   virtual std::optional<problem> validate(const placement_options& options,
                                           node_span nodes) const = 0;
@@ -87,9 +96,10 @@ class placement_rule {
   /// Adds every parameter that decides owners to the placement's id.
   virtual void add_to_id(const placement_options& options, hash64& id) const noexcept = 0;
 
-  /// The table of `nodes`, or a null table if it would exceed points_max. `previous` was built with
-  /// the same options, and is null for the empty ring that a hash_ring starts with. Reusing it
-  /// saves time and must not affect any owner.
+  /// Builds the table for `nodes`. The result holds no table if that would need more than
+  /// points_max points. `previous` is the ring's current table, which has the same options; it is
+  /// null for the empty table with which a hash_ring starts. An implementation may reuse parts of
+  /// it to save time, but must arrive at the same owners as a build from scratch.
   virtual built_table build(const placement_options& options, node_span nodes,
                             const owner_table* previous, const node_changes& changes) const = 0;
 
@@ -102,17 +112,13 @@ class placement_rule {
   ~placement_rule() = default;
 };
 
-/// The rule of options that passed validate().
+/// The rule for the kind of these options, which must have passed validate().
 const placement_rule& rule_of(const placement_options& options) noexcept;
 
-inline problem invalid_placement(std::string text) {
-  return {errc::invalid_placement, std::move(text)};
-}
+/// The tokens of a batch of keys.
+using token_batch = std::array<std::uint32_t, 64>;
 
-/// The places of a batch of keys.
-using place_batch = std::array<std::uint32_t, 64>;
-
-/// Hashes keys to places: by CRC-32 or the custom hash, followed by mix32() if `Mixes`.
+/// Hashes keys to tokens: by CRC-32 or the custom hash, followed by mix32() if `Mixes`.
 template <bool Mixes>
 class key_hash {
  public:
@@ -124,13 +130,13 @@ class key_hash {
     return Mixes ? mix32(one_(key)) : one_(key);
   }
 
-  void operator()(std::span<const std::string_view> keys, place_batch& places) const noexcept {
+  void operator()(std::span<const std::string_view> keys, token_batch& tokens) const noexcept {
     if (many_ != nullptr) {
-      many_(keys.data(), keys.size(), places.data());
+      many_(keys.data(), keys.size(), tokens.data());
     } else {
-      std::transform(keys.begin(), keys.end(), places.begin(), one_);
+      std::transform(keys.begin(), keys.end(), tokens.begin(), one_);
     }
-    if (Mixes) std::transform(places.begin(), places.end(), places.begin(), mix32);
+    if (Mixes) std::transform(tokens.begin(), tokens.end(), tokens.begin(), mix32);
   }
 
  private:
@@ -138,7 +144,8 @@ class key_hash {
   crc32_many_function many_;  ///< Null with a custom hash.
 };
 
-/// Completes a `Table` with the lookups by key, in which `Hash` and Table::owner_at() are inlined.
+/// Adds the lookups by key to a `Table` that can only look up tokens. As a template, it lets the
+/// compiler inline both `Hash` and Table::owner_at() into one function.
 template <class Table, class Hash>
 class table_with_lookups final : public Table {
  public:
@@ -146,7 +153,7 @@ class table_with_lookups final : public Table {
   explicit table_with_lookups(Hash hash, Arguments&&... arguments)
       : Table(std::forward<Arguments>(arguments)...), hash_(hash) {}
 
-  std::uint32_t place(std::string_view key) const noexcept override { return hash_(key); }
+  std::uint32_t token(std::string_view key) const noexcept override { return hash_(key); }
 
   const ring_node* look_up(std::string_view key,
                            const ring_node* const* by_number) const noexcept override {
@@ -155,13 +162,14 @@ class table_with_lookups final : public Table {
 
   void look_up(std::span<const std::string_view> keys, const ring_node* const* by_number,
                const ring_node** owners) const noexcept override {
-    // All hashes of a batch first, then all table reads, so that the cache misses overlap.
-    place_batch places{};
-    for (std::size_t first = 0; first < keys.size(); first += places.size()) {
-      const auto batch = keys.subspan(first, std::min(places.size(), keys.size() - first));
-      hash_(batch, places);
+    // We first hash all keys of a batch and then read the table for all of them, so that the
+    // processor can wait for several cache misses at once.
+    token_batch tokens{};
+    for (std::size_t first = 0; first < keys.size(); first += tokens.size()) {
+      const auto batch = keys.subspan(first, std::min(tokens.size(), keys.size() - first));
+      hash_(batch, tokens);
       for (std::size_t i = 0; i < batch.size(); ++i) {
-        owners[first + i] = batch[i].empty() ? nullptr : by_number[Table::owner_at(places[i])];
+        owners[first + i] = batch[i].empty() ? nullptr : by_number[Table::owner_at(tokens[i])];
       }
     }
   }

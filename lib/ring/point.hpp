@@ -1,4 +1,5 @@
-// The terms that all placements share: node numbers, and points on the circle of 2^32 places.
+// Definitions that all placements share: lists of nodes, node numbers, and points on the circle of
+// 2^32 tokens.
 #pragma once
 
 #include <algorithm>
@@ -6,6 +7,8 @@
 #include <cstdint>
 #include <lifering/ring.hpp>
 #include <span>
+#include <string>
+#include <utility>
 #include <vector>
 
 namespace lifering::ring_detail {
@@ -13,13 +16,28 @@ namespace lifering::ring_detail {
 /// The nodes of a ring, sorted by name, each name once.
 using node_span = std::span<const ring_node* const>;
 
+/// Makes the list to which a node_span refers, from nodes in any order.
+inline std::vector<const ring_node*> sorted_by_name(std::span<const ring_node> nodes) {
+  std::vector<const ring_node*> pointers;
+  for (const ring_node& node : nodes) {
+    pointers.push_back(&node);
+  }
+  std::sort(pointers.begin(), pointers.end(),
+            [](const ring_node* a, const ring_node* b) { return a->name < b->name; });
+  return pointers;
+}
+
+inline problem invalid_placement(std::string text) {
+  return {errc::invalid_placement, std::move(text)};
+}
+
 /// How tables refer to a node: its index in the node_span plus one.
 using node_number = std::uint32_t;
 inline constexpr node_number no_node = 0;
 
-/// A virtual node. It owns the places after the previous point, up to and including its own.
+/// A virtual node. It owns the tokens after the previous point, up to and including its own.
 struct point {
-  std::uint32_t place;
+  std::uint32_t token;
   node_number owner;
 
   friend bool operator==(const point&, const point&) = default;
@@ -28,11 +46,12 @@ struct point {
 /// The most points that a ring may have; they occupy 256 MB.
 inline constexpr std::uint64_t points_max = std::uint64_t{1} << 26;
 
-/// Stable sort by place: a radix sort in three passes of eleven bits.
-inline void sort_by_place(std::vector<point>& points) {
+/// Sorts points by token, and keeps points with equal tokens in their order. Long lists get a radix
+/// sort, in three passes of eleven bits each.
+inline void sort_by_token(std::vector<point>& points) {
   if (points.size() < 2048) {
     std::stable_sort(points.begin(), points.end(),
-                     [](const point& a, const point& b) { return a.place < b.place; });
+                     [](const point& a, const point& b) { return a.token < b.token; });
     return;
   }
   constexpr unsigned digit_bits = 11;
@@ -41,13 +60,13 @@ inline void sort_by_place(std::vector<point>& points) {
   for (unsigned low = 0; low < 32; low += digit_bits) {
     std::array<std::size_t, digit_mask + 2> starts{};
     for (const point& p : points) {
-      ++starts[((p.place >> low) & digit_mask) + 1];
+      ++starts[((p.token >> low) & digit_mask) + 1];
     }
     for (std::size_t digit = 1; digit <= digit_mask; ++digit) {
       starts[digit] += starts[digit - 1];
     }
     for (const point& p : points) {
-      other[starts[(p.place >> low) & digit_mask]++] = p;
+      other[starts[(p.token >> low) & digit_mask]++] = p;
     }
     points.swap(other);
   }

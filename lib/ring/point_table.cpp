@@ -9,10 +9,12 @@
 namespace lifering::ring_detail {
 namespace {
 
-constexpr std::uint32_t last_place = ~std::uint32_t{0};
+constexpr std::uint32_t last_token = ~std::uint32_t{0};
 
-/// Between 8/3 and 16/3 points a bucket: fewer would lengthen the index, more wouldn't fit the
-/// eight lanes of a comparison. The same number of bits must hold every node number.
+/// Chooses the base-2 logarithm of the number of buckets, so that a bucket holds 2.7 to 5.3 points
+/// on average. With fewer points the index would be needlessly large. With more, a bucket would too
+/// often exceed the eight entries that count_below() compares at once. An entry has this same
+/// number of bits for its owner, so the result is raised if the node numbers need more.
 unsigned bucket_bits(std::size_t points, std::size_t nodes) noexcept {
   LIFERING_CHECK(points <= points_max && nodes <= points_max);
   return static_cast<unsigned>(std::bit_width(std::max(points * 3 / 16 + 1, nodes)));
@@ -20,8 +22,9 @@ unsigned bucket_bits(std::size_t points, std::size_t nodes) noexcept {
 
 }  // namespace
 
-/// Writes the points of a new table in ascending order: those of the old table whose nodes are
-/// unchanged, and the inserted ones. Until finish(), the index holds the size of each bucket.
+/// Fills a new table by merging two sorted sequences: the old table's points of unchanged nodes,
+/// and the new points that are passed to insert(). While it works, the new table's index holds the
+/// size of each bucket; finish() turns these sizes into offsets.
 class point_table::merger {
  public:
   merger(const point_table& from, point_table& to, const node_changes& changes)
@@ -31,19 +34,20 @@ class point_table::merger {
   }
 
   void insert(point p) {
-    if (read_ < from_.size()) copy_until(from_.find(p.place));
-    // On an equal place, the points of smaller node numbers come first.
-    for (auto bucket = bucket_; read_ < from_.size() && from_.place_at(read_, bucket) == p.place;) {
+    if (read_ < from_.size()) copy_until(from_.find(p.token));
+    // Among points with the same token, those of smaller node numbers come first. So copy such
+    // points of the old table before we append the new one.
+    for (auto bucket = bucket_; read_ < from_.size() && from_.token_at(read_, bucket) == p.token;) {
       if (changes_.unchanged[from_.entries_[read_] & from_.owner_mask_] > p.owner) break;
       copy_until(read_ + 1);
     }
-    touch(p.place);
+    touch(p.token);
     append(p);
   }
 
   void finish() {
     copy_until(from_.size());
-    touch(last_place);  // The arc that wraps around.
+    touch(last_token);  // The tokens after the last point belong to the first, which may be new.
     LIFERING_CHECK(write_ == to_.size());
     to_.entries_[write_] = to_.entries_[0];
     std::partial_sum(to_.index_.begin(), to_.index_.end(), to_.index_.begin());
@@ -65,34 +69,37 @@ class point_table::merger {
     const node_number* renumbered = changes_.unchanged.data();
     std::uint32_t* out = to_.entries_.data();
     while (read_ < end) {
-      // The common case changes only the owner's bits of an entry.
+      // Fast path: if both tables have the same buckets, a point is copied by replacing only the
+      // owner's bits of its entry. The loop stops at the first point that must be dropped.
       std::size_t i = read_;
       for (const std::size_t limit = same_buckets_ ? end : 0; i < limit; ++i) {
         const node_number owner = renumbered[in[i] & mask];
         if (owner == no_node) break;
         out[write_++] = (in[i] & ~mask) | owner;
       }
-      if (i > read_) arc_start_ = std::uint64_t{from_.place_at(i - 1, bucket_)} + 1;
+      if (i > read_) arc_start_ = std::uint64_t{from_.token_at(i - 1, bucket_)} + 1;
       read_ = std::min(i + 1, end);
       if (i == end) return;
-      const point p{from_.place_at(i, bucket_), renumbered[in[i] & mask]};
+      const point p{from_.token_at(i, bucket_), renumbered[in[i] & mask]};
       if (same_buckets_) --to_.index_[bucket_ + 1];
-      p.owner == no_node ? touch(p.place) : append(p);
+      p.owner == no_node ? touch(p.token) : append(p);
     }
   }
 
   void append(point p) {
     LIFERING_CHECK(write_ < to_.size() && p.owner <= to_.owner_mask_);
-    to_.entries_[write_++] = (p.place << to_.bits_) | p.owner;
-    ++to_.index_[(p.place >> (32 - to_.bits_)) + 1];
-    arc_start_ = std::uint64_t{p.place} + 1;
+    to_.entries_[write_++] = (p.token << to_.bits_) | p.owner;
+    ++to_.index_[(p.token >> (32 - to_.bits_)) + 1];
+    arc_start_ = std::uint64_t{p.token} + 1;
   }
 
-  /// Notes the arc that ends at an inserted or a dropped point: no other can change its owner.
-  void touch(std::uint32_t place) {
-    LIFERING_CHECK(arc_start_ <= std::uint64_t{place} + 1);  // Points arrive sorted.
-    if (arc_start_ <= place) touched_.push_back({static_cast<std::uint32_t>(arc_start_), place});
-    arc_start_ = std::uint64_t{place} + 1;
+  /// Records the range of tokens from the previous point up to `token`, where a point was inserted
+  /// or dropped. Only such ranges can change their owner, so finish() examines only them to count
+  /// the moved tokens.
+  void touch(std::uint32_t token) {
+    LIFERING_CHECK(arc_start_ <= std::uint64_t{token} + 1);  // Points arrive sorted.
+    if (arc_start_ <= token) touched_.push_back({static_cast<std::uint32_t>(arc_start_), token});
+    arc_start_ = std::uint64_t{token} + 1;
   }
 
   const point_table& from_;
@@ -101,8 +108,8 @@ class point_table::merger {
   const bool same_buckets_;
   std::size_t read_ = 0;
   std::size_t write_ = 0;
-  std::uint32_t bucket_ = 0;     ///< The cursor of from_.place_at().
-  std::uint64_t arc_start_ = 0;  ///< The place after the latest point of either table.
+  std::uint32_t bucket_ = 0;     ///< The cursor of from_.token_at().
+  std::uint64_t arc_start_ = 0;  ///< The token after the last point seen in either table.
   std::vector<arc> touched_;
 };
 
@@ -121,7 +128,7 @@ point_table::point_table(const owner_table* previous, const node_changes& change
   merge.finish();
 }
 
-std::uint32_t point_table::place_at(std::size_t index, std::uint32_t& bucket) const noexcept {
+std::uint32_t point_table::token_at(std::size_t index, std::uint32_t& bucket) const noexcept {
   std::uint32_t found = bucket;
   while (index_[found + 1] <= index) {
     ++found;
@@ -137,11 +144,12 @@ std::size_t point_table::find_in_large_bucket(std::uint32_t first, std::uint32_t
                                   entries_.data());
 }
 
-void point_table::preference_list(std::uint32_t place, std::span<node_number> list) const {
-  // A short list is searched for duplicates; a long one gets a bit for each node.
+void point_table::preference_list(std::uint32_t token, std::span<node_number> list) const {
+  // A node must be listed only once. For a short list we search the list itself, which needs no
+  // allocation. For a long one we keep a bit for each node.
   std::vector<bool> listed(list.size() > short_list_max ? std::size_t{owner_mask_} + 1 : 0);
   auto end = list.begin();
-  for (std::size_t index = find(place), passed = 0; end != list.end(); ++index, ++passed) {
+  for (std::size_t index = find(token), passed = 0; end != list.end(); ++index, ++passed) {
     LIFERING_CHECK(passed < size());  // Every candidate has a point.
     if (index == size()) index = 0;
     const node_number owner = entries_[index] & owner_mask_;
@@ -156,12 +164,12 @@ std::vector<point> point_table::arcs() const {
   std::vector<point> arcs;
   arcs.reserve(size() + 1);
   const auto append = [&arcs](point p) {
-    if (arcs.empty() || arcs.back().place != p.place) arcs.push_back(p);
+    if (arcs.empty() || arcs.back().token != p.token) arcs.push_back(p);
   };
   for (std::uint32_t i = 0, bucket = 0; i < size(); ++i) {
-    append({place_at(i, bucket), entries_[i] & owner_mask_});
+    append({token_at(i, bucket), entries_[i] & owner_mask_});
   }
-  append({last_place, owner_at(last_place)});
+  append({last_token, owner_at(last_token)});
   return arcs;
 }
 

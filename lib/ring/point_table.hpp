@@ -1,13 +1,17 @@
-// A circle of points as two flat arrays: the table of every placement with virtual nodes.
+// The lookup table for placements with virtual nodes: the sorted points of the circle, stored
+// compactly in two arrays.
 //
-// The circle is cut into 2^bits buckets by the top bits of a place. A point is one 32-bit entry:
-// the low `32 - bits` bits of its place, followed by `bits` bits for the number of its owner; the
-// bucket supplies the top bits. A lookup reads two words of the index and compares the bucket's few
-// entries at once. 1000 nodes of 150 points take 600 KB of entries and 128 KB of index.
+// The top `bits` bits of a point's token select one of 2^bits buckets, and need not be stored. So a
+// point fits in one 32-bit entry, which holds the remaining `32 - bits` bits of its token, followed
+// by `bits` bits for its owner's number. An index says where each bucket's entries begin. A lookup
+// reads two words of the index, and then compares all of the bucket's few entries at once. For 1000
+// nodes with 150 points each, the entries take 600 KB and the index 128 KB.
 //
-// Invariants: entries are sorted by place, and of equal places the first one owns; index[b] counts
-// the entries before bucket b; the last entry is followed by a copy of the first, for the
-// wrap-around, and by padding that may be read but never counts.
+// Invariants:
+//   - The entries are sorted by token. If several have the same token, the first one owns it.
+//   - index_[b] is the number of entries before bucket b.
+//   - The last entry is followed by a copy of the first, so that a search needs no special case for
+//     wrapping around. Then comes padding, which count_below() may read but ignores.
 #pragma once
 
 #include <cstddef>
@@ -22,33 +26,35 @@ namespace lifering::ring_detail {
 
 class point_table : public owner_table {
  public:
-  /// Merges `added`, which is sorted by place, with the points that the unchanged nodes have in
-  /// `previous` (a point_table, or null). Where the two meet, the smaller node number comes first.
-  /// `points` is the resulting number of points, `nodes` the highest node number.
+  /// Builds a table from the points in `added`, which must be sorted by token, and from the points
+  /// that the unchanged nodes have in `previous` (a point_table, or null). If two points have the
+  /// same token, the one with the smaller node number comes first. `points` is the total number of
+  /// points in the new table, and `nodes` is the highest node number.
   point_table(const owner_table* previous, const node_changes& changes,
               std::span<const point> added, std::size_t points, std::size_t nodes);
 
-  /// The owner of the first point at or after a place, wrapping around.
-  node_number owner_at(std::uint32_t place) const noexcept final {
-    return entries_[find(place)] & owner_mask_;
+  /// The owner of the first point at or after a token, wrapping around.
+  node_number owner_at(std::uint32_t token) const noexcept final {
+    return entries_[find(token)] & owner_mask_;
   }
-  void preference_list(std::uint32_t place, std::span<node_number> list) const final;
+  void preference_list(std::uint32_t token, std::span<node_number> list) const final;
   std::vector<point> arcs() const final;
   std::size_t size() const noexcept final { return entries_.size() - 1 - lanes; }
   std::size_t bytes() const noexcept override;
 
-  /// Places whose owner has another name than in the previous table.
+  /// How many tokens have another owner than in the previous table.
   std::uint64_t moved() const noexcept { return moved_; }
 
  private:
   static constexpr std::size_t lanes = 8;  ///< Entries that count_below() reads.
 
-  /// The index of the first point at or after a place; size() if there is none before the wrap.
-  std::size_t find(std::uint32_t place) const noexcept {
-    const std::uint32_t bucket = place >> (32 - bits_);
+  /// The index of the first point at or after a token. If the token lies after the last point, this
+  /// is size(), where the copy of the first entry is.
+  std::size_t find(std::uint32_t token) const noexcept {
+    const std::uint32_t bucket = token >> (32 - bits_);
     const std::uint32_t first = index_[bucket];
     const std::uint32_t count = index_[bucket + 1] - first;
-    const std::uint32_t sought = place << bits_;
+    const std::uint32_t sought = token << bits_;
     if (count <= lanes) [[likely]] {
       return first + count_below(entries_.data() + first, count, sought);
     }
@@ -57,9 +63,10 @@ class point_table : public owner_table {
   std::size_t find_in_large_bucket(std::uint32_t first, std::uint32_t count,
                                    std::uint32_t sought) const noexcept;
 
-  /// The place of the point at `index`. `bucket` is a cursor that starts at 0 and only advances, so
-  /// indexes must not descend from call to call.
-  std::uint32_t place_at(std::size_t index, std::uint32_t& bucket) const noexcept;
+  /// Reconstructs the token of the point at `index`, for which it must find the point's bucket.
+  /// `bucket` remembers where the previous call found it: pass 0 at first, and never call with a
+  /// smaller `index` than before.
+  std::uint32_t token_at(std::size_t index, std::uint32_t& bucket) const noexcept;
 
   class merger;
 

@@ -1,4 +1,5 @@
-// Preference lists: replicas spread over zones, filters, and bounded loads.
+// ring_table::owners() and ring_table::pick(): a key's preference list, with its replicas spread
+// over zones, with some nodes filtered out, or with a bound on each node's load.
 #include <algorithm>
 #include <array>
 #include <lifering/ring.hpp>
@@ -11,15 +12,19 @@ namespace lifering {
 namespace ring_detail {
 namespace {
 
-/// Reads a place's preference list from the table, as far as it is needed, and gives each node the
-/// round in which it is taken: 0 for the first node of its zone, 1 for the second, and so on.
+/// Goes through the preference list of one token. It fetches only as much of the list from the
+/// table as the caller needs.
+///
+/// To spread replicas over zones, the nodes are visited in rounds. Round 0 has the first node of
+/// each zone, round 1 the second node of each zone, and so on. Within a round, the nodes keep the
+/// table's order.
 class preference_reader {
  public:
   /// `likely` is the number of nodes that the caller expects to look at.
-  preference_reader(const snapshot& state, std::uint32_t place, std::size_t likely,
+  preference_reader(const snapshot& state, std::uint32_t token, std::size_t likely,
                     const node_filter* skip)
-      : state_(state), place_(place), likely_(likely), skip_(skip) {
-    short_storage_[0] = state.table().owner_at(place);
+      : state_(state), token_(token), likely_(likely), skip_(skip) {
+    short_storage_[0] = state.table().owner_at(token);
     size_ = short_storage_[0] == no_node ? 0 : state.candidates();
   }
   preference_reader(const preference_reader&) = delete;
@@ -34,11 +39,14 @@ class preference_reader {
     }
   }
 
-  /// The same in rounds, which spreads any prefix of the list evenly over the zones.
+  /// Calls `visit(number)` for the nodes round by round, until it returns true. Wherever it stops,
+  /// the visited nodes are spread over the zones as evenly as possible.
   template <class Visit>
   void visit_in_rounds(Visit visit) {
     if (state_.zones_larger_than(0) <= 1) return visit_ignoring_zones(visit);
-    likely_ = std::max(likely_, std::min(2 * likely_, short_size));  // Some nodes are passed over.
+    // Fetch more nodes than usual, because a round passes over those whose zone it has already
+    // used.
+    likely_ = std::max(likely_, std::min(2 * likely_, short_size));
     std::size_t known_rounds = 0;
     for (std::uint32_t round = 0; state_.zones_larger_than(round) > 0; ++round) {
       std::size_t missing = state_.zones_larger_than(round);
@@ -57,7 +65,7 @@ class preference_reader {
   static constexpr std::uint32_t never = ~std::uint32_t{0};  ///< The round of a skipped node.
 
   const ring_node& node(std::size_t i) const { return *state_.by_number()[numbers_[i]]; }
-  bool is_skipped(std::size_t i) const { return skip_ != nullptr && skip_->skips(node(i)); }
+  bool is_skipped(std::size_t i) const { return skip_ != nullptr && (*skip_)(node(i)); }
 
   std::uint32_t round_of(std::size_t i) const {
     if (is_skipped(i)) return never;
@@ -68,7 +76,9 @@ class preference_reader {
     return 0;
   }
 
-  /// Reads a longer prefix: the likely one, then all that fits without allocation, then fourfold.
+  /// Fetches a longer prefix of the list. The first call fetches as many nodes as the caller
+  /// expects to need. Later calls fetch as many as fit without an allocation, and then four times
+  /// as many each time.
   void read_more() {
     const std::size_t known = numbers_.size();
     const node_number last_known = numbers_.back();
@@ -82,28 +92,30 @@ class preference_reader {
       rounds_ = long_storage_.data() + wanted;
     }
     numbers_ = {wanted > short_size ? long_storage_.data() : short_storage_.data(), wanted};
-    state_.table().preference_list(place_, numbers_);
-    LIFERING_CHECK(numbers_[known - 1] == last_known);  // A shorter list is a prefix of a longer.
+    state_.table().preference_list(token_, numbers_);
+    // The longer list must begin with the nodes that we already had.
+    LIFERING_CHECK(numbers_[known - 1] == last_known);
   }
 
   const snapshot& state_;
-  std::uint32_t place_;
+  std::uint32_t token_;
   std::size_t likely_;
   const node_filter* skip_;
   std::size_t size_;  ///< The length of the whole list.
 
-  // Either storage holds the node numbers in its first half and their rounds in the second.
+  // `numbers_` and `rounds_` point to the first and the second half of one of these two buffers.
+  // The vector is used only for lists that don't fit in the array.
   std::array<std::uint32_t, 2 * short_size> short_storage_{};
   std::vector<std::uint32_t> long_storage_;
   std::span<node_number> numbers_{short_storage_.data(), 1};
   std::uint32_t* rounds_ = short_storage_.data() + short_size;
 };
 
-std::size_t write_owners(const snapshot& state, std::uint32_t place,
+std::size_t write_owners(const snapshot& state, std::uint32_t token,
                          std::span<const ring_node*> out, const node_filter* skip) {
   if (out.empty()) return 0;
   std::size_t count = 0;
-  preference_reader{state, place, out.size(), skip}.visit_in_rounds([&](node_number number) {
+  preference_reader{state, token, out.size(), skip}.visit_in_rounds([&](node_number number) {
     out[count++] = state.by_number()[number];
     return count == out.size();
   });
@@ -113,27 +125,27 @@ std::size_t write_owners(const snapshot& state, std::uint32_t place,
 }  // namespace
 }  // namespace ring_detail
 
-std::size_t ring_table::owners_at(std::uint32_t place, std::span<const ring_node*> out) const {
-  return ring_detail::write_owners(*state_, place, out, nullptr);
+std::size_t ring_table::owners_at(std::uint32_t token, std::span<const ring_node*> out) const {
+  return ring_detail::write_owners(*state_, token, out, nullptr);
 }
 
-std::vector<const ring_node*> ring_table::owners_at(std::uint32_t place, std::size_t n) const {
+std::vector<const ring_node*> ring_table::owners_at(std::uint32_t token, std::size_t n) const {
   std::vector<const ring_node*> out(std::min(n, size()));
-  out.resize(owners_at(place, std::span{out}));
+  out.resize(owners_at(token, std::span{out}));
   return out;
 }
 
 std::size_t ring_table::owners(std::string_view key, std::span<const ring_node*> out) const {
-  return key.empty() ? 0 : owners_at(place(key), out);
+  return key.empty() ? 0 : owners_at(token(key), out);
 }
 
 std::size_t ring_table::owners(std::string_view key, std::span<const ring_node*> out,
                                node_filter skip) const {
-  return key.empty() ? 0 : ring_detail::write_owners(*state_, place(key), out, &skip);
+  return key.empty() ? 0 : ring_detail::write_owners(*state_, token(key), out, &skip);
 }
 
 std::vector<const ring_node*> ring_table::owners(std::string_view key, std::size_t n) const {
-  return key.empty() ? std::vector<const ring_node*>{} : owners_at(place(key), n);
+  return key.empty() ? std::vector<const ring_node*>{} : owners_at(token(key), n);
 }
 
 std::vector<const ring_node*> ring_table::owners(std::string_view key, std::size_t n,
@@ -148,24 +160,26 @@ const ring_node* ring_table::pick(std::string_view key, node_load load, std::uin
   LIFERING_CHECK(factor > 1000);
   if (key.empty()) return nullptr;
   const ring_detail::owner_table& table = state_->table();
-  const std::uint32_t at = place(key);
+  const std::uint32_t at = token(key);
   ring_detail::node_number chosen = table.owner_at(at);
   if (chosen == ring_detail::no_node) return nullptr;
 
   const auto choose_if_below_bound = [&](ring_detail::node_number number) {
     const ring_node& node = *state_->by_number()[number];
     const auto limit = table.load_limit(number, total, factor);
-    // In whole numbers: load / (total + 1) < factor / 1000 * weight / weights.
+    // The node has room if load / (total + 1) < factor / 1000 * weight / weights. Both sides are
+    // multiplied out into 128-bit integers, to avoid rounding.
     const std::uint64_t part = std::uint64_t{factor} * node.weight.thousandths();
-    const bool has_room = limit ? load.of(node) < *limit
-                                : base::multiply(load.of(node), 1000 * state_->weights()) <
+    const bool has_room = limit ? load(node) < *limit
+                                : base::multiply(load(node), 1000 * state_->weights()) <
                                       base::multiply(total, part, part);
     if (has_room) chosen = number;
     return has_room;
   };
   constexpr std::size_t likely = 4;
   ring_detail::preference_reader order{*state_, at, likely, nullptr};
-  if (table.load_limit(chosen, total, factor)) {  // The other system knows no zones.
+  // A foreign placement with load limits of its own (HAProxy) doesn't know zones.
+  if (table.load_limit(chosen, total, factor)) {
     order.visit_ignoring_zones(choose_if_below_bound);
   } else {
     order.visit_in_rounds(choose_if_below_bound);
@@ -177,7 +191,7 @@ const ring_node* ring_table::pick(std::string_view key, node_load load,
                                   std::uint32_t factor) const {
   std::uint64_t total = 0;
   for (const ring_node* node : nodes()) {
-    total += load.of(*node);
+    total += load(*node);
   }
   return pick(key, load, total, factor);
 }

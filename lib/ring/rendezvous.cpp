@@ -1,8 +1,10 @@
-// Scoring all nodes for a segment.
+// Finds the nodes with the lowest scores for a segment, without computing every score.
 //
-// An exact score takes a logarithm and a wide multiplication. A lower bound of it is cheap, as
-// -log2(1 - u) is at least 1.4426 u: rank over weight, in eight lanes at once. Only nodes whose
-// bound is within the best score found so far are scored exactly: some ten of a thousand.
+// An exact score needs a logarithm and a 128-bit multiplication. But -log2(1 - u) is never less
+// than 1.4426 * u, so a node's rank divided by its weight gives a lower bound of its score. We
+// compute that cheap bound for eight nodes at once with vector instructions. A node is scored
+// exactly only if its bound could beat the best scores found so far, which is true for about ten
+// nodes in a thousand.
 #include "ring/rendezvous.hpp"
 
 #include <algorithm>
@@ -18,14 +20,15 @@ struct rendezvous_kernels {
   using group = rendezvous::lane_group;
   static constexpr std::size_t lanes = rendezvous::lanes;
 
-  /// The first group from `first` on with a bound of at most `limit`, whose bounds it writes down;
-  /// `end` if there is none.
+  /// Searches the groups from `first` up to `end` for the first one in which some node's bound is
+  /// at most `limit`. Writes that group's eight bounds to `bounds` and returns its index, or
+  /// returns `end` if there is no such group.
   using search = std::size_t (*)(const group* groups, std::size_t first, std::size_t end,
                                  std::uint32_t segment, unsigned bits, std::uint32_t limit,
                                  std::uint32_t* bounds);
 
-  // Written with vector types, so that every compiler and level of optimisation makes vector
-  // instructions of it, whatever the machine has.
+  // We use the compiler's generic vector types, so that this becomes vector instructions with every
+  // compiler, at every level of optimisation and on every processor.
   using words = std::uint32_t __attribute__((vector_size(lanes * 4)));
   using pairs = std::uint64_t __attribute__((vector_size(lanes * 4)));
 
@@ -108,7 +111,7 @@ rendezvous::rendezvous(node_span nodes, unsigned bits) : bits_(bits), indexes_(n
     group.second[lane] = order.multipliers[1];
     group.third[lane] = order.multipliers[2];
     group.offset[lane] = order.offset;
-    // Times a rank, which is less than 2^bits, this just fits in 32 bits.
+    // The scale is chosen so that the product with a rank, which is below 2^bits, fits in 32 bits.
     group.lightness[lane] = static_cast<std::uint32_t>((std::uint64_t{lightest} << (32 - bits)) /
                                                        nodes_[node].thousandths);
   }
@@ -129,9 +132,13 @@ std::uint32_t rendezvous::rank_beyond(std::uint32_t node, std::uint64_t limit) c
 }
 
 std::uint32_t rendezvous::bound_of(std::uint64_t score) const noexcept {
-  // score + 2 >= 1.4426 * 2^(57 - bits) * rank / weight >= 1.4426 * 2^25 * bound / lightest, so no
-  // node with a greater bound has that score. The factor is above log(2). A score times the
-  // lightest weight is below 2^63.
+  // A node's bound is `rank * lightness`. Since -log2(1 - u) >= 1.4426 * u, and rounding loses less
+  // than 2:
+  //
+  //     score + 2 >= 1.4426 * 2^(57 - bits) * rank / weight >= 1.4426 * 2^25 * bound / lightest
+  //
+  // We solve this for the bound, and round up at each step. `log_of_2` is slightly more than 1 /
+  // 1.4426. Nothing overflows, because a score times the lightest weight is below 2^63.
   constexpr std::uint64_t log_of_2 = 0xb176'0000'0000'0000U;  // 0.69321, of 2^64.
   const std::uint64_t scaled = (((score + 2) * lightest_) >> 25) + 1;
   const auto bound = base::multiply(scaled, log_of_2).high + 1;

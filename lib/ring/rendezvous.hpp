@@ -1,4 +1,5 @@
-// Rendezvous: which nodes fit a segment best, over all nodes of a set.
+// Rendezvous hashing for the placement `slots`: compares the scores (score.hpp) that a set of nodes
+// have for a segment, to find the segment's owner and its replicas.
 #pragma once
 
 #include <algorithm>
@@ -15,20 +16,21 @@
 
 namespace lifering::ring_detail {
 
-/// How well a node fits a segment. Smaller is better; no two nodes are equal for a segment.
+/// A node's score for a segment, with the values that break ties. The smaller `fit` wins. Two
+/// different nodes never compare equal.
 struct fit {
   std::uint64_t score;
   std::uint64_t draw;
-  std::uint32_t node;  ///< Index among the owning nodes, which is the order of names.
+  std::uint32_t node;  ///< The node's index among the nodes of positive weight, sorted by name.
 
   friend auto operator<=>(const fit&, const fit&) = default;
 };
 
-/// The nodes of positive weight, laid out for scoring many at once. Immutable. Here a `node` is an
-/// index among these nodes.
+/// The nodes of positive weight, stored so that many can be scored at once. Immutable. In this
+/// class, `node` always means an index among these nodes, and not a node_number.
 class rendezvous {
  public:
-  /// For 2^bits segments.
+  /// Prepares these nodes for a ring of 2^bits segments.
   rendezvous(node_span nodes, unsigned bits);
 
   std::size_t size() const noexcept { return nodes_.size(); }
@@ -44,15 +46,16 @@ class rendezvous {
   const permutation& order(std::uint32_t node) const noexcept { return orders_[node]; }
   bool of_equal_weights() const noexcept { return equal_weights_; }
 
-  /// How well a node fits a segment.
+  /// Computes a node's score for a segment.
   fit of(std::uint32_t node, std::uint32_t segment) const noexcept {
     const scored_node& n = nodes_[node];
     const std::uint64_t draw = draw_of(orders_[node], segment, bits_);
     return {score_of(draw, bits_, n.reciprocal), draw, node};
   }
 
-  /// Whether one node fits a segment better than another: `of(a) < of(b)`, without logarithms where
-  /// weights are equal, as scores don't fall where draws rise.
+  /// Whether node `a` beats node `b` for a segment; the same as `of(a, segment) < of(b, segment)`.
+  /// If both have the same weight, comparing their ranks is enough and saves the logarithms,
+  /// because a higher rank never gives a lower score.
   bool prefers(std::uint32_t segment, std::uint32_t a, std::uint32_t b) const noexcept {
     const scored_node& first = nodes_[a];
     const scored_node& second = nodes_[b];
@@ -64,22 +67,25 @@ class rendezvous {
     return first_rank != second_rank ? first_rank < second_rank : of(a, segment) < of(b, segment);
   }
 
-  /// The best possible score of a node's rank: that of its smallest fraction.
+  /// The lowest score that a node can have for the segment of that rank: the score with fraction 0.
   std::uint64_t least_score(std::uint32_t node, std::uint32_t rank) const noexcept {
     return score_of(std::uint64_t{rank} << fraction_bits, bits_, nodes_[node].reciprocal);
   }
 
-  /// The worst possible score of a node's rank: that of its largest fraction.
+  /// The highest score that a node can have for the segment of that rank: the score with the
+  /// largest fraction.
   std::uint64_t greatest_score(std::uint32_t node, std::uint32_t rank) const noexcept {
     const std::uint64_t draw = ((std::uint64_t{rank} + 1) << fraction_bits) - 1;
     return score_of(draw, bits_, nodes_[node].reciprocal);
   }
 
-  /// The first rank of a node whose scores are all above a limit; segments() if none is.
+  /// The first rank from which a node's scores are certain to exceed `limit`, or segments() if
+  /// there is no such rank.
   std::uint32_t rank_beyond(std::uint32_t node, std::uint64_t limit) const noexcept;
 
-  /// Puts the best fits for a segment into `best`, in order, and returns how many: the smaller of
-  /// best.size() and size(). Looks at every node: about 0.4 ns each with AVX2.
+  /// Writes the nodes with the lowest scores for a segment to `best`, the winner first. Returns how
+  /// many it wrote, which is the smaller of best.size() and size(). It examines every node, at
+  /// about 0.4 ns each with AVX2.
   std::size_t nearest(std::uint32_t segment, std::span<fit> best) const noexcept;
 
   /// Calls `each(segment, winning node)` for these segments, and returns an upper bound of the
@@ -123,7 +129,8 @@ class rendezvous {
     std::uint32_t thousandths;
   };
 
-  // Eight nodes' permutations side by side, as one instruction takes them.
+  // The permutations of eight nodes, stored field by field so that one vector instruction can load
+  // the same field of all eight.
   static constexpr std::size_t lanes = 8;
   struct alignas(32) lane_group {
     std::uint32_t flips[lanes];
@@ -131,10 +138,13 @@ class rendezvous {
     std::uint32_t second[lanes];
     std::uint32_t third[lanes];
     std::uint32_t offset[lanes];
-    std::uint32_t lightness[lanes];  ///< lightest / weight, of 2^(32 - bits), rounded down.
+
+    /// The smallest weight divided by this node's weight, times 2^(32 - bits), rounded down.
+    std::uint32_t lightness[lanes];
   };
 
-  /// The greatest `rank * lightness` with which a node can still reach this score.
+  /// Converts a score into a limit for the cheap bound `rank * lightness`. A node whose bound
+  /// exceeds this limit can't have that score or a lower one.
   std::uint32_t bound_of(std::uint64_t score) const noexcept;
 
   friend struct rendezvous_kernels;

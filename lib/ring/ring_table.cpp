@@ -1,6 +1,5 @@
-// The queries of one snapshot, except for preference lists, and the difference of two snapshots.
+// The queries of ring_table, and diff(). Preference lists are in preference.cpp.
 #include <algorithm>
-#include <iterator>
 #include <lifering/ring.hpp>
 
 #include "base/check.hpp"
@@ -25,12 +24,12 @@ std::optional<std::size_t> ring_table::owner_index(std::string_view key) const n
   return static_cast<std::size_t>(node - state_->nodes().front());  // The nodes lie in one array.
 }
 
-std::uint32_t ring_table::place(std::string_view key) const noexcept {
-  return state_->table().place(key);
+std::uint32_t ring_table::token(std::string_view key) const noexcept {
+  return state_->table().token(key);
 }
 
-const ring_node* ring_table::owner_at(std::uint32_t place) const noexcept {
-  return state_->by_number()[state_->table().owner_at(place)];
+const ring_node* ring_table::owner_at(std::uint32_t token) const noexcept {
+  return state_->by_number()[state_->table().owner_at(token)];
 }
 
 bool ring_table::owns(std::string_view name, std::string_view key) const noexcept {
@@ -85,16 +84,23 @@ ring_snapshot ring_table::keep() const {
 
 namespace {
 
-/// A snapshot in which `replacement`, or no node, stands for the node of that name.
+/// Builds a snapshot like `state`, in which the node of that name is replaced by `replacement`, or
+/// is removed if `replacement` is null.
 auto replace_node(const ring_detail::snapshot& state, std::string_view name,
                   const ring_node* replacement) {
   auto nodes = state.copy_nodes();
   std::erase_if(nodes, [name](const ring_node& node) { return node.name == name; });
   if (replacement != nullptr) nodes.push_back(*replacement);
-  std::error_code error;
-  auto next = state.successor(std::move(nodes), state.version(), error);
-  if (error) throw std::system_error(error, "ring node " + base::quoted(name));
-  return next;
+  return state.successor(std::move(nodes), state.version());
+}
+
+/// The ranges in which the old or the new owner, as `side` selects, has that name.
+std::vector<moved_range> ranges_of(std::vector<moved_range> ranges,
+                                   const ring_node* moved_range::*side, std::string_view name) {
+  std::erase_if(ranges, [&](const moved_range& range) {
+    return range.*side == nullptr || (range.*side)->name != name;
+  });
+  return ranges;
 }
 
 const std::shared_ptr<const ring_detail::snapshot>& empty_snapshot() {
@@ -117,7 +123,8 @@ ring_snapshot::ring_snapshot() : ring_snapshot(empty_snapshot()) {}
 
 ring_diff diff(const ring_table& before, const ring_table& after, diff_by identity) {
   ring_diff result{before.keep(), after.keep()};
-  // By node number in `before`: the node of `after` that counts as the same owner, or the old node.
+  // For each node number of `before`, the node of `after` that counts as the same owner. If there
+  // is none, the entry points to the old node, which differs from every owner in `after`.
   std::vector<const ring_node*> counterparts{nullptr};
   for (const ring_node* old : before.nodes()) {
     const ring_node* now = after.find(old->name);
@@ -132,8 +139,8 @@ ring_diff diff(const ring_table& before, const ring_table& after, diff_by identi
   auto& ranges = result.ranges_;
   std::uint32_t from = 0;
   for (auto old = old_arcs.begin(), now = new_arcs.begin(); old != old_arcs.end();) {
-    LIFERING_CHECK(now != new_arcs.end());  // Both lists end at the last place.
-    const moved_range range{from, std::min(old->place, now->place),
+    LIFERING_CHECK(now != new_arcs.end());  // Both lists end at the last token.
+    const moved_range range{from, std::min(old->token, now->token),
                             before.state_->by_number()[old->owner],
                             after.state_->by_number()[now->owner]};
     if (!ranges.empty() && ranges.back().to + 1 == from &&
@@ -142,29 +149,19 @@ ring_diff diff(const ring_table& before, const ring_table& after, diff_by identi
     } else if (counterparts[old->owner] != range.new_owner) {
       ranges.push_back(range);
     }
-    if (old->place == range.to) ++old;
-    if (now->place == range.to) ++now;
+    if (old->token == range.to) ++old;
+    if (now->token == range.to) ++now;
     from = range.to + 1;
   }
   return result;
 }
 
 std::vector<moved_range> ring_diff::moved_to(std::string_view name) const& {
-  std::vector<moved_range> found;
-  std::copy_if(ranges_.begin(), ranges_.end(), std::back_inserter(found),
-               [name](const moved_range& range) {
-                 return range.new_owner != nullptr && range.new_owner->name == name;
-               });
-  return found;
+  return ranges_of(ranges_, &moved_range::new_owner, name);
 }
 
 std::vector<moved_range> ring_diff::moved_from(std::string_view name) const& {
-  std::vector<moved_range> found;
-  std::copy_if(ranges_.begin(), ranges_.end(), std::back_inserter(found),
-               [name](const moved_range& range) {
-                 return range.old_owner != nullptr && range.old_owner->name == name;
-               });
-  return found;
+  return ranges_of(ranges_, &moved_range::old_owner, name);
 }
 
 std::uint64_t ring_diff::moved() const noexcept {
@@ -173,6 +170,39 @@ std::uint64_t ring_diff::moved() const noexcept {
     sum += range.size();
   }
   return sum;
+}
+
+std::string to_string(const ring_node& node) {
+  return base::quoted(node.name) + " (weight " + to_string(node.weight) + ", zone " +
+         base::quoted(node.zone) + ", epoch " + std::to_string(node.epoch) + ')';
+}
+
+std::string to_string(const ring_table& ring) {
+  return ring.placement().text() + " ring of " + std::to_string(ring.size()) + " nodes, version " +
+         std::to_string(ring.version());
+}
+
+std::string to_string(const moved_range& range) {
+  const auto name = [](const ring_node* node) {
+    return node ? base::quoted(node->name) : "nobody";
+  };
+  return "tokens " + std::to_string(range.from) + '-' + std::to_string(range.to) + " from " +
+         name(range.old_owner) + " to " + name(range.new_owner);
+}
+
+std::string to_string(const ring_diff& difference) {
+  return std::to_string(difference.moved()) + " tokens moved in " +
+         std::to_string(difference.ranges().size()) + " ranges";
+}
+
+std::string to_string(const ring_change& change) {
+  return "version " + std::to_string(change.version) + " with " + std::to_string(change.nodes) +
+         " nodes, " +
+         (change.changed ? std::to_string(change.moved) + " tokens moved" : "unchanged");
+}
+
+std::string_view to_string(diff_by identity) noexcept {
+  return identity == diff_by::name ? "name" : "instance";
 }
 
 }  // namespace lifering

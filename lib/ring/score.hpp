@@ -1,13 +1,18 @@
-// Scores of `slots`: how well a node fits a segment, in whole numbers that are the same everywhere.
+// The scores with which nodes compete for segments in the placement `slots`. They are computed with
+// integers only, so that they are the same on every machine.
 //
-// Weighted rendezvous hashing (Schindelhauer and Schomaker 2005) draws a number u in [0, 1) for
-// each pair of node and segment and gives the segment to the smallest -log(1 - u) / weight:
-// exponential clocks, of which each rings first with a chance in proportion to its weight. Here a
-// node's draws are not independent: each node puts the segments in an order of its own, a
-// pseudo-random permutation, and u is the segment's rank in it plus a fraction. Two things follow.
-// A node knows which segments it fits best without looking at the others, so a build takes a few
-// times as many steps as there are segments, not nodes times segments. And each node has exactly
-// one segment of each rank, which halves the variance of the shares.
+// Weighted rendezvous hashing (Schindelhauer and Schomaker 2005) draws a pseudo-random number u in
+// [0, 1) for each pair of node and segment, and gives the segment to the node with the smallest
+// score -log(1 - u) / weight. Such scores are exponentially distributed, so each node's chance to
+// have the smallest is proportional to its weight.
+//
+// Unlike in that paper, a node's draws are not independent of each other. Each node shuffles the
+// segments with a permutation of its own. A segment's position in that order is its rank, and u =
+// (rank + fraction) / number of segments, where the pseudo-random fraction only breaks ties. This
+// has two advantages:
+//   - By inverting its permutation, a node can list the segments for which its scores are lowest. A
+//     build thus takes a few steps for each segment, instead of one for each node and segment.
+//   - Every node has exactly one segment of each rank, which halves the variance of the shares.
 #pragma once
 
 #include <array>
@@ -20,8 +25,9 @@
 
 namespace lifering::ring_detail {
 
-/// A node's order of the segments: a keyed bijection of the numbers below 2^bits, by
-/// multiplications that carry upwards and shifts that carry downwards.
+/// A node's order of the segments: a pseudo-random permutation of the numbers below 2^bits,
+/// selected by a key. It alternates multiplications, which mix low bits into high ones, with right
+/// shifts, which mix high bits into low ones. Each of these steps can be inverted.
 class permutation {
  public:
   permutation() = default;
@@ -35,8 +41,8 @@ class permutation {
     salt = draw();
   }
 
-  /// The same for 2^bits segments, with multipliers that are far from 0 and from 2^bits: a small
-  /// one, of either sign, would carry little from low bits to high ones.
+  /// Adapts the permutation to 2^bits segments. Each multiplier is moved into the middle half of
+  /// the range from 0 to 2^bits, because one that is close to either end would mix the bits poorly.
   constexpr permutation fitted(unsigned bits) const noexcept {
     permutation result = *this;
     for (auto& multiplier : result.multipliers) {
@@ -47,7 +53,7 @@ class permutation {
     return result;
   }
 
-  /// The rank of a segment, for a permutation that was fitted to the bits.
+  /// The rank of a segment. The permutation must be the result of fitted() with the same `bits`.
   constexpr std::uint32_t rank(std::uint32_t segment, unsigned bits) const noexcept {
     const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
     const unsigned half = (bits + 1) / 2;
@@ -62,16 +68,18 @@ class permutation {
   std::uint32_t flips = 0;
   std::array<std::uint32_t, 3> multipliers{};
   std::uint32_t offset = 0;
-  std::uint32_t salt = 0;  ///< Of the fractions.
+  std::uint32_t salt = 0;  ///< Used by draw_of() for the fraction that it adds to a rank.
 };
 
-/// The other direction: the segment of a rank.
+/// The inverse of a permutation, which gives the segment that has a given rank.
 class inverse_permutation {
  public:
   explicit constexpr inverse_permutation(const permutation& forward) noexcept : forward_(forward) {
     for (std::size_t i = 0; i < inverses_.size(); ++i) {
       const std::uint32_t m = forward.multipliers[i];
-      std::uint32_t inverse = m;  // Right in the lowest three bits; each step doubles them.
+      // Newton's method for the inverse modulo 2^32. An odd number is its own inverse in the lowest
+      // three bits, and each step doubles the number of correct bits.
+      std::uint32_t inverse = m;
       for (int step = 0; step < 4; ++step) {
         inverse *= 2 - m * inverse;
       }
@@ -83,7 +91,8 @@ class inverse_permutation {
     const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
     const unsigned half = (bits + 1) / 2;
     std::uint32_t x = ((rank - forward_.offset) * inverses_[2]) & mask;
-    x ^= x >> half;  // Its own inverse, as it shifts by at least half the bits.
+    // This step is its own inverse, because it shifts by at least half of the bits.
+    x ^= x >> half;
     x = (x * inverses_[1]) & mask;
     x ^= x >> half;
     return ((x * inverses_[0]) ^ forward_.flips) & mask;
@@ -97,20 +106,22 @@ class inverse_permutation {
   std::array<std::uint32_t, 3> inverses_{};
 };
 
-/// Bits after the point of a logarithm.
-inline constexpr unsigned log_places = 40;
+/// Logarithms are fixed-point numbers with this many bits after the binary point.
+inline constexpr unsigned log_fraction_bits = 40;
 
 namespace log_detail {
 
 inline constexpr unsigned index_bits = 10;
 
-// log2(1 + i / 1024) for i in 0..1024, by repeated squaring, rounded down.
+// log2(1 + i / 1024) for i from 0 to 1024, rounded down. Each squaring of the argument yields one
+// more bit of the logarithm.
 inline constexpr auto table = [] {
   std::array<std::uint64_t, (1U << index_bits) + 1> result{};
   for (std::uint64_t i = 0; i < (1U << index_bits); ++i) {
-    std::uint64_t x = ((1U << index_bits) + i) << (31 - index_bits);  // In [1, 2), 31 places.
+    // The argument, from 1 to below 2, with 31 bits after the binary point.
+    std::uint64_t x = ((1U << index_bits) + i) << (31 - index_bits);
     std::uint64_t log = 0;
-    for (unsigned place = 0; place < log_places; ++place) {
+    for (unsigned done = 0; done < log_fraction_bits; ++done) {
       x = (x * x) >> 31;
       const std::uint64_t bit = x >> 32;  // Whether the square is 2 or more.
       x >>= bit;
@@ -118,32 +129,35 @@ inline constexpr auto table = [] {
     }
     result[i] = log;
   }
-  result[1U << index_bits] = std::uint64_t{1} << log_places;
+  result[1U << index_bits] = std::uint64_t{1} << log_fraction_bits;
   return result;
 }();
 
 }  // namespace log_detail
 
-/// -log2(1 - draw / 2^bits), 40 places after the point, for draw below 2^bits and bits up to 58.
-/// Linear between the values of a table; never falls where draw rises.
+/// Computes -log2(1 - draw / 2^bits) as a fixed-point number, by linear interpolation in the table
+/// above. `draw` must be below 2^bits, and `bits` at most 58. A larger draw never gives a smaller
+/// result.
 constexpr std::uint64_t exponential(std::uint64_t draw, unsigned bits) noexcept {
   using log_detail::index_bits;
   using log_detail::table;
   const std::uint64_t rest = (std::uint64_t{1} << bits) - draw;
   const auto whole = static_cast<unsigned>(std::bit_width(rest)) - 1;
-  const std::uint64_t places = whole == 0 ? 0 : rest << (64 - whole);  // After the leading one.
-  const std::uint64_t index = places >> (64 - index_bits);
-  const std::uint64_t between = (places << index_bits) >> 32;
+  // The bits of `rest` that follow its leading one, aligned to the left.
+  const std::uint64_t mantissa = whole == 0 ? 0 : rest << (64 - whole);
+  const std::uint64_t index = mantissa >> (64 - index_bits);
+  const std::uint64_t between = (mantissa << index_bits) >> 32;
   const std::uint64_t step = table[index + 1] - table[index];
   const std::uint64_t log =
-      (std::uint64_t{whole} << log_places) + table[index] + ((step * between) >> 32);
-  return (std::uint64_t{bits} << log_places) - log;
+      (std::uint64_t{whole} << log_fraction_bits) + table[index] + ((step * between) >> 32);
+  return (std::uint64_t{bits} << log_fraction_bits) - log;
 }
 
 /// Bits of the fraction that is added to a rank.
 inline constexpr unsigned fraction_bits = 32;
 
-/// A rank and a fraction: the position of a segment in a node's order, to 2^-32.
+/// A node's draw for a segment: the segment's rank in the upper bits, and a pseudo-random fraction
+/// in the lower 32 bits.
 constexpr std::uint64_t draw_of(const permutation& p, std::uint32_t segment,
                                 unsigned bits) noexcept {
   std::uint32_t x = (segment ^ p.salt) * 0x9e37'79b1U;
@@ -152,15 +166,17 @@ constexpr std::uint64_t draw_of(const permutation& p, std::uint32_t segment,
   return (std::uint64_t{p.rank(segment, bits)} << fraction_bits) | x;
 }
 
-/// 2^64 / weight, to divide by a multiplication.
+/// 2^64 / weight. Multiplying by this is faster than dividing by the weight.
 constexpr std::uint64_t reciprocal_of(std::uint32_t thousandths) noexcept {
   return ~std::uint64_t{0} / thousandths;
 }
 
-/// The score of a draw: smaller is better. Never falls where the draw rises.
+/// The score of a draw, for a node whose weight has that reciprocal. The lowest score wins. A
+/// larger draw never gives a lower score.
 constexpr std::uint64_t score_of(std::uint64_t draw, unsigned bits,
                                  std::uint64_t reciprocal) noexcept {
-  // 40 places and 6 bits before the point, scaled by 2^17, the width of a weight.
+  // The logarithm has 6 bits before the binary point and 40 after it. Shifting it left by 17 bits
+  // uses the rest of the word, so that the division by a large weight loses little precision.
   const std::uint64_t clock = exponential(draw, bits + fraction_bits) << 17;
   return base::multiply(clock, reciprocal).high;
 }

@@ -1,9 +1,13 @@
-// The placement `slots`: the circle is cut into equal segments, and a table holds the winner of
-// weighted rendezvous hashing (score.hpp) for each of them.
+// The placement `slots`. The circle is cut into equal segments, and a table holds the owner of each
+// segment: the node that has the lowest score for it (see score.hpp).
 //
-// Scoring every node for every segment would take nodes x segments steps. Instead each node first
-// bids for the segments that it ranks best, which it can list without looking at other nodes; only
-// the few segments without a bid are then scored for all nodes.
+// Scoring every node for every segment would take nodes x segments steps. We get the same result
+// faster, in two phases. First, each node "bids" for the segments for which its own score is below
+// a threshold; it can list those without looking at other nodes. The best bid for a segment is
+// certain to be the winner, because all nodes that didn't bid have higher scores. Then only the few
+// segments that got no bid are scored for all nodes.
+//
+// If only a few nodes change, the new table starts as a copy of the previous one; see inherit().
 #include <algorithm>
 #include <array>
 #include <bit>
@@ -21,7 +25,8 @@ namespace {
 constexpr std::uint32_t segment_bits_min = 10;
 constexpr std::uint32_t segment_bits_max = 22;
 
-/// Up to so many nodes of equal weight, scoring all of them for every segment is faster than bids.
+/// With fewer nodes than this, all of equal weight, it is faster to skip the bids and to score
+/// every node for every segment.
 constexpr std::size_t few_nodes = 16;
 
 /// Whether the numbers of so many nodes fit in 16 bits.
@@ -43,7 +48,9 @@ class segment_table : public owner_table {
       inherit(*old, changes);
       return;
     }
-    if (scores_.size() == 1) {  // Every member starts so, on the caller's thread.
+    // A single node owns everything. This case has a shortcut because every cluster member builds
+    // such a ring when it starts, on the thread of its caller.
+    if (scores_.size() == 1) {
       std::fill_n(owners_.data(), size(), static_cast<Number>(scores_.number(0)));
       worst_score_ = scores_.greatest_score(0, scores_.segments() - 1);
     } else if (scores_.size() > 1) {
@@ -57,19 +64,19 @@ class segment_table : public owner_table {
     }
   }
 
-  node_number owner_at(std::uint32_t place) const noexcept final {
-    return owners_[place >> shift_];
+  node_number owner_at(std::uint32_t token) const noexcept final {
+    return owners_[token >> shift_];
   }
 
-  void preference_list(std::uint32_t place, std::span<node_number> list) const final {
+  void preference_list(std::uint32_t token, std::span<node_number> list) const final {
     LIFERING_CHECK(list.size() <= scores_.size());
     std::array<fit, short_list_max> best;
     std::vector<fit> all;
     if (list.size() <= best.size()) {
-      scores_.nearest(place >> shift_, std::span{best}.first(list.size()));
+      scores_.nearest(token >> shift_, std::span{best}.first(list.size()));
     } else {
       for (std::uint32_t node = 0; node < scores_.size(); ++node) {
-        all.push_back(scores_.of(node, place >> shift_));
+        all.push_back(scores_.of(node, token >> shift_));
       }
       std::partial_sort(all.begin(), all.begin() + std::ssize(list), all.end());
     }
@@ -91,7 +98,7 @@ class segment_table : public owner_table {
     return sizeof *this + size() * sizeof(Number) + scores_.bytes();
   }
 
-  /// Places whose owner has another name than in the previous table.
+  /// How many tokens have another owner than in the previous table.
   std::uint64_t moved() const noexcept { return moved_; }
 
  private:
@@ -103,13 +110,17 @@ class segment_table : public owner_table {
     return [this](std::uint32_t segment, std::uint32_t node) { assign(segment, node); };
   }
 
-  /// Bids of nodes of equal weight: the smallest rank wins, and no logarithm is needed.
+  /// The first phase of a build if all nodes have the same weight. The smallest rank then wins, so
+  /// no logarithm is needed.
   void bid_by_rank() {
     if (scores_.size() < few_nodes) return;
-    // With so many bids from each node, one segment in about 2^halvings gets none.
+    // Each node bids for its first `ranks` segments. That number is chosen so that about one
+    // segment in 2^halvings gets no bid (7/10 stands for ln 2). The more nodes there are, the more
+    // such a segment costs in the second phase, so the fewer of them we want.
     const auto halvings = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 8));
     const auto ranks = static_cast<std::uint32_t>(halvings * size() * 7 / 10 / scores_.size());
-    // A bid is the rank followed by the node, with all bits inverted: the greatest wins, 0 is none.
+    // A bid is one word that holds the rank in its upper bits and the node in its lower bits. All
+    // bits are inverted, so that the greatest bid wins and zeroed memory means "no bid yet".
     const auto node_bits = static_cast<unsigned>(std::bit_width(scores_.size() - 1));
     LIFERING_CHECK((std::uint64_t{ranks} + 1) << node_bits <= ~std::uint32_t{0});
     const auto bidder = [node_bits](std::uint32_t bid) { return ~bid & ((1U << node_bits) - 1); };
@@ -135,24 +146,26 @@ class segment_table : public owner_table {
     worst_score_ = scores_.greatest_score(0, ranks);
   }
 
-  /// Bids of nodes of any weights: the smallest score wins.
+  /// The first phase of a build if the weights differ. Each node bids for the segments for which
+  /// its score is at most `worst_score_`.
   void bid_by_score() {
-    // The chance that a segment has no score below t is 2^(-t * weights).
+    // The chance that no node scores below t for a segment is 2^(-t * sum of weights). We choose
+    // the threshold t so that this chance is 2^-halvings.
     const auto halvings = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 32));
-    worst_score_ = (halvings << (log_places + 17)) / scores_.weights();
+    worst_score_ = (halvings << (log_fraction_bits + 17)) / scores_.weights();
     for (std::uint32_t node = 0; node < scores_.size(); ++node) {
       bid(node, assigner());
     }
   }
 
-  /// Calls `on_win(segment, node)` where the node's score is within worst_score_ and beats the
-  /// owner's.
+  /// Goes through the segments for which this node's score is at most `worst_score_`, and calls
+  /// `on_win(segment, node)` for each one that has no owner yet or whose owner it beats.
   void bid(std::uint32_t node, auto on_win) {
     const inverse_permutation order{scores_.order(node)};
     const std::uint32_t ranks = scores_.rank_beyond(node, worst_score_);
     for (std::uint32_t rank = 0; rank < ranks; ++rank) {
       const std::uint32_t segment = order.segment(rank, scores_.bits());
-      // Only the last of these ranks can have a score beyond the bound.
+      // Depending on its fraction, the last of these ranks may already exceed the threshold.
       if (rank + 1 == ranks && scores_.of(node, segment).score > worst_score_) break;
       const node_number owner = owners_[segment];
       if (owner == no_node || scores_.prefers(segment, node, *scores_.index_of(owner))) {
@@ -161,8 +174,8 @@ class segment_table : public owner_table {
     }
   }
 
-  /// Scores all nodes for each segment for which `owner_of(segment)` is no_node, and calls
-  /// `on_win(segment, node)` with the winner.
+  /// The second phase of a build. For each segment for which `owner_of(segment)` is no_node, it
+  /// scores all nodes and calls `on_win(segment, node)` with the winner.
   void assign_unowned(auto owner_of, auto on_win) {
     std::array<std::uint32_t, 64 * equal_ranks_batch> unowned;
     std::size_t count = 0;
@@ -178,19 +191,24 @@ class segment_table : public owner_table {
     decide(count);
   }
 
-  /// Whether starting from the previous owners is faster than bids from all nodes.
+  /// Whether inherit() is likely to be faster than a build from scratch.
   bool is_small_change(const segment_table& old, const node_changes& changes) const {
-    constexpr std::size_t many_leaves = 128;  // Each leave costs a step for every segment.
+    // The segments of a node that leaves must be scored for all nodes. So each leave costs about as
+    // many steps as the ring has segments.
+    constexpr std::size_t many_leaves = 128;
     const auto leaves = static_cast<std::size_t>(
         std::count(changes.unchanged.begin() + 1, changes.unchanged.end(), no_node));
     const bool is_cheap_anyway = scores_.of_equal_weights() && scores_.size() <= few_nodes;
-    // Joins improve the scores but not worst_score_, so it is renewed after growth by a quarter.
+    // As nodes join, the winning scores fall, but inherit() keeps the old `worst_score_`. New nodes
+    // then bid for more segments than necessary. So we build from scratch, which lowers the bound,
+    // once the sum of the weights has grown by a quarter.
     const bool has_tight_bound = scores_.weights() - scores_.weights() / 5 < old.least_weights_;
     return leaves <= many_leaves && (leaves + changes.added.size()) * 8 <= old.scores_.size() &&
            has_tight_bound && (changes.added.empty() || !is_cheap_anyway);
   }
 
-  /// Unchanged nodes keep their segments, except for those that an added node outbids.
+  /// Builds the table from the previous one. Segments whose owner is unchanged are copied, the
+  /// others are scored anew, and then each added node takes the segments that it wins.
   void inherit(const segment_table& old, const node_changes& changes) {
     worst_score_ = old.worst_score_;
     least_weights_ = std::min(least_weights_, old.least_weights_);
@@ -198,7 +216,8 @@ class segment_table : public owner_table {
                              renumbered = changes.unchanged.data()](std::uint32_t segment) {
       return to[segment] = static_cast<Number>(renumbered[from[segment]]);
     };
-    // Counting here saves a pass over the table. A segment may be won more than once.
+    // Counts the moved tokens while assigning, which saves a second pass over the table. A segment
+    // can be won several times, so what an earlier winner added to the count is taken back first.
     const auto assign_and_count = [&](std::uint32_t segment, std::uint32_t node) {
       const node_number before = changes.same_name[old.owners_[segment]];
       if (owners_[segment] != no_node && owners_[segment] != before) moved_ -= 1U << shift_;
@@ -220,7 +239,7 @@ class segment_table : public owner_table {
     return count << shift_;
   }
 
-  unsigned shift_;  ///< From a place to its segment.
+  unsigned shift_;  ///< A token shifted right by this many bits is its segment.
   base::pages<Number> owners_;
   rendezvous scores_;
   std::uint64_t worst_score_ = 0;  ///< No owner's score for its segment is above this bound.
@@ -255,7 +274,8 @@ class segments_rule final : public placement_rule {
   /// Names the nodes that win no segment.
   std::vector<std::string> warnings(const placement_options& options,
                                     node_span nodes) const override {
-    // A node that expects 64 segments gets none with probability e^-64, which spares the build.
+    // A node whose share amounts to 64 segments or more gets none with a probability of only e^-64.
+    // If that holds for all nodes, we need not build the table to find out.
     std::uint64_t total = 0;
     for (const auto& node : nodes)
       total += node->weight.thousandths();
@@ -284,7 +304,8 @@ class segments_rule final : public placement_rule {
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {
-    id.add(options.segments).add(std::uint64_t{0});  // The 0 keeps the id that older members have.
+    // The 0 stands for a parameter that no longer exists. Leaving it out would change the id.
+    id.add(options.segments).add(std::uint64_t{0});
   }
 
   built_table build(const placement_options& options, node_span nodes, const owner_table* previous,
@@ -298,7 +319,8 @@ class segments_rule final : public placement_rule {
     return is_narrow(nodes.size()) ? build_with(std::uint16_t{}) : build_with(std::uint32_t{});
   }
 
-  /// The new table's pages, fresh from the system, cost as much as one pass over the segments.
+  /// The first term is the cost of getting the new table's memory from the system, which is about
+  /// one step for each segment.
   std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t /*points*/,
                                   std::uint64_t nodes,
                                   std::uint64_t changes) const noexcept override {

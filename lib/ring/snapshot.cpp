@@ -4,6 +4,7 @@
 #include <unordered_map>
 
 #include "base/check.hpp"
+#include "base/text.hpp"
 
 namespace lifering::ring_detail {
 namespace {
@@ -11,19 +12,31 @@ namespace {
 constexpr std::size_t name_bytes_max = 255;
 constexpr std::size_t zone_bytes_max = 64;
 
-std::error_code sort_and_check(std::vector<ring_node>& nodes) {
+void check_length(const ring_node& node, const char* field, std::size_t size, std::size_t max,
+                  errc code) {
+  if (size <= max) return;
+  throw_if(problem{code, std::string{"the "} + field + " of node " + base::quoted(node.name) +
+                             " has " + std::to_string(size) + " bytes; use at most " +
+                             std::to_string(max)});
+}
+
+void sort_and_check(std::vector<ring_node>& nodes) {
   // char_traits<char> compares as unsigned char, so the order is the same on every machine.
   const auto by_name = [](const ring_node& a, const ring_node& b) { return a.name < b.name; };
   const auto unsorted = std::is_sorted_until(nodes.begin(), nodes.end(), by_name);
   std::sort(unsorted, nodes.end(), by_name);
   std::inplace_merge(nodes.begin(), unsorted, nodes.end(), by_name);
   for (std::size_t i = 0; i < nodes.size(); ++i) {
-    if (nodes[i].name.empty()) return errc::empty_name;
-    if (nodes[i].name.size() > name_bytes_max) return errc::name_too_long;
-    if (nodes[i].zone.size() > zone_bytes_max) return errc::zone_too_long;
-    if (i > 0 && nodes[i].name == nodes[i - 1].name) return errc::duplicate_node;
+    const ring_node& node = nodes[i];
+    if (node.name.empty())
+      throw_if(problem{errc::empty_name, "a node's name is empty; use 1 to 255 bytes"});
+    check_length(node, "name", node.name.size(), name_bytes_max, errc::name_too_long);
+    check_length(node, "zone", node.zone.size(), zone_bytes_max, errc::zone_too_long);
+    if (i > 0 && node.name == nodes[i - 1].name) {
+      throw_if(problem{errc::duplicate_node,
+                       "node " + base::quoted(node.name) + " is given twice; name each node once"});
+    }
   }
-  return nodes.size() > points_max ? errc::too_many_points : std::error_code{};
 }
 
 node_changes changes_between(node_span before, node_span after) {
@@ -85,19 +98,21 @@ std::shared_ptr<const snapshot> snapshot::make_empty(const placement_options& pl
 }
 
 std::shared_ptr<const snapshot> snapshot::successor(std::vector<ring_node> nodes,
-                                                    std::uint64_t version,
-                                                    std::error_code& error) const {
-  error = sort_and_check(nodes);
-  if (error || nodes == nodes_) return shared_from_this();
+                                                    std::uint64_t version) const {
+  sort_and_check(nodes);
+  if (nodes == nodes_) return shared_from_this();
   const std::shared_ptr<snapshot> next{new snapshot(placement_, std::move(nodes), version)};
   const node_changes changes = changes_between(this->nodes(), next->nodes());
-  built_table built{table_};  // Still right if only zones or epochs differ.
-  if (!changes.added.empty() || next->nodes_.size() != nodes_.size()) {
+  built_table built{table_};  // The table can be shared if only zones or epochs differ.
+  if (next->nodes_.size() > points_max) {
+    built = {};
+  } else if (!changes.added.empty() || next->nodes_.size() != nodes_.size()) {
     built = rule_of(placement_).build(placement_, next->nodes(), table_.get(), changes);
   }
   if (built.table == nullptr) {
-    error = errc::too_many_points;
-    return shared_from_this();
+    throw_if(problem{errc::too_many_points, "these nodes would need more than " +
+                                                std::to_string(points_max) +
+                                                " points; use fewer nodes or smaller weights"});
   }
   next->adopt(std::move(built));
   return next;

@@ -1,4 +1,5 @@
-// A snapshot: one set of nodes and the table that their placement built for them. Immutable.
+// One immutable state of a ring: a set of nodes, and the lookup table that the placement has built
+// for them. The public classes ring_view and ring_snapshot both refer to one of these.
 #pragma once
 
 #include <cstddef>
@@ -6,7 +7,6 @@
 #include <lifering/ring.hpp>
 #include <memory>
 #include <string_view>
-#include <system_error>
 #include <vector>
 
 #include "ring/placement_rule.hpp"
@@ -15,13 +15,13 @@ namespace lifering::ring_detail {
 
 class snapshot : public std::enable_shared_from_this<snapshot> {
  public:
-  /// The ring without nodes, version 0. The placement is valid.
+  /// The snapshot without nodes, with version 0. The placement must be valid.
   static std::shared_ptr<const snapshot> make_empty(const placement_options& placement);
 
-  /// The ring of other nodes, given in any order, with the same placement. Returns this snapshot if
-  /// the nodes are the same, or with `error` set to one of the errors of hash_ring::assign().
-  std::shared_ptr<const snapshot> successor(std::vector<ring_node> nodes, std::uint64_t version,
-                                            std::error_code& error) const;
+  /// Builds the snapshot of other nodes, given in any order, with the same placement. Returns this
+  /// snapshot if the nodes are the same. Throws the errors of hash_ring::assign().
+  std::shared_ptr<const snapshot> successor(std::vector<ring_node> nodes,
+                                            std::uint64_t version) const;
 
   snapshot(const snapshot&) = delete;
   snapshot& operator=(const snapshot&) = delete;
@@ -29,7 +29,7 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   const owner_table& table() const noexcept { return *table_; }
   const placement_options& placement() const noexcept { return placement_; }
 
-  /// Indexed by node number; null for no_node.
+  /// An array that maps each node number to its node, and no_node to null.
   const ring_node* const* by_number() const noexcept { return by_number_.data(); }
   node_span nodes() const noexcept { return node_span{by_number_}.subspan(1); }
   std::vector<ring_node> copy_nodes() const { return nodes_; }
@@ -37,7 +37,8 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The number of the node of that name, or no_node.
   node_number find(std::string_view name) const noexcept;
 
-  /// How many nodes appear in preference lists, and the sum of their weights in thousandths.
+  /// The number of candidates, which are the nodes that appear in preference lists, and the sum of
+  /// their weights in thousandths.
   std::size_t candidates() const noexcept { return candidates_; }
   std::uint64_t weights() const noexcept { return weights_; }
 
@@ -46,7 +47,7 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
     return count < zones_larger_than_.size() ? zones_larger_than_[count] : 0;
   }
 
-  /// Places whose owner has another name than in the snapshot that this one succeeds.
+  /// How many tokens have another owner than in the snapshot from which this one was made.
   std::uint64_t moved() const noexcept { return moved_; }
   std::uint64_t fingerprint() const noexcept { return fingerprint_; }
   std::uint64_t version() const noexcept { return version_; }
@@ -56,7 +57,7 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   snapshot(placement_options placement, std::vector<ring_node> nodes, std::uint64_t version);
   void adopt(built_table built);
 
-  // The members that a lookup reads come first.
+  // A lookup reads only these two fields. They come first so that they share a cache line.
   std::shared_ptr<const owner_table> table_;
   std::vector<const ring_node*> by_number_;
 

@@ -19,7 +19,8 @@ std::uint64_t vnodes_of(const placement_options& options) noexcept {
   return options.vnodes == 0 ? vnodes_default : options.vnodes;
 }
 
-/// A node's points: in proportion to its weight, rounded, and at least one unless the weight is 0.
+/// The number of a node's points: `vnodes` times its weight, rounded. A node of positive weight has
+/// at least one.
 std::uint64_t points_of(const placement_options& options, const ring_node& node) noexcept {
   if (node.weight.owns_nothing()) return 0;
   return std::max<std::uint64_t>(1, (vnodes_of(options) * node.weight.thousandths() + 500) / 1000);
@@ -142,13 +143,13 @@ class virtual_nodes_rule final : public placement_rule {
         added.push_back({hash(label), node});
       });
     }
-    sort_by_place(added);  // Equal places stay in the order of names.
+    sort_by_token(added);  // The sort is stable, so points with equal tokens stay sorted by name.
     const auto table = std::make_shared<table_with_lookups<point_table, key_hash<Mixes>>>(
         hash, previous, changes, added, points, nodes.size());
     return {table, table->moved()};
   }
 
-  /// All points are copied; those of the changed nodes are also hashed and sorted.
+  /// A build copies the points of all nodes, and hashes and sorts those of the changed nodes.
   std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t /*points*/,
                                   std::uint64_t nodes,
                                   std::uint64_t changes) const noexcept override {

@@ -10,7 +10,7 @@
 
 namespace lifering::shards::detail {
 
-/// The leading bits of the key's place in a ring with the placement `slots`.
+/// The leading bits of the key's token in a ring with the placement `slots`.
 inline shard_id shard_of(std::string_view key, const options& settings) noexcept {
   return mix32(crc32(key)) >> (32 - settings.shard_bits);
 }

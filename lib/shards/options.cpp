@@ -1,6 +1,7 @@
 #include <lifering/endpoint.hpp>
 #include <lifering/store.hpp>
 
+#include "base/text.hpp"
 #include "shards/range_check.hpp"
 
 namespace lifering::shards {
@@ -29,6 +30,25 @@ std::optional<problem> options::validate() const {
   check("move_bytes_per_second", move_bytes_per_second, 0, rate_max);
   check("requests_max", requests_max, 1, 10'000'000);
   return check.first;
+}
+
+std::string to_string(const options& settings) {
+  return base::quoted(settings.name) + " with 2^" + std::to_string(settings.shard_bits) +
+         " shards and " + std::to_string(settings.replicas) + " replicas";
+}
+
+std::string to_string(const status& state) {
+  return std::string{state.serving ? "serving" : "not serving"} + " as one of " +
+         std::to_string(state.nodes) + " nodes, " + std::to_string(state.shards_owned) +
+         " shards owned, " + std::to_string(state.shards_moving) + " moving";
+}
+
+std::string to_string(const memory_store::usage& used) {
+  return std::to_string(used.entries) + " entries in " + std::to_string(used.bytes) + " bytes";
+}
+
+std::string to_string(const memory_store::entry& found) {
+  return base::quoted(found.value);
 }
 
 }  // namespace lifering::shards

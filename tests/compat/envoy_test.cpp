@@ -69,12 +69,12 @@ struct bare_ring {
   }
 
   std::string owner_of(std::uint64_t hash) const {
-    return owner_at(static_cast<const compat::envoy_table&>(*table).place_of(hash));
+    return owner_at(static_cast<const compat::envoy_table&>(*table).token_of(hash));
   }
 
-  std::string owner_at(std::uint32_t place) const {
+  std::string owner_at(std::uint32_t token) const {
     for (const auto& point : points) {
-      if (point.place >= place) {
+      if (point.token >= token) {
         return nodes[point.owner - 1]->name;
       }
     }
@@ -146,7 +146,7 @@ TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", 
   random_source random{7};
   for (const std::size_t count : {0U, 1U, 2U, 40U, 1000U}) {
     for (const bool crowded : {false, true}) {
-      // Crowded: all points in a few places, many of those at the very end.
+      // Crowded: all points in a few tokens, many of those at the very end.
       std::vector<compat::wide_point> wide;
       for (std::size_t i = 0; i < count; ++i) {
         const std::uint64_t hash = random.next();
@@ -157,7 +157,7 @@ TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", 
       const compat::wide_circle circle{wide, points};
       REQUIRE(points.size() == count);
       for (std::size_t i = 1; i < points.size(); ++i) {
-        REQUIRE(points[i - 1].place < points[i].place);
+        REQUIRE(points[i - 1].token < points[i].token);
       }
       if (count == 0) {
         continue;
@@ -169,8 +169,8 @@ TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", 
             std::lower_bound(wide.begin(), wide.end(), hash,
                              [](const auto& each, std::uint64_t h) { return each.hash < h; });
         const auto found =
-            std::lower_bound(points.begin(), points.end(), circle.place(hash),
-                             [](const auto& each, std::uint32_t p) { return each.place < p; });
+            std::lower_bound(points.begin(), points.end(), circle.token(hash),
+                             [](const auto& each, std::uint32_t p) { return each.token < p; });
         const auto owner = expected == wide.end() ? wide.front().owner : expected->owner;
         REQUIRE((found == points.end() ? points.front() : *found).owner == owner);
       };

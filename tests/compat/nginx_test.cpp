@@ -97,9 +97,9 @@ TEST_CASE("weights that nginx can't have, or that would fill memory, are refused
         "nginx: these weights make 6619136000 points, which would fill memory; a ring takes up to "
         "67108864, so use smaller weights");
   hash_ring ring{large.placement()};
-  std::error_code error;
-  ring.add({"a", weight_of(100'000)}, error);
-  CHECK(error == lifering::errc::too_many_points);
+  CHECK(thrown_by([&] {
+          ring.add({"a", weight_of(100'000)});
+        }).error == lifering::errc::too_many_points);
   CHECK(ring.size() == 0);
 }
 

@@ -82,7 +82,7 @@ TEST_CASE("all ways of a lookup agree, and replicas begin with the owner", "[com
       REQUIRE(owner != nullptr);
       REQUIRE(!owner->weight.owns_nothing());
       REQUIRE(answers[i] == owner);
-      REQUIRE(view.owner_at(view.place(keys[i])) == owner);
+      REQUIRE(view.owner_at(view.token(keys[i])) == owner);
       REQUIRE(view.owners(keys[i], 1).front() == owner);
       const auto all = view.owners(keys[i], 99);
       REQUIRE(all.size() == 9);  // Those of positive weight.

@@ -45,7 +45,7 @@ TEST_CASE("key slots are Redis Cluster's in every row", "[compat]") {
       CAPTURE(row.key);
       const std::uint32_t slot = compat::slot(placement, row.key).value();
       CHECK(slot == std::stoul(row.owner));
-      CHECK(ring.view().place(row.key) == slot << 18);
+      CHECK(ring.view().token(row.key) == slot << 18);
       ++rows;
     }
   }
@@ -146,7 +146,7 @@ TEST_CASE("partitions are the clients' in every row but those of kafkajs before 
     for (const oracle_row& row : config.rows) {
       CHECK(compat::slot(options.placement(), row.key) == std::stoul(row.owner));
       const auto view = ring.view();
-      CHECK(view.owner_at(view.place(row.key))->name ==
+      CHECK(view.owner_at(view.token(row.key))->name ==
             std::to_string(1000 + std::stoul(row.owner)));
       ++rows;
     }

@@ -10,8 +10,7 @@ namespace compat = lifering::compat;
 namespace {
 
 std::string refusal(std::string_view text) {
-  lifering::problem wrong;
-  return compat::parse(text, wrong) ? "" : wrong.text;
+  return thrown_by([&] { compat::parse(text); }).message;
 }
 
 }  // namespace
@@ -105,6 +104,19 @@ TEST_CASE("what is wrong with a text is said with what would be right", "[compat
     CHECK(error.code() == lifering::errc::invalid_placement);
     CHECK(std::string_view{error.what()}.starts_with("nginx: unit is 0; use 1 to 1000"));
   }
+}
+
+TEST_CASE("every value type of compat is printed as parse() reads it", "[compat]") {
+  const compat::haproxy proxy{.key = compat::haproxy::keys::addr_port, .order = {}, .ids = {}};
+  CHECK(printed(proxy) == "haproxy:key=addr-port");
+  CHECK(printed(proxy.placement()) == "haproxy:key=addr-port");
+  CHECK(printed(proxy.placement().foreign) == "haproxy:key=addr-port");
+  CHECK(printed(proxy.key) == "addr-port");
+  CHECK(printed(compat::ketama::hashes::jenkins) == "jenkins");
+  CHECK(printed(static_cast<compat::nginx::methods>(9)) == "9");
+  CHECK(printed(compat::kafka{.partitions = 12}) == "kafka:partitions=12");
+  CHECK(printed(compat::server_id{"a;", "1"}) == "a\\x3b@1");
+  CHECK(printed(compat::redis_slots::range{0, 8191, "a"}) == "0-8191@a");
 }
 
 TEST_CASE("a foreign placement can't be half given", "[compat]") {

@@ -68,7 +68,7 @@ TEST_CASE("a lookup takes nothing from the heap", "[ring]") {
     for (const std::string_view key : keys) {
       const auto view = ring.view();
       const ring_node* owner = view.owner(key);
-      found += view.owns(owner->name, key) && view.owner_at(view.place(key)) == owner ? 1U : 0U;
+      found += view.owns(owner->name, key) && view.owner_at(view.token(key)) == owner ? 1U : 0U;
       found += view.pick(key, load, 0, 1250) == owner ? 1U : 0U;
       found += view.find(owner->name) == owner ? 1U : 0U;
       // Sixteen nodes or fewer nearly always hold three zones.

@@ -7,22 +7,6 @@
 using namespace ring_test;
 using lifering::errc;
 
-namespace {
-
-std::error_code try_add(hash_ring& ring, const std::string& name) {
-  std::error_code error;
-  ring.add({name}, error);
-  return error;
-}
-
-std::error_code try_remove(hash_ring& ring, const std::string& name) {
-  std::error_code error;
-  ring.remove(name, error);
-  return error;
-}
-
-}  // namespace
-
 TEST_CASE("the brief's example has the brief's owners", "[ring][classic]") {
   hash_ring ring;
   ring.add({"10.0.0.1:6379"});
@@ -84,62 +68,64 @@ TEST_CASE("a change that is refused changes nothing", "[ring][classic]") {
   hash_ring ring;
   ring.add({"a"});
   const auto before = ring.snapshot();
-  CHECK(try_add(ring, "") == errc::empty_name);
-  CHECK(try_add(ring, "a") == errc::duplicate_node);
-  CHECK(try_add(ring, std::string(256, 'x')) == errc::name_too_long);
-  CHECK(try_remove(ring, "b") == errc::unknown_node);
-  CHECK(try_remove(ring, "") == errc::empty_name);
-  std::error_code error;
-  ring.set_weight("b", {}, error);
-  CHECK(error == errc::unknown_node);
-  ring.add({"b", {}, std::string(65, 'z')}, error);
-  CHECK(error == errc::zone_too_long);
-  ring.assign({{"b"}, {"c"}, {"b"}}, error);
-  CHECK(error == errc::duplicate_node);
-  ring.assign({{"b"}, {""}}, error);
-  CHECK(error == errc::empty_name);
+  const auto check_refused = [](auto change, errc code, const std::string& message) {
+    const auto thrown = thrown_by(change);
+    CHECK(thrown.error == code);
+    CHECK_THAT(thrown.message, Catch::Matchers::ContainsSubstring(message));
+  };
+  check_refused([&] { ring.add({""}); }, errc::empty_name, "name is empty; use 1 to 255 bytes");
+  check_refused([&] { ring.add({"a"}); }, errc::duplicate_node, "node \"a\" is given twice");
+  check_refused([&] { ring.add({std::string(256, 'x')}); }, errc::name_too_long,
+                "has 256 bytes; use at most 255");
+  check_refused([&] { ring.remove("b"); }, errc::unknown_node, "no node named \"b\"");
+  check_refused([&] { ring.remove(""); }, errc::empty_name, "no node named \"\"");
+  check_refused([&] { ring.set_weight("b", {}); }, errc::unknown_node, "no node named \"b\"");
+  check_refused(
+      [&] {
+        ring.add({"b", {}, std::string(65, 'z')});
+      },
+      errc::zone_too_long, "the zone of node \"b\" has 65 bytes; use at most 64");
+  check_refused([&] { ring.assign({{"b"}, {"c"}, {"b"}}); }, errc::duplicate_node, "node \"b\"");
+  check_refused([&] { ring.assign({{"b"}, {""}}); }, errc::empty_name, "name is empty");
+  check_refused([&] { before.with({""}); }, errc::empty_name, "name is empty");
   CHECK(same_ring(before, ring.view()));
   CHECK(ring.view().version() == before.version());
 
-  CHECK(try_add(ring, std::string(255, 'x')) == std::error_code{});
+  CHECK(ring.add({std::string(255, 'x'), {}, std::string(64, 'z')}).changed);
 }
 
 TEST_CASE("more points than the limit are refused", "[ring][classic]") {
   placement_options options;
   options.vnodes = 65'536;
   hash_ring ring{options};
-  std::error_code error;
   std::vector<ring_node> heavy;
   for (int i = 0; i < 11; ++i) {
     heavy.push_back({"n" + std::to_string(i), weight_of(100'000)});
   }
-  ring.assign(heavy, error);
-  CHECK(error == errc::too_many_points);
+  CHECK(thrown_by([&] { ring.assign(heavy); }).error == errc::too_many_points);
   CHECK(ring.size() == 0);
 }
 
-TEST_CASE("the throwing twin throws what the other returns", "[ring][classic]") {
-  hash_ring ring;
-  ring.add({"a"});
-  try {
-    ring.add({"a"});
-    FAIL("no exception");
-  } catch (const std::system_error& error) {
-    CHECK(error.code() == errc::duplicate_node);
-  }
-  CHECK_THROWS_AS(ring.remove("b"), std::system_error);
-  CHECK_THROWS_AS(ring.set_weight("b", {}), std::system_error);
-  CHECK_THROWS_AS(ring.assign({{""}}), std::system_error);
-  placement_options bad;
-  bad.label = "x";
-  CHECK_THROWS_AS(hash_ring{bad}, std::system_error);
+TEST_CASE("a ring with an invalid placement can't be constructed", "[ring][classic]") {
+  CHECK(thrown_by([] { hash_ring{placement_options{.label = "x"}}; }).error ==
+        errc::invalid_placement);
 }
 
-TEST_CASE("an error code from an earlier call is cleared by a good one", "[ring][classic]") {
-  hash_ring ring;
-  std::error_code error = errc::busy;
-  ring.add({"a"}, error);
-  CHECK(!error);
+TEST_CASE("every value type of the ring can be printed", "[ring]") {
+  hash_ring ring{placement_options::slots()};
+  const auto before = ring.snapshot();
+  CHECK(printed(ring.add({"a\n", 2.5, "west", 7})) ==
+        "version 1 with 1 nodes, 4294967296 tokens moved");
+  CHECK(printed(ring.assign(ring.nodes())) == "version 1 with 1 nodes, unchanged");
+  CHECK(printed(ring.nodes()[0]) == "\"a\\x0a\" (weight 2.5, zone \"west\", epoch 7)");
+  CHECK(printed(ring.view()) == "slots ring of 1 nodes, version 1");
+  CHECK(printed(before) == "slots ring of 0 nodes, version 0");
+  const auto difference = diff(before, ring.view());
+  CHECK(printed(difference) == "4294967296 tokens moved in 1 ranges");
+  CHECK(printed(difference.ranges()[0]) == "tokens 0-4294967295 from nobody to \"a\\x0a\"");
+  CHECK(printed(lifering::diff_by::name) + printed(lifering::diff_by::instance) == "nameinstance");
+  CHECK(printed(ring.placement()) == "slots");
+  CHECK(printed(placement_kind::mixed) == "mixed");
 }
 
 TEST_CASE("a change that makes no difference publishes nothing", "[ring][classic]") {
@@ -192,7 +178,7 @@ TEST_CASE("a hundred thousand keys on five nodes: each has some", "[ring][classi
   }
 }
 
-TEST_CASE("a key whose hash is a point belongs to it, and the next place to the next point",
+TEST_CASE("a key whose hash is a point belongs to it, and the next token to the next point",
           "[ring][classic]") {
   // A hash that reads the number out of the text puts points where the test wants them.
   placement_options options;

@@ -10,24 +10,24 @@ std::string name(const ring_node* node) {
   return node == nullptr ? "" : node->name;
 }
 
-// Owners of places around every end of a range, and of random places, against the ranges.
+// Owners of tokens around every end of a range, and of random tokens, against the ranges.
 void check_ranges(const lifering::ring_diff& moves, const ring_table& before,
                   const ring_table& after, random_source& random) {
-  std::vector<std::uint32_t> places{0, ~std::uint32_t{0}};
+  std::vector<std::uint32_t> tokens{0, ~std::uint32_t{0}};
   for (const auto& range : moves.ranges()) {
-    places.insert(places.end(), {range.from - 1, range.from, range.to, range.to + 1});
+    tokens.insert(tokens.end(), {range.from - 1, range.from, range.to, range.to + 1});
   }
   for (int i = 0; i < 2000; ++i) {
-    places.push_back(static_cast<std::uint32_t>(random.next()));
+    tokens.push_back(static_cast<std::uint32_t>(random.next()));
   }
-  for (const std::uint32_t place : places) {
+  for (const std::uint32_t token : tokens) {
     const auto& ranges = moves.ranges();
     const auto at = std::lower_bound(
-        ranges.begin(), ranges.end(), place,
+        ranges.begin(), ranges.end(), token,
         [](const lifering::moved_range& range, std::uint32_t p) { return range.to < p; });
-    const bool moved = at != ranges.end() && at->from <= place;
-    const std::string was = name(before.owner_at(place));
-    const std::string is = name(after.owner_at(place));
+    const bool moved = at != ranges.end() && at->from <= token;
+    const std::string was = name(before.owner_at(token));
+    const std::string is = name(after.owner_at(token));
     REQUIRE(moved == (was != is));
     if (moved) {
       REQUIRE(name(at->old_owner) == was);
@@ -38,7 +38,7 @@ void check_ranges(const lifering::ring_diff& moves, const ring_table& before,
 
 }  // namespace
 
-TEST_CASE("a diff holds exactly the places that changed owner", "[ring][diff]") {
+TEST_CASE("a diff holds exactly the tokens that changed owner", "[ring][diff]") {
   for (const placement_options& placement : all_placements()) {
     for (std::uint64_t seed = 0; seed < 8; ++seed) {
       random_source random{seed};

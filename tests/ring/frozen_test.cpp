@@ -31,7 +31,7 @@ std::vector<ring_node> the_nodes() {
 std::uint64_t digest_of_owners(const ring_table& ring) {
   hash64 sum{0};
   for (const std::string& key : some_keys(20'000)) {
-    sum.add(ring.place(key));
+    sum.add(ring.token(key));
     sum.add(ring.owner(key)->name);
   }
   for (const std::string& key : some_keys(200)) {

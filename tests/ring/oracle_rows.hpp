@@ -125,7 +125,7 @@ agreement agree(const std::string& file, Make make, Skips skips) {
         ++result.left_out;
         continue;
       }
-      const ring_node* owner = view.owner_at(view.place(row.key));
+      const ring_node* owner = view.owner_at(view.token(row.key));
       REQUIRE(owner != nullptr);
       if (asked->name_in_rows(owner->name) != row.owner) {
         FAIL("key " << row.key << " is " << row.owner << "'s, but here " << owner->name << "'s");

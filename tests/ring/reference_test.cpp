@@ -27,7 +27,7 @@ class plain_ring {
         std::string text = options.label;
         text.replace(text.find("{i}"), 3, std::to_string(i));
         text.replace(text.find("{node}"), 6, node.name);
-        const auto [at, is_new] = owner_.emplace(place(text), node.name);
+        const auto [at, is_new] = owner_.emplace(token(text), node.name);
         if (!is_new) {
           at->second = std::min(at->second, node.name);
         }
@@ -35,15 +35,15 @@ class plain_ring {
     }
   }
 
-  std::string owner_at(std::uint32_t place) const {
-    const auto at = owner_.lower_bound(place);
+  std::string owner_at(std::uint32_t token) const {
+    const auto at = owner_.lower_bound(token);
     return (at == owner_.end() ? owner_.begin() : at)->second;
   }
 
   const std::map<std::uint32_t, std::string>& points() const { return owner_; }
 
  private:
-  std::uint32_t place(std::string_view text) const {
+  std::uint32_t token(std::string_view text) const {
     const std::uint32_t hash = lifering::crc32(text);
     return mixes_ ? lifering::mix32(hash) : hash;
   }
@@ -86,15 +86,15 @@ TEST_CASE("a ring of points finds what a sorted map finds", "[ring][reference]")
       const plain_ring reference{placement, nodes};
       const hash_ring ring = ring_of(placement, nodes);
       const auto view = ring.view();
-      std::vector<std::uint32_t> places{0, ~std::uint32_t{0}, 0x8000'0000U, 0x7fff'ffffU};
+      std::vector<std::uint32_t> tokens{0, ~std::uint32_t{0}, 0x8000'0000U, 0x7fff'ffffU};
       for (const auto& [point, owner] : reference.points()) {
-        places.insert(places.end(), {point - 1, point, point + 1});
+        tokens.insert(tokens.end(), {point - 1, point, point + 1});
       }
       for (int i = 0; i < 2000; ++i) {
-        places.push_back(static_cast<std::uint32_t>(random.next()));
+        tokens.push_back(static_cast<std::uint32_t>(random.next()));
       }
-      for (const std::uint32_t place : places) {
-        REQUIRE(view.owner_at(place)->name == reference.owner_at(place));
+      for (const std::uint32_t token : tokens) {
+        REQUIRE(view.owner_at(token)->name == reference.owner_at(token));
       }
     }
   }
@@ -122,7 +122,7 @@ TEST_CASE("a node's order of segments is a bijection, and its inverse inverts it
 TEST_CASE("the exponential clock is minus the binary logarithm, and never falls",
           "[ring][reference]") {
   STATIC_REQUIRE(exponential(0, 50) == 0);
-  STATIC_REQUIRE(exponential(std::uint64_t{1} << 49, 50) == std::uint64_t{1} << log_places);
+  STATIC_REQUIRE(exponential(std::uint64_t{1} << 49, 50) == std::uint64_t{1} << log_fraction_bits);
   random_source random{2};
   for (int i = 0; i < 100'000; ++i) {
     const unsigned bits = 42 + static_cast<unsigned>(random.below(13));
@@ -132,7 +132,7 @@ TEST_CASE("the exponential clock is minus the binary logarithm, and never falls"
     REQUIRE(exponential(draw + 1, bits) >= clock);
     const double u = std::ldexp(static_cast<double>(draw), -static_cast<int>(bits));
     const double exact = -std::log1p(-u) / std::log(2.0);
-    REQUIRE(std::ldexp(static_cast<double>(clock), -static_cast<int>(log_places)) ==
+    REQUIRE(std::ldexp(static_cast<double>(clock), -static_cast<int>(log_fraction_bits)) ==
             Approx(exact).epsilon(0.0005).margin(1e-9));
   }
 }

@@ -5,7 +5,9 @@
 #include <algorithm>
 #include <cstdint>
 #include <lifering/ring.hpp>
+#include <sstream>
 #include <string>
+#include <system_error>
 #include <vector>
 
 namespace ring_test {
@@ -16,6 +18,21 @@ using lifering::placement_options;
 using lifering::ring_change;
 using lifering::ring_node;
 using lifering::ring_table;
+
+/// The code and the message that a call throws as std::system_error. Both are empty if it returns.
+inline lifering::result<> thrown_by(auto call) try {
+  call();
+  return {};
+} catch (const std::system_error& error) {
+  return {error.code(), error.what()};
+}
+
+/// What `std::cout << value` prints.
+inline std::string printed(const auto& value) {
+  std::ostringstream text;
+  text << value;
+  return text.str();
+}
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
 class random_source {
@@ -111,7 +128,7 @@ inline hash_ring ring_of(const placement_options& placement, std::vector<ring_no
   return ring;
 }
 
-/// Whether two rings are one: the same fingerprint, and every place of the circle with one owner.
+/// Whether two rings are one: the same fingerprint, and every token of the circle with one owner.
 inline bool same_ring(const ring_table& a, const ring_table& b) {
   if (a.fingerprint() != b.fingerprint() || a.points() != b.points() || a.size() != b.size()) {
     return false;

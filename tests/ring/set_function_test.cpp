@@ -29,15 +29,18 @@ TEST_CASE("all orders of joins and leaves give one ring", "[ring][property]") {
       hash_ring walked{placement};
       random.shuffle(nodes);
       const auto passers = strange_nodes(random, 5);  // Come and go between the others.
-      std::error_code ignored;
+      const auto remove_if_present = [&walked](const std::string& name) {
+        if (walked.snapshot().find(name) != nullptr) walked.remove(name);
+      };
       for (std::size_t i = 0; i < nodes.size(); ++i) {
-        walked.add(passers[i % passers.size()], ignored);
-        walked.remove(nodes[i].name, ignored);  // In case a passer had its name.
+        const ring_node& passer = passers[i % passers.size()];
+        if (walked.snapshot().find(passer.name) == nullptr) walked.add(passer);
+        remove_if_present(nodes[i].name);  // In case a passer had its name.
         ring_node first = nodes[i];
         first.weight = weight_of(100 + random.below(3000));
         walked.add(first);
         walked.set_weight(first.name, nodes[i].weight);
-        walked.remove(passers[random.below(passers.size())].name, ignored);
+        remove_if_present(passers[random.below(passers.size())].name);
         walked.assign([&] {
           std::vector<ring_node> so_far(nodes.begin(),
                                         nodes.begin() + static_cast<std::ptrdiff_t>(i) + 1);
@@ -241,8 +244,8 @@ TEST_CASE("every way to look a key up gives the same owner", "[ring][property]")
           REQUIRE(owner == nullptr);
           continue;
         }
-        REQUIRE(view.owner_at(view.place(key)) == owner);
-        REQUIRE(view.owners_at(view.place(key), 3) == view.owners(key, 3));
+        REQUIRE(view.owner_at(view.token(key)) == owner);
+        REQUIRE(view.owners_at(view.token(key), 3) == view.owners(key, 3));
         const auto first = view.owners(key, 1);
         REQUIRE((first.empty() ? nullptr : first[0]) == owner);
         REQUIRE(ring.owner(key) == (owner == nullptr ? std::nullopt : std::optional{owner->name}));

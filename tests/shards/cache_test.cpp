@@ -22,6 +22,7 @@ struct two_caches {
       const int number = ++loads;
       eventually([&] { return !held; });
       if (key == "missing") throw std::system_error(ENOENT, std::generic_category());
+      if (key == "refused") throw std::runtime_error("no such user");
       return std::to_string(number);
     };
     a.emplace(first, load, settings);
@@ -40,7 +41,7 @@ struct two_caches {
 TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
   two_caches both;
   both.held = true;
-  std::vector<std::future<std::string>> values;
+  std::vector<std::future<lifering::result<std::string>>> values;
   for (int i = 0; i < 100; ++i)
     values.push_back((i % 2 == 0 ? both.a : both.b)->async_get("key", asio::use_future));
   REQUIRE(eventually([&] { return both.loads > 0 && both.a->node().owner("key"); }));
@@ -49,7 +50,7 @@ TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
   REQUIRE(eventually([&] { return both.a->node().owner("key") != owner; }));
   both.held = false;
   for (auto& each : values)
-    CHECK(each.get() == "1");
+    CHECK(each.get().or_throw() == "1");
   CHECK(both.loads == 1);
 }
 
@@ -58,36 +59,42 @@ TEST_CASE("after remove() no member returns a value that was near or still loadi
   both.held = true;
   auto early = both.a->async_get("key", asio::use_future);
   REQUIRE(eventually([&] { return both.loads == 1; }));
-  both.b->remove("key");
+  both.b->remove("key").or_throw();
   auto late = both.a->async_get("key", asio::use_future);
   both.held = false;
-  CHECK(early.get() == "1");
-  CHECK(late.get() == "2");
-  CHECK(both.b->get("key") == "2");
+  CHECK(early.get().or_throw() == "1");
+  CHECK(late.get().or_throw() == "2");
+  CHECK(both.b->get("key").or_throw() == "2");
 
-  both.a->async_remove("key", asio::use_future).get();
-  CHECK(both.a->get("key") == "3");
-  CHECK(both.b->get("key") == "3");
+  both.a->async_remove("key", asio::use_future).get().or_throw();
+  CHECK(both.a->get("key").or_throw() == "3");
+  CHECK(both.b->get("key").or_throw() == "3");
 }
 
 TEST_CASE("a hot key is answered without asking its owner") {
   two_caches both({.near_time = patience});
-  both.a->get("key");
+  both.a->get("key").or_throw();
   auto& far = both.a->node().owner("key") == "a" ? *both.b : *both.a;
-  far.get("key");
+  far.get("key").or_throw();
   const auto forwarded = far.node().stats().forwarded;
-  CHECK(far.get("key") == "1");
+  CHECK(far.get("key").or_throw() == "1");
   CHECK(far.node().stats().forwarded == forwarded);
 }
 
 TEST_CASE("values expire, and errors of the loader are not cached") {
   two_caches both({.expiry = std::chrono::milliseconds{1}, .near_time = {}});
-  CHECK(eventually([&] { return both.a->get("key") == "2"; }));
-  std::error_code error;
-  both.a->get("missing", error);
-  CHECK(error == std::errc::no_such_file_or_directory);
-  CHECK_THROWS_AS(both.b->get("missing"), std::system_error);
+  CHECK(eventually([&] { return both.a->get("key").or_throw() == "2"; }));
+  CHECK(both.a->get("missing").error == std::errc::no_such_file_or_directory);
+  CHECK(both.b->get("missing").error == std::errc::no_such_file_or_directory);
   CHECK(both.loads == 4);
+  const auto refused = both.a->async_get("refused", asio::use_future).get();
+  CHECK(refused.error == std::errc::io_error);
+  CHECK(refused.message == "no such user");
+  CHECK(refused.value.empty());
+  CHECK_THROWS_WITH(both.a->get(""), "the key is empty; give at least one byte");
+  CHECK_THROWS_AS(both.a->async_get("", asio::use_future), std::system_error);
+  CHECK_THROWS_AS(both.a->remove(""), std::system_error);
+  CHECK_THROWS_AS(both.a->async_remove("", asio::use_future), std::system_error);
 }
 
 TEST_CASE("a cache that leaves hands over the value that it was loading") {
@@ -97,7 +104,7 @@ TEST_CASE("a cache that leaves hands over the value that it was loading") {
   REQUIRE(eventually([&] { return both.loads == 1; }));
   both.held = false;
   CHECK(both.a->leave(patience));
-  CHECK(both.b->get("key") == "1");
+  CHECK(both.b->get("key").or_throw() == "1");
 }
 
 TEST_CASE("destroying a cache fails the calls that wait") {
@@ -106,11 +113,11 @@ TEST_CASE("destroying a cache fails the calls that wait") {
   auto loading = both.a->async_get("key", asio::use_future);
   REQUIRE(eventually([&] { return both.loads == 1; }));
   std::promise<std::error_code> result;
-  both.b->async_get("key", [&](std::error_code error, auto) { result.set_value(error); });
+  both.b->async_get("key", [&](const auto& value) { result.set_value(value.error); });
   both.b.reset();
   CHECK(result.get_future().get() == lifering::errc::stopped);
   both.held = false;
-  CHECK(loading.get() == "1");
+  CHECK(loading.get().or_throw() == "1");
 }
 
 #if defined(ASIO_HAS_CO_AWAIT)
@@ -118,7 +125,8 @@ TEST_CASE("a coroutine awaits a value") {
   two_caches both;
   asio::io_context io;
   const auto get = [&]() -> asio::awaitable<std::string> {
-    co_return co_await both.a->async_get("key", asio::use_awaitable);
+    const auto value = co_await both.a->async_get("key", asio::use_awaitable);
+    co_return value.or_throw();
   };
   auto value = asio::co_spawn(io, get(), asio::use_future);
   io.run();

@@ -5,6 +5,7 @@
 #include <lifering/keyring.hpp>
 #include <map>
 #include <mutex>
+#include <sstream>
 #include <thread>
 
 #include "history.hpp"
@@ -40,10 +41,10 @@ struct recorder {
         recorded_operation done{.began = ++clock};
         const std::string key = std::to_string(done.began / 16 % 256);
         if (done.began % 3 == 0) done.wrote = std::to_string(done.began);
-        std::error_code error;
-        done.saw = done.wrote ? node.write(key, *done.wrote, error) : node.read(key, "", error);
+        const auto response = done.wrote ? node.write(key, *done.wrote) : node.read(key, "");
+        done.saw = response.value;
         done.ended = ++clock;
-        if (error) ++errors;
+        if (!response) ++errors;
         const std::lock_guard lock(mutex);
         histories[key].push_back(done);
       }
@@ -93,15 +94,13 @@ TEST_CASE("a backup takes over from a member that stops, even the largest entry"
   while (b.node.owner(key) != "b")
     key += 'k';
   const std::string value(is_sanitized ? 1 << 20 : shards::value_size_max, 'v');
-  a.node.async_write(key, value, asio::use_future).get();
+  a.node.async_write(key, value, asio::use_future).get().or_throw();
 
   b.member.stop();
   REQUIRE(eventually([&] { return a.node.owner(key) == "a"; }));
-  CHECK((a.node.async_read(key, "", asio::use_future).get() == value));
-  std::error_code error;
-  b.node.read(key, "", error);
-  CHECK(error == errc::stopped);
-  a.node.clear();
+  CHECK((a.node.async_read(key, "", asio::use_future).get().or_throw() == value));
+  CHECK(b.node.read(key, "").error == errc::stopped);
+  CHECK(a.node.clear());
   CHECK(a.entries.used().entries == 0);
 }
 
@@ -118,11 +117,11 @@ TEST_CASE("when two groups meet, the smaller drops its entries") {
   service alone("alone", nullptr);
   service a("a", nullptr);
   service b("b", &a);
-  alone.node.write("key", "smaller");
-  a.node.write("key", "larger");
+  alone.node.write("key", "smaller").or_throw();
+  a.node.write("key", "larger").or_throw();
   alone.member.join({a.member.local_address().to_string()}, patience);
   REQUIRE(eventually([&] { return alone.node.stats().resets == 1; }));
-  CHECK(alone.node.read("key", "") == "larger");
+  CHECK(alone.node.read("key", "").or_throw() == "larger");
 }
 
 TEST_CASE("a node closes connections from networks that the cluster doesn't allow") {
@@ -148,17 +147,40 @@ TEST_CASE("a node reports what is wrong with options and requests") {
                     "replicas is 0; give 1 to 8");
   CHECK_THROWS_WITH(shards::node(a.member, a.entries, {.bind = a.member.self().services["shards"]}),
                     Catch::Matchers::ContainsSubstring("can't listen for other nodes on 127."));
-  const auto error_of = [&](std::string key, std::string request) {
-    std::error_code error;
-    a.node.write(std::move(key), std::move(request), error);
-    return error;
+  const auto thrown_for = [&](std::string key, std::string request) -> std::error_code {
+    CHECK_THROWS_AS(a.node.read(key, request), std::system_error);
+    CHECK_THROWS_AS(a.node.async_read(key, request, asio::use_future), std::system_error);
+    try {
+      static_cast<void>(a.node.write(key, request));
+    } catch (const std::system_error& error) {
+      return error.code();
+    }
+    return {};
   };
-  CHECK(error_of("", "") == errc::empty_key);
-  CHECK(error_of(std::string(shards::key_size_max + 1, 'k'), "") == errc::message_too_large);
-  CHECK(error_of("key", "throw") == std::errc::io_error);
+  CHECK(thrown_for("", "") == errc::empty_key);
+  CHECK(thrown_for(std::string(shards::key_size_max + 1, 'k'), "") == errc::message_too_large);
+  CHECK(thrown_for("key", std::string(shards::value_size_max + 1, 'v')) == errc::message_too_large);
+  const auto failed = a.node.write("key", "throw");
+  CHECK(failed.error == std::errc::io_error);
+  CHECK(failed.message == "the store threw an exception");
   CHECK(a.node.leave(patience));
-  CHECK(error_of("key", "") == errc::stopped);
-  CHECK(!a.node.wait_balanced(patience));
+  CHECK(a.node.write("key", "").error == errc::stopped);
+  CHECK(a.node.wait_balanced(patience).error == errc::stopped);
+}
+
+TEST_CASE("every value type of shards can be printed") {
+  std::ostringstream text;
+  text << shards::options{.replicas = 2} << '\n'
+       << shards::cache_options{.memory = 65536} << '\n'
+       << shards::status{.serving = true, .nodes = 3, .shards_owned = 9, .shards_moving = 4} << '\n'
+       << shards::memory_store::usage{2, 170} << '\n'
+       << shards::memory_store::entry{"value"};
+  CHECK(text.str() ==
+        "\"shards\" with 2^10 shards and 2 replicas\n"
+        "cache \"cache\" with 2^10 shards and 1 replicas in 65536 bytes\n"
+        "serving as one of 3 nodes, 9 shards owned, 4 moving\n"
+        "2 entries in 170 bytes\n"
+        "\"value\"");
 }
 
 }  // namespace

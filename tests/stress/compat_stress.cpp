@@ -22,7 +22,7 @@ TEST_CASE("a reader of a foreign ring sees whole states while it is replaced", "
         const std::string& key = keys[i % keys.size()];
         const auto view = ring.view();
         const ring_node* owner = view.owner(key);
-        const bool whole = owner != nullptr && view.owner_at(view.place(key)) == owner &&
+        const bool whole = owner != nullptr && view.owner_at(view.token(key)) == owner &&
                            view.find(owner->name) == owner && view.owners(key, 2)[0] == owner;
         faults += whole ? 0U : 1U;
         ++looks;
@@ -31,8 +31,9 @@ TEST_CASE("a reader of a foreign ring sees whole states while it is replaced", "
     std::uint64_t changes = 0;
     while (changes < 200 || looks < 200) {
       const std::string name = "10.1.0." + std::to_string(changes % 7) + ":80";
-      std::error_code error;
-      if (!ring.add({name}, error).changed) {
+      if (ring.snapshot().find(name) == nullptr) {
+        ring.add({name});
+      } else {
         ring.remove(name);
       }
       ++changes;

@@ -69,7 +69,7 @@ int run(const memcache::arguments& given) {
       ready = true;
     }
   }
-  const bool handed_over = node.leave(hand_over_timeout);
+  const auto handed_over = node.leave(hand_over_timeout);
   if (!handed_over) std::cerr << "lifering-cache: not all entries were handed over\n";
   std::error_code ignored;  // Peers that miss the leave find the port closed.
   cluster.leave(ignored, 2s);

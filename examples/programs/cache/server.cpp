@@ -50,7 +50,7 @@ server::~server() {
   for (worker& each : workers_)
     each.thread = {};
   // Nobody else knows of a delayed flush, and early is better than never.
-  if (std::error_code ignored; flush_pending_) node_.clear(ignored);
+  if (flush_pending_) static_cast<void>(node_.clear());
 }
 
 void server::accept() {
@@ -78,9 +78,10 @@ void server::schedule_flush(std::chrono::seconds delay) {
     flush_timer_.async_wait([this](std::error_code canceled) {
       if (canceled) return;
       flush_pending_ = false;
-      node_.async_clear(asio::bind_executor(workers_[0].io, [this](std::error_code error) {
-        if (error) schedule_flush(std::chrono::seconds{1});
-      }));
+      node_.async_clear(
+          asio::bind_executor(workers_[0].io, [this](const lifering::result<>& cleared) {
+            if (!cleared) schedule_flush(std::chrono::seconds{1});
+          }));
     });
   });
 }

@@ -133,8 +133,9 @@ void session::administer(const command& asked) {
   if (asked.name == verb::flush_all) server_.schedule_flush(std::chrono::seconds{delay});
   if (asked.name == verb::flush_all && delay == 0) {
     reply& slot = replies_.emplace_back(reply{.pending = true});
-    auto done = [self = shared_from_this(), &slot, quiet = asked.noreply](std::error_code error) {
-      self->finish(slot, quiet ? "" : error ? server_error(error) : "OK\r\n");
+    auto done = [self = shared_from_this(), &slot,
+                 quiet = asked.noreply](const lifering::result<>& cleared) {
+      self->finish(slot, quiet ? "" : cleared ? "OK\r\n" : server_error(cleared.error));
     };
     server_.node().async_clear(asio::bind_executor(socket_.get_executor(), std::move(done)));
   } else if (asked.name == verb::version) {
@@ -153,10 +154,12 @@ void session::request(const command& asked, std::string_view key, std::string bo
   reply& slot = replies_.emplace_back(reply{{}, true, std::string(key)});
   auto done = asio::bind_executor(socket_.get_executor(),
                                   [self = shared_from_this(), &slot, retrieves = asked.retrieves(),
-                                   quiet = asked.noreply](std::error_code error, std::string text) {
+                                   quiet = asked.noreply](lifering::result<std::string> response) {
+                                    std::string& text = response.value;
                                     if (retrieves)
                                       ++(text.empty() ? self->home_.misses : self->home_.hits);
-                                    if (error && !retrieves) text = server_error(error);
+                                    if (!response && !retrieves)
+                                      text = server_error(response.error);
                                     self->finish(slot, quiet ? "" : std::move(text));
                                   });
   if (!asked.only_reads()) {

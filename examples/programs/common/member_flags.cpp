@@ -5,6 +5,7 @@
 #include <fstream>
 #include <lifering/cluster.hpp>
 #include <memory>
+#include <system_error>
 
 #include "common/log.hpp"
 
@@ -121,11 +122,12 @@ void read_placement(const flag_value& given, lifering::placement_options& to) {
     given.reject(
         "slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka");
   }
-  lifering::problem wrong;
-  const auto foreign = lifering::compat::parse(given.text, wrong);
-  if (!foreign) throw usage_error(given.source + ": " + wrong.text);
-  to.kind = foreign->kind;
-  to.foreign = foreign->foreign;
+  try {
+    to.foreign = lifering::compat::parse(given.text).foreign;
+  } catch (const std::system_error& wrong) {
+    throw usage_error(given.source + ": " + wrong.what());
+  }
+  to.kind = lifering::placement_kind::foreign;
 #else
   given.reject("slots, mixed or classic");
 #endif

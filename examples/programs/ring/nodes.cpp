@@ -30,34 +30,6 @@ std::string unescaped(const std::string& text, const std::string& where) {
   throw usage_error(where + ": \"" + text + "\" has a backslash that doesn't begin \\xHH");
 }
 
-// Says which node a refused assign() is about.
-std::string fault(const std::vector<lifering::ring_node>& nodes, const std::error_code& error) {
-  std::string text = error.message();
-  if (error == lifering::errc::duplicate_node) {
-    std::vector<std::string> names;
-    for (const auto& node : nodes) {
-      if (std::find(names.begin(), names.end(), node.name) != names.end()) {
-        return "node \"" + escape(node.name) + "\" is given twice; name each node once";
-      }
-      names.push_back(node.name);
-    }
-  }
-  for (const auto& node : nodes) {
-    if (error == lifering::errc::empty_name && node.name.empty()) {
-      return "a node's name is empty; use 1 to 255 bytes";
-    }
-    if (error == lifering::errc::name_too_long && node.name.size() > 255) {
-      return "node \"" + escape(node.name.substr(0, 20)) + "...\" has " +
-             std::to_string(node.name.size()) + " bytes; use 1 to 255";
-    }
-    if (error == lifering::errc::zone_too_long && node.zone.size() > 64) {
-      return "zone \"" + escape(node.zone.substr(0, 20)) + "...\" has " +
-             std::to_string(node.zone.size()) + " bytes; use at most 64";
-    }
-  }
-  return text;
-}
-
 }  // namespace
 
 node_list split_nodes(const std::string& text) {
@@ -135,14 +107,12 @@ lifering::placement_options placed(const lifering::placement_options& placement,
 
 lifering::hash_ring make_ring(const lifering::placement_options& placement,
                               const std::vector<lifering::ring_node>& nodes) {
-  const auto refused = placement.validate(nodes);
-  std::error_code error;
+  if (const auto refused = placement.validate(nodes)) throw usage_error(refused->text);
   lifering::hash_ring ring{placement};
-  if (!refused) {
-    ring.assign(nodes, error);
-  }
-  if (refused || error) {
-    throw usage_error(refused ? refused->text : fault(nodes, error));
+  try {
+    ring.assign(nodes);
+  } catch (const std::system_error& error) {
+    throw usage_error(error.what());
   }
   for (const std::string& warning : placement.warnings(nodes)) {
     std::cerr << "lifering ring: warning: " << warning << '\n';

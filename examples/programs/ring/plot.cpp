@@ -52,8 +52,8 @@ const lifering::ring_node* busiest(const lifering::ring_table& ring) {
 void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
   const auto* top = busiest(ring);
   const auto owner_of = [&ring](int i) {
-    const double place = (i + 0.5) / sectors * 4294967296.0;
-    return ring.owner_at(static_cast<std::uint32_t>(place));
+    const double token = (i + 0.5) / sectors * 4294967296.0;
+    return ring.owner_at(static_cast<std::uint32_t>(token));
   };
   std::map<std::string, std::size_t> number;
   for (const auto* node : ring.nodes()) {

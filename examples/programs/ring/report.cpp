@@ -144,8 +144,8 @@ int run_report(arguments args) {
   const auto full = ring.snapshot();
   const auto points = static_cast<double>(full.points());
   summary s{r.placement.text(), r.nodes, {}, 0, theory(r.placement, r.nodes, points)};
-  for (const std::uint64_t places : full.shares()) {
-    const double share = static_cast<double>(places) / circle * r.nodes;
+  for (const std::uint64_t tokens : full.shares()) {
+    const double share = static_cast<double>(tokens) / circle * r.nodes;
     s.shares.push_back(share);
     s.deviation += (share - 1) * (share - 1);
   }

@@ -227,7 +227,9 @@ std::optional<ring_event> publisher::publish_ring(batch& next) {
   }
   ring_change change;
   try {
-    change = ring_.assign(ring_nodes(*next.members), next.error);
+    change = ring_.assign(ring_nodes(*next.members));
+  } catch (const std::system_error& refused) {
+    next.error = refused.code();
   } catch (const std::bad_alloc&) {
     next.error = std::make_error_code(std::errc::not_enough_memory);
   }

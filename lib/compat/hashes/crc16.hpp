@@ -1,4 +1,5 @@
-// CRC-16 of XMODEM, polynomial 0x1021: the slots of Redis Cluster, and twemproxy's crc16.
+// CRC-16/XMODEM, with the polynomial 0x1021. Redis Cluster uses it for slots, and twemproxy as its
+// hash `crc16`.
 #pragma once
 
 #include <array>
@@ -19,7 +20,8 @@ inline constexpr auto crc16_table = [] {
   return table;
 }();
 
-/// The CRC is the low 16 bits of the result. twemproxy doesn't mask the higher ones, so they stay.
+/// Returns the CRC in the low 16 bits. The upper bits hold leftovers of the computation. twemproxy
+/// doesn't mask them out, so we keep them to get the same hash.
 constexpr std::uint32_t crc16_uncut(std::string_view bytes) noexcept {
   std::uint32_t crc = 0;
   for (const char c : bytes) {

@@ -1,4 +1,4 @@
-// sdbm, djb2, wt6 and numbers as HAProxy reads them.
+// HAProxy's hash functions for keys: sdbm, djb2, wt6, and `none`, which reads the key as a number.
 #include "compat/hashes/haproxy_hash.hpp"
 
 #include <bit>
@@ -47,7 +47,8 @@ std::uint32_t wt6(std::string_view key) noexcept {
   return h0 ^ h1;
 }
 
-/// read_int64(): a sign and the leading digits; saturates on overflow.
+/// Reads an optional sign and the leading digits of the key, as HAProxy's read_int64() does. A
+/// number that overflows becomes the largest or the smallest value.
 std::uint32_t number(std::string_view key) noexcept {
   constexpr std::uint64_t largest = std::numeric_limits<std::int64_t>::max();
   const bool negative = key.starts_with('-');

@@ -1,4 +1,4 @@
-// HAProxy's hashes of keys, and the mixing that makes points of numbers.
+// HAProxy's hash functions for keys, and the function with which it scrambles integers.
 #pragma once
 
 #include <cstdint>
@@ -9,7 +9,8 @@ namespace lifering::compat {
 
 std::uint32_t haproxy_hash(haproxy::hashes hash, std::string_view key) noexcept;
 
-/// full_hash(): Jenkins' mix of an integer in six steps, times 3221225473. A bijection.
+/// HAProxy's full_hash(): Bob Jenkins' six-step integer hash, multiplied by 3221225473. Different
+/// inputs always give different results.
 constexpr std::uint32_t haproxy_mix(std::uint32_t a) noexcept {
   a = (a + 0x7ed5'5d16U) + (a << 12);
   a = (a ^ 0xc761'c23cU) ^ (a >> 19);

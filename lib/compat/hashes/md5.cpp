@@ -25,8 +25,9 @@ constexpr std::array<std::uint32_t, 64> md5_sines{
     0xf753'7e82U, 0xbd3a'f235U, 0x2ad7'd2bbU, 0xeb86'd391U,
 };
 
-/// Sixteen steps, each of which mixes in one word of the block: that at `first`, then every
-/// `stride`th. Four at a time, so that words change places by name alone.
+/// One of MD5's four rounds. Each of its sixteen steps mixes in one word of the block, starting at
+/// word `first` and advancing by `stride`. The loop does four steps at a time, with the four state
+/// words passed in rotating order, so that they need not be swapped.
 template <std::size_t Round, class Mix>
 void md5_round(std::array<std::uint32_t, 4>& words, const std::array<std::uint32_t, 16>& input,
                std::size_t first, std::size_t stride, std::array<int, 4> turns, Mix mix) noexcept {
@@ -74,7 +75,8 @@ std::array<std::uint32_t, 4> md5_words(std::string_view bytes) noexcept {
   for (; bytes.size() >= block_size; bytes.remove_prefix(block_size)) {
     md5_block(words, bytes.data());
   }
-  // The rest, a one bit, zeros, and the length in the last eight bytes of a block.
+  // The padding: after the remaining bytes come a one bit and zeros, and the last eight bytes of
+  // the block hold the message's length.
   std::array<char, 2 * block_size> last{};
   *std::copy(bytes.begin(), bytes.end(), last.begin()) = static_cast<char>(0x80);
   const std::size_t size = bytes.size() + 9 <= block_size ? block_size : 2 * block_size;

@@ -1,6 +1,6 @@
-// MD5 (RFC 1321), as the clients of the ketama family place keys and servers with it: four words of
-// a digest. It guards nothing here. Our own, since no library that has it is on every system, and
-// some refuse it by their configuration (OpenSSL in FIPS mode).
+// MD5 (RFC 1321), with which ketama clients hash keys and servers. It has no security purpose here.
+// We implement it ourselves because no library with MD5 is installed everywhere, and because some
+// refuse to compute it, as OpenSSL does in FIPS mode.
 #pragma once
 
 #include <array>

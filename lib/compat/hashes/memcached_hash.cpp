@@ -1,5 +1,5 @@
-// Hashes of memcached clients, with their quirks: bytes that are signed, a
-// 64-bit FNV in 32 bits, fifteen bits of a CRC.
+// The hash functions of memcached clients. To get the same results we reproduce their quirks: they
+// treat bytes as signed, keep only 32 bits of the 64-bit FNV, and keep only 15 bits of the CRC.
 #include "compat/hashes/memcached_hash.hpp"
 
 #include <bit>
@@ -18,7 +18,7 @@ std::uint32_t plain(char c) noexcept {
   return static_cast<unsigned char>(c);
 }
 
-/// `char` is signed on x86, and the clients widen it so.
+/// Widens a byte with sign extension, as the clients do on x86, where `char` is signed.
 std::uint32_t widened(char c) noexcept {
   return static_cast<std::uint32_t>(std::int32_t{static_cast<signed char>(c)});
 }
@@ -36,8 +36,9 @@ std::uint32_t one_at_a_time(std::string_view bytes) noexcept {
   return hash + (hash << 15);
 }
 
-/// Fowler, Noll and Vo: FNV-1 multiplies first, FNV-1a last. Of the 64-bit ones only the lower half
-/// is kept, which depends on the lower halves of its numbers alone.
+/// The Fowler-Noll-Vo hash. FNV-1 multiplies before it mixes in a byte, and FNV-1a afterwards. The
+/// clients keep only the low 32 bits of the 64-bit variants. Those bits depend only on the low 32
+/// bits of the constants, so 32-bit arithmetic serves for all variants.
 template <bool MultiplyFirst>
 std::uint32_t fnv(std::string_view bytes, std::uint32_t start, std::uint32_t prime) noexcept {
   std::uint32_t hash = start;
@@ -92,7 +93,7 @@ std::uint32_t hsieh(std::string_view bytes) noexcept {
   return hash + (hash >> 6);
 }
 
-/// Jenkins' lookup3, with 13 to start from.
+/// Bob Jenkins' lookup3, with the initial value 13.
 std::uint32_t jenkins(std::string_view bytes) noexcept {
   std::uint32_t a = 0xdead'beef + static_cast<std::uint32_t>(bytes.size()) + 13;
   std::uint32_t b = a;

@@ -7,7 +7,7 @@
 
 namespace lifering::compat {
 
-/// `hash` isn't automatic (checked).
+/// Hashes the bytes with the selected function, which must not be `automatic` (checked).
 std::uint32_t memcached_hash(ketama::hashes hash, std::string_view bytes) noexcept;
 
 }  // namespace lifering::compat

@@ -7,7 +7,7 @@ namespace lifering::compat {
 
 namespace {
 
-/// `count` bytes, at most as many as the word has, the first one lowest.
+/// Loads `count` bytes as a little-endian number. `count` is at most the size of the word.
 template <class Word>
 Word read(std::string_view bytes, std::size_t from, std::size_t count) noexcept {
   Word word = 0;

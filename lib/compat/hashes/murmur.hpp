@@ -1,5 +1,5 @@
-// The hashes of the MurmurHash family (Appleby, in the public domain) that other systems place keys
-// with. Read little-endian on every machine.
+// The variants of MurmurHash (Appleby, public domain) that other systems use for keys. They read
+// their input as little-endian words on every machine.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@ std::uint32_t murmur2(std::string_view bytes, std::uint32_t seed) noexcept;
 /// MurmurHash3_x86_32: libmemcached.
 std::uint32_t murmur3(std::string_view bytes, std::uint32_t seed) noexcept;
 
-/// MurmurHash64A: Envoy, as libstdc++'s std::hash.
+/// MurmurHash64A, which Envoy uses. It is also the std::hash of libstdc++.
 std::uint64_t murmur2_64(std::string_view bytes, std::uint64_t seed) noexcept;
 
 }  // namespace lifering::compat

@@ -72,8 +72,9 @@ namespace {
 
 std::uint32_t first_call(std::uint32_t crc, const char* bytes, std::size_t size);
 
-// The implementation in use. It starts as a function that chooses, so that a hash is right even
-// inside another file's static initialisation; every thread that chooses chooses the same.
+// The implementation in use. At first it points to a function that chooses the best one and stores
+// it here. So crc32() works even during the static initialization of another file. Threads that
+// race to choose all store the same value.
 constinit std::atomic<crc32_function> in_use{first_call};
 
 std::uint32_t first_call(std::uint32_t crc, const char* bytes, std::size_t size) {

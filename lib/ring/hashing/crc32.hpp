@@ -1,5 +1,5 @@
-// The implementations of CRC-32 (IEEE), each usable alone so that tests can hold them against each
-// other. `lifering::crc32` runs the best one that this processor has.
+// The implementations of CRC-32 (IEEE). Each can be called directly, so that tests can compare them
+// with each other. `lifering::crc32` uses the fastest one that the processor supports.
 #pragma once
 
 #include <cstddef>
@@ -19,7 +19,7 @@ using crc32_many_function = void (*)(const std::string_view* keys, std::size_t c
 struct crc32_path {
   const char* name;
   crc32_function run;
-  std::uint32_t (*hash)(std::string_view key);  ///< `run` from the start, for one key.
+  std::uint32_t (*hash)(std::string_view key);  ///< The CRC of one whole key.
   crc32_many_function run_many;
   bool (*supported)() noexcept;
 };
@@ -27,10 +27,10 @@ struct crc32_path {
 /// All implementations compiled in, the best one first; the last is portable and always supported.
 std::span<const crc32_path> crc32_paths() noexcept;
 
-/// The first supported one. Decided once.
+/// The fastest implementation that this processor supports. It is chosen at the first call.
 const crc32_path& crc32_best() noexcept;
 
-// Compiled for their architecture only; see the files of that name.
+// These exist only on their own architecture; see crc32_x86.cpp and crc32_arm.cpp.
 extern const crc32_path crc32_x86_wide;
 extern const crc32_path crc32_x86;
 extern const crc32_path crc32_arm;

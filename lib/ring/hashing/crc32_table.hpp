@@ -1,5 +1,5 @@
-// The tables of the portable CRC-32, made at compile time, and what the other implementations
-// borrow from it.
+// The lookup tables of the portable CRC-32, computed at compile time, and small helpers that the
+// hardware implementations use too.
 #pragma once
 
 #include <array>
@@ -9,7 +9,8 @@
 
 namespace lifering::ring_detail {
 
-/// The polynomial 04C11DB7 with its bits reversed, as the bits of a byte run on the wire.
+/// The polynomial 04C11DB7 with its bits reversed, because this CRC processes the lowest bit of
+/// each byte first.
 inline constexpr std::uint32_t crc32_polynomial = 0xedb8'8320U;
 
 /// tables[0] advances a CRC by one byte; tables[k] by that byte and k zero bytes, so that eight
@@ -32,12 +33,13 @@ inline constexpr auto crc32_tables = [] {
   return tables;
 }();
 
-/// Advances an inverted CRC by one byte.
+/// Feeds one byte into a running CRC. CRC-32 keeps its running value with all bits inverted, and so
+/// do the argument and the result.
 constexpr std::uint32_t crc32_byte(std::uint32_t state, unsigned char byte) noexcept {
   return (state >> 8) ^ crc32_tables[0][(state ^ byte) & 0xff];
 }
 
-/// Loads without regard to alignment; the first byte is the lowest on every machine.
+/// Loads a little-endian number from an address that need not be aligned.
 template <class Word>
 inline Word load_little(const char* bytes) noexcept {
   Word word;

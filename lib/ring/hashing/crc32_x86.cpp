@@ -1,13 +1,15 @@
-// CRC-32 by carry-less multiplication on x86-64, after Gopal et al., "Fast CRC Computation for
-// Generic Polynomials Using PCLMULQDQ Instruction" (Intel, 2009), for bit-reflected data.
+// CRC-32 by carry-less multiplication on x86-64. It follows Gopal et al., "Fast CRC Computation for
+// Generic Polynomials Using PCLMULQDQ Instruction" (Intel, 2009), in the variant for bit-reflected
+// data.
 //
-// A message is a polynomial whose first byte has the highest powers; zeros before it change
-// nothing. So a short key is put right-aligned into one register and reduced at once, and a long
-// one begins with its odd bytes, after which only whole blocks of 16 remain.
+// The CRC treats a message as a polynomial, whose first byte holds the highest powers, and computes
+// its remainder modulo a fixed polynomial. Leading zero bytes don't change that remainder. So a key
+// of up to 16 bytes is padded with zeros in front, and reduced in one register. For a longer key we
+// first take in so many bytes that only whole blocks of 16 bytes remain.
 #if defined(__x86_64__)
 
 #if defined(__GNUC__) && !defined(__clang__)
-// GCC 12 takes the deliberately undefined operands inside its own AVX-512 intrinsics for mistakes.
+// GCC 12 wrongly warns about operands that its own AVX-512 intrinsics leave undefined on purpose.
 #pragma GCC diagnostic ignored "-Wuninitialized"
 #pragma GCC diagnostic ignored "-Wmaybe-uninitialized"
 #endif
@@ -34,8 +36,8 @@ namespace lifering::ring_detail {
 
 namespace {
 
-// x^n modulo the polynomial, bit-reflected, and one bit up, as a product of reflected numbers comes
-// out one bit too low.
+// Computes x^n modulo the polynomial, bit-reflected. The result is shifted left by one bit, because
+// the carry-less product of two reflected numbers comes out one bit too low.
 constexpr long long power(unsigned n) {
   std::uint32_t value = 0x8000'0000U;
   for (; n > 0; --n) {
@@ -45,7 +47,8 @@ constexpr long long power(unsigned n) {
 }
 static_assert(power(64) == 0x1'63cd'6124, "as in the paper");
 
-// Multipliers that carry the two halves of a block over `bits` of message.
+// The constants by which the two halves of a 16-byte block are multiplied to "fold" it. The result
+// can be added to the block that comes `bits` bits later, without changing the CRC.
 constexpr long long early_half(unsigned bits) {
   return power(bits + 32);
 }
@@ -57,7 +60,7 @@ static_assert(early_half(512) == 0x1'5444'2bd4 && late_half(512) == 0x1'c6e4'159
 
 constexpr std::uint64_t polynomial = 0x1'db71'0641;  // With its 33rd bit, reflected.
 
-// The inverse of the reflected polynomial modulo x^64: times this, without carries, is 1.
+// The inverse of the reflected polynomial: their carry-less product is 1 modulo x^64.
 constexpr std::uint64_t inverse = [] {
   std::uint64_t result = 0;
   std::uint64_t product = 0;
@@ -70,7 +73,8 @@ constexpr std::uint64_t inverse = [] {
   return result;
 }();
 
-// The inverted CRC of n zero bytes: what the start value and the end inversion amount to.
+// A correction for short keys, by length. CRC-32 starts from all ones and inverts its result. The
+// effect of both depends only on the length, so it can be added to the plain remainder afterwards.
 constexpr auto ends = [] {
   std::array<std::uint32_t, 17> result{};
   std::uint32_t state = ~std::uint32_t{0};
@@ -81,8 +85,9 @@ constexpr auto ends = [] {
   return result;
 }();
 
-// Loaded at offset m: a shuffle that moves the first m bytes to the end of a register, zeros before
-// them; at offset 16 + m: one that drops the first m bytes, zeros behind.
+// Masks for the byte shuffle instruction. The 16 bytes at offset m move the first m bytes of a
+// register to its end, with zeros before them. The 16 bytes at offset 16 + m drop the first m
+// bytes, and fill the end with zeros.
 alignas(64) constexpr auto slides = [] {
   std::array<char, 48> result{};
   for (std::size_t i = 0; i < result.size(); ++i) {
@@ -106,9 +111,10 @@ LIFERING_TARGET_FOLD LIFERING_INLINE __m128i fold(__m128i value, __m128i multipl
                        next);
 }
 
-// The remainder of a polynomial W of 96 bits, reflected: W = Q P + R. Reflected, R comes after the
-// 64 bits of Q, so the low 64 bits of W are those of Q P alone, and give Q by the inverse of P. Two
-// multiplications, where Barrett's way takes three.
+// Computes the remainder R of a reflected 96-bit polynomial W, where W = Q * P + R and P is the
+// CRC's polynomial. In reflected form R lies in the top 32 bits, so the low 64 bits of W equal
+// those of Q * P. Multiplying them by the inverse of P gives Q, and a second multiplication gives
+// R. The usual Barrett reduction would need three multiplications.
 LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t remainder(__m128i value) {
   const __m128i constants =
       _mm_set_epi64x(static_cast<long long>(polynomial), static_cast<long long>(inverse));
@@ -117,19 +123,22 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t remainder(__m128i value) {
   return static_cast<std::uint32_t>(_mm_extract_epi32(_mm_xor_si128(value, multiple), 2));
 }
 
-// A block of 16 bytes, with the 32 zero bits that a CRC is followed by.
+// Reduces the last 16-byte block to 32 bits. As the definition of a CRC requires, the block is
+// first extended by 32 zero bits.
 LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t reduce(__m128i value) {
   const __m128i multiplier = _mm_cvtsi64_si128(late_half(128));
   return remainder(
       _mm_xor_si128(_mm_clmulepi64_si128(value, multiplier, 0x00), _mm_srli_si128(value, 8)));
 }
 
-// Up to 16 bytes from the start value. Loads overlap instead of reading past either end.
+// The CRC of a whole key of up to 16 bytes. It uses loads that overlap each other, so that it never
+// reads outside the key.
 LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t short_key(const char* bytes, std::size_t size) {
   if (size >= 8) {
     const auto early = load_little<std::uint64_t>(bytes);
     const auto late = load_little<std::uint64_t>(bytes + size - 8);
-    const auto half = static_cast<unsigned>(4 * (16 - size));  // Twice, as 64 is no shift.
+    // We shift twice by half the distance, because a single shift by 64 bits is undefined.
+    const auto half = static_cast<unsigned>(4 * (16 - size));
     const __m128i value =
         _mm_set_epi64x(static_cast<long long>(late), static_cast<long long>(early << half << half));
     return reduce(value) ^ ends[size];
@@ -147,8 +156,9 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t short_key(const char* bytes, 
   return ~state;
 }
 
-// A message on its way: `value` stands for all bytes before `next`, and `carry` is still to be
-// added to the block at `next`. A multiple of 16 bytes is left.
+// The state of a CRC computation in progress. `value` is all bytes before `next`, folded into one
+// block. `carry` must still be added to the block at `next`. The number of remaining bytes is a
+// multiple of 16.
 struct progress {
   __m128i value;
   __m128i carry;
@@ -156,7 +166,7 @@ struct progress {
   std::size_t left;
 };
 
-// More than 16 bytes: takes in 1 to 16 of them.
+// Begins a message of more than 16 bytes. It consumes 1 to 16 of them, so that whole blocks remain.
 LIFERING_TARGET_FOLD LIFERING_INLINE progress begin(std::uint32_t crc, const char* bytes,
                                                     std::size_t size) {
   const std::size_t odd = ((size - 1) & 15) + 1;
@@ -174,7 +184,8 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t end(progress p) {
   return ~reduce(p.value);
 }
 
-// Four blocks at a time, which hides the latency of the multiplier.
+// Folds four independent blocks in each step, so that the processor need not wait for the result of
+// one multiplication before it starts the next.
 LIFERING_TARGET_FOLD LIFERING_INLINE progress by_four(progress p) {
   if (p.left < 112) {
     return p;
@@ -223,7 +234,7 @@ LIFERING_TARGET_WIDE LIFERING_INLINE __m512i wide_fold(__m512i value, __m512i mu
                                    xor_of_three);
 }
 
-// Sixteen blocks at a time, four to a register.
+// Folds sixteen blocks in each step, in four 512-bit registers.
 LIFERING_TARGET_WIDE LIFERING_INLINE progress by_sixteen(progress p) {
   const __m512i by_16 = _mm512_broadcast_i32x4(_mm_set_epi64x(late_half(2048), early_half(2048)));
   const __m512i by_4 = _mm512_broadcast_i32x4(_mm_set_epi64x(late_half(512), early_half(512)));
@@ -258,7 +269,7 @@ LIFERING_TARGET_WIDE std::uint32_t wide_run(std::uint32_t crc, const char* bytes
   return end(by_sixteen(begin(crc, bytes, size)));
 }
 
-// Below this size filling and emptying the wide registers costs more than it saves.
+// For shorter messages, loading and combining the 512-bit registers costs more than they save.
 constexpr std::size_t wide_from = 256;
 
 LIFERING_TARGET_FOLD std::uint32_t wide(std::uint32_t crc, const char* bytes, std::size_t size) {

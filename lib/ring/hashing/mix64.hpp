@@ -1,4 +1,5 @@
-// 64-bit hashes for fingerprints and for the permutations of `slots`. Frozen: peers compare them.
+// 64-bit hashes for fingerprints and for the permutations of `slots`. Their results must never
+// change, because peers compare them and owners depend on them.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +19,7 @@ constexpr std::uint64_t mix64(std::uint64_t value) noexcept {
 /// and "a", "bc" differ.
 class hash64 {
  public:
-  /// `domain` keeps hashes for different purposes apart.
+  /// Use a different `domain` for each purpose, so that equal inputs give unrelated hashes.
   explicit constexpr hash64(std::uint64_t domain) noexcept : state_(mix64(domain + increment)) {}
 
   constexpr hash64& add(std::uint64_t number) noexcept {

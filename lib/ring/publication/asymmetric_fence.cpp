@@ -1,4 +1,5 @@
-// membarrier(2), or a fence on both sides where it is missing.
+// Implements the fence with the system call membarrier(2). Where that is not available, readers and
+// writers both execute an ordinary full fence.
 #include "ring/publication/asymmetric_fence.hpp"
 
 #include <cerrno>
@@ -50,7 +51,8 @@ void asymmetric_fence::prepare() noexcept {
 void asymmetric_fence::heavy() noexcept {
   full();
   if (membarrier_works_.load(std::memory_order_relaxed)) {
-    // Readers already omit their fence, so going on without the barrier would be unsafe.
+    // Readers rely on this barrier and omit their own fence. If it fails, we could free a state
+    // that is in use, so we end the process instead.
     LIFERING_CHECK(barrier());
   }
 }

@@ -1,10 +1,13 @@
-// A fence that is cheap on the side that runs often and costly on the side that runs seldom.
+// A pair of memory fences: a very cheap one for readers, which run often, and an expensive one for
+// the writer, which runs rarely.
 //
-// A reader must make its pin visible before it looks at the current state again; a writer must make
-// the new state visible before it looks at the pins. Between a store and a later load, processors
-// reorder (the store waits in a buffer), so both sides need a full fence: 2 ns for each lookup.
-// With Linux' membarrier the writer alone pays: the kernel makes every running thread of the
-// process execute a full fence, and the reader needs only that the compiler keeps its order.
+// A reader stores its hazard pointer and then loads the current state again. A writer stores the
+// new state and then loads the hazard pointers (see publication.hpp). Processors may execute a load
+// before an earlier store has become visible, so normally both sides need a full fence, which would
+// add about 2 ns to every lookup.
+//
+// With Linux's membarrier(2), only the writer pays. The kernel makes every running thread of the
+// process execute a full fence. A reader then only has to keep the compiler from reordering.
 #pragma once
 
 #include <atomic>
@@ -13,11 +16,12 @@ namespace lifering::ring_detail {
 
 class asymmetric_fence {
  public:
-  /// Registers the process for membarrier, once. A publication calls it before its first reader.
+  /// Registers the process for membarrier. It must be called before the first reader runs, and may
+  /// be called again.
   static void prepare() noexcept;
 
-  /// The reader's side. Keeps the order of the stores before and the loads after it, as seen by a
-  /// thread that calls heavy().
+  /// The reader's fence. A thread that calls heavy() sees the reader's stores before this fence
+  /// happen before the reader's loads after it.
   static void light() noexcept {
     if (membarrier_works_.load(std::memory_order_relaxed)) [[likely]] {
       std::atomic_signal_fence(std::memory_order_seq_cst);
@@ -26,10 +30,10 @@ class asymmetric_fence {
     }
   }
 
-  /// The writer's side.
+  /// The writer's fence. It costs a system call.
   static void heavy() noexcept;
 
-  /// A fence on both sides, where the kernel doesn't help.
+  /// An ordinary full fence, which both sides use if membarrier is not available.
   static void full() noexcept;
 
  private:

@@ -7,13 +7,15 @@ namespace lifering::ring_detail {
 
 namespace {
 
-// Grows at its head only and is never freed, so that it can be walked at any time.
+// The head of the list of all blocks. Blocks are added only at the head and are never removed, so
+// any thread can walk the list at any time without a lock.
 constinit std::atomic<hazard_block*> all_blocks{nullptr};
 
 hazard_block* take_block() {
   for (hazard_block* block = all_blocks.load(std::memory_order_acquire); block != nullptr;
        block = block->next) {
-    // Acquire: pairs with the release in ~reader_registration, so that `more` is ours to write.
+    // The acquire pairs with the release in ~reader_registration. It ensures that the block's
+    // previous thread has finished with the field `more` before we write to it.
     if (!block->taken.load(std::memory_order_relaxed) &&
         !block->taken.exchange(true, std::memory_order_acquire)) {
       return block;
@@ -21,14 +23,15 @@ hazard_block* take_block() {
   }
   auto* block = new hazard_block;
   block->next = all_blocks.load(std::memory_order_relaxed);
-  // Release: a writer that finds the block finds it whole. Relaxed would do for a failed try.
+  // The release ensures that a thread which finds the block in the list sees it fully initialized.
   while (!all_blocks.compare_exchange_weak(block->next, block, std::memory_order_release,
                                            std::memory_order_relaxed)) {
   }
   return block;
 }
 
-/// Whether a predicate holds for the value of any hazard pointer. Acquire loads.
+/// Whether `holds` is true for the value of any hazard pointer of any thread. The values are read
+/// with acquire loads.
 template <class Holds>
 bool any_hazard(Holds holds) {
   for (const hazard_block* block = all_blocks.load(std::memory_order_acquire); block != nullptr;
@@ -46,8 +49,9 @@ bool any_hazard(Holds holds) {
 
 constinit thread_local hazard_block* hazard_pointers::own_blocks_ = nullptr;
 
-/// Gives the thread's blocks back when it ends. Hazard pointers of views that moved to another
-/// thread stay set until those views are released; the block's next owner skips them.
+/// A thread-local object whose destructor frees the thread's blocks for use by other threads. If a
+/// view was moved to another thread, its hazard pointer stays set until that view is released. The
+/// block's next user skips such hazard pointers.
 struct reader_registration {
   ~reader_registration() {
     hazard_block* block = std::exchange(hazard_pointers::own_blocks_, nullptr);
@@ -60,8 +64,8 @@ struct reader_registration {
 };
 
 hazard_pointer& hazard_pointers::claim_slowly() noexcept {
-  // A view that is taken after this destructor ran, by the destructor of another thread-local
-  // object, registers the thread anew, and that block is not handed on.
+  // The destructor of some other thread-local object may take a view after this object has been
+  // destroyed. That is safe, but the block that the thread then takes is never reused.
   thread_local const reader_registration registration;
   static_cast<void>(registration);
 

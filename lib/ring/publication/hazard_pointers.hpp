@@ -1,9 +1,10 @@
 // The hazard pointers of all threads, in one list for the whole process.
 //
-// Each thread that reads owns a block of hazard pointers; each holds the address of a state that
-// must not be freed, or null. Blocks are never freed, only handed from a thread that ended to one
-// that starts, so a writer can walk the list without a lock, and a view may be released by another
-// thread than the one that took it. Like the heap, the list belongs to no particular ring.
+// A hazard pointer holds either null or the address of a state that a reader is using, and that a
+// writer must therefore not free. Each reading thread has a block of them. When a thread ends, its
+// block is passed on to a later thread instead of being freed. So a writer can walk the list
+// without a lock, and a view can be released by another thread than the one that took it. All rings
+// of the process share the list.
 #pragma once
 
 #include <array>
@@ -15,24 +16,27 @@ namespace lifering::ring_detail {
 
 using hazard_pointer = std::atomic<const void*>;
 
-/// One cache line of hazard pointers, normally written by one thread, and one line of links.
+/// The hazard pointers of one thread, which fill one cache line. The other fields lie on a second
+/// cache line, so that changing them doesn't slow that thread down.
 struct alignas(64) hazard_block {
   static constexpr std::size_t capacity = 8;
 
   std::array<hazard_pointer, capacity> hazards{};
   alignas(64) std::atomic<bool> taken{true};
-  hazard_block* next = nullptr;  ///< In the list of all blocks; set before the block is published.
+
+  /// The next block in the list of all blocks. It is set before this block enters the list.
+  hazard_block* next = nullptr;
   hazard_block* more = nullptr;  ///< The same thread's next block; only that thread uses it.
 };
 
 class hazard_pointers {
  public:
-  /// An empty hazard pointer of the calling thread. Wait-free and without allocation, but for the
-  /// first call of a thread and when it holds eight views at once.
+  /// Returns an unused hazard pointer of the calling thread. It never waits. It allocates only at
+  /// the thread's first call, and when all of the thread's hazard pointers are in use.
   static hazard_pointer& claim() noexcept {
-    // Acquire: the hazard pointer may have been emptied by another thread, whose reads come before
-    // ours of the same hazard pointer, and so before the reuse that a writer decides on seeing our
-    // next store.
+    // The load must be an acquire. If a view was moved, another thread has cleared this hazard
+    // pointer. A writer that sees our next store to it may free that view's state, so that thread's
+    // reads of the state must be ordered before our store.
     if (own_blocks_ != nullptr &&
         own_blocks_->hazards[0].load(std::memory_order_acquire) == nullptr) [[likely]] {
       return own_blocks_->hazards[0];
@@ -40,7 +44,8 @@ class hazard_pointers {
     return claim_slowly();
   }
 
-  /// The addresses that are pinned, in no order, appended to `pinned`. Acquire loads.
+  /// Appends the values of all non-null hazard pointers to `pinned`, in no particular order. They
+  /// are read with acquire loads.
   static void collect(std::vector<const void*>& pinned);
 
   /// Whether a hazard pointer protects that state. An acquire load for each hazard pointer.

@@ -1,21 +1,26 @@
-// Publication: one writer replaces an immutable state, any number of threads read it.
+// Lets one writer replace an immutable state while any number of threads read it without a lock.
 //
-// Hazard pointers (Michael 2004) with an asymmetric fence. A reader writes the address of the state
-// into a hazard pointer of its own and then makes sure that this is still the current one; a writer
-// replaces the current state and then looks which of the replaced ones no hazard pointer protects.
-// Whatever the timing, one of the two sees the other:
+// The difficulty is to know when a replaced state may be freed. We use hazard pointers (Michael
+// 2004). A reader "pins" a state: it writes the state's address to a hazard pointer of its own, and
+// then checks that this state is still the current one. The writer first replaces the current
+// state, and then frees only those old states that no hazard pointer names.
 //
 //     reader                                   writer
 //     hazard = state                           current = newer         (1)
 //     light fence                              heavy fence
 //     current == state ?  (2)                  hazard == state ?       (4)
 //
-// so a state is never freed under a reader. Reads of a state come before its end in the order
-// (3) -> (4). tests/model checks this with explicit store buffers; tests/stress runs it on payloads
-// that are poisoned instead of freed.
+// Thanks to the fences (asymmetric_fence.hpp), at least one side sees the other's store. Either the
+// reader notices the newer state and tries again, or the writer notices the pin and keeps the old
+// state.
 //
-// Numbered pairs: the release store (1) synchronises with the acquire loads (2); the release store
-// (3) in ring_view::release with the acquire load (4) in hazard_pointers::collect.
+// The numbers mark two pairs of memory operations. The release store (1) pairs with the acquire
+// load (2), so a reader sees a state fully built. The release store (3) in ring_view::release()
+// pairs with the acquire load (4) in hazard_pointers::collect(), so a reader has finished with a
+// state before it is freed.
+//
+// tests/model checks this protocol with a model checker. tests/stress runs it on states that are
+// overwritten instead of freed, so that a late read is noticed.
 #pragma once
 
 #include <algorithm>
@@ -57,7 +62,8 @@ class publication {
   publication(const publication&) = delete;
   publication& operator=(const publication&) = delete;
 
-  /// Any thread. Lock-free: tries again only if a publication fell between the two loads.
+  /// Pins the current state. May be called from any thread. It takes no lock, and repeats only if
+  /// the state is replaced between its two loads.
   pin acquire() const noexcept {
     hazard_pointer& hazard = hazard_pointers::claim();
     const State* state = current_.load(std::memory_order_acquire);
@@ -73,9 +79,9 @@ class publication {
     }
   }
 
-  /// One thread at a time. Never waits for a reader: states in use stay in `retired_` and are
-  /// looked at again by the next publication. Throws std::bad_alloc only before it changes
-  /// anything.
+  /// Makes `next` the current state. Only one thread at a time may call this. It never waits for
+  /// readers: old states that are still pinned stay in `retired_`, and the next call checks them
+  /// again. If it throws std::bad_alloc, nothing has changed.
   void publish(std::shared_ptr<const State> next) {
     retired_.push_back(latest_);
     latest_ = std::move(next);
@@ -83,14 +89,14 @@ class publication {
     collect();
   }
 
-  /// The writer's own access to the current state.
+  /// The current state, for the writer only.
   const std::shared_ptr<const State>& latest() const noexcept { return latest_; }
 
-  /// Whether a hazard pointer protects a state of this publication, the current one included.
+  /// Whether any state of this publication is pinned, including the current one.
   ///
-  /// A hazard pointer may do so for a moment without a view: a reader of another publication
-  /// stopped between its load and its second look, the state that it loaded is gone, and one of
-  /// ours has its memory.
+  /// The answer can be true for a moment although no view exists. That happens if a reader of
+  /// another publication is about to retry: its hazard pointer still holds the address of a freed
+  /// state, and one of our states has since been allocated at that address.
   bool is_pinned() noexcept {
     collect();
     const auto is_protected = [](const auto& state) {
@@ -99,7 +105,8 @@ class publication {
     return is_protected(latest_) || std::any_of(retired_.begin(), retired_.end(), is_protected);
   }
 
-  /// Replaced states that a reader still pins. At most one for each view that is held.
+  /// The number of replaced states that are not yet freed. After a publish() it is at most the
+  /// number of views that exist.
   std::size_t retired() const noexcept { return retired_.size(); }
 
  private:
@@ -119,7 +126,8 @@ class publication {
   }
 
   std::atomic<const State*> current_{nullptr};
-  // The writer's side, on lines of its own: readers share the line of `current_` undisturbed.
+  // The fields below are used by the writer only. They start on a new cache line, so that writing
+  // them doesn't take the line of `current_` away from the readers.
   alignas(64) std::shared_ptr<const State> latest_;
   std::vector<std::shared_ptr<const State>> retired_;
   std::vector<const void*> pinned_;

@@ -15,8 +15,8 @@
 #include <unordered_map>
 
 #include "shards/codec.hpp"
-#include "shards/shell/engine.hpp"
 #include "shards/range_check.hpp"
+#include "shards/shell/engine.hpp"
 #include "shards/shell/threads.hpp"
 
 namespace lifering::shards {
@@ -113,7 +113,7 @@ class cache_engine {
                       });
   }
 
-  bool leave(std::chrono::milliseconds timeout) {
+  result<> leave(std::chrono::milliseconds timeout) {
     const auto began = clock::now();
     std::unique_lock lock(mutex_);
     leaving_ = true;
@@ -164,8 +164,8 @@ class cache_engine {
 
     std::string lease{lease_store::lease_tag};
     append_number(lease, random_number());
-    std::error_code error;
-    if (node_.write(key, lease_store::acquire + lease, error) == lease || error) {
+    if (const auto held = node_.write(key, lease_store::acquire + lease);
+        !held || held.value == lease) {
       load(key, lease);
     } else {
       look_up(key, poll_interval_min);
@@ -179,22 +179,24 @@ class cache_engine {
     auto valid_at = clock::now();
     if (stopping_) return land(key, valid_at, errc::stopped, {});
     std::error_code error;
-    std::string value;
+    std::string value;  // After an error, its message.
     try {
       value = load_(key);
-    } catch (const std::system_error& thrown) {
-      error = thrown.code() ? thrown.code() : std::make_error_code(std::errc::io_error);
+    } catch (const std::exception& thrown) {
+      const auto* coded = dynamic_cast<const std::system_error*>(&thrown);
+      error = coded && coded->code() ? coded->code() : std::make_error_code(std::errc::io_error);
+      value = *thrown.what() != '\0' ? thrown.what() : error.message();
     } catch (...) {
       error = std::make_error_code(std::errc::io_error);
+      value = "the loader threw an exception";
     }
     if (!lease.empty()) {
       std::string request = lease_store::fill + lease;
       if (!error && request.size() + value.size() < value_size_max) {
         request.append(1, lease_store::value_tag).append(value);
       }
-      std::error_code ignored;
       const auto asked = clock::now();
-      if (!node_.write(key, std::move(request), ignored).empty()) valid_at = asked;
+      if (!node_.write(key, std::move(request)).value.empty()) valid_at = asked;
     }
     land(key, valid_at, error, value);
   }
@@ -260,6 +262,10 @@ std::optional<problem> cache_options::validate() const {
   return check.first ? check.first : node.validate();
 }
 
+std::string to_string(const cache_options& settings) {
+  return "cache " + to_string(settings.node) + " in " + std::to_string(settings.memory) + " bytes";
+}
+
 cache::cache(cluster& members, loader load, cache_options settings)
     : executor_(members.get_executor()) {
   throw_if(settings.validate());
@@ -277,25 +283,17 @@ void cache::start_remove(std::string key, detail::callback done) {
   engine_->remove(std::move(key), std::move(done));
 }
 
-std::string cache::get(std::string key, std::error_code& error) {
-  return detail::wait_for_callback(error, [&](auto done) { start_get(std::move(key), done); });
+result<std::string> cache::get(std::string key) {
+  detail::check_request(key);
+  return detail::wait_for_callback([&](auto done) { start_get(std::move(key), done); });
 }
 
-std::string cache::get(std::string key) {
-  return detail::or_throw([&](auto& error) { return get(std::move(key), error); });
+result<> cache::remove(std::string key) {
+  detail::check_request(key);
+  return detail::wait_for_callback([&](auto done) { start_remove(std::move(key), done); });
 }
 
-void cache::remove(std::string key, std::error_code& error) {
-  detail::wait_for_callback(error, [&](auto done) { start_remove(std::move(key), done); });
-}
-
-void cache::remove(std::string key) {
-  std::error_code error;
-  remove(std::move(key), error);
-  if (error) throw std::system_error(error);
-}
-
-bool cache::leave(std::chrono::milliseconds timeout) {
+result<> cache::leave(std::chrono::milliseconds timeout) {
   return engine_->leave(timeout);
 }
 

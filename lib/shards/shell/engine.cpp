@@ -120,13 +120,7 @@ void engine::note_use() {
 }
 
 void engine::submit(request asked, std::chrono::milliseconds timeout, callback done) {
-  if (asked.kind != operation::clear) {
-    if (asked.key.empty()) return done(errc::empty_key, {});
-    asked.shard = shard_of(asked.key, settings());
-  }
-  if (asked.key.size() > key_size_max || asked.body.size() > value_size_max) {
-    return done(errc::message_too_large, {});
-  }
+  if (asked.kind != operation::clear) asked.shard = shard_of(asked.key, settings());
   if (timeout == 0ms) timeout = settings().request_timeout;
   asked.timeout_ms = static_cast<std::uint32_t>(std::clamp(timeout, 1ms, 3'600'000ms).count());
 
@@ -153,10 +147,9 @@ std::optional<std::string> engine::try_read(std::string_view key, std::string_vi
   return std::move(answer->body);
 }
 
-bool engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
+result<> engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   constexpr std::chrono::milliseconds forever = std::chrono::years{100};
-  std::error_code error;
-  wait_for_callback(error, [&](callback done) {
+  return wait_for_callback([&](callback done) {
     std::unique_lock lock(mutex_);
     if (!machine_) return done(errc::stopped, {});
     waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done)});
@@ -165,7 +158,6 @@ bool engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
     cluster_changed_ = true;  // The caller may have changed our weight just now.
     schedule_turn(std::move(lock));
   });
-  return !error;
 }
 
 std::optional<std::string> engine::owner(std::string_view key) {
@@ -348,7 +340,12 @@ void engine::check_waiters(instant now) {
   std::erase_if(waiters_, [&](const waiter& each) {
     const bool reached = each.wanted == goal::left ? left : balanced;
     if (!reached && now < each.deadline && !stopping_) return false;
-    completions_.push_back({each.done, reached ? std::error_code() : errc::timed_out, {}});
+    if (reached || stopping_) {
+      completions_.push_back({each.done, reached ? std::error_code() : errc::stopped, {}});
+    } else {
+      completions_.push_back(
+          {each.done, errc::timed_out, "at the timeout the node was " + to_string(state)});
+    }
     return true;
   });
 }

@@ -27,7 +27,7 @@ class engine final : effects, network::listener {
 
   void submit(request asked, std::chrono::milliseconds timeout, callback done);
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
-  bool wait_until(goal wanted, std::chrono::milliseconds timeout);
+  result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void stop();
   std::optional<std::string> owner(std::string_view key);
   status stats();

@@ -34,7 +34,30 @@ struct clearing {
   std::error_code error;
 };
 
+const char* explanation_of(std::error_code error) {
+  if (error == errc::unreachable)
+    return "the shard's holders, or a majority of the nodes, don't answer";
+  if (error == errc::timed_out) return "no answer came in time; the request may still be executed";
+  if (error == errc::busy) return "too many requests are waiting; try again later";
+  if (error == std::errc::io_error) return "the store threw an exception";
+  if (error == std::errc::value_too_large) return "the store's response is larger than 16 MiB";
+  return "the node has stopped";
+}
+
 }  // namespace
+
+void detail::check_request(std::string_view key, std::string_view request) {
+  if (key.empty()) throw_if(problem{errc::empty_key, "the key is empty; give at least one byte"});
+  if (key.size() <= key_size_max && request.size() <= value_size_max) return;
+  throw_if(problem{errc::message_too_large,
+                   "the key has " + std::to_string(key.size()) + " bytes and the request " +
+                       std::to_string(request.size()) + "; give at most 65535 bytes and 16 MiB"});
+}
+
+result<std::string> detail::result_of(std::error_code error, std::string bytes) {
+  if (!error) return {{}, std::move(bytes)};
+  return {{error, bytes.empty() ? explanation_of(error) : std::move(bytes)}, {}};
+}
 
 node::node(cluster& members, store& entries, options settings)
     : executor_(members.get_executor()),
@@ -59,50 +82,34 @@ void node::start_clear(callback done) {
     clearing::proceed(job, {});
 }
 
-std::string node::read(std::string key, std::string request, std::error_code& error,
-                       milliseconds timeout) {
-  return detail::wait_for_callback(error, [&](callback done) {
+result<std::string> node::read(std::string key, std::string request, milliseconds timeout) {
+  detail::check_request(key, request);
+  return detail::wait_for_callback([&](callback done) {
     start_read(std::move(key), std::move(request), timeout, std::move(done));
   });
 }
 
-std::string node::read(std::string key, std::string request, milliseconds timeout) {
-  return detail::or_throw(
-      [&](auto& error) { return read(std::move(key), std::move(request), error, timeout); });
-}
-
-std::string node::write(std::string key, std::string request, std::error_code& error,
-                        milliseconds timeout) {
-  return detail::wait_for_callback(error, [&](callback done) {
+result<std::string> node::write(std::string key, std::string request, milliseconds timeout) {
+  detail::check_request(key, request);
+  return detail::wait_for_callback([&](callback done) {
     start_write(std::move(key), std::move(request), timeout, std::move(done));
   });
 }
 
-std::string node::write(std::string key, std::string request, milliseconds timeout) {
-  return detail::or_throw(
-      [&](auto& error) { return write(std::move(key), std::move(request), error, timeout); });
-}
-
-void node::clear(std::error_code& error) {
-  detail::wait_for_callback(error, [&](callback done) { start_clear(std::move(done)); });
-}
-
-void node::clear() {
-  std::error_code error;
-  clear(error);
-  if (error) throw std::system_error(error);
+result<> node::clear() {
+  return detail::wait_for_callback([&](callback done) { start_clear(std::move(done)); });
 }
 
 std::optional<std::string> node::try_read(std::string_view key, std::string_view request) {
   return engine_->try_read(key, request);
 }
 
-bool node::wait_balanced(milliseconds timeout) {
+result<> node::wait_balanced(milliseconds timeout) {
   return engine_->wait_until(detail::engine::goal::balanced, timeout);
 }
 
-bool node::leave(milliseconds timeout) {
-  const bool handed_over = engine_->wait_until(detail::engine::goal::left, timeout);
+result<> node::leave(milliseconds timeout) {
+  auto handed_over = engine_->wait_until(detail::engine::goal::left, timeout);
   engine_->stop();
   return handed_over;
 }

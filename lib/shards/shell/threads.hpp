@@ -6,6 +6,7 @@
 
 #include <asio/io_context.hpp>
 #include <future>
+#include <lifering/shards.hpp>
 #include <memory>
 #include <string>
 #include <system_error>
@@ -28,23 +29,14 @@ inline std::jthread run_on_thread(asio::io_context& io, const char* name) {
   });
 }
 
-/// Calls `begin` with a callback, and waits until that is called.
-std::string wait_for_callback(std::error_code& error, auto begin) {
-  const auto promise = std::make_shared<std::promise<std::string>>();
-  auto result = promise->get_future();
-  begin([promise, &error](std::error_code code, std::string bytes) {
-    error = code;
-    promise->set_value(std::move(bytes));
+/// Calls `begin` with a callback, waits until that is called, and returns what it was given.
+result<std::string> wait_for_callback(auto begin) {
+  const auto promise = std::make_shared<std::promise<result<std::string>>>();
+  auto outcome = promise->get_future();
+  begin([promise](std::error_code error, std::string bytes) {
+    promise->set_value(result_of(error, std::move(bytes)));
   });
-  return result.get();
-}
-
-/// Calls a function that takes an std::error_code, and throws what it reports.
-std::string or_throw(auto call) {
-  std::error_code error;
-  std::string result = call(error);
-  if (error) throw std::system_error(error);
-  return result;
+  return outcome.get();
 }
 
 }  // namespace lifering::shards::detail

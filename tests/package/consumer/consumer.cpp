@@ -8,10 +8,6 @@
 #include <system_error>
 #include <vector>
 
-#if defined(LIFERING_SHARDS)
-#include <lifering/shards.hpp>
-#endif
-
 namespace {
 
 bool ring_places_keys() {
@@ -106,7 +102,7 @@ bool a_cache_loads_a_key() {
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
   alone.start();
   lifering::shards::cache cache(alone, [](const std::string& key) { return key + key; });
-  return cache.get("a") == "aa";
+  return cache.get("a").or_throw() == "aa";
 #else
   return true;
 #endif

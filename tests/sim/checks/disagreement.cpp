@@ -75,7 +75,7 @@ disagreement::ring_pointer disagreement::ring_of(node_id at) {
   auto result = std::make_shared<shared_ring>();
   result->fingerprint = ring.fingerprint();
   const auto view = ring.view();
-  for (std::size_t i = 0; i < places; ++i) {
+  for (std::size_t i = 0; i < tokens; ++i) {
     const ring_node* owner = view.owner_at(static_cast<std::uint32_t>(i << 24));
     result->owners[i] = owner == nullptr ? 0 : static_cast<std::uint16_t>(node_of(owner->name));
   }
@@ -114,14 +114,14 @@ void disagreement::measure() {
   // Of n members, those that name one owner form groups; pairs within a group agree.
   std::uint64_t agreeing = 0;
   std::vector<std::uint32_t> votes(cluster_.size() + std::size_t{1});
-  for (std::size_t i = 0; i < places; ++i) {
+  for (std::size_t i = 0; i < tokens; ++i) {
     for (const auto* ring : running)
       agreeing += votes[ring->owners[i]]++;
     for (const auto* ring : running)
       votes[ring->owners[i]] = 0;
   }
   const double pairs =
-      static_cast<double>(running.size()) * static_cast<double>(running.size() - 1) / 2 * places;
+      static_cast<double>(running.size()) * static_cast<double>(running.size() - 1) / 2 * tokens;
   present_ = 1 - static_cast<double>(agreeing) / pairs;
 }
 

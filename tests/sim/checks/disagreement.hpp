@@ -22,8 +22,8 @@ class disagreement final : public observer {
  public:
   /// Up to this many members, evenly spread, are watched.
   static constexpr std::size_t watched_max = 32;
-  /// Places on the circle at which owners are compared.
-  static constexpr std::size_t places = 256;
+  /// Tokens at which owners are compared.
+  static constexpr std::size_t tokens = 256;
   static constexpr duration resolution = std::chrono::milliseconds{10};
 
   disagreement(cluster& of, const views& told);
@@ -40,7 +40,7 @@ class disagreement final : public observer {
  private:
   struct shared_ring {
     std::uint64_t fingerprint = 0;
-    std::array<std::uint16_t, places> owners{};
+    std::array<std::uint16_t, tokens> owners{};
   };
   using ring_pointer = std::shared_ptr<const shared_ring>;
 
