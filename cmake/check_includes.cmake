@@ -20,8 +20,11 @@
 cmake_minimum_required(VERSION 3.25)
 
 set(rules
-  "include/lifering/asio.hpp     : std value asio"
-  "include/lifering/cluster.hpp  : std impure public asio"
+  "include/lifering/asio.hpp     : std public asio"
+  "include/lifering/cluster.hpp  : std value"
+  "include/lifering/config.hpp   : std asio"
+  "include/lifering/messenger.hpp : std public"
+  "include/lifering/monitor.hpp  : std public"
   "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
   "include/lifering/shards.hpp   : std public"
@@ -39,6 +42,7 @@ set(rules
   "lib/swim/state                : std value base swim_values swim_state"
   "lib/swim/membership           : std value base swim_values swim_state swim_membership"
   "lib/swim                      : std value base swim"
+  "lib/testing                   : std impure public base"
   "lib/wire/encryption/keyring.hpp          : std impure value base wire"
   "lib/wire                      : std value base swim wire protobuf sodium"
   "lib/net                       : std impure system value base swim wire net asio"
@@ -46,7 +50,7 @@ set(rules
   "examples/programs/common/command_line.cpp : std system value programs cli11"
   "examples/programs             : std impure system public asio local programs"
   "examples                      : std impure system public asio local"
-  "tests/package                 : std impure public asio"
+  "tests/package                 : std impure system public asio"
   "tests/support                 : std impure system value local support catch"
   "tests/base                    : std impure system value base local support catch"
   "tests/ring                    : std impure system value base ring local support catch"
@@ -67,7 +71,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers config endpoint error event hash keyring member metrics options placement ring store transport weight)
+set(value_headers config endpoint error event hash keyring member message metrics options placement ring store transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

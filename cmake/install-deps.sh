@@ -16,7 +16,7 @@ test=(catch2 ccache)
 all=(
   chromium clang curl libbenchmark-dev libclang-rt-14-dev prometheus python3 spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables nginx-light qemu-user
-  libmemcached-tools python3-pymemcache
+  libboost-dev libmemcached-tools python3-pymemcache
 )
 
 say() { echo "lifering: $*" >&2; }

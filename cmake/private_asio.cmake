@@ -25,14 +25,13 @@ if(NOT BUILD_SHARED_LIBS AND NOT LIFERING_SANITIZE AND CMAKE_OBJCOPY AND linker_
   endforeach()
   add_custom_command(OUTPUT ${joined}
     COMMAND ${join_objects} ${objects} -o ${joined}
-    COMMAND ${CMAKE_OBJCOPY} --wildcard --localize-symbol=!_ZN8lifering7clusterC?E*
-      --localize-symbol=*4asio* --localize-symbol=asio_* ${joined}
+    COMMAND ${CMAKE_OBJCOPY} --wildcard --localize-symbol=*4asio* --localize-symbol=asio_* ${joined}
     DEPENDS ${objects}
     COMMENT "Making Asio private"
     COMMAND_EXPAND_LISTS VERBATIM)
 endif()
 
-# Definitions for the version checks in <lifering/asio.hpp>.
+# Definitions for the version checks in <lifering/asio.hpp> and <lifering/config.hpp>.
 file(STRINGS ${LIFERING_ASIO_INCLUDE_DIR}/asio/version.hpp asio_version REGEX "#define ASIO_VERSION ")
 string(REGEX MATCH "[0-9]+" asio_version "${asio_version}")
 set(asio_definitions LIFERING_ASIO_VERSION=${asio_version})

@@ -5,10 +5,10 @@ int main(int argc, char** argv) try {
   if (argc < 3) throw std::invalid_argument("give NAME IP:PORT [SEED...]");
   lifering::cluster cluster({.name = argv[1], .cluster = "hello", .bind = argv[2]});
   cluster.start();
-  if (argc > 3) cluster.join({argv + 3, argv + argc});
+  if (argc > 3) cluster.join({argv + 3, argv + argc}).or_throw();
   for (std::string key; std::cin >> key;)
     if (const auto owner = cluster.owner(key)) std::cout << owner->name << std::endl;
-  cluster.leave();
+  cluster.leave().or_throw();
 } catch (const std::exception& error) {
   std::cerr << "hello_cluster: " << error.what() << '\n';
   return 2;

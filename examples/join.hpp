@@ -10,9 +10,6 @@
 /// Throws if a seed is malformed. If no seed answers, that is printed, and the library keeps trying
 /// while the member serves alone.
 inline void join_or_try_on(lifering::cluster& cluster, const std::vector<std::string>& seeds) {
-  for (const auto& seed : seeds)
-    lifering::throw_if(lifering::validate_seed(seed));
-  std::error_code error;
-  cluster.join(seeds, error);
-  if (error) std::cerr << error.message() << "; retrying\n";
+  if (const auto joined = cluster.join(seeds); !joined)
+    std::cerr << joined.error.message() << "; retrying\n";
 }

@@ -114,8 +114,7 @@ int run(const std::vector<std::string>& given) {
 
   for (std::string line; std::getline(std::cin, line);) {
   }
-  std::error_code ignored;
-  cluster.leave(ignored);
+  if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
   return 0;
 }
 

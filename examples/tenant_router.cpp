@@ -263,8 +263,7 @@ class router {
       response.body = std::move(answer->body);
       return outcome::done;
     }
-    std::error_code already_gone;
-    cluster_.suspect(target.name, already_gone);
+    static_cast<void>(lifering::monitor(cluster_).suspect(target.name));
     reply(response, 502, "instance " + target.name + " doesn't answer");
     const bool is_unsent = answer.error() == httplib::Error::Connection ||
                            answer.error() == httplib::Error::ConnectionTimeout;
@@ -313,15 +312,16 @@ void run_instance(settings given) {
   instance service(cluster);
   const http_server server(given.http, std::bind_front(&instance::serve, &service));
   join_or_try_on(cluster, given.seeds);
-  report_lagging(cluster.ready(agreement_timeout));
+  cluster.ready();
+  report_lagging(cluster.agreed(agreement_timeout).value);
   std::cout << "ready" << std::endl;
 
   stop.wait();
-  report_lagging(cluster.drain(agreement_timeout));
+  cluster.drain();
+  report_lagging(cluster.agreed(agreement_timeout).value);
   std::cout << "drained" << std::endl;
   service.wait_for_sessions(steady_clock::now() + drain_timeout);
-  std::error_code unconfirmed;  // Then the others notice by their probes.
-  cluster.leave(unconfirmed);
+  static_cast<void>(cluster.leave());
 }
 
 void run_router(settings given) {
@@ -336,8 +336,7 @@ void run_router(settings given) {
     std::cout << "ready" << std::endl;
     stop.wait();
   }
-  std::error_code unconfirmed;
-  cluster.leave(unconfirmed);
+  static_cast<void>(cluster.leave());
 }
 
 settings read_settings(const std::vector<std::string>& words) {

@@ -1,6 +1,6 @@
 # The layers, from the ground up, and the one library that users link.
 
-foreach(layer base ring swim wire net cluster)
+foreach(layer base ring swim wire net cluster testing)
   add_subdirectory(${layer})
 endforeach()
 
@@ -16,7 +16,8 @@ foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
 endforeach()
 
-foreach(header asio cluster config endpoint error event hash json keyring lifering member metrics options placement ring transport weight)
+foreach(header asio cluster config endpoint error event hash json keyring lifering member
+    message messenger metrics monitor options placement ring testing transport weight)
   list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/${header}.hpp)
 endforeach()
 target_sources(lifering PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${public_headers})

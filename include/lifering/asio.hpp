@@ -1,129 +1,149 @@
-// Internal: how executors and completion handlers pass between your copy of Asio and the copy that
-// is compiled into the library.
+// Using a cluster with standalone Asio: running it on your io_context, and asynchronous operations.
 //
-// The copies are independent while a lifering::cluster has threads of its own, and may be of
-// different versions. Where an executor, a completion handler or an io_context passes between them,
-// both must be of one version, which is checked while your program compiles.
+//     asio::io_context context;
+//     lifering::cluster cluster(context, options);
+//     cluster.start();
+//
+//     // In a coroutine on that context:
+//     const auto joined = co_await lifering::async_join(cluster, seeds, asio::use_awaitable);
+//     if (!joined) std::cerr << joined.message << '\n';
+//
+// Each `async_` function does what the blocking function of the same name does, and takes any
+// completion token: a callback, asio::use_future or asio::use_awaitable.
+//   - The completion signature is `void(result<T>)`, with the result that the blocking function
+//     returns. So neither a future nor a coroutine throws when a seed does not answer.
+//   - What the blocking function would throw, the `async_` function throws itself, before the
+//     operation begins.
+//   - The handler is never called from within the `async_` function. It is posted to its associated
+//     executor, or to get_executor(cluster) if it has none.
+//   - Cancellation of any type through the handler's slot completes it with errc::canceled, and so
+//     does stopping or destroying the cluster. A canceled join or leave goes on in the background.
+//   - The cluster must live until the operation has begun. With use_awaitable, that is when you
+//     await it.
+//
+// The library contains its own copy of Asio. A program that includes this header must use the same
+// version, which is checked at compile time. Programs with another version, or with Boost.Asio,
+// leave this header out and let the cluster run on its own threads.
 #pragma once
 
 #include <asio/any_io_executor.hpp>
 #include <asio/associated_allocator.hpp>
 #include <asio/associated_cancellation_slot.hpp>
 #include <asio/associated_executor.hpp>
+#include <asio/async_result.hpp>
 #include <asio/detail/thread_context.hpp>
 #include <asio/executor_work_guard.hpp>
+#include <asio/io_context.hpp>
 #include <asio/post.hpp>
 #include <asio/strand.hpp>
 #include <asio/version.hpp>
+#include <chrono>
 #include <cstddef>
 #include <functional>
-#include <lifering/config.hpp>
-#include <lifering/event.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/message.hpp>
+#include <memory>
 #include <string>
 #include <system_error>
-#include <tuple>
 #include <type_traits>
 #include <utility>
 #include <vector>
 
-// The build of the library says with which version it was made, and defines LIFERING_ASIO_IS_SHARED
-// if it couldn't keep its copy apart from yours.
+// The library's build defines LIFERING_ASIO_VERSION as the version that it was compiled with.
 #if !defined(LIFERING_ASIO_VERSION)
 #define LIFERING_ASIO_VERSION ASIO_VERSION
 #endif
 #define LIFERING_TEXT_OF(number) #number
 #define LIFERING_TEXT(macro) LIFERING_TEXT_OF(macro)
-#define LIFERING_TWO_ASIOS \
-  "lifering was built with Asio " LIFERING_TEXT(LIFERING_ASIO_VERSION) \
-  ", and this file sees Asio " LIFERING_TEXT(ASIO_VERSION) " (102201 is 1.22.1). "
+static_assert(ASIO_VERSION == LIFERING_ASIO_VERSION,
+              "lifering was built with Asio " LIFERING_TEXT(LIFERING_ASIO_VERSION)
+              ", and this file sees Asio " LIFERING_TEXT(ASIO_VERSION) " (102201 is 1.22.1). With "
+              "two versions, don't include <lifering/asio.hpp> or <lifering/shards.hpp>.");
+#undef LIFERING_TEXT
+#undef LIFERING_TEXT_OF
 
+// Internal. The public part follows below.
 namespace lifering::cluster_detail {
 
-#if defined(LIFERING_ASIO_IS_SHARED)
-static_assert(ASIO_VERSION == LIFERING_ASIO_VERSION,
-              LIFERING_TWO_ASIOS "This build of lifering needs the same one in the whole program.");
-#endif
-
-/// A template, so that only programs that share an executor with the library are refused.
-template <int Yours>
-constexpr void require_same_asio() {
-  static_assert(Yours == LIFERING_ASIO_VERSION, LIFERING_TWO_ASIOS
-                "With two versions, a lifering::cluster must have threads of its own: no executor, "
-                "no async_ function, no get_executor().");
-}
-
-/// Asio records in thread-local storage which context a thread is running. The library reads the
-/// records of your copy through these functions.
+/// Asio records in thread-local storage which context a thread is running. The library's private
+/// copy of Asio reads the records of your copy through these functions.
 struct asio_threads {
   asio::detail::thread_info_base* (*contains)(asio::detail::thread_context*) = nullptr;
   asio::detail::thread_info_base* (*top)() = nullptr;
   bool (*runs)(const asio::strand<asio::any_io_executor>&) = nullptr;
+};
 
-  template <int Yours>
-  static asio_threads yours() {
-    require_same_asio<Yours>();
-    using stack =
-        asio::detail::call_stack<asio::detail::thread_context, asio::detail::thread_info_base>;
-    return {&stack::contains, &stack::top, [](const asio::strand<asio::any_io_executor>& strand) {
-              return strand.running_in_this_thread();
-            }};
+/// The result of any operation. Each kind of operation uses its own fields.
+struct outcome {
+  std::error_code error{};
+  std::string reason{};    ///< The error message, if there is more to say than the code does.
+  std::size_t count = 0;   ///< Seeds that answered a join, or peers that acknowledged a leave.
+  member_names lagging{};  ///< Members that had not confirmed our ring at the deadline.
+  query_result replies{};
+
+  /// The public result of the operation that returns this type of value.
+  template <class Value>
+  result<Value> as() && {
+    result<Value> made;
+    made.error = error;
+    if (error) made.message = reason.empty() ? error.message() : std::move(reason);
+    if constexpr (std::is_same_v<Value, std::size_t>) made.value = count;
+    if constexpr (std::is_same_v<Value, member_names>) made.value = std::move(lagging);
+    if constexpr (std::is_same_v<Value, leave_report>) made.value = {count, std::move(lagging)};
+    if constexpr (std::is_same_v<Value, query_result>) made.value = std::move(replies);
+    return made;
   }
 };
 
-/// The result of an operation such as join() or leave().
-struct outcome {
-  std::error_code error{};
-  std::string reason{};   ///< A message about the error, if there is more to say than its code.
-  std::size_t count = 0;  ///< Seeds that answered a join, or peers that acknowledged a leave.
-  std::vector<std::string> lagging{};  ///< Members that lacked our ring at the deadline.
-  query_result replies{};
-};
-
-/// The type-erased receiver of an outcome: a completion handler, or a waiting thread.
+/// Receives the outcome of an operation: a completion handler, or a thread that waits.
 class LIFERING_API operation {
  public:
   virtual ~operation() = default;
 
-  /// Called once, from any thread. Must not call the application from within.
-  virtual void complete(outcome result) = 0;
+  /// Called once, from any thread. It must not call the application directly.
+  virtual void complete(outcome ended) = 0;
 
-  /// Called when the operation begins. `cancel` may be called from any thread, and does nothing
-  /// after the completion.
+  /// Called when the operation begins, with a function that cancels it. That function may be called
+  /// from any thread, and does nothing after the completion.
   virtual void on_cancel(std::function<void()> cancel) = 0;
 };
 
-/// A completion handler bound to its results, ready to be posted.
-template <class Handler, class... Results>
+/// An operation whose arguments have been checked. Calling it, once, begins the operation.
+using request = std::function<void(std::unique_ptr<operation>)>;
+
+LIFERING_API request join_request(cluster& member, std::vector<std::string> seeds,
+                                  std::chrono::milliseconds timeout);
+LIFERING_API request leave_request(cluster& member, std::chrono::milliseconds timeout);
+LIFERING_API request agreed_request(cluster& member, std::chrono::milliseconds timeout);
+LIFERING_API request reliable_request(cluster& member, std::string to, std::string payload);
+LIFERING_API request query_request(cluster& member, question asked,
+                                   std::chrono::milliseconds timeout);
+
+/// A completion handler together with its argument, ready to be posted.
+template <class Handler, class Argument>
 struct posted_completion {
   using allocator_type = asio::associated_allocator_t<Handler>;
   allocator_type get_allocator() const noexcept { return asio::get_associated_allocator(handler); }
 
   void operator()() {
     asio::get_associated_cancellation_slot(handler).clear();
-    std::apply(std::move(handler), std::move(results));
+    std::move(handler)(std::move(argument));
   }
 
   Handler handler;
-  std::tuple<Results...> results;
+  Argument argument;
 };
 
 /// An operation that ends by posting an Asio completion handler.
-template <class Signature, class Handler>
+template <class Handler, class Value>
 class handler_operation final : public operation {
  public:
   handler_operation(Handler handler, const asio::any_io_executor& fallback)
       : handler_(std::move(handler)), work_(asio::make_work_guard(handler_, fallback)) {}
 
-  void complete(outcome result) override {
-    if constexpr (std::is_same_v<Signature, void(std::error_code)>) {
-      post(result.error);
-    } else if constexpr (std::is_same_v<Signature, void(std::error_code, std::size_t)>) {
-      post(result.error, result.count);
-    } else if constexpr (std::is_same_v<Signature, void(std::error_code, query_result)>) {
-      post(result.error, std::move(result.replies));
-    } else {
-      post(result.error, std::move(result.lagging));
-    }
+  void complete(outcome ended) override {
+    asio::post(work_.get_executor(), posted_completion<Handler, result<Value>>{
+                                         std::move(handler_), std::move(ended).as<Value>()});
     work_.reset();
   }
 
@@ -135,18 +155,112 @@ class handler_operation final : public operation {
   }
 
  private:
-  template <class... Results>
-  void post(Results... results) {
-    asio::post(work_.get_executor(), posted_completion<Handler, Results...>{
-                                         std::move(handler_), {std::move(results)...}});
-  }
-
   Handler handler_;
   asio::executor_work_guard<asio::associated_executor_t<Handler, asio::any_io_executor>> work_;
 };
 
+/// The initiation object that asio::async_initiate() calls with the completion handler.
+template <class Value>
+struct initiation {
+  using executor_type = asio::any_io_executor;
+  executor_type get_executor() const noexcept { return fallback; }
+
+  template <class Handler>
+  void operator()(Handler handler, const request& begin) const {
+    begin(std::make_unique<handler_operation<Handler, Value>>(std::move(handler), fallback));
+  }
+
+  executor_type fallback;
+};
+
 }  // namespace lifering::cluster_detail
 
-#undef LIFERING_TWO_ASIOS
-#undef LIFERING_TEXT
-#undef LIFERING_TEXT_OF
+namespace lifering {
+
+/// The first argument of the constructor of `cluster`. An asio::io_context, an asio::thread_pool or
+/// any Asio executor converts to it, so you need not name this type.
+///
+/// The protocol runs on one strand of the executor and the listeners on another, so several threads
+/// may run it. Ring builds that might take a millisecond run on "lifering-ring", a thread that all
+/// members on one execution context share.
+class executor {
+ public:
+  template <class Executor>
+  requires std::is_convertible_v<Executor, asio::any_io_executor> executor(Executor given)
+      : inner_(std::move(given)) {}
+
+  template <class Context>
+  requires std::is_base_of_v<asio::execution_context, Context> executor(Context& context)
+      : executor(context.get_executor()) {}
+
+ private:
+  friend class cluster;
+  using thread_stack =
+      asio::detail::call_stack<asio::detail::thread_context, asio::detail::thread_info_base>;
+
+  asio::any_io_executor inner_;
+  cluster_detail::asio_threads threads_{
+      &thread_stack::contains, &thread_stack::top,
+      [](const asio::strand<asio::any_io_executor>& on) { return on.running_in_this_thread(); }};
+};
+
+/// The executor on which the member calls its listeners, and by default its completion handlers. If
+/// the member has threads of its own, don't use the executor after the member is destroyed.
+LIFERING_API asio::any_io_executor get_executor(const cluster& member) noexcept;
+
+namespace cluster_detail {
+
+template <class Value, class Token>
+auto initiate(const cluster& member, request begin, std::remove_reference_t<Token>& token) {
+  return asio::async_initiate<Token, void(result<Value>)>(initiation<Value>{get_executor(member)},
+                                                          token, std::move(begin));
+}
+
+}  // namespace cluster_detail
+
+/// Asynchronous cluster::join(). Completes with `result<std::size_t>`.
+template <class Token>
+auto async_join(cluster& member, std::vector<std::string> seeds, std::chrono::milliseconds timeout,
+                Token&& token) {
+  return cluster_detail::initiate<std::size_t, Token>(
+      member, cluster_detail::join_request(member, std::move(seeds), timeout), token);
+}
+template <class Token>
+auto async_join(cluster& member, std::vector<std::string> seeds, Token&& token) {
+  return async_join(member, std::move(seeds), default_timeout, std::forward<Token>(token));
+}
+
+/// Asynchronous cluster::leave(). Completes with `result<leave_report>`.
+template <class Token>
+auto async_leave(cluster& member, std::chrono::milliseconds timeout, Token&& token) {
+  return cluster_detail::initiate<leave_report, Token>(
+      member, cluster_detail::leave_request(member, timeout), token);
+}
+template <class Token>
+auto async_leave(cluster& member, Token&& token) {
+  return async_leave(member, default_timeout, std::forward<Token>(token));
+}
+
+/// Asynchronous cluster::agreed(). Completes with `result<member_names>`.
+template <class Token>
+auto async_agreed(cluster& member, std::chrono::milliseconds timeout, Token&& token) {
+  return cluster_detail::initiate<member_names, Token>(
+      member, cluster_detail::agreed_request(member, timeout), token);
+}
+
+/// Asynchronous messenger::send_reliably(). Completes with `result<>`.
+template <class Token>
+auto async_send_reliably(cluster& member, std::string to, std::string payload, Token&& token) {
+  return cluster_detail::initiate<void, Token>(
+      member, cluster_detail::reliable_request(member, std::move(to), std::move(payload)), token);
+}
+
+/// Asynchronous messenger::query(). Completes with `result<query_result>`.
+template <class Token>
+auto async_query(cluster& member, question asked, std::chrono::milliseconds timeout,
+                 Token&& token) {
+  return cluster_detail::initiate<query_result, Token>(
+      member, cluster_detail::query_request(member, std::move(asked), timeout), token);
+}
+
+}  // namespace lifering

@@ -1,501 +1,293 @@
-// The cluster: this process as a member, the others it knows, and the owner of each key.
+// Start here. A `cluster` object makes this process a member of a cluster. It tells you which other
+// members are alive, and which member owns a key.
 //
-//     lifering::cluster cluster(options);
-//     cluster.on_event([](const lifering::event& event) { ... });
-//     cluster.start();
-//     std::error_code error;  // The first member finds no seed and carries on; others find it.
-//     cluster.join({"10.0.0.1:7946", "10.0.0.2:7946"}, error);
-//     const auto owner = cluster.owner(key);  // An empty key has none.
-//     if (owner && owner->name != options.name) forward_to(owner->service);
+//     lifering::cluster cluster({.name = "cache-1", .cluster = "shop", .bind = "10.0.0.1:7946",
+//                                .seeds = {"10.0.0.1:7946", "10.0.0.2:7946"},
+//                                .service = "10.0.0.1:8080"});
+//     cluster.on_event([](const lifering::member_event& event) { std::cout << event << '\n'; });
+//     cluster.start();  // Joins the seeds in the background.
 //
-// Guarantees:
-//   - The ring is a function of the (name, weight, zone) of the serving members, so equal views
-//     give equal owners on every machine. It is replaced atomically, and readers never wait.
-//   - A member that comes or goes moves only the keys that it gains or had. A suspicion moves none,
-//     nor does a restart under the same name before the member has been declared failed.
-//   - A crash is reported as `failed`, leave() as `left`. A member comes back by itself after a
-//     pause, a partition, a start before its seeds, or at its host's new address.
-//   - Of two processes with one name, the first stays while it answers and the second is refused.
-//     If both were admitted, on two sides of a partition, one is `superseded` when the sides meet.
-//   - There is no consensus. Rings differ while an update travels, for tenths of a second, and each
-//     side of a partition has its own. A service must tolerate requests for keys that have moved.
+//     // For each request:
+//     const auto owner = cluster.owner(key);
+//     if (!owner) reject_for_now();
+//     else if (owner->name == "cache-1" || was_forwarded) serve(key);
+//     else forward_to(owner->service);  // Mark the request, so that it is forwarded only once.
 //
-// Threads: by default "lifering" runs the protocol and "lifering-events" your listeners, and you
-// need not know Asio. Given an executor, both run there. Ring builds that might take a millisecond
-// run on "lifering-ring", a thread that all members on one execution context share.
+//     // Before the process ends:
+//     if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
 //
-// Errors: functions throw std::system_error, or set the std::error_code that you pass. The `async_`
-// functions take any completion token: a callback, asio::use_future, asio::use_awaitable.
+// The members find each other and detect failures by gossip (SWIM with the Lifeguard extensions).
+// Each member keeps its own *view*, the list of members that it believes to be present, and
+// computes a consistent-hash *ring* from that view. Lookups read the ring and send nothing.
+//
+// What you can rely on:
+//   - The ring depends only on the names, weights and zones of the serving members. Members with
+//     equal views therefore name the same owner for every key, on any machine.
+//   - When a member joins or goes, only the keys that it gains or had change their owner. No key
+//     moves when a member is merely suspected, or restarts under its name before it is declared
+//     failed.
+//   - A crash is reported as `failed`, and leave() as `left`. A member rejoins by itself after a
+//     pause, a partition, a start before its seeds, or a change of its host's address.
+//   - If two processes have one name, the first stays for as long as it answers, and the second is
+//     refused. If both were admitted on two sides of a partition, one of them gets the event
+//     `superseded` and stops when the sides meet.
+//
+// What you cannot rely on: there is no consensus, so two members can both believe that they own a
+// key. That lasts for tenths of a second while an update spreads, and for as long as a partition
+// lasts. Your service must tolerate a request for a key that has moved.
+//
+// Other headers:
+//   <lifering/messenger.hpp>  messages and queries between members
+//   <lifering/monitor.hpp>    metrics, health, connectivity and tools for operators
+//   <lifering/asio.hpp>       running on your io_context, and asynchronous operations
+//   <lifering/testing.hpp>    a network in memory, for the tests of your service
+//   <lifering/error.hpp>      which errors are returned and which are thrown
+//
+// This header does not include Asio, so it can share a source file with any version of Boost.Asio.
 #pragma once
 
-#include <asio/any_io_executor.hpp>
-#include <asio/async_result.hpp>
-#include <asio/io_context.hpp>
 #include <chrono>
 #include <cstddef>
-#include <cstdint>
 #include <functional>
-#include <lifering/asio.hpp>
 #include <lifering/config.hpp>
 #include <lifering/error.hpp>
 #include <lifering/event.hpp>
 #include <lifering/member.hpp>
-#include <lifering/metrics.hpp>
 #include <lifering/options.hpp>
 #include <lifering/ring.hpp>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <type_traits>
 #include <utility>
 #include <vector>
 
 namespace lifering {
 
+class executor;  // Defined in <lifering/asio.hpp>.
+
 namespace cluster_detail {
 class engine;
 }  // namespace cluster_detail
 
-/// Checks the syntax of a seed as join() does, without resolving it.
-LIFERING_API std::optional<problem> validate_seed(std::string_view text);
+/// How long join(), leave() and agreed() wait unless you give them a timeout.
+inline constexpr std::chrono::milliseconds default_timeout{10000};
 
-/// Identifies a listener of one cluster object, for remove_listener().
-enum class listener_id : std::uint64_t {};
+/// A list of members' names, sorted.
+using member_names = std::vector<std::string>;
 
-/// How a service in this process is doing; see cluster::report_service().
-struct service_report {
-  bool available = true;  ///< It can answer requests.
-  /// The phase of ours for which its data is where it belongs. Empty while data moves.
-  std::optional<member_phase> settled_in{};
+/// The handle of a function that you have registered, for example with cluster::on_event(). You
+/// need it only to remove the function again: destroying the handle leaves the function registered.
+class listener {
+ public:
+  listener() = default;
+  explicit listener(std::function<void()> remover) : remover_(std::move(remover)) {}
+
+  /// Unregisters the function. If another thread is running it, waits until it has returned, so
+  /// that you can then destroy what it uses. Safe to call from the function itself, more than once,
+  /// and after the cluster object has been destroyed.
+  void remove() const {
+    if (remover_) remover_();
+  }
+
+ private:
+  std::function<void()> remover_;
 };
 
-/// A member of a cluster.
+/// The argument of cluster::update(): `{.weight = 2, .metadata = "version=7"}`. A field that you
+/// leave out keeps its current value. See `member` for the meanings and the limits.
+struct member_update {
+  std::optional<lifering::weight> weight{};
+  std::optional<std::string> metadata{};
+  std::optional<std::string> service{};
+  /// The entries to add or replace. An entry with an empty address is removed. Others stay.
+  service_map services{};
+};
+
+/// What cluster::leave() has achieved.
+struct leave_report {
+  std::size_t acknowledged = 0;  ///< The number of peers that confirmed the leave.
+  member_names lagging{};        ///< Members that had not confirmed the ring without us in time.
+};
+
+LIFERING_API std::string to_string(const member_update& change);
+LIFERING_API std::string to_string(const leave_report& report);
+
+/// One member of a cluster. A process may have several, with different ports.
 ///
-/// Thread safety: every function may be called from any thread, also from a listener, the health
-/// check or a completion handler. On a thread that runs the executor given to the constructor,
-/// calls that wait are refused with errc::would_deadlock. On the library's own threads they work.
+/// Threads. Every function may be called from any thread, also from a listener. By default the
+/// object starts two threads: "lifering" runs the protocol, and "lifering-events" calls your
+/// listeners. A third, "lifering-ring", builds rings that might take more than a millisecond. These
+/// threads block all signals, and the library handles none.
 ///
-/// Listeners and the health check are called one at a time, never under a lock, and in the order
-/// that lifering/event.hpp describes; with your executor, on a strand of it. A slow listener delays
-/// later calls but not the protocol. Exceptions are caught, logged and counted.
+/// Listeners are called one at a time, never under a lock, and in the order that
+/// <lifering/event.hpp> describes. A slow listener delays later events, but not the protocol. If a
+/// listener throws, the exception is caught, logged and counted.
 ///
-/// The library handles no signal, and its threads run with all signals blocked.
+/// Errors. Besides the errors that each function lists:
+///   - Before start(), functions that act on the cluster throw errc::not_started.
+///   - After stop() or the event `superseded`, they return errc::stopped, or do nothing if they
+///     return no result. A call that is waiting at that moment returns errc::canceled.
+///   - If the object runs on your executor, a function that waits throws errc::would_deadlock when
+///     you call it on a thread of that executor. Use <lifering/asio.hpp> there.
 ///
-/// A child made by fork() has a copy of the object, but not its threads. There stop() and the
-/// destructor do nothing, ring() and owns() answer from the last ring, and functions that report
-/// errors fail, mostly with errc::stopped. The child must call nothing else, nor run the object's
-/// executor. Our sockets are closed on exec.
+/// fork(). The child has a copy of the object, but not its threads, and the copy counts as stopped.
+/// The child may call ring() and owns(), which answer from the last ring, and may destroy the
+/// object. It must not read anything else, nor run the object's executor. Our sockets are closed on
+/// exec.
 class LIFERING_API cluster {
  public:
-  using event_handler = std::function<void(const event&)>;
-  using message_handler = std::function<void(const message&)>;
-  using query_handler = std::function<void(const incoming_query&)>;
-  using inspection_handler = std::function<void(const inspection&)>;
-  using milliseconds = std::chrono::milliseconds;
-  using member_names = std::vector<std::string>;
-
-  /// How long join() and leave() wait unless told otherwise.
-  static constexpr milliseconds default_timeout{10000};
-
-  /// A member that runs on threads of its own. Throws std::system_error with the message of
-  /// `options.validate()` if that finds something. Opens nothing yet.
+  /// Makes a member that runs on threads of its own. Opens no port yet. Throws std::system_error if
+  /// `options.validate()` finds a problem.
   explicit cluster(lifering::options options);
 
-  /// A member that runs on this executor, which must keep running until stop() has returned or the
-  /// object is gone. Several threads may run it. Otherwise as above.
-  template <int YourAsio = ASIO_VERSION>
-  cluster(asio::any_io_executor executor, lifering::options options)
-      : cluster(std::move(executor), std::move(options),
-                cluster_detail::asio_threads::yours<YourAsio>()) {}
-  template <int YourAsio = ASIO_VERSION>
-  cluster(asio::io_context& context, lifering::options options)
-      : cluster(context.get_executor(), std::move(options),
-                cluster_detail::asio_threads::yours<YourAsio>()) {}
+  /// Makes a member whose protocol and listeners run on your asio::io_context or Asio executor; see
+  /// <lifering/asio.hpp>. Keep it running until stop() has returned or the object is destroyed.
+  cluster(const executor& runs_on, lifering::options options);
 
-  /// Stops without leaving, which peers see as a crash. Afterwards no listener runs. On the
-  /// library's own threads this is stop(). On your executor it waits only for a running listener
-  /// and a running ring build; the remaining work ends when the executor next runs, or with its
-  /// context.
+  /// Stops without leaving, which peers see as a crash, so call leave() first. No listener runs
+  /// afterwards. May be called from a listener or a completion handler of this object.
   ///
-  /// May be called from a listener or completion handler of this object.
+  /// With the library's own threads it waits as stop() does. On your executor it waits only for a
+  /// running listener and a running ring build. The ports are then closed when the executor next
+  /// runs, or when its context is destroyed.
   ~cluster();
 
   cluster(const cluster&) = delete;
   cluster& operator=(const cluster&) = delete;
 
-  // Listening and starting.
+  /// Registers a function that is called for events. Its parameter selects the events: `const
+  /// event&` for all of them, or `const member_event&`, `const ring_event&` or `const
+  /// connectivity_event&` for one kind. Listeners are called in the order of their registration.
+  /// Register before start(), or you miss the first events. An empty std::function is ignored.
+  template <class Function = std::function<void(const event&)>>
+  listener on_event(Function function);
 
-  /// Adds a listener for events. Every listener gets every event, in the order in which listeners
-  /// were added; one that is added after start() misses earlier events. An empty one is ignored.
-  listener_id on_event(event_handler listener);
-
-  /// Adds a listener for messages, likewise. While there is none, messages are dropped and reliable
-  /// ones are refused with not_listening.
-  listener_id on_message(message_handler listener);
-
-  /// Adds a listener for the queries of one topic, likewise.
-  listener_id on_query(std::string topic, query_handler listener);
-
-  /// Removes a listener, and waits if another thread is calling it. An unknown id is ignored.
-  void remove_listener(listener_id id);
-
-  /// Opens the UDP and TCP port and starts a cluster of one. Waits only to resolve a host name in
-  /// `options::advertise`, without a time limit. For a bind to 0.0.0.0 or [::], `towards` may give
-  /// a seed's address, so that our advertised address is chosen now and not by the first join().
+  /// Opens the UDP and TCP port and starts as a cluster of one member. If there are
+  /// `options::seeds`, begins to join them in the background, and keeps trying until one answers.
+  /// Blocks only to resolve a host name in `options::advertise`.
   ///
-  /// Errors: address_in_use and invalid_address, after which nothing is open and it may be tried
-  /// again; already_started; stopped.
+  /// If `options::bind` is a wildcard address, we advertise the local address of the route to the
+  /// first seed. If you pass your seeds to join() instead, give one of them here as `towards`, so
+  /// that self() has the final address at once.
+  ///
+  /// Throws if this process can't use its options: address_in_use or invalid_address, after which
+  /// nothing is open and you may call it again. Also throws already_started and stopped.
   void start(std::string_view towards = {});
-  void start(std::error_code& error, std::string_view towards = {});
 
-  /// As start(), but returns the error with a message that names the wrong value.
-  std::optional<problem> try_start(std::string_view towards = {});
-
-  // Joining and leaving.
-
-  /// Contacts the seeds, up to 32 at once, and returns as soon as one has exchanged its view with
-  /// ours; members() and ring() then show that view. A seed is `HOST:PORT`, `HOST`, an address or
-  /// `[IPV6]:PORT`; the port defaults to 7946. `srv:NAME`, or a name such as
-  /// `_lifering._udp.example.com`, stands for its SRV records. Our own address is ignored, so all
-  /// members may have the same list. Returns how many seeds answered.
+  /// Contacts the seeds, or `options::seeds` if you give none, and waits until one of them has
+  /// exchanged its view with ours. members() and ring() then show the cluster. `options::seeds`
+  /// describes how a seed is written. The value is the number of seeds that answered; it is 0, and
+  /// no error, if the only seed is this member itself.
   ///
-  /// Errors after which the member keeps trying in the background: no_seed_answered, and the
-  /// refusals wrong_cluster, wrong_version, wrong_placement, wrong_key, too_many_members and
-  /// invalid_address (no seed reaches our advertised address). With name_in_use, a running member
-  /// has our name: this object gets the event `superseded` and stops. Others: invalid_seed; busy,
-  /// during another join or a leave; canceled; not_started; stopped; would_deadlock.
-  std::size_t join(std::vector<std::string> seeds, milliseconds timeout = default_timeout);
-  std::size_t join(std::vector<std::string> seeds, std::error_code& error,
-                   milliseconds timeout = default_timeout);
+  /// After these errors the member runs alone and keeps trying in the background:
+  ///   - no_seed_answered, which is normal for the first member of a new cluster;
+  ///   - the refusals wrong_cluster, wrong_version, wrong_placement, wrong_key, too_many_members,
+  ///     and invalid_address (the seed can't reach the address that we advertise).
+  /// After name_in_use the member gets the event `superseded` and stops. `busy` means that another
+  /// join() or a leave() is under way. Throws invalid_seed.
+  result<std::size_t> join(std::vector<std::string> seeds = {},
+                           std::chrono::milliseconds timeout = default_timeout);
 
-  /// Asynchronous join(), with the signature `void(std::error_code, std::size_t seeds)`. The
-  /// handler is posted to its associated executor, or to get_executor() if it has none.
-  /// Cancellation of any type through its slot completes it with errc::canceled, as does destroying
-  /// the object. The object must live until the operation has begun, which for use_awaitable is
-  /// when it is awaited.
-  template <class CompletionToken>
-  auto async_join(std::vector<std::string> seeds, milliseconds timeout, CompletionToken&& token) {
-    return initiate<void(std::error_code, std::size_t), CompletionToken>(
-        [seeds = std::move(seeds), timeout](cluster& self, operation_ptr done) mutable {
-          self.start_join(std::move(seeds), timeout, std::move(done));
-        },
-        token);
-  }
-  template <class CompletionToken>
-  auto async_join(std::vector<std::string> seeds, CompletionToken&& token) {
-    return async_join(std::move(seeds), default_timeout, std::forward<CompletionToken>(token));
-  }
-
-  /// Leaves without losing a request: drains, waits until every member has the ring without us (for
-  /// at most three quarters of the timeout), then announces the leave and waits for
-  /// acknowledgements. Keep serving until it returns. Peers report `updated`, then `left`. Returns
-  /// how many peers acknowledged. Afterwards the port stays open, members() and ring() are no
-  /// longer updated, and join() starts a new instance of the same name. Calls that overlap share
-  /// one leave, with the earliest of their deadlines.
+  /// Leaves the cluster so that no request is lost. Keep serving requests until it returns. It
+  /// first drains, and waits until every member has the ring without us, for at most three quarters
+  /// of the timeout. It then announces the leave and waits for acknowledgements. Peers get the
+  /// event `updated` and then `left`. Overlapping calls share one leave and the earliest deadline.
   ///
-  /// Errors: timed_out, if we have left but members lacked the ring (`lagging`, the exception and
-  /// the log name them) or too few acknowledged; canceled, which ends only the waiting;
-  /// not_started; stopped, also after a leave; would_deadlock.
-  std::size_t leave(milliseconds timeout = default_timeout);
-  std::size_t leave(std::error_code& error, milliseconds timeout = default_timeout);
-  std::size_t leave(std::error_code& error, milliseconds timeout, member_names& lagging);
+  /// Afterwards the port stays open, members() and ring() are no longer updated, and join() would
+  /// start a new instance under the same name.
+  ///
+  /// Errors: timed_out if we have left, but some members had not confirmed the ring or too few
+  /// acknowledged the leave; stopped if we had left before.
+  result<leave_report> leave(std::chrono::milliseconds timeout = default_timeout);
 
-  /// Asynchronous leave(), with the signature `void(std::error_code, std::size_t peers)`.
-  template <class CompletionToken>
-  auto async_leave(milliseconds timeout, CompletionToken&& token) {
-    return initiate<void(std::error_code, std::size_t), CompletionToken>(
-        [timeout](cluster& self, operation_ptr done) {
-          self.start_leave(timeout, std::move(done));
-        },
-        token);
-  }
-  template <class CompletionToken>
-  auto async_leave(CompletionToken&& token) {
-    return async_leave(default_timeout, std::forward<CompletionToken>(token));
-  }
-
-  /// Stops without leaving: closes the port and completes pending operations with errc::canceled.
-  /// Idempotent. Returns when that is done and, on the library's own threads, earlier events and
-  /// messages are delivered (unless a listener calls it). It doesn't wait on a thread that runs
-  /// your executor, and gives up when that executor has run nothing for two seconds. members() and
-  /// ring() keep the last view.
+  /// Stops for good without leaving, which peers see as a crash. Closes the port, and ends pending
+  /// operations with errc::canceled. members() and ring() keep the last view. May be called twice.
+  ///
+  /// With the library's own threads, it also waits until earlier events and messages have been
+  /// delivered, unless a listener calls it. On a thread of your executor it returns at once. On
+  /// other threads it stops waiting when your executor has run nothing for two seconds.
   void stop();
 
-  // Reading. None of them waits for the network, except wait_for().
-
-  /// The current ring, for lookups on the request path: a few nanoseconds, no lock, no allocation.
-  /// See lifering/ring.hpp. Release the view before the cluster object is destroyed.
+  /// The current ring, for lookups on the request path; see <lifering/ring.hpp>. Takes a few
+  /// nanoseconds, without a lock or an allocation. Pointers that you get from the view are valid
+  /// only while you hold the view. Release it before the cluster object is destroyed.
   ring_view ring() const noexcept;
 
-  /// All present members, ourselves included. The first call after a change copies them (0.15 us
-  /// each, plus metadata); later calls share that list.
-  member_list members() const;
-
-  /// The member of that name if it is present.
-  std::optional<member> find(std::string_view name) const;
-
-  /// Our own member record. Before start(), it holds what the options say.
-  member self() const;
-
-  /// The owner of a key with its addresses, or nothing for an empty key or when nobody owns keys.
-  /// Copies the member, some 200 ns; where the name is enough, ask ring().
+  /// The member that owns a key, with its addresses. Returns nothing for an empty key, and when no
+  /// member owns keys, as before start(). Copies the member, which takes about 200 ns. If you need
+  /// only the name, ring() is faster.
   std::optional<member> owner(std::string_view key) const;
 
-  /// The first n members of the key's preference order; see ring_table::owners().
+  /// Up to `n` distinct members for a key's replicas, the owner first; see ring_table::owners().
   std::vector<member> owners(std::string_view key, std::size_t n) const;
 
-  /// The member that owned the key before its latest move, if that was within
-  /// `options::previous_owner_time` and the last eight rings. If that member has gone since, the
-  /// result is its record from before the move; find() tells whether it is still present.
-  std::optional<member> previous_owner(std::string_view key) const;
-
-  /// Whether we are alone, have joined, are refused or are isolated. No lock.
-  lifering::connectivity connectivity() const noexcept;
-
-  /// How often we have learned that peers had declared us failed and taken over our keys. It rises
-  /// at that moment, even while a slow listener delays the `evicted` event, so the request path can
-  /// compare it before it serves stored data. No lock.
-  std::uint64_t evictions() const noexcept;
-
-  /// Whether the key is ours. No lock, no allocation.
+  /// Whether this member owns the key in its current ring. No lock and no allocation.
   bool owns(std::string_view key) const noexcept;
 
-  /// Waits until at least n members are present, ourselves included; false if they are not when the
-  /// time is up or the object is stopped. Throws std::system_error with errc::would_deadlock.
-  bool wait_for(std::size_t n, milliseconds timeout) const;
-  bool wait_for(std::size_t n, milliseconds timeout, std::error_code& error) const;
+  /// All members that are alive or suspected, ourselves included, sorted by name. The first call
+  /// after a change copies them, at about 0.15 us each. Later calls share that list.
+  member_list members() const;
 
-  /// Failed and left members, sorted by name, within `limits.tombstones` and
-  /// `protocol.tombstone_time`. At most a second old.
-  std::vector<member> tombstones() const;
+  /// This member as its peers see it. Before start(), it holds what the options say.
+  member self() const;
 
-  /// Which peers have our current ring, with each one's round trip and when it was last heard.
-  /// Linear in the members. On your executor, the data about peers is up to a second old.
-  ring_agreement agreement() const;
+  // The next three functions change this member, and gossip tells the peers. With the library's own
+  // threads they return when self() and ring() show the change. On your executor they return at
+  // once, and an `updated` event follows. Peers learn of a new weight or phase only after our own
+  // ring has it. A change that is made after leave() is kept for the next join().
 
-  /// Every counter and gauge; those of the protocol are at most a second old.
-  std::vector<metric> stats() const;
+  /// Changes our weight, metadata or service addresses. A new weight moves keys only to us or away
+  /// from us. Throws metadata_too_large or service_too_long, and then changes nothing, if a value
+  /// exceeds its limit or if all of them together no longer fit into a datagram.
+  void update(member_update change);
 
-  // Changing our own record. On the library's own threads these functions return when self() and
-  // ring() show the change; on your executor they return at once, and an `updated` event follows.
-  // Peers learn of a new weight or phase only after our own ring has it. After a leave, changes are
-  // kept for the next join. Errors: not_started; stopped.
-
-  /// Replaces our metadata. metadata_too_large over 512 bytes, or if our record would no
-  /// longer fit into a datagram.
-  void set_metadata(std::string metadata);
-  void set_metadata(std::string metadata, std::error_code& error);
-
-  /// Replaces our service address. service_too_long over 255 bytes, or if our record would no
-  /// longer fit into a datagram.
-  void set_service(std::string service);
-  void set_service(std::string service, std::error_code& error);
-
-  /// Sets one entry of member::services, or removes it if `address` is empty. service_too_long if
-  /// the limits of service_map are broken, or if our record would no longer fit into a datagram.
-  void set_service(std::string name, std::string address);
-  void set_service(std::string name, std::string address, std::error_code& error);
-
-  /// Changes our share of the ring; moves keys only to us or from us. 0 makes us an observer, which
-  /// is a member like others and owns nothing.
-  void set_weight(lifering::weight value);
-  void set_weight(lifering::weight value, std::error_code& error);
-
-  /// From `joining` or `draining` to `serving`: we take our share of the keys.
+  /// Takes our share of the keys, by changing our phase to `serving`. Call it after drain(), or
+  /// when a member that started with `options::phase` set to `joining` has warmed up.
   void ready();
-  void ready(std::error_code& error);
 
-  /// To `draining`: we stay a member, answer, and give our keys away, as before a planned stop.
+  /// Gives our keys to the other members, by changing our phase to `draining`. We stay a member.
   void drain();
-  void drain(std::error_code& error);
 
-  /// Reports the application's health; health_options says when reports move keys. The latest
-  /// report counts, from here or from the check. Good health doesn't undo drain(). Never waits.
-  void set_health(bool good);
-  void set_health(bool good, std::error_code& error);
-
-  // For layers on top of a cluster, such as lifering::shards. None of these functions waits.
-
-  /// Replaces the report of that name; an empty one withdraws it. Reports move no keys and are not
-  /// gossiped. The control address reads them: /ready needs every service available, and `lifering
-  /// status`, `drain --wait` and `rolling` also need it settled in our current phase.
-  void report_service(const std::string& name, std::optional<service_report> report);
-  std::map<std::string, service_report> service_reports() const;
-
-  /// Writes a line to this member's log, while it runs.
-  void log(log_level level, std::string line);
-
-  // Waiting for agreement. These functions wait until every present member has confirmed that it
-  // has our current ring, which costs at least one ping to each. They return the members that
-  // hadn't at the deadline, so an empty list means success; alone, that is at once. At the deadline
-  // `error` is timed_out, but nothing is thrown. Errors: canceled; not_started; stopped;
-  // would_deadlock.
-
-  member_names agreed(milliseconds timeout);
-  member_names agreed(milliseconds timeout, std::error_code& error);
-
-  /// ready() or drain(), followed by agreed().
-  member_names ready(milliseconds timeout);
-  member_names ready(milliseconds timeout, std::error_code& error);
-  member_names drain(milliseconds timeout);
-  member_names drain(milliseconds timeout, std::error_code& error);
-
-  /// Asynchronous agreed(), with the signature `void(std::error_code, member_names lagging)`. The
-  /// ring that it waits for includes every earlier ready(), drain() and set_weight().
-  template <class CompletionToken>
-  auto async_agreed(milliseconds timeout, CompletionToken&& token) {
-    return initiate<void(std::error_code, member_names), CompletionToken>(
-        [timeout](cluster& self, operation_ptr done) {
-          self.start_agreed(timeout, std::move(done));
-        },
-        token);
-  }
-
-  // Messages to the applications of other members. A payload holds any bytes and may be empty.
-  //
-  // Errors: unknown_member, also for ourselves; message_too_large, whose message says how many
-  // bytes would fit; not_started; stopped, also after a leave.
-
-  /// Sends one datagram, which may be lost or duplicated. The payload limit is about
-  /// `limits.datagram` less 100 bytes and our name, and 70 lower with a keyring. Doesn't wait.
-  void send(std::string_view to, std::string payload);
-  void send(std::string_view to, std::string payload, std::error_code& error);
-
-  /// Gossips a message to all other members; without a partition each gets it once, within about a
-  /// second. The payload limit is about `limits.datagram` less 400 bytes and our name, and 130
-  /// lower with a keyring. Meant for some ten messages a second in the whole cluster; of a burst of
-  /// more than 64, the first may be lost. Doesn't wait.
-  void broadcast(std::string payload);
-  void broadcast(std::string payload, std::error_code& error);
-
-  /// Sends up to 1 MiB over a stream, and waits until the receiver has queued it for its
-  /// application. After an error the message may still have arrived, but never twice. Further
-  /// errors: busy, if too many streams are open or the receiver's queue is full; not_listening;
-  /// unreachable; timed_out after `protocol.stream_timeout`; canceled; would_deadlock.
-  void send_reliably(std::string_view to, std::string payload);
-  void send_reliably(std::string_view to, std::string payload, std::error_code& error);
-
-  /// Asynchronous send_reliably(), with the signature `void(std::error_code)`.
-  template <class CompletionToken>
-  auto async_send_reliably(std::string to, std::string payload, CompletionToken&& token) {
-    return initiate<void(std::error_code), CompletionToken>(
-        [to = std::move(to), payload = std::move(payload)](cluster& self,
-                                                           operation_ptr done) mutable {
-          self.start_send(std::move(to), std::move(payload), std::move(done));
-        },
-        token);
-  }
-
-  /// Asks members a question, and returns when all have replied or the time is up. Silent members
-  /// are a result, not an error. Costs two datagrams per member, at some 2500 members a second;
-  /// lost ones are repeated, then TCP is tried. Meant for some ten queries a second in the whole
-  /// cluster. Called from a listener, it finds us silent. Further errors: busy, with 128 queries
-  /// under way; canceled; would_deadlock.
-  query_result query(question asked, milliseconds timeout);
-  query_result query(question asked, milliseconds timeout, std::error_code& error);
-
-  /// Asynchronous query(), with the signature `void(std::error_code, query_result)`.
-  template <class CompletionToken>
-  auto async_query(question asked, milliseconds timeout, CompletionToken&& token) {
-    return initiate<void(std::error_code, query_result), CompletionToken>(
-        [asked = std::move(asked), timeout](cluster& self, operation_ptr done) mutable {
-          self.start_query(std::move(asked), timeout, std::move(done));
-        },
-        token);
-  }
-
-  // Failures.
-
-  /// Asks the process at an address, member or not, who it is: over UDP and TCP separately, and
-  /// without joining it. `done` is called like a listener within 14 probe timeouts, unless we stop
-  /// first. Throws invalid_address, not_started and stopped.
-  void inspect(const endpoint& address, inspection_handler done);
-
-  /// The last 32 senders that we have turned away, oldest first. At most a second old.
-  std::vector<rejection> rejections() const;
-
-  /// Probes a member now instead of in its turn, for example after a connection to it broke. It is
-  /// only a hint: a member that answers isn't suspected. Doesn't wait. Errors: unknown_member, also
-  /// for ourselves; not_started; stopped.
-  void suspect(std::string_view name);
-  void suspect(std::string_view name, std::error_code& error);
-
-  /// Marks a failed member as left in the whole cluster, so that members stop trying to reconnect
-  /// to it (Serf's force-leave). Waits until tombstones() shows that. Errors: unknown_member, also
-  /// for a member that is present or has left; would_deadlock; not_started; stopped.
-  void forget(std::string_view name);
-  void forget(std::string_view name, std::error_code& error);
-
-  /// Asynchronous forget(), with the signature `void(std::error_code)`.
-  template <class CompletionToken>
-  auto async_forget(std::string name, CompletionToken&& token) {
-    return initiate<void(std::error_code), CompletionToken>(
-        [name = std::move(name)](cluster& self, operation_ptr done) mutable {
-          self.start_forget(std::move(name), std::move(done));
-        },
-        token);
-  }
-
-  /// The executor of listeners, and by default of completion handlers. With the library's own
-  /// threads, don't use it after this object is destroyed.
-  template <int YourAsio = ASIO_VERSION>
-  asio::any_io_executor get_executor() const noexcept {
-    cluster_detail::require_same_asio<YourAsio>();
-    return executor();
-  }
-
-  /// The bound address, once start() has succeeded.
-  endpoint local_address() const;
-
-  /// Whether start() has succeeded, and neither stop() nor `superseded` has followed.
-  bool running() const;
-
-  /// The options as they were given to the constructor.
-  const lifering::options& settings() const noexcept;
-
-  /// Replaces `options::level` from the next log line on.
-  void set_log_level(log_level level) noexcept;
+  /// Waits until every present member has confirmed that it has the same ring as we do, including
+  /// the effect of our earlier calls. After drain() and a successful agreed(), for example, no
+  /// member routes new requests to us. Costs at least one ping to each member. A member that is
+  /// alone succeeds at once.
+  ///
+  /// Errors: timed_out, and the value then names the members that have not confirmed; stopped after
+  /// a leave.
+  result<member_names> agreed(std::chrono::milliseconds timeout = default_timeout);
 
  private:
-  using operation_ptr = std::unique_ptr<cluster_detail::operation>;
+  friend class cluster_detail::engine;
 
-  cluster(asio::any_io_executor executor, lifering::options options,
-          const cluster_detail::asio_threads& yours);
-  asio::any_io_executor executor() const noexcept;
-
-  /// Begins an operation whose completion has that signature.
-  template <class Signature>
-  struct initiation {
-    cluster* self;
-    asio::any_io_executor get_executor() const noexcept { return self->get_executor(); }
-    template <class Handler, class Begin>
-    void operator()(Handler&& handler, Begin begin) const;
-  };
-  template <class Signature, class CompletionToken, class Begin, int YourAsio = ASIO_VERSION>
-  auto initiate(Begin begin, std::remove_reference_t<CompletionToken>& token) {
-    cluster_detail::require_same_asio<YourAsio>();
-    return asio::async_initiate<CompletionToken, Signature>(initiation<Signature>{this}, token,
-                                                            std::move(begin));
-  }
-
-  void start_join(std::vector<std::string> seeds, milliseconds timeout, operation_ptr done);
-  void start_leave(milliseconds timeout, operation_ptr done);
-  void start_agreed(milliseconds timeout, operation_ptr done);
-  void start_send(std::string to, std::string payload, operation_ptr done);
-  void start_query(question asked, milliseconds timeout, operation_ptr done);
-  void start_forget(std::string name, operation_ptr done);
+  listener on_any_event(std::function<void(const event&)> function);
 
   std::shared_ptr<cluster_detail::engine> engine_;
 };
 
-template <class Signature>
-template <class Handler, class Begin>
-void cluster::initiation<Signature>::operator()(Handler&& handler, Begin begin) const {
-  using made = cluster_detail::handler_operation<Signature, std::decay_t<Handler>>;
-  begin(*self, std::make_unique<made>(std::forward<Handler>(handler), get_executor()));
+template <class Function>
+listener cluster::on_event(Function function) {
+  if constexpr (std::is_invocable_v<Function&, const event&>) {
+    return on_any_event(std::move(function));
+  } else {
+    static_assert(std::is_invocable_v<Function&, const member_event&> ||
+                      std::is_invocable_v<Function&, const ring_event&> ||
+                      std::is_invocable_v<Function&, const connectivity_event&>,
+                  "A listener takes a const reference to lifering::event, member_event, ring_event "
+                  "or connectivity_event.");
+    if constexpr (requires { function.target_type(); }) {
+      if (!function) return {};
+    }
+    return on_any_event([function = std::move(function)](const event& any) mutable {
+      std::visit(
+          [&](const auto& one) {
+            if constexpr (std::is_invocable_v<Function&, decltype(one)>) function(one);
+          },
+          any);
+    });
+  }
 }
 
 }  // namespace lifering

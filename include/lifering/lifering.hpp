@@ -1,5 +1,7 @@
-// All of lifering. Programs that only need a ring include <lifering/ring.hpp>, which needs nothing
-// but the standard library; only <lifering/cluster.hpp> brings Asio in.
+// All of lifering, except <lifering/asio.hpp> and <lifering/testing.hpp>. The headers of compat,
+// control and shards are included if your program links those libraries.
+//
+// Most programs need only <lifering/cluster.hpp>, and those without a network <lifering/ring.hpp>.
 #pragma once
 
 #include <lifering/cluster.hpp>
@@ -10,7 +12,10 @@
 #include <lifering/hash.hpp>
 #include <lifering/keyring.hpp>
 #include <lifering/member.hpp>
+#include <lifering/message.hpp>
+#include <lifering/messenger.hpp>
 #include <lifering/metrics.hpp>
+#include <lifering/monitor.hpp>
 #include <lifering/options.hpp>
 #include <lifering/placement.hpp>
 #include <lifering/ring.hpp>

@@ -18,47 +18,47 @@ namespace lifering {
 /// A member's state in SWIM. Alive and suspect members are *present*. Failed and left members are
 /// kept as tombstones for a while, so that a delayed update can't bring them back.
 enum class member_state : std::uint8_t {
-  alive,    ///< Answers probes, directly or indirectly.
-  suspect,  ///< Missed probes, and may still refute the suspicion. Keeps its keys.
-  failed,   ///< Declared dead. Comes back by itself if it was only slow or cut off.
-  left,     ///< Called leave(). Final for this instance.
+  alive,    ///< It answers probes, directly or through another member.
+  suspect,  ///< It has missed probes, but may still prove to be alive. It keeps its keys.
+  failed,   ///< It was declared dead. It comes back by itself if it was only slow or cut off.
+  left,     ///< It has called leave(). Only a restart or a new join() brings it back.
 };
 
-/// Whether a present member wants keys. Gossiped with the member.
+/// Whether a present member takes keys. The member decides that itself, and gossip spreads it.
 enum class member_phase : std::uint8_t {
-  serving,   ///< Owns its share of the ring.
-  joining,   ///< Present, but owns nothing until it calls ready().
-  draining,  ///< Still answers, but gives its keys away.
+  serving,   ///< It owns its share of the keys.
+  joining,   ///< It is warming up, and owns no keys until it calls ready().
+  draining,  ///< It has given its keys away, for example before it leaves, but still answers.
 };
 
 /// Whether the other members count this process as one of them.
 enum class connectivity : std::uint8_t {
-  alone,     ///< No present member has admitted us: not yet, or all others are gone.
-  joined,    ///< The members that answer count us as a member.
-  refused,   ///< They answer, but do not admit us. We follow their ring, which lacks us.
-  isolated,  ///< We know two or more peers and hear none of them.
+  alone,     ///< We have no peers, because we have not joined yet or all others are gone.
+  joined,    ///< The peers that answer us count us as a member. This is the normal state.
+  refused,   ///< Peers answer, but don't admit us. We use their ring, in which we own no keys.
+  isolated,  ///< We know two or more peers, and none of them answers.
 };
 
 LIFERING_API std::string_view to_string(connectivity value) noexcept;
 LIFERING_API std::string_view to_string(member_state state) noexcept;
 LIFERING_API std::string_view to_string(member_phase phase) noexcept;
 
-/// Service addresses by name, such as {"http", "10.0.0.1:8080"}. A name has 1 to 255 bytes and an
-/// address up to 255; all together have at most 512, counting 2 more for each pair.
+/// Service addresses by name, such as {"http", "10.0.0.1:8080"}. A name has 1 to 255 bytes, and an
+/// address up to 255. All names and addresses, plus 2 bytes for each pair, may have 512 bytes.
 using service_map = std::map<std::string, std::string, std::less<>>;
 
-/// A member as a plain value; a copy that no later change touches.
+/// What is known about one member at one moment. It is a copy, which later changes don't affect.
 struct member {
-  /// Stable across restarts, unique in the cluster, 1 to 255 bytes. The ring hashes this and
-  /// nothing else of the member, so a restart on another address moves no key.
+  /// Unique in the cluster, and the same after a restart. 1 to 255 bytes. The ring hashes the name
+  /// and not the address, so a member that restarts at another address gets its keys back.
   std::string name;
 
   /// Identifies the instance, that is, one run of a process under this name. A restart gets a
   /// greater epoch. Only the order of epochs has a meaning.
   std::uint64_t epoch = 0;
 
-  /// Orders the updates about one instance. Only the member itself raises it, to refute a suspicion
-  /// or to publish a change.
+  /// SWIM's incarnation number, which tells newer gossip about this member from older. Only the
+  /// member itself raises it, when it refutes a suspicion or changes one of the fields below.
   std::uint64_t incarnation = 0;
 
   member_state state = member_state::alive;
@@ -67,22 +67,26 @@ struct member {
   /// The member's gossip address (UDP and TCP on one port).
   endpoint address;
 
-  /// The member's share of the ring, relative to other weights. 0 owns nothing (an observer).
+  /// The member's share of the keys, relative to the weights of the others. A member of weight 0
+  /// is an observer: it knows the ring and can route requests, but owns no keys.
   lifering::weight weight{};
 
-  /// The address of the application's own service, in any form of up to 255 bytes. May be empty.
+  /// Where other members send your service's requests, such as "10.0.0.1:8080". lifering only
+  /// passes this text on, so it may have any form. Up to 255 bytes, or empty.
   std::string service;
 
   /// Further addresses, so that libraries beside the application can each publish their own.
   service_map services{};
 
-  /// Failure domain, up to 64 bytes; replicas spread over distinct zones first. May be empty.
+  /// The rack or availability zone of the member. owners() prefers members of different zones for
+  /// the replicas of a key. Up to 64 bytes, or empty.
   std::string zone;
 
   /// Up to 512 bytes that the application chooses. To share more, put a version number here and let
   /// other members ask for the rest with a query.
   std::string metadata;
 
+  /// Whether the member is alive or suspected, and not failed or left.
   bool present() const noexcept {
     return state == member_state::alive || state == member_state::suspect;
   }
@@ -90,16 +94,16 @@ struct member {
   friend bool operator==(const member&, const member&) = default;
 };
 
-/// All present members at one moment, sorted by name (unsigned bytes): an immutable snapshot that
-/// no later change touches. A range of `const member&`. Cheap to copy; safe from any thread.
+/// All present members at one moment, sorted by the unsigned bytes of their names. The list never
+/// changes. Copies share it, so copying is cheap, and any number of threads may read it.
 class LIFERING_API member_list {
  public:
   using value_type = member;
   using iterator = std::vector<member>::const_iterator;
 
-  /// No members.
+  /// An empty list.
   member_list();
-  /// `members` must be sorted by name (checked).
+  /// `members` must be sorted by name. Otherwise an assertion ends the process.
   explicit member_list(std::vector<member> members);
 
   iterator begin() const noexcept { return members_->begin(); }
@@ -108,11 +112,15 @@ class LIFERING_API member_list {
   bool empty() const noexcept { return members_->empty(); }
   const member& operator[](std::size_t index) const noexcept { return (*members_)[index]; }
 
-  /// The member of that name, or null. Lives as long as this list. Logarithmic.
+  /// The member with that name, or null. The pointer is valid for as long as this list lives, so
+  /// keep the list in a variable. Takes logarithmic time.
   const member* find(std::string_view name) const noexcept LIFERING_LIFETIMEBOUND;
 
  private:
   std::shared_ptr<const std::vector<member>> members_;  ///< Never null.
 };
+
+LIFERING_API std::string to_string(const member& subject);
+LIFERING_API std::string to_string(const member_list& members);
 
 }  // namespace lifering

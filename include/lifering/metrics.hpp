@@ -1,5 +1,5 @@
-// Observing a cluster: its counters and gauges, whether its peers agree on the ring, and why a
-// process is not a member.
+// The values that <lifering/monitor.hpp> returns: counters and gauges, whether peers agree on the
+// ring, and what is known about processes that are not members.
 #pragma once
 
 #include <chrono>
@@ -16,42 +16,51 @@
 
 namespace lifering {
 
-/// One counter or gauge of cluster::stats(). Its texts have static storage.
+/// One counter or gauge of monitor::stats(). Its texts stay valid until the program ends.
 ///
-/// The counter `dropped` has these reasons:
-///   - foreign traffic: `not_ours`, `wrong_cluster`, `not_allowed`, `member_not_allowed` (a record
-///     whose address is outside of `options::allow`);
-///   - broken packets: `malformed`, `over_limit`, `too_large` (more than `limits.datagram`);
-///   - other settings: `wrong_version`, `wrong_placement`, `not_encrypted`, `cannot_decrypt`;
-///   - replayed or late: `repeated`, `unknown_sequence`, `not_for_us` (for an earlier instance);
-///   - unknown senders: `unverified` (encrypted, before the handshake; a few at each start) and
-///     `unanswered` (silent when probed for admission);
+/// Packets that we don't accept are counted by the metric `dropped`, with one of these reasons:
+///   - traffic that is not for this cluster: `not_ours` (not lifering's protocol), `wrong_cluster`,
+///     `not_allowed` (the sender is outside of `options::allow`), `member_not_allowed` (gossip
+///     about a member whose address is outside of it);
+///   - broken packets: `malformed`, `over_limit` (a field is too long), `too_large` (longer than
+///     `limits.datagram`);
+///   - the sender has other settings: `wrong_version`, `wrong_placement`, `not_encrypted`,
+///     `cannot_decrypt`;
+///   - replayed or late packets: `repeated`, `unknown_sequence` (an answer that we no longer wait
+///     for), `not_for_us` (for an earlier process at our address);
+///   - unknown senders: `unverified` (an encrypted packet that came before the handshake with its
+///     sender; a few at each start are normal), `unanswered` (a process that asked to join, and
+///     then did not answer at the address that it gave);
 ///   - invalid content: `from_self`, `bad_sender`, `bad_accuser`, `bad_record`, `beyond_window`,
 ///     `unexpected_frame`;
-///   - limits: `accuser_limit`, `member_limit`, `stream_limit`, `query_limit`, `no_room`.
+///   - a table or queue was full: `accuser_limit`, `member_limit`, `stream_limit`, `query_limit`,
+///     `no_room`.
 struct metric {
   std::string_view name;    ///< Such as "datagrams_sent". Times end with "_microseconds".
   std::string_view reason;  ///< The label that tells metrics of one name apart, or empty.
-  std::string_view help;    ///< One message.
+  std::string_view help;    ///< Says what the metric counts.
   bool counter = true;      ///< True if the value only grows, false for a gauge.
   std::uint64_t value = 0;
 };
 
-/// Metrics in Prometheus' text format 0.0.4, with the prefix `lifering_` and times in seconds.
-/// `labels`, such as `cluster="shop",zone="a"`, go into every line and must be escaped already.
+/// Formats metrics in Prometheus' text format 0.0.4, with the prefix `lifering_` and times in
+/// seconds. `labels`, such as `cluster="shop",zone="a"`, are added to every line; escape them
+/// yourself.
 LIFERING_API std::string to_prometheus(std::span<const metric> metrics,
                                        std::string_view labels = {});
 
-/// What the packets of one peer have shown. Each field is empty until it is known.
+/// What we know about one peer from its packets. Each optional field is empty until it is known.
 struct peer_status {
   std::string name;
-  std::optional<std::chrono::milliseconds> heard_ago{};   ///< The age of its latest packet.
-  std::optional<std::chrono::microseconds> round_trip{};  ///< Of a direct ping.
-  std::optional<std::uint64_t> fingerprint{};             ///< Of its ring, in its latest packet.
-  std::optional<bool> agrees{};  ///< Whether it has our ring. Empty again when our ring changes.
+  std::optional<std::chrono::milliseconds> heard_ago{};   ///< Time since its latest packet.
+  std::optional<std::chrono::microseconds> round_trip{};  ///< Measured by a direct ping.
+  std::optional<std::uint64_t> fingerprint{};             ///< Of the ring that it last reported.
+  /// Whether it has the same ring as we do. Empty from a change of our ring until its next packet.
+  std::optional<bool> agrees{};
 };
 
-/// Whether peers place keys as we do. Every packet carries the fingerprint of its sender's ring.
+/// Whether our peers name the same owners as we do. We know that because every packet carries the
+/// fingerprint of its sender's ring.
 struct ring_agreement {
   std::uint64_t fingerprint = 0;   ///< Of our own ring.
   std::vector<peer_status> peers;  ///< All present members but ourselves, sorted by name.
@@ -64,22 +73,23 @@ struct ring_agreement {
   /// How long all peers have agreed, to within a second. Empty unless all_agree().
   std::optional<std::chrono::milliseconds> agreed_for;
 
-  /// False for a member that is alone: it can't know what the rest of the cluster holds.
+  /// Whether there are peers and all of them agree. A member that is alone gets false, because it
+  /// can't know whether there is a cluster that it has missed.
   bool all_agree() const noexcept { return !peers.empty() && agreeing == peers.size(); }
 };
 
-/// What cluster::inspect() found at an address. Both errors are `busy` if 16 inspections were under
-/// way, and `stopped` after a leave.
+/// What monitor::inspect() found at an address. If nothing could be tried, `udp` and `tcp` are both
+/// `busy` (16 inspections were under way) or both `stopped` (we have left).
 struct inspection {
   /// Empty if a datagram was answered; `unreachable` if the host reported a closed port; otherwise
   /// `timed_out`.
   std::error_code udp{};
 
-  /// Empty if a stream was answered. Otherwise `unreachable`, `timed_out`, `wrong_version`,
+  /// Empty if the process answered over TCP. Otherwise `unreachable`, `timed_out`, `wrong_version`,
   /// `wrong_cluster`, `wrong_key`, `not_a_member`, `busy` (closed without an answer),
   /// `invalid_address` (outside of `options::allow`), or an error of the system.
   std::error_code tcp{};
-  std::string detail{};        ///< A clause with the values that differ, also of placements.
+  std::string detail{};        ///< If settings differ, names its values and ours.
   bool tcp_connected = false;  ///< The host accepted the connection.
   bool udp_arrived = false;    ///< The process says that it got a datagram of ours.
 
@@ -89,18 +99,24 @@ struct inspection {
   endpoint advertised{};
   std::uint64_t members = 0;  ///< Present members in its view.
   bool same_placement = false;
-  std::string join_problem{};  ///< The latest seed that it failed to join, and why. Only over TCP.
+  std::string join_problem{};  ///< The last seed that it failed to join, and why. Needs TCP.
 };
 
-/// A sender that this member has turned away. Without a name it is only a source address, which
-/// anybody can forge.
+/// A sender that this member has turned away. If `name` is empty, we know only the source address
+/// of its packets, which anybody can forge.
 struct rejection {
   /// `wrong_version`, `wrong_cluster` or `wrong_key` for packets that we could not read;
   /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a refused join.
   std::error_code reason;
-  endpoint address;  ///< Advertised, or else the source. Port 0: only its host is known.
-  std::chrono::steady_clock::time_point time;  ///< Of its latest attempt.
+  endpoint address;  ///< Its advertised or source address. The port is 0 if we don't know it.
+  std::chrono::steady_clock::time_point time;  ///< When it last tried.
   std::string name{};                          ///< Empty for packets that we could not read.
 };
+
+LIFERING_API std::string to_string(const metric& row);
+LIFERING_API std::string to_string(const peer_status& peer);
+LIFERING_API std::string to_string(const ring_agreement& agreement);
+LIFERING_API std::string to_string(const inspection& found);
+LIFERING_API std::string to_string(const rejection& rejected);
 
 }  // namespace lifering

@@ -1,15 +1,16 @@
-// Everything that can be set before a cluster object starts: a plain struct with defaults.
+// The settings of a cluster object: a plain struct with defaults.
 //
-// Most programs set `name`, `cluster`, `bind` and `service`, start from a preset and
-// leave the rest alone:
+// Most programs set `name`, `cluster`, `bind`, `seeds` and `service`, and leave the rest alone:
 //
-//     auto options = lifering::options::lan();
+//     lifering::options options;  // Or a preset: options::lan(), wan() or local().
 //     options.name = "cache-1";
 //     options.cluster = "shop";
 //     options.bind = "10.0.0.1:7946";
+//     options.seeds = {"10.0.0.1:7946", "10.0.0.2:7946"};
+//     options.service = "10.0.0.1:8080";
 //
-// All durations are kept to the millisecond. `validate()` says what is wrong and what would be
-// right; the cluster object calls it too.
+// If you use designated initializers, C++ requires the order in which the fields are declared
+// below. The constructor of `cluster` calls validate(), and throws if that finds a problem.
 #pragma once
 
 #include <chrono>
@@ -32,12 +33,15 @@ class cluster;    // <lifering/cluster.hpp>
 class keyring;    // <lifering/keyring.hpp>
 class transport;  // <lifering/transport.hpp>
 
-/// The timing of the protocol. Give all members the same values: each applies its own to its peers.
+/// The timing of the protocol. Give all members the same values, because each member judges its
+/// peers by its own settings.
 struct protocol_options {
-  /// Every member probes one other per interval, in shuffled rounds. A dead member is probed first
-  /// after one interval in the mean, whatever the size of the cluster. 10 ms to 1 min. Halving it
-  /// halves the detection time and doubles the idle traffic. Probes begin on fifths of it by the
-  /// machine's monotonic clock, so that members on one machine wake it together.
+  /// Once in each interval, every member probes one other member, in a shuffled order. On average
+  /// a dead member is therefore probed within one interval, whatever the size of the cluster.
+  /// Halving the interval halves that time and doubles the idle traffic. 10 ms to 1 min.
+  ///
+  /// To save wake-ups, probes start only when the machine's monotonic clock is at a multiple of a
+  /// fifth of the interval. Several members on one machine then wake it at the same moments.
   std::chrono::milliseconds probe_interval{500};
 
   /// How long a direct ping may take before other members are asked to try. Below probe_interval;
@@ -48,34 +52,38 @@ struct protocol_options {
   /// How many members are asked for an indirect probe after an unanswered ping. 0 to 16.
   unsigned indirect_probes = 3;
 
-  /// Shortest suspicion: multiplier x max(1, log10(members)) x probe_interval, reached when enough
-  /// members suspect independently. 1 to 100; raise it where whole networks stall for seconds.
+  /// Sets the shortest time for which a member is suspected before it is declared failed:
+  /// suspicion_multiplier x max(1, log10(members)) x probe_interval. That time applies when enough
+  /// other members suspect it too. 1 to 100. Raise it if whole networks stall for seconds.
   unsigned suspicion_multiplier = 2;
 
-  /// Longest suspicion, which applies when no other member confirms it, as a multiple of the
-  /// shortest (memberlist's SuspicionMaxTimeoutMult). 1 to 100.
+  /// If no other member confirms a suspicion, it lasts this many times as long as the shortest one
+  /// (memberlist's SuspicionMaxTimeoutMult). 1 to 100.
   unsigned suspicion_stretch = 6;
 
-  /// A host that is silent for no longer than this, as in a failover or a live migration, is not
-  /// declared failed. One that stays silent, and accepts no connection, is known to all as failed
-  /// about half a second later than this. A crash on a running host is found sooner whatever is set
-  /// here, since the host reports the closed port. 0 to 1 h.
+  /// A host that is silent for no longer than this, as in a live migration, is not declared failed.
+  /// A host that stays silent and accepts no connection is known to all members as failed about
+  /// half a second after this time. It does not delay the detection of a crashed process on a
+  /// running host, because that host reports the closed port. 0 to 1 h.
   std::chrono::milliseconds tolerated_outage{2000};
 
-  /// Queued updates are sent to `gossip_peers` random members every interval; failures, leaves and
-  /// refutations are first sent at once. 1 ms to 1 min; 1 to 100 peers.
+  /// While there are updates to spread, a member sends them to `gossip_peers` random members once
+  /// in each interval. A failure, a leave or a refutation is sent at once the first time. The
+  /// interval is 1 ms to 1 min, and the number of peers 1 to 100.
   std::chrono::milliseconds gossip_interval{200};
   unsigned gossip_peers = 3;
 
   /// Each member sends an update multiplier x ceil(log10(members + 1)) times. 1 to 100.
   unsigned retransmit_multiplier = 4;
 
-  /// The interval of anti-entropy with a random peer, scaled with log2 of the cluster's size above
-  /// 32 members. 100 ms to 1 day. With 0, views are only compared when the digests on probes
-  /// differ.
+  /// How often a member compares its whole view with that of a random peer, to repair what gossip
+  /// has missed (anti-entropy). Above 32 members the interval grows with log2 of their number.
+  /// 100 ms to 1 day, or 0 for never. In addition, every probe carries a hash of the sender's view,
+  /// and two members whose hashes differ compare their views without waiting for this interval.
   std::chrono::milliseconds push_pull_interval{30000};
 
-  /// Deadline of one stream operation (join, view exchange, probe by stream). 10 ms to 10 min.
+  /// The time limit for one exchange over TCP, such as a join or a reliable message. These
+  /// connections are called streams, since a custom transport may replace TCP. 10 ms to 10 min.
   std::chrono::milliseconds stream_timeout{10000};
 
   /// How long failed and left members are remembered. At least 10 probe intervals; at most 7 days.
@@ -95,8 +103,9 @@ struct limit_options {
   std::size_t datagram = 1400;    ///< Bytes of UDP payload, 512 to 65507. Below the path's MTU.
   std::size_t members = 16384;    ///< Present members, 2 to 1,000,000.
   std::size_t tombstones = 4096;  ///< Failed and left members remembered, 16 to 1,000,000.
-  /// Streams open at once, 4 to 10,000. Others may open three quarters of them, hosts that aren't
-  /// at a member's address five eighths.
+  /// TCP connections that are open at once, 4 to 10,000. Incoming connections may use three
+  /// quarters of this number, so that we can always open our own. Connections from hosts without a
+  /// known member may use five eighths, so that they can't lock members out.
   std::size_t streams = 192;
   /// Streams that one source (an IPv4 address or an IPv6 /64) may have open to us, 1 to 10,000.
   /// Members behind one address share the limit. Keep it well below `streams`, so that one host
@@ -104,8 +113,9 @@ struct limit_options {
   std::size_t streams_per_source = 64;
   std::size_t event_queue = 4096;  ///< Events waiting for the application, 16 to 1,000,000.
 
-  /// Bytes of the rings that waiting ring events hold; beyond it the newest ring events are merged.
-  /// 0 to 2 GiB. The default is some 120 rings of the default placement.
+  /// Each ring event that waits for the listeners keeps a ring in memory. When those rings exceed
+  /// this many bytes, new ring events are merged. 0 to 2 GiB. The default is enough for about 120
+  /// rings of the default placement.
   std::size_t ring_queue = std::size_t{64} << 20;
 
   /// Bytes of messages waiting for the application, each counted as its payload plus 128. 64 KiB to
@@ -116,23 +126,16 @@ struct limit_options {
   friend bool operator==(const limit_options&, const limit_options&) = default;
 };
 
-/// The application's own health, which probes don't show: its disk may be full, its database gone.
-/// An unhealthy member drains: it stays in the cluster and gives its keys away until it is healthy
-/// again.
+/// How a member reacts to monitor::set_health(). Probes show only that the process runs, but its
+/// disk may be full. A member whose application is unhealthy stays in the cluster, and gives its
+/// keys away until the application is healthy again.
 ///
-/// Moving keys is expensive, hence the two delays: a short fault moves nothing, and a flapping one
-/// moves keys at most once in `bad_for + good_for`. When all members are unhealthy, no key has an
-/// owner; so report faults of this process and its machine, not of something that all members
-/// share.
+/// Moving keys is expensive, so there are two delays. A short fault moves nothing, and a fault that
+/// comes and goes moves the keys at most once in `bad_for + good_for`.
+///
+/// Report only faults of this process or its machine. If you report a fault that all members share,
+/// such as a database that is down, all of them give their keys away and no key has an owner.
 struct health_options {
-  /// Returns whether the application is healthy. Called every `interval` on the listeners' thread,
-  /// so a blocked listener delays it unnoticed. An exception counts as false; so does a call that
-  /// takes longer than `interval`, until it returns. If empty, only cluster::set_health() reports.
-  std::function<bool()> check{};
-
-  /// From the end of one call of `check` to the next. 10 ms to 1 h.
-  std::chrono::milliseconds interval{1000};
-
   /// The keys are given away after reports have been bad for this long. 0 to 1 day; set it above
   /// the length of faults that a request survives.
   std::chrono::milliseconds bad_for{3000};
@@ -151,8 +154,9 @@ LIFERING_API std::string_view to_string(log_level level) noexcept;
 /// If it throws, the line is lost.
 using log_sink = std::function<void(log_level, std::string_view)>;
 
-/// The value of `options::control`, made from a text. That conversion is defined in the library
-/// lifering::control: if the linker misses `control_address::control_address`, link that library.
+/// The type of `options::control`. Assign a string to it. The conversion from a string is defined
+/// in the library lifering::control, so if the linker misses `control_address::control_address`,
+/// link that library.
 class LIFERING_API control_address {
  public:
   control_address() = default;
@@ -161,7 +165,7 @@ class LIFERING_API control_address {
 
   const std::string& text() const noexcept { return text_; }
 
-  /// For cluster::start(): opens the address, which is served for as long as `server` is held.
+  /// Internal. cluster::start() calls it to start the HTTP server, which runs while `server` lives.
   std::optional<problem> open(cluster& member, std::shared_ptr<void>& server) const {
     return text_.empty() ? std::nullopt : open_(member, server);
   }
@@ -182,23 +186,41 @@ struct LIFERING_API options {
   std::string bind = "0.0.0.0:7946";
 
   /// `IP:PORT` or `HOST:PORT` at which peers reach us, if that differs from `bind`, as behind NAT.
-  /// The port defaults to the bound one. start() resolves a host name once, and waits for that. If
-  /// empty, the bound address is advertised; for 0.0.0.0 or [::] that is the local address of the
-  /// route to the seeds. With such a bind, a member whose host loses a chosen or resolved address
-  /// chooses again. Seeds probe the address before they admit us: if it doesn't answer within some
-  /// five seconds, join() fails with invalid_address. Unspecified, multicast and broadcast
-  /// addresses are refused.
+  /// The port defaults to the bound one. start() resolves a host name once, and waits for that.
+  /// Wildcard, multicast and broadcast addresses are refused.
+  ///
+  /// If this is empty, we advertise the bound address. If that is a wildcard (0.0.0.0 or [::]), we
+  /// advertise the local address of the route to the seeds. With a wildcard bind, if our host later
+  /// loses the address that we chose or resolved, we choose a new one and tell the peers.
+  ///
+  /// A seed probes this address before it admits us. If it gets no answer within about five
+  /// seconds, join() fails with errc::invalid_address.
   std::string advertise{};
 
-  /// A file that keeps the addresses of up to 64 peers over a restart. join() tries them beside the
-  /// seeds, which may be retired or down. It is replaced atomically within 2 s of a change and at
-  /// most every 2 s, on a thread for which the destructor waits. Give each member its own. A file
-  /// that is missing, truncated, old or of another cluster does no harm. Empty: no file.
+  /// Members through which start() joins the cluster. One running seed is enough, and up to 32 are
+  /// tried at once. Our own address is skipped, so all members can have the same list. A seed is:
+  ///   - `IP:PORT` or `[IPV6]:PORT`;
+  ///   - `HOST:PORT`, which stands for all addresses of that name, and is looked up again for later
+  ///     attempts;
+  ///   - `srv:NAME`, or a name such as `_lifering._udp.example.com`, which stands for the targets
+  ///     of its SRV records.
+  /// Without a port, 7946 is used. If the list is empty, we stay alone until another member joins
+  /// us or you call join().
+  std::vector<std::string> seeds{};
+
+  /// A file in which we keep the addresses of up to 64 peers. After a restart, a join tries them as
+  /// well as the seeds, so that it succeeds even if all seeds are down. Give each member a file of
+  /// its own. Empty: no file.
+  ///
+  /// A separate thread replaces the file atomically, within 2 s of a change and at most every 2 s;
+  /// the destructor waits for that thread. A file that is missing, truncated, out of date or from
+  /// another cluster does no harm.
   std::string peers_file{};
 
-  /// Networks whose packets and connections are heard, as `10.0.0.0/8`, `2001:db8::/32` or an
-  /// address alone; all else is dropped and counted before it is read, and no member whose address
-  /// lies elsewhere is admitted through us. Empty: every network. Give all members the same list.
+  /// The networks from which we accept packets and connections, such as `10.0.0.0/8`,
+  /// `2001:db8::/32` or a single address. Everything else is dropped unread, and counted. We also
+  /// ignore gossip about members whose addresses are outside these networks, so give all members
+  /// the same list. Empty: every network.
   std::vector<std::string> allow{};
 
   /// Carries packets and streams instead of the library's sockets; see lifering/transport.hpp. The
@@ -222,40 +244,49 @@ struct LIFERING_API options {
 
   std::string service{};      ///< See member::service. Up to 255 bytes.
   service_map services{};     ///< Further addresses by name; see service_map for the limits.
-  std::string zone{};         ///< Failure domain, up to 64 bytes. Fixed while the object lives.
-  std::string metadata{};     ///< Up to 512 bytes.
-  lifering::weight weight{};  ///< Share of the ring, relative to other members.
-  member_phase phase = member_phase::serving;  ///< `joining`: own nothing until ready().
+  std::string zone{};         ///< See member::zone. Up to 64 bytes. It can't be changed later.
+  std::string metadata{};     ///< See member::metadata. Up to 512 bytes.
+  lifering::weight weight{};  ///< See member::weight. 0, or 0.01 to 1000000.
+
+  /// Set it to `joining` if the application must warm up: we then own no keys until ready().
+  member_phase phase = member_phase::serving;
 
   /// Whether we own keys before we have joined another member. True suits a cache, which is useful
-  /// without peers. False suits tenants or locks, where two owners are worse than none: our phase
-  /// is `joining` until our connectivity has been `joined` once, or until a join() has found no
-  /// seed but ourselves, which founds a new cluster. So the first member of a new cluster whose
-  /// seed list names others too owns nothing until a second member has started.
+  /// without peers. Choose false if a member that can't reach its seeds must not take all keys. Our
+  /// phase then stays `joining` until we have joined once, or until a join finds that we are the
+  /// only seed, and so founds a new cluster. The first member of a new cluster with several seeds
+  /// therefore owns nothing until a second member has started.
+  ///
+  /// This protects only the start. It does not keep two members from owning one key during a later
+  /// partition, so the ring alone is not a lock.
   bool serve_alone = true;
 
-  // The rule that assigns keys to members. Members that differ here refuse each other.
+  /// The algorithm that assigns keys to members; see <lifering/placement.hpp>. It must be the same
+  /// on all members. A seed refuses a member with another placement.
   placement_options placement = placement_options::slots();
 
-  // How the protocol runs.
-  protocol_options protocol{};
-  limit_options limits{};
+  protocol_options protocol{};  ///< Intervals and timeouts.
+  limit_options limits{};       ///< Sizes of packets, tables and queues.
 
-  /// Coalesces ring changes, so that many failures at once cause few rings. The first change after
-  /// a quiet period is published at once; changes within this time after it are published together.
-  /// Our own changes and completed operations never wait. If a build takes more than a tenth of
-  /// this time, the next one also waits until changes pause for a third of it, but no longer than
-  /// ten builds or ten times this. 0 to 10 s; 0 publishes every change.
+  /// Batches changes of the ring, so that many joins or failures at once cause few rebuilds. The
+  /// first change after a quiet period is published at once. Further changes within this time are
+  /// published together at its end. Changes that we make ourselves, and the end of a join or leave,
+  /// are never delayed. 0 to 10 s, where 0 publishes every change by itself.
+  ///
+  /// If a rebuild is slow (over a tenth of this time), the next one also waits until no change has
+  /// come for a third of this time. That extra wait ends after the time of ten rebuilds, or after
+  /// ten times this time, whichever is shorter.
   std::chrono::milliseconds ring_gather{300};
 
-  /// How long cluster::previous_owner() remembers a replaced ring. At most eight rings are kept,
+  /// How long monitor::previous_owner() remembers a replaced ring. At most eight rings are kept,
   /// 0.5 MB each with the default placement. 0 (none) to 1 h.
   std::chrono::milliseconds previous_owner_time{10000};
 
   health_options health{};
 
-  /// What a member does when no peer answers any more: keep the ring and declare no peer failed
-  /// (false), or declare all failed after the longest suspicion and own every key (true).
+  /// What we do when no peer answers any more. If false, we assume that the fault is ours, keep the
+  /// ring as it is, and declare no peer failed. If true, we declare all peers failed after the
+  /// longest suspicion time, and then own every key.
   bool take_all_when_isolated = false;
 
   /// Where this member answers HTTP, for the `lifering` program, curl, Prometheus, probes and
@@ -269,18 +300,29 @@ struct LIFERING_API options {
   std::string control_token{};
 
   // Logging.
-  log_level level = log_level::info;
-  log_sink log{};  ///< Default: lines on stderr.
+  log_level level = log_level::info;  ///< Lines below this level are not logged.
+  log_sink log{};                     ///< Default: lines on stderr.
 
-  /// One data centre: round trips of a few milliseconds. The defaults.
+  /// The preset for one data centre, with round trips of a few milliseconds. Equal to the defaults.
   static options lan();
-  /// Across continents: round trips up to a second.
+  /// The preset for members on several continents, with round trips of up to a second.
   static options wan();
-  /// One machine or a test: loopback round trips; processes may wait most of a second for a core.
+  /// The preset for members on one machine, as in tests. It probes often, but tolerates that a
+  /// process on a busy machine does not run for most of a second.
   static options local();
 
-  /// The first option that is out of range or conflicts with another, if any. Thread-safe.
-  std::optional<problem> validate() const;
+  /// Returns the first option that is out of range or conflicts with another, or nothing if all are
+  /// valid. Does not use the network.
+  [[nodiscard]] std::optional<problem> validate() const;
 };
+
+/// Checks how a seed is written, without looking it up. Returns nothing if it is valid.
+[[nodiscard]] LIFERING_API std::optional<problem> validate_seed(std::string_view text);
+
+/// These texts summarise the main settings. They never contain a key or a token.
+LIFERING_API std::string to_string(const protocol_options& timing);
+LIFERING_API std::string to_string(const limit_options& limits);
+LIFERING_API std::string to_string(const health_options& health);
+LIFERING_API std::string to_string(const options& settings);
 
 }  // namespace lifering

@@ -57,6 +57,7 @@
 #include <chrono>
 #include <cstddef>
 #include <functional>
+#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/store.hpp>
 #include <memory>
@@ -67,9 +68,6 @@
 #include <utility>
 
 namespace lifering::shards {
-
-static_assert(ASIO_VERSION == LIFERING_ASIO_VERSION,
-              "lifering::shards needs the version of Asio that it was built with.");
 
 namespace detail {
 

@@ -1,6 +1,7 @@
 // The words for the public enumerations, as events, logs and the agent print them.
 #include <lifering/event.hpp>
 #include <lifering/member.hpp>
+#include <lifering/message.hpp>
 #include <lifering/options.hpp>
 
 namespace lifering {

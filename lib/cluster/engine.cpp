@@ -1,6 +1,6 @@
-// Making, starting and stopping an engine.
 #include "cluster/engine.hpp"
 
+#include <algorithm>
 #include <asio/io_context.hpp>
 #include <asio/post.hpp>
 #include <asio/thread_pool.hpp>
@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "base/check.hpp"
+#include "base/text.hpp"
 #include "cluster/validation.hpp"
 #include "net/advertise.hpp"
 #include "net/allow_list.hpp"
@@ -21,6 +22,7 @@ namespace {
 
 constexpr std::uint16_t dns_port = 53;
 
+using std::chrono::system_clock;
 using io_executor = asio::io_context::executor_type;
 
 /// Whether this thread is running the executor. False for kinds of executors that can't be asked.
@@ -64,6 +66,37 @@ std::string describe(const placement_options& placement) {
 problem to_problem(errc code) {
   return {code, make_error_code(code).message()};
 }
+
+outcome to_outcome(const swim::completed& done) {
+  const bool both = !done.lookups.empty() && !done.detail.empty();
+  return {done.error, done.lookups + (both ? "; " : "") + done.detail, done.count, done.names};
+}
+
+base::duration time_until(base::time_point deadline) {
+  return std::max<base::duration>(deadline - steady_now(), std::chrono::milliseconds(1));
+}
+
+/// Sends the reply to a query. All copies of an incoming_query share one. The destructor always
+/// sends "declined", which the protocol ignores if the application has answered before.
+class responder {
+ public:
+  responder(std::weak_ptr<engine> owner, std::uint64_t ticket)
+      : engine_(std::move(owner)), ticket_(ticket) {}
+  responder(const responder&) = delete;
+  responder& operator=(const responder&) = delete;
+  ~responder() { send(std::nullopt); }
+
+  void send(std::optional<std::string> payload) const {
+    if (const auto owner = engine_.lock())
+      owner->post([command = swim::answer_command{ticket_, std::move(payload)}](engine& e) {
+        e.answer(command);
+      });
+  }
+
+ private:
+  const std::weak_ptr<engine> engine_;
+  const std::uint64_t ticket_;
+};
 
 }  // namespace
 
@@ -115,7 +148,7 @@ net::driver_options engine::driver_options(std::string_view towards) const {
     result.name_server = endpoint::parse(options_.name_server, dns_port);
   }
   result.carried_by = options_.transport;
-  result.seed_hint = towards;
+  result.seed_hint = towards.empty() && !options_.seeds.empty() ? options_.seeds.front() : towards;
   if (options_.keys) result.keys = keyring_access::inside(*options_.keys);
   LIFERING_CHECK(!net::allow_list::read(options_.allow, result.allow));
   result.protocol.timing = options_.protocol;
@@ -148,8 +181,9 @@ std::optional<problem> engine::start(cluster& owner, std::string_view towards) {
     lifecycle_ = lifecycle::starting;
     starting_thread_ = std::this_thread::get_id();
   }
-  // The first listener may destroy the cluster object. With our own threads the destructor waits
-  // for end_start(); with a given executor it doesn't.
+  // A listener may destroy the cluster object before this function returns. With our own threads
+  // the destructor waits for end_start(). With the application's executor it doesn't, so we hold a
+  // reference to ourselves.
   const auto keep_alive = has_own_threads() ? nullptr : shared_from_this();
   try {
     auto found = open(owner, towards);
@@ -202,7 +236,8 @@ void engine::run(std::shared_ptr<net::driver> driver) {
   LIFERING_CHECK(!driver_);
   driver_ = std::move(driver);
   timers_.emplace(driver_->get_strand());
-  // Build times are rough estimates, so the application's loop gets a margin below a millisecond.
+  // Rings that are quicker to build than this are built on the strand. We promise not to block the
+  // application's executor for a millisecond, and the estimates are rough, so there it is lower.
   const std::chrono::microseconds inline_build_max{has_own_threads() ? 1000 : 250};
   publisher_->bind({driver_->get_strand(), dispatcher_, log_, steady_now,
                     [this](base::time_point when) {
@@ -224,7 +259,7 @@ void engine::run(std::shared_ptr<net::driver> driver) {
   batch first;
   first.members = state_.members;
   first.ring_changes = roster_.take_ring_changes();
-  first.connectivity_events.push_back({0, std::chrono::system_clock::now(), connectivity::alone});
+  first.connectivity_events.push_back({0, system_clock::now(), connectivity::alone});
   first.urgent = true;
   publisher_->publish_now(std::move(first));
   driver_->protocol().set_ring_fingerprint(
@@ -233,7 +268,7 @@ void engine::run(std::shared_ptr<net::driver> driver) {
     if (self->unavailable()) return;
     self->driver_->start();
     self->tick();
-    if (self->options_.health.check) self->schedule_health_check({});
+    if (!self->options_.seeds.empty()) self->join_in_background();
   });
   lifecycle_ = lifecycle::running;
 }
@@ -300,7 +335,8 @@ void engine::abandon() {
   event_thread_->finish();
 }
 
-/// Comes after the stop, which cancels the operations that control requests are waiting for.
+/// Stops the HTTP server. Call it after the engine has begun to stop: the server waits for its
+/// requests, and those may be waiting for operations that only the stop cancels.
 void engine::close_control() {
   std::unique_lock lock(mutex_);
   const auto server = std::move(control_server_);
@@ -316,7 +352,8 @@ void engine::begin_stop() {
              [self = shared_from_this()] { self->driver_->stop([self] { self->close(); }); });
 }
 
-/// Gives up on a given executor that is stopped, or has run nothing for two seconds.
+/// Waits until close() has finished. If the application's executor is stopped, or has run nothing
+/// for two seconds, that may never happen, and we give up.
 void engine::await_stopped() {
   constexpr std::chrono::milliseconds poll_interval{100};
   constexpr int idle_polls_max = 20;
@@ -338,7 +375,7 @@ void engine::await_stopped() {
 void engine::close() {
   publisher_->close();
   inspections_.clear();
-  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health, &timers_->check})
+  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health})
     timer->cancel();
   refresh_measurements();
   // Posted, so that it runs after the completions that the ring builder's thread has posted.
@@ -350,6 +387,490 @@ void engine::close() {
     self->lifecycle_ = lifecycle::stopped;
     self->lifecycle_changed_.notify_all();
   });
+}
+
+// --- Operations ---
+
+void engine::begin(std::unique_ptr<operation> done, first_step step) {
+  if (const auto error = unavailable()) return done->complete({error});
+  const auto id = new_id();
+  done->on_cancel([weak = weak_from_this(), id] {
+    const auto self = weak.lock();
+    if (!self) return;
+    self->post([id](engine& e) {
+      e.complete(id, {errc::canceled});
+      e.driver_->command(swim::cancel_command{id});
+    });
+  });
+  asio::post(driver_->get_strand(), [self = shared_from_this(), id, done = std::move(done),
+                                     step = std::move(step)]() mutable {
+    if (self->unavailable())
+      return done->complete({errc::canceled, "the cluster object was stopped"});
+    self->operations_.emplace(id, std::move(done));
+    step(*self, id);
+    self->commit();
+  });
+}
+
+void engine::finish(swim::command_id id, outcome result) {
+  batch_.when_published.push_back([this, id, result = std::move(result)] { complete(id, result); });
+}
+
+void engine::complete(swim::command_id id, outcome result) {
+  if (const auto entry = operations_.extract(id)) entry.mapped()->complete(std::move(result));
+}
+
+/// Runs the task after our ring is published and our current role is announced.
+void engine::post_when_published(task work) {
+  collect_own_record();
+  batch_.when_published.push_back([this, work = std::move(work)] { post(work); });
+}
+
+/// Gives a command to the protocol; on_effects() calls `then` with its result.
+template <class Command>
+void engine::issue(Command command, continuation then) {
+  const bool is_new_id = continuations_.emplace(command.id, std::move(then)).second;
+  LIFERING_CHECK(is_new_id);
+  driver_->command(std::move(command));
+}
+
+/// Nobody waits for this join, so its id has no entry in `operations_`.
+void engine::join_in_background() {
+  const auto id = new_id();
+  join(id, options_.seeds, default_timeout);
+  background_join_ = id;
+  commit();
+}
+
+void engine::join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout) {
+  if (leaving_) return finish(id, {errc::busy, "a leave is under way"});
+  // The application's own join replaces the one that start() began, instead of finding it `busy`.
+  // The protocol remembers the seeds of both.
+  if (const auto earlier = std::exchange(background_join_, std::nullopt))
+    driver_->command(swim::cancel_command{*earlier});
+  announce(role_);  // Seeds must not learn a role that the application has already given up.
+  publisher_->expect_join();
+  const bool has_seeds = !seeds.empty();
+  issue(swim::join_command{id, std::move(seeds), timeout}, [=, this](const swim::completed& done) {
+    if (!done.error) has_joined_ = true;
+    // The driver has logged the failed lookups.
+    status_log_.join_ended({done.error, done.detail, done.count}, has_seeds,
+                           has_joined_ || options_.serve_alone);
+    finish(id, to_outcome(done));
+  });
+}
+
+void engine::agree(swim::command_id id, base::duration timeout) {
+  if (state_.self->state == member_state::left)
+    return finish(id, {errc::stopped, "this member has left"});
+  post_when_published([this, id, deadline = steady_now() + timeout](engine&) {
+    if (!operations_.contains(id)) return;  // Canceled meanwhile.
+    issue(swim::agree_command{id, time_until(deadline)}, [this, id](const swim::completed& done) {
+      refresh_peers();
+      finish(id, to_outcome(done));
+    });
+  });
+}
+
+void engine::leave(swim::command_id id, base::duration timeout) {
+  const auto deadline = steady_now() + timeout;
+  if (!leaving_) leaving_ = pending_leave{{}, deadline, false};
+  leaving_->calls.push_back(id);
+  leaving_->deadline = std::min(leaving_->deadline, deadline);
+  if (leaving_->announced)  // The protocol is leaving already, and only adopts the new deadline.
+    return issue(swim::leave_command{new_id(), timeout}, [](const swim::completed&) {});
+  if (!state_.self->present()) return announce_leave(id, {});  // We are in no ring.
+  post_when_published([=, this](engine&) {
+    issue(swim::agree_command{new_id(), time_until(deadline - timeout / 4)},
+          [=, this](const swim::completed& done) { announce_leave(id, to_outcome(done)); });
+  });
+}
+
+/// The second half of a leave, which tells the peers. Several calls of leave() may share one leave;
+/// this runs for the first of them that has finished waiting for the peers to confirm our ring.
+void engine::announce_leave(swim::command_id id, outcome agreement) {
+  if (!leaving_ || std::ranges::count(leaving_->calls, id) == 0) return;
+  if (std::exchange(leaving_->announced, true)) return;
+  if (!agreement.lagging.empty()) {
+    agreement.reason = "the ring without us was not confirmed by " + list_of(agreement.lagging);
+    log_(log_level::warning, "Leaving, although " + agreement.reason + '.');
+  }
+  issue(swim::leave_command{new_id(), time_until(leaving_->deadline)},
+        [=, this](const swim::completed& done) {
+          auto result = agreement.lagging.empty() ? to_outcome(done) : agreement;
+          result.count = done.count;
+          for (const auto call : leaving_->calls)
+            finish(call, result);
+          leaving_.reset();
+          has_joined_ = false;
+        });
+}
+
+void engine::forget(swim::command_id id, const std::string& name) {
+  issue(swim::forget_command{id, name}, [=, this](const swim::completed& done) {
+    refresh_tombstones();
+    if (done.error != errc::unknown_member) return finish(id, to_outcome(done));
+    finish(id, {done.error, "no failed member that is remembered is called " + base::quoted(name) +
+                                "; tombstones() lists them"});
+  });
+}
+
+void engine::send(swim::command_id id, std::string to, bool reliable, std::string payload) {
+  // Uses complete(), because finish() would make the publisher end its batching of ring changes.
+  issue(swim::send_command{id, std::move(to), reliable, std::move(payload)},
+        [this, id](const swim::completed& done) { complete(id, to_outcome(done)); });
+}
+
+void engine::probe(std::string name) {
+  driver_->command(swim::probe_command{std::move(name)});
+}
+
+void engine::update(swim::command_id id, const member_update& change) {
+  auto changed = swim::fields_of(*driver_->protocol().self());
+  // The caller has checked its own change, but not together with others that were still queued.
+  if (const auto found = apply_update(options_, change, changed)) {
+    log_(log_level::error, "Our record stays as it was: " + found->text + '.');
+    return finish(id, {found->code, found->text});
+  }
+  if (change.weight) requested_role_.weight = *change.weight;
+  if (!change.metadata && !change.service && change.services.empty()) return finish(id);
+  swim::update_command command{};
+  command.id = id;
+  command.metadata = std::move(changed.metadata);
+  command.service = std::move(changed.service);
+  command.services = std::move(changed.services);
+  issue(std::move(command),
+        [this, id](const swim::completed& done) { finish(id, to_outcome(done)); });
+}
+
+// --- Our role ---
+
+/// The role that the application asked for, except that we don't serve while we are leaving, are
+/// unhealthy, or have yet to join and must not serve alone.
+engine::role engine::effective_role() const {
+  role result = requested_role_;
+  if (result.phase != member_phase::serving) return result;
+  if (leaving_ || health_.unhealthy()) result.phase = member_phase::draining;
+  if (!has_joined_ && !options_.serve_alone) result.phase = member_phase::joining;
+  return result;
+}
+
+/// If the record is our own, returns it with `role_`, which the protocol may not have been told
+/// yet.
+swim::record_ptr engine::with_own_role(swim::record_ptr record) const {
+  if (record->name() != options_.name || role{record->phase, record->weight} == role_)
+    return record;
+  auto fields = swim::fields_of(*record);
+  fields.phase = role_.phase;
+  fields.weight = role_.weight;
+  return swim::make_record(fields);
+}
+
+/// Tells the protocol to gossip our new role. The application has already had the `updated` event
+/// for it, so `announcing_role_` suppresses the one that the protocol reports.
+void engine::announce(role value) {
+  const auto& gossiped = *driver_->protocol().self();
+  if (role{gossiped.phase, gossiped.weight} == value) return;
+  swim::update_command command{};
+  command.id = new_id();
+  command.phase = value.phase;
+  command.weight = value.weight;
+  announcing_role_ = true;
+  issue(std::move(command), [this](const swim::completed&) { announcing_role_ = false; });
+}
+
+// --- For libraries that are built on a cluster ---
+
+void engine::report_service(const std::string& name, std::optional<service_report> report) {
+  const std::lock_guard lock(mutex_);
+  if (report) {
+    service_reports_[name] = *report;
+  } else {
+    service_reports_.erase(name);
+  }
+}
+
+std::map<std::string, service_report> engine::service_reports() const {
+  const std::lock_guard lock(mutex_);
+  return service_reports_;
+}
+
+void engine::log(log_level level, std::string line) {
+  post([level, line = std::move(line)](engine& e) { e.log_(level, line); });
+}
+
+// --- Health ---
+
+void engine::report_health(bool good) {
+  health_.report(good, steady_now());
+  advance_health();
+}
+
+void engine::advance_health() {
+  if (health_.advance(steady_now())) {
+    log_(log_level::warning, health_.unhealthy()
+                                 ? "The application is unhealthy; giving our keys away."
+                                 : "The application is healthy again; taking our keys back.");
+    refresh_measurements();
+  }
+  const auto deadline = health_.next_deadline();
+  if (deadline != base::never)
+    schedule(timers_->health, deadline, [](engine& e) { e.advance_health(); });
+}
+
+// --- Queries and inspections ---
+
+void engine::on_query(const swim::query_received& query) {
+  if (!dispatcher_->takes_queries()) return answer({query.ticket, std::nullopt});
+  const auto max = state_.query_payload_max;
+  const auto respond = [to = std::make_shared<responder>(weak_from_this(), query.ticket),
+                        max](std::string payload) {
+    if (payload.size() > max)
+      throw_if(too_long(errc::message_too_large, "answer", payload.size(), max));
+    to->send(std::move(payload));
+  };
+  dispatcher_->push(incoming_query{query.from, query.topic, query.payload, max, respond});
+}
+
+void engine::inspect(const endpoint& address, inspection_handler done) {
+  const auto id = new_id();
+  inspections_.emplace(id, std::move(done));
+  driver_->command(swim::inspect_command{id, address});
+}
+
+void engine::on_inspection_ended(const swim::inspection_ended& ended) {
+  if (const auto entry = inspections_.extract(ended.command))
+    dispatcher_->invoke(std::bind_front(std::move(entry.mapped()), ended.found));
+}
+
+std::vector<rejection> engine::rejections() const {
+  const std::lock_guard lock(mutex_);
+  return rejections_;
+}
+
+// --- The protocol's effects ---
+
+void engine::on_effects(std::span<const swim::effect> effects) {
+  std::vector<message> messages;
+  for (const auto& effect : effects) {
+    if (const auto* change = std::get_if<swim::member_changed>(&effect)) {
+      on_member_changed(*change);
+    } else if (const auto* same = std::get_if<swim::member_renewed>(&effect)) {
+      roster_.apply(with_own_role(swim::believed(same->subject, same->incarnation, same->state)));
+    } else if (const auto* done = std::get_if<swim::completed>(&effect)) {
+      if (const auto entry = continuations_.extract(done->command)) entry.mapped()(*done);
+    } else if (const auto* received = std::get_if<swim::user_received>(&effect)) {
+      messages.push_back({received->from, received->kind, received->payload, system_clock::now()});
+    } else if (const auto* refusal = std::get_if<swim::join_refused>(&effect)) {
+      status_log_.join_refused(*refusal, steady_now());
+      driver_->rejections().add(refusal->reason, refusal->address, refusal->is_advertised,
+                                refusal->name);
+    } else if (const auto* query = std::get_if<swim::query_received>(&effect)) {
+      on_query(*query);
+    } else if (const auto* ended = std::get_if<swim::query_ended>(&effect)) {
+      refresh_peers();  // Each reply has brought its sender's fingerprint.
+      complete(ended->command, {.error = ended->error, .replies = ended->result});
+    } else if (const auto* inspected = std::get_if<swim::inspection_ended>(&effect)) {
+      on_inspection_ended(*inspected);
+    }
+  }
+  commit();
+  for (auto& each : messages)
+    dispatcher_->push(std::move(each));
+  refresh_measurements();
+  if (superseded_) begin_stop();
+}
+
+void engine::on_member_changed(const swim::member_changed& effect) {
+  member_change change{effect.kind, system_clock::now(), nullptr,
+                       swim::believed(effect.subject, effect.incarnation, effect.state)};
+  if (effect.kind == event_kind::evicted) ++evictions_;  // Before the log sink, which may be slow.
+  status_log_.member_changed(effect.kind, *change.after);
+  // An eviction doesn't wait for the publisher: the application may be serving stale data.
+  if (effect.kind == event_kind::evicted) return dispatcher_->push({std::move(change)});
+  if (effect.kind == event_kind::superseded) superseded_ = true;
+  if (!is_notice(effect.kind)) {
+    change.after = with_own_role(std::move(change.after));
+    change.before = roster_.apply(change.after);
+    if (change.before && change.after->present())
+      status_log_.member_updated(*change.before, *change.after);
+  }
+  if (change.after->name() == options_.name) {
+    if (announcing_role_ && effect.kind == event_kind::updated) return;
+    batch_.urgent = true;
+  }
+  batch_.changes.push_back(std::move(change));
+}
+
+/// Hands what the current task has changed to the publisher.
+void engine::commit() {
+  collect_connectivity();
+  collect_own_record();
+  batch next = std::exchange(batch_, {});
+  next.members = roster_.publish();
+  next.ring_changes = roster_.take_ring_changes();
+  if (next.members == state_.members && next.can_wait()) return;
+  {
+    const std::lock_guard lock(mutex_);
+    state_.members = next.members;
+  }
+  publisher_->submit(std::move(next));
+}
+
+void engine::collect_connectivity() {
+  const auto current = driver_->protocol().connectivity();
+  if (std::exchange(collected_connectivity_, current) == current) return;
+  if (current == connectivity::joined) has_joined_ = true;
+  batch_.connectivity_events.push_back({0, system_clock::now(), current});
+  batch_.urgent = true;
+}
+
+/// Brings our own entry in the roster up to date. It needs this special treatment for two reasons.
+/// The protocol reports no effect when we refute a suspicion, leave or rejoin. And a new role must
+/// be in our own ring before it is gossiped, or peers would send us requests that we don't expect.
+void engine::collect_own_record() {
+  const auto old_role = std::exchange(role_, effective_role());
+  if (role_ != old_role) {
+    batch_.when_published.push_back(
+        [this, value = role_] { post([value](engine& e) { e.announce(value); }); });
+  }
+  const auto& protocol = driver_->protocol();
+  swim::view_row row;
+  const bool is_listed = !superseded_ && protocol.find_member(options_.name, row);
+  const auto self = with_own_role(swim::believed(protocol.self(), protocol.self()->incarnation,
+                                                 is_listed ? row.state : member_state::left));
+  if (*self == *state_.self) return;
+  const auto before = roster_.apply(self);
+  if (static_cast<bool>(before) != self->present()) {
+    batch_.urgent = true;
+  } else if (before && role_ != old_role) {
+    status_log_.member_updated(*before, *self);
+    batch_.changes.push_back({event_kind::updated, system_clock::now(), before, self});
+  }
+  const std::lock_guard lock(mutex_);
+  state_.self = self;
+}
+
+// --- Copies for other threads ---
+
+void engine::tick() {
+  using namespace std::chrono_literals;
+  const auto now = steady_now();
+  const auto& protocol = driver_->protocol();
+  refresh_tombstones();
+  refresh_measurements();
+  refresh_peers();
+  publisher_->expire_history();
+  if (state_.self->state != member_state::left) {
+    status_log_.connectivity(protocol.connectivity(), state_.self->address, protocol.seed_reports(),
+                             now);
+    status_log_.blocked_paths(protocol.blocked_paths(), state_.self->address, now);
+  }
+  if (peers_file_)
+    peers_file_->save(peers_file::choose(*state_.members, options_.name, tombstones_));
+  // Once a second, on a multiple of 100 ms, so that members on one machine wake it together.
+  schedule(timers_->tick, base::round_up(now + 950ms, 100ms), [](engine& e) { e.tick(); });
+}
+
+void engine::refresh_measurements() {
+  const auto& protocol = driver_->protocol();
+  if (tombstones_.size() != protocol.tombstones()) refresh_tombstones();
+  const std::lock_guard lock(mutex_);
+  measurements_.protocol = protocol.stats();
+  measurements_.protocol_gauges = protocol.gauges();
+  measurements_.transport = driver_->count();
+  measurements_.transport_gauges = driver_->gauges();
+  measurements_.view_digest = protocol.view_digest();
+  measurements_.local_health = protocol.local_health();
+  measurements_.unhealthy = health_.unhealthy();
+  rejections_ = driver_->rejections().entries();
+}
+
+void engine::refresh_tombstones() {
+  std::vector<swim::view_row> rows;
+  const auto collect = [&](const swim::record_ptr& subject, std::uint64_t incarnation,
+                           member_state state) {
+    const bool gone = state == member_state::failed || state == member_state::left;
+    if (gone && subject->name() != options_.name) rows.push_back({subject, incarnation, state});
+  };
+  if (driver_->protocol().tombstones() > 0) driver_->protocol().for_each_member(collect);
+  const std::lock_guard lock(mutex_);
+  tombstones_ = std::move(rows);
+}
+
+void engine::refresh_peers() {
+  auto peers = driver_->protocol().peers();
+  const bool all_agree =
+      !peers.empty() && std::all_of(peers.begin(), peers.end(), [](const auto& peer) {
+        return peer.agreement == swim::peer_agreement::agrees;
+      });
+  const std::lock_guard lock(mutex_);
+  if (!all_agree || peers_ring_version_ != announced_ring_version_) agreed_since_ = base::never;
+  if (all_agree) agreed_since_ = std::min(agreed_since_, steady_now());
+  peers_ = std::move(peers);
+  peers_ring_version_ = announced_ring_version_;
+}
+
+engine::published_state engine::state() const {
+  const std::lock_guard lock(mutex_);
+  return state_;
+}
+
+std::vector<member> engine::tombstones() const {
+  std::unique_lock lock(mutex_);
+  const auto rows = tombstones_;
+  lock.unlock();
+  std::vector<member> result;
+  for (const auto& row : rows)
+    result.push_back(swim::to_member(*swim::believed(row.subject, row.incarnation, row.state)));
+  std::ranges::sort(result, {}, &member::name);
+  return result;
+}
+
+ring_agreement engine::agreement() const {
+  using namespace std::chrono;
+  const auto ring = publisher_->ring();
+  const auto members = publisher_->records();
+  ring_agreement result;
+  result.fingerprint = ring.fingerprint();
+  for (const auto& each : *members) {
+    if (each->name() != options_.name) result.peers.push_back({std::string(each->name())});
+  }
+  const std::lock_guard lock(mutex_);
+  const auto now = steady_now();
+  for (const auto& report : peers_) {
+    const auto name = report.record->name();
+    const auto peer =
+        std::ranges::lower_bound(result.peers, name, std::less<>(), &peer_status::name);
+    if (peer == result.peers.end() || peer->name != name) continue;
+    if (report.heard) peer->heard_ago = duration_cast<milliseconds>(now - *report.heard);
+    if (report.round_trip) peer->round_trip = duration_cast<microseconds>(*report.round_trip);
+    if (report.heard) peer->fingerprint = report.fingerprint;
+    if (report.agreement == swim::peer_agreement::unknown || peers_ring_version_ != ring.version())
+      continue;
+    peer->agrees = report.agreement == swim::peer_agreement::agrees;
+    ++(*peer->agrees ? result.agreeing : result.differing);
+  }
+  result.unheard = result.peers.size() - result.agreeing - result.differing;
+  if (result.all_agree())
+    result.agreed_for = duration_cast<milliseconds>(now - std::min(now, agreed_since_));
+  return result;
+}
+
+measurements engine::measure() const {
+  std::unique_lock lock(mutex_);
+  measurements result = measurements_;
+  for (const auto& row : tombstones_)
+    ++(row.state == member_state::left ? result.left : result.failed);
+  lock.unlock();
+  const auto members = publisher_->records();
+  for (const auto& each : *members)
+    ++(each->state == member_state::suspect ? result.suspect : result.alive);
+  result.events = dispatcher_->count();
+  result.publications = publisher_->count();
+  result.connectivity = publisher_->connectivity();
+  result.evictions = evictions_;
+  return result;
 }
 
 }  // namespace lifering::cluster_detail

@@ -8,7 +8,9 @@
 #include <chrono>
 #include <condition_variable>
 #include <functional>
+#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/monitor.hpp>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -36,20 +38,25 @@ inline base::time_point steady_now() {
   return base::time_point(std::chrono::steady_clock::now().time_since_epoch());
 }
 
-/// Held by shared_ptr: tasks on the strand keep the engine alive until it has closed.
+/// The protocol runs on one Asio strand. Other threads post tasks to that strand, and read copies
+/// of the protocol's state under a mutex. Every task collects its changes in one batch and ends
+/// with commit(), which hands that batch to the publisher.
 ///
-/// Every task on the strand collects its changes in one batch and ends with commit(), which hands
-/// that batch to the publisher.
+/// An engine is held by shared_ptr, because tasks on the strand keep it alive until it has closed,
+/// which can be after the cluster object is gone.
 class engine : public std::enable_shared_from_this<engine> {
  public:
   using task = std::function<void(engine&)>;
-  /// The first step of an operation, which is given the id that the operation is finished under.
+  using inspection_handler = std::function<void(const inspection&)>;
+  /// Begins an operation on the strand. The operation ends when finish() is called with this id.
   using first_step = std::function<void(engine&, swim::command_id)>;
 
   /// Without an executor, the engine starts threads of its own. Throws if the options are invalid.
   static std::shared_ptr<engine> make(lifering::options given,
                                       std::optional<asio::any_io_executor> executor = {},
                                       const asio_threads& given_threads = {});
+
+  static engine& of(const cluster& member) noexcept { return *member.engine_; }
 
   // Functions for any thread.
 
@@ -66,10 +73,10 @@ class engine : public std::enable_shared_from_this<engine> {
   void abandon();
   bool abandoned() const noexcept { return abandoned_; }
 
-  /// not_started or stopped, unless the engine is running. Safe in a forked child.
+  /// Empty while the engine is running, else not_started or stopped. Safe in a forked child.
   std::error_code unavailable() const;
 
-  /// False if this thread would block the strand by waiting for it.
+  /// False if this thread runs the strand, so that waiting for the strand would be a deadlock.
   bool may_wait() const;
 
   /// Runs a task on the strand, unless the engine has stopped by then.
@@ -82,7 +89,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// The state of the protocol as other threads see it.
   struct published_state {
     swim::record_ptr self;
-    roster::list members;  ///< May be ahead of the publisher's list.
+    roster::list members;  ///< Newer than the publisher's list while that waits for its ring.
     endpoint local_address;
     std::size_t direct_payload_max = 0;
     std::size_t broadcast_payload_max = 0;
@@ -109,12 +116,11 @@ class engine : public std::enable_shared_from_this<engine> {
   void probe(std::string name);
   void ask(swim::query_command command) { driver_->command(std::move(command)); }
   void answer(swim::answer_command command) { driver_->command(std::move(command)); }
-  void inspect(const endpoint& address, cluster::inspection_handler done);
+  void inspect(const endpoint& address, inspection_handler done);
 
-  /// Changes our metadata or service addresses, unless the result breaks a limit.
-  void update(swim::command_id id, const std::function<void(member&)>& edit);
+  /// Changes our own record, unless the result breaks a limit.
+  void update(swim::command_id id, const member_update& change);
   void request_phase(member_phase phase) { requested_role_.phase = phase; }
-  void request_weight(weight value) { requested_role_.weight = value; }
   void report_health(bool good);
 
   /// Copies what the protocol knows about its peers, for agreement().
@@ -140,7 +146,7 @@ class engine : public std::enable_shared_from_this<engine> {
   engine(lifering::options given, std::optional<asio::any_io_executor> executor,
          const asio_threads& given_threads);
 
-  // Starting and stopping (engine.cpp).
+  // Starting and stopping.
   net::driver_options driver_options(std::string_view towards) const;
   std::optional<problem> open(cluster& owner, std::string_view towards);
   void run(std::shared_ptr<net::driver> driver);
@@ -151,20 +157,19 @@ class engine : public std::enable_shared_from_this<engine> {
   void close_control();
   void schedule(net::io::timer& timer, base::time_point when, task work);
 
-  // Commands, our role and the health check (engine_commands.cpp).
+  // Commands, our role and the application's health.
   swim::command_id new_id() { return swim::command_id{next_id_++}; }
   template <class Command>
   void issue(Command command, continuation then);
   void post_when_published(task work);
+  void join_in_background();
   void announce_leave(swim::command_id id, outcome agreement);
   role effective_role() const;
   swim::record_ptr with_own_role(swim::record_ptr record) const;
   void announce(role value);
   void advance_health();
-  void schedule_health_check(base::duration delay);
-  void run_health_check();
 
-  // The protocol's effects (engine_effects.cpp).
+  // The protocol's effects.
   void on_effects(std::span<const swim::effect> effects);
   void on_member_changed(const swim::member_changed& effect);
   void commit();
@@ -174,7 +179,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void refresh_tombstones();
   void tick();
 
-  // Queries and inspections (queries.cpp).
+  // Queries and inspections.
   void on_query(const swim::query_received& query);
   void on_inspection_ended(const swim::inspection_ended& ended);
 
@@ -214,8 +219,8 @@ class engine : public std::enable_shared_from_this<engine> {
   status_log status_log_;
   std::shared_ptr<net::driver> driver_;
   struct timers {
-    explicit timers(const net::driver::strand& on) : tick(on), ring(on), health(on), check(on) {}
-    net::io::timer tick, ring, health, check;
+    explicit timers(const net::driver::strand& on) : tick(on), ring(on), health(on) {}
+    net::io::timer tick, ring, health;
   };
   std::optional<timers> timers_;
   std::unique_ptr<peers_file> peers_file_;
@@ -223,23 +228,23 @@ class engine : public std::enable_shared_from_this<engine> {
   batch batch_;
   std::map<swim::command_id, std::unique_ptr<operation>> operations_;
   std::map<swim::command_id, continuation> continuations_;  ///< Of the protocol's pending commands.
-  std::map<swim::command_id, cluster::inspection_handler> inspections_;
+  std::map<swim::command_id, inspection_handler> inspections_;
   health_rule health_;
-  bool health_check_running_ = false;
+  std::optional<swim::command_id> background_join_;  ///< For `options::seeds`. It may have ended.
   bool has_joined_ = false;  ///< This instance has joined or founded a cluster.
   struct pending_leave {
     std::vector<swim::command_id> calls;
-    base::time_point deadline;  ///< The earliest of the calls.
+    base::time_point deadline;  ///< The earliest deadline of these calls.
     bool announced;
   };
   std::optional<pending_leave> leaving_;
   bool superseded_ = false;
   bool announcing_role_ = false;
   lifering::connectivity collected_connectivity_ =
-      connectivity::alone;                    ///< May be ahead of the publisher's.
+      connectivity::alone;                    ///< The last one that was put into a batch.
   std::uint64_t announced_ring_version_ = 0;  ///< The ring whose fingerprint the protocol has.
-  role requested_role_;                       ///< As the application asked.
-  role role_;  ///< As the roster has it. The protocol gets it after the ring does.
+  role requested_role_;                       ///< What the application has asked for.
+  role role_;  ///< Our role in the roster. The protocol is told only after the ring is published.
 };
 
 }  // namespace lifering::cluster_detail

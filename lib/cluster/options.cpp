@@ -158,7 +158,6 @@ void check_limits(const options& given, checker& check) {
 void check_delays(const options& given, checker& check) {
   check.range("ring_gather", given.ring_gather, 0ms, 10s);
   check.range("previous_owner_time", given.previous_owner_time, 0ms, 1h);
-  check.range("health.interval", given.health.interval, 10ms, 1h);
   check.range("health.bad_for", given.health.bad_for, 0ms, 24h);
   check.range("health.good_for", given.health.good_for, 0ms, 24h);
 }
@@ -200,10 +199,20 @@ options options::local() {
   return result;
 }
 
+std::optional<problem> validate_seed(std::string_view text) {
+  if (net::seed::parse(text)) return std::nullopt;
+  return problem{errc::invalid_seed,
+                 base::quoted(text) + " is no seed" + cluster_detail::port_fault(text) +
+                     "; HOST:PORT, HOST, [IPV6]:PORT, an address or srv:SERVICE would be right, "
+                     "such as 10.0.0.1:7946"};
+}
+
 std::optional<problem> options::validate() const {
   checker check;
   check_identity(*this, check);
   check_addresses(*this, check);
+  for (const auto& seed : seeds)
+    check.merge(validate_seed(seed));
   check.merge(placement.validate());
   const ring_node self{name, weight, zone};
   check.merge(placement.validate({&self, 1}));

@@ -1,15 +1,15 @@
-// The ways to run an operation of the engine (asynchronous, detached, waiting) and to report its
-// error.
+// What cluster, messenger and monitor share: making an operation of the engine, and waiting for it.
 #pragma once
 
 #include <algorithm>
 #include <chrono>
 #include <future>
 #include <memory>
-#include <optional>
+#include <string_view>
 #include <system_error>
 #include <utility>
 
+#include "base/text.hpp"
 #include "cluster/engine.hpp"
 
 namespace lifering::cluster_detail {
@@ -18,16 +18,10 @@ using std::chrono::milliseconds;
 
 /// An operation that fulfils a promise, for a thread that may wait for it.
 struct promised_operation final : operation {
-  void complete(outcome result) override { promise.set_value(std::move(result)); }
+  void complete(outcome ended) override { promise.set_value(std::move(ended)); }
   void on_cancel(std::function<void()>) override {}
 
   std::promise<outcome> promise;
-};
-
-/// An operation that is ready to begin, unless checking its arguments found an error.
-struct request {
-  outcome check;
-  engine::first_step step;
 };
 
 /// Limits a timeout to a year, so that adding it to a time point can't overflow.
@@ -35,65 +29,76 @@ inline milliseconds bounded(milliseconds timeout, milliseconds min = millisecond
   return std::clamp<milliseconds>(timeout, min, std::chrono::hours(24 * 365));
 }
 
-inline outcome outcome_of(const std::optional<problem>& found) {
-  return found ? outcome{found->code, found->text} : outcome{};
+/// Returns whether the engine is running, and false if it has stopped. Throws before start(),
+/// because only the caller can be at fault for that, while a peer can make an engine stop.
+inline bool is_running(const engine& on) {
+  const auto error = on.unavailable();
+  if (error == errc::not_started) result<>{error}.or_throw();
+  return !error;
 }
 
-inline outcome or_throw(outcome result) {
-  if (!result.error) return result;
-  if (result.reason.empty()) throw std::system_error(result.error);
-  if (result.error.category() == error_category()) {
-    throw_if(problem{static_cast<errc>(result.error.value()), result.reason});
-  }
-  throw std::system_error(result.error, result.reason);
+inline void require_may_wait(const engine& on) {
+  if (on.may_wait()) return;
+  throw_if(problem{errc::would_deadlock,
+                   "this call waits, but it was made on a thread that runs the cluster's executor; "
+                   "use <lifering/asio.hpp>, or call it from another thread"});
 }
 
-inline outcome or_set(std::error_code& error, outcome result) {
-  error = result.error;
-  return result;
+/// The request for an operation that begins with `step` on the engine's strand.
+inline request make_request(engine& on, engine::first_step step) {
+  is_running(on);
+  return [&on, step = std::move(step)](std::unique_ptr<operation> done) mutable {
+    on.begin(std::move(done), std::move(step));
+  };
 }
 
-inline void run_async(engine& on, request what, std::unique_ptr<operation> done) {
-  if (what.check.error) return done->complete(std::move(what.check));
-  on.begin(std::move(done), std::move(what.step));
+/// Checks that we are a running member, and that `peer`, if given, is another present member.
+inline outcome check_peer(const engine& on, std::optional<std::string_view> peer) {
+  if (!is_running(on)) return {errc::stopped};
+  const auto state = on.state();
+  if (state.self->state == member_state::left) return {errc::stopped, "this member has left"};
+  if (!peer || (*peer != on.options().name && find_member(*state.members, *peer))) return {};
+  return {errc::unknown_member, "no other member is called " + base::quoted(*peer)};
 }
 
-inline outcome run_detached(engine& on, request what) {
-  if (what.check.error) return what.check;
-  if (const auto error = on.unavailable()) return {error};
-  on.begin(std::make_unique<promised_operation>(), std::move(what.step));
-  return {};
-}
-
-/// The protocol enforces the timeout. We give up later, in case no thread runs the executor.
-inline outcome run_and_wait(engine& on, request what, milliseconds timeout) {
+/// Begins an operation and waits for its outcome. The protocol enforces the timeout. This function
+/// gives up a little later by itself, in case no thread is running the application's executor.
+inline outcome run_and_wait(engine& on, const request& begin, milliseconds timeout) {
   constexpr milliseconds grace{2000};
-  if (what.check.error) return what.check;
-  if (const auto error = on.unavailable()) return {error};
-  if (!on.may_wait()) return {errc::would_deadlock};
+  if (!is_running(on)) return {errc::stopped};
+  require_may_wait(on);
   auto done = std::make_unique<promised_operation>();
-  auto result = done->promise.get_future();
-  on.begin(std::move(done), std::move(what.step));
+  auto ended = done->promise.get_future();
+  begin(std::move(done));
   const auto deadline = std::chrono::steady_clock::now() + bounded(timeout) + grace;
-  while (result.wait_for(milliseconds(100)) != std::future_status::ready) {
-    // The destructor waits for control requests, perhaps on the executor's only thread.
+  while (ended.wait_for(milliseconds(100)) != std::future_status::ready) {
+    // The cluster's destructor waits for HTTP requests, which may be waiting here. If it runs on
+    // the executor's only thread, the operation would never complete.
     if (on.abandoned()) return {errc::canceled, "the cluster object is being destroyed"};
     if (std::chrono::steady_clock::now() >= deadline)
       return {errc::timed_out, "the executor of the cluster object has not run in time"};
   }
   try {
-    return result.get();
+    return ended.get();
   } catch (const std::future_error&) {
     return {errc::canceled, "the executor of the cluster object was destroyed"};
   }
 }
 
-/// For work that needs no network. Waits only with our own threads: a given executor may not be
-/// running yet, or may be running this very call.
-inline outcome run_locally(engine& on, request what) {
-  if (!on.has_own_threads()) return run_detached(on, std::move(what));
-  const auto result = run_and_wait(on, std::move(what), milliseconds::max());
-  return result.error == errc::canceled ? outcome{errc::stopped} : result;
+/// Runs an operation that needs no network. It waits only if the engine has threads of its own,
+/// because the application's executor may not be running yet, or may be running this very call.
+inline outcome run_locally(engine& on, engine::first_step step) {
+  const auto begin = make_request(on, std::move(step));
+  if (on.has_own_threads()) return run_and_wait(on, begin, milliseconds::max());
+  begin(std::make_unique<promised_operation>());
+  return {};
+}
+
+/// The public handle of a listener. It doesn't keep the dispatcher alive.
+inline listener make_listener(dispatcher& at, listener_id id) {
+  return listener([weak = at.weak_from_this(), id] {
+    if (const auto alive = weak.lock()) alive->remove_listener(id);
+  });
 }
 
 }  // namespace lifering::cluster_detail

@@ -87,6 +87,18 @@ std::optional<problem> check_record(const options& given, const swim::record_fie
                                    std::to_string(needed) + " would be right"};
 }
 
+std::optional<problem> apply_update(const options& given, const member_update& change,
+                                    swim::record_fields& record) {
+  if (change.metadata) record.metadata = *change.metadata;
+  if (change.service) record.service = *change.service;
+  for (const auto& [name, address] : change.services) {
+    record.services.erase(name);
+    if (!address.empty()) record.services.emplace(name, address);
+  }
+  return check_record(given, record,
+                      change.metadata ? errc::metadata_too_large : errc::service_too_long);
+}
+
 problem too_long(errc code, std::string_view what, std::size_t size, std::size_t max) {
   return {code, "the " + std::string(what) + " has " + std::to_string(size) + " bytes; at most " +
                     std::to_string(max) + " would do"};

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstddef>
+#include <lifering/cluster.hpp>
 #include <lifering/options.hpp>
 #include <optional>
 #include <string>
@@ -18,6 +19,10 @@ swim::record_fields initial_record(const options& given);
 /// record fits into a datagram. If it doesn't fit, the problem has the code `if_too_large`.
 std::optional<problem> check_record(const options& given, const swim::record_fields& record,
                                     errc if_too_large);
+
+/// Applies the metadata and service addresses of `change` to `record`, and checks the result.
+std::optional<problem> apply_update(const options& given, const member_update& change,
+                                    swim::record_fields& record);
 
 /// A problem whose message gives the size of a value and its limit.
 problem too_long(errc code, std::string_view what, std::size_t size, std::size_t max);

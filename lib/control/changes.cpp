@@ -10,17 +10,24 @@
 namespace lifering::control {
 namespace {
 
+/// The members that have not confirmed our ring within the timeout. Throws any other error.
+member_names lagging_members(cluster& of, std::chrono::milliseconds timeout) {
+  const auto agreed = of.agreed(timeout);
+  return agreed.value.empty() ? agreed.or_throw() : agreed.value;
+}
+
 response change_phase(cluster& of, const request& asked, member_phase phase) {
   accept_only(asked, {"wait", "timeout_ms"});
   const bool wait = flag_of(asked, "wait");
   const auto timeout = timeout_of(asked);
   const auto deadline = std::chrono::steady_clock::now() + timeout;
+  if (!monitor(of).running()) throw std::system_error(errc::stopped);
   phase == member_phase::draining ? of.drain() : of.ready();
   // When the cluster runs on the application's executor, the call above returns before the phase
   // has changed. agreed() is queued behind the change, so calling it waits for the change.
-  if (!wait && of.self().phase != phase) of.agreed(std::chrono::milliseconds(1));
-  const auto lagging = wait ? of.agreed(timeout) : cluster::member_names{};
-  json answer{{"name", of.settings().name}, {"phase", to_string(of.self().phase)}};
+  if (!wait && of.self().phase != phase) lagging_members(of, std::chrono::milliseconds(1));
+  const auto lagging = wait ? lagging_members(of, timeout) : member_names{};
+  json answer{{"name", monitor(of).settings().name}, {"phase", to_string(of.self().phase)}};
   if (wait) answer["lagging"] = lagging;
   if (phase == member_phase::serving && of.self().phase != phase) {
     answer["error"] =
@@ -28,7 +35,7 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
     return reply(answer, 503);
   }
   while (wait && lagging.empty() && !services_are_settled(of)) {
-    if (std::chrono::steady_clock::now() >= deadline || !of.running()) {
+    if (std::chrono::steady_clock::now() >= deadline || !monitor(of).running()) {
       answer["error"] = "the change is made, but this member's data has not all moved yet";
       return reply(answer, 503);
     }
@@ -54,14 +61,13 @@ response post_ready(context& on, const request& asked) {
 
 response post_leave(context& on, const request& asked) {
   accept_only(asked, {"timeout_ms"});
-  std::error_code error;
-  cluster::member_names lagging;
-  const auto acknowledged = on.cluster.leave(error, timeout_of(asked), lagging);
+  const auto left = on.cluster.leave(timeout_of(asked));
   // If no peer acknowledged in time, the member has left all the same. That is reported as a
   // success, since repeating the request would change nothing.
-  if (error && on.cluster.self().state != member_state::left) throw std::system_error(error);
-  return reply(
-      {{"name", on.cluster.settings().name}, {"acknowledged", acknowledged}, {"lagging", lagging}});
+  if (on.cluster.self().state != member_state::left) left.or_throw();
+  return reply({{"name", monitor(on.cluster).settings().name},
+                {"acknowledged", left.value.acknowledged},
+                {"lagging", left.value.lagging}});
 }
 
 response post_join(context& on, const request& asked) {
@@ -70,20 +76,19 @@ response post_join(context& on, const request& asked) {
   std::vector<std::string> seeds;
   for (std::string seed; std::getline(list, seed, ',');)
     seeds.push_back(seed);
-  const auto answered = on.cluster.join(std::move(seeds), timeout_of(asked));
+  const auto answered = on.cluster.join(std::move(seeds), timeout_of(asked)).or_throw();
   return reply({{"answered", answered}, {"members", on.cluster.members().size()}});
 }
 
 response post_forget(context& on, const request& asked) {
   accept_only(asked, {"name"});
   const auto& name = parameter(asked, "name");
-  std::error_code error;
-  on.cluster.forget(name, error);
-  if (error == errc::unknown_member) {
+  const auto forgotten = monitor(on.cluster).forget(name);
+  if (forgotten.error == errc::unknown_member) {
     throw http_error(404, "no failed member is called " + base::quoted(name) +
                               "; lifering members --all lists them");
   }
-  if (error) throw std::system_error(error);
+  forgotten.or_throw();
   return reply({{"forgotten", name}});
 }
 
@@ -93,7 +98,7 @@ response post_log(context& on, const request& asked) {
   using enum log_level;
   for (const auto level : {debug, info, warning, error, off}) {
     if (text != to_string(level)) continue;
-    on.cluster.set_log_level(level);
+    monitor(on.cluster).set_log_level(level);
     return reply({{"level", text}});
   }
   throw http_error(400,

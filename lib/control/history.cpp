@@ -1,11 +1,13 @@
 #include "control/history.hpp"
 
 #include <algorithm>
+#include <lifering/monitor.hpp>
 
 namespace lifering::control {
 
 history::history(cluster& member)
-    : names_max_(member.settings().limits.members + member.settings().limits.tombstones),
+    : names_max_(monitor(member).settings().limits.members +
+                 monitor(member).settings().limits.tombstones),
       subscription_(member, [this](const event& change) { record(change); }) {}
 
 void history::record(const event& change) {

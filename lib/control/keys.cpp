@@ -98,7 +98,7 @@ key_report read_report(const std::string& answer) try {
 }
 
 key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds timeout) {
-  const auto replies = asker.query({topic::keys, std::move(step)}, timeout);
+  const auto replies = messenger(asker).query({topic::keys, std::move(step)}, timeout).or_throw();
   key_reports all;
   for (const auto& [name, answer] : replies.answers)
     all[name] = read_report(answer);
@@ -106,7 +106,7 @@ key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds
     all[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
     all[name].problem = "no answer";
-  for (const auto& each : asker.tombstones())
+  for (const auto& each : monitor(asker).tombstones())
     if (each.state == member_state::failed) all[each.name].problem = "failed";
   return all;
 }
@@ -158,7 +158,7 @@ struct new_key {
 
 void peer_service::answer_keys(const incoming_query& query) {
   keyring none;
-  auto& keys = cluster_.settings().keys ? *cluster_.settings().keys : none;
+  auto& keys = monitor(cluster_).settings().keys ? *monitor(cluster_).settings().keys : none;
   const std::string_view words = query.payload;
   const auto step = words.substr(0, words.find(' '));
   std::string problem;
@@ -193,7 +193,7 @@ response post_rotate(context& on, const request& asked) {
   // A member that has left may come back, for example after a reboot, and would have only the old
   // key.
   std::vector<std::string> left;
-  for (const auto& each : on.cluster.tombstones())
+  for (const auto& each : monitor(on.cluster).tombstones())
     left.push_back(each.name);
   if (!left.empty() && !flag_of(asked, "without_left"))
     throw http_error(503, name_list(left) +

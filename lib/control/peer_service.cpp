@@ -9,7 +9,7 @@ namespace lifering::control {
 
 peer_service::peer_service(cluster& member) : cluster_(member) {
   const auto serve = [this](const char* name, auto answer) {
-    listeners_.push_back(cluster_.on_query(name, std::bind_front(answer, this)));
+    listeners_.push_back(messenger(cluster_).on_query(name, std::bind_front(answer, this)));
   };
   serve(topic::view, &peer_service::answer_view);
   serve(topic::phase, &peer_service::answer_phase);
@@ -19,15 +19,15 @@ peer_service::peer_service(cluster& member) : cluster_(member) {
 }
 
 peer_service::~peer_service() {
-  for (const auto id : listeners_)
-    cluster_.remove_listener(id);
+  for (const auto& each : listeners_)
+    each.remove();
 }
 
 std::chrono::milliseconds query_timeout(const cluster& asker) {
   // A query is sent to at most 512 members in each probe timeout, so a large cluster needs more
   // time.
   const auto probe_timeouts = 10 + static_cast<int>(asker.members().size() / 256);
-  return std::max(probe_timeouts * asker.settings().protocol.probe_timeout,
+  return std::max(probe_timeouts * monitor(asker).settings().protocol.probe_timeout,
                   std::chrono::milliseconds(2000));
 }
 

@@ -3,6 +3,8 @@
 
 #include <chrono>
 #include <lifering/cluster.hpp>
+#include <lifering/messenger.hpp>
+#include <lifering/monitor.hpp>
 #include <span>
 #include <string>
 #include <vector>
@@ -36,7 +38,7 @@ class peer_service {
   cluster& cluster_;
   /// The id of the key that the most recent rotation has installed on this member.
   std::string rotating_to_;
-  std::vector<listener_id> listeners_;
+  std::vector<lifering::listener> listeners_;
 };
 
 /// How long to wait for the answers to a query: long enough to resend it about twenty times to a

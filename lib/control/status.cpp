@@ -24,17 +24,17 @@ std::string view_checksum(const member_list& members) {
 }
 
 cluster_status survey_once(cluster& asker) {
-  auto replies = asker.query({topic::view}, query_timeout(asker));
+  auto replies = messenger(asker).query({topic::view}, query_timeout(asker)).or_throw();
   // Every packet carries the fingerprint of its sender's ring, so the replies have just refreshed
   // what we know of all rings. That includes members that decline the query because they do not
   // link lifering::control.
-  const auto rings = asker.agreement();
+  const auto rings = monitor(asker).agreement();
   cluster_status found;
-  found.connectivity = asker.connectivity();
+  found.connectivity = monitor(asker).connectivity();
   found.members = asker.members();
   found.fingerprint = rings.fingerprint;
   found.has_owners = asker.ring().size() > 0;
-  for (const auto& each : asker.tombstones())
+  for (const auto& each : monitor(asker).tombstones())
     if (each.state == member_state::failed) found.failed.push_back(each.name);
   for (const auto& name : replies.silent)
     if (found.members.find(name) && !std::ranges::binary_search(found.failed, name))
@@ -59,7 +59,7 @@ cluster_status survey_once(cluster& asker) {
 }  // namespace
 
 bool services_are_settled(const cluster& member) {
-  return std::ranges::all_of(member.service_reports(), [&member](const auto& each) {
+  return std::ranges::all_of(monitor(member).service_reports(), [&member](const auto& each) {
     return each.second.available && each.second.settled_in == member.self().phase;
   });
 }
@@ -72,7 +72,7 @@ void peer_service::answer_view(const incoming_query& query) {
 
 cluster_status survey(cluster& asker) {
   using std::chrono::steady_clock;
-  const auto& settings = asker.settings();
+  const auto& settings = monitor(asker).settings();
   auto found = survey_once(asker);
   const auto deadline = steady_clock::now() + query_timeout(asker) + settings.ring_gather;
   while (!found.differing.empty() && steady_clock::now() < deadline) {
@@ -111,8 +111,8 @@ response get_status(context& on, const request& asked) {
     members.push_back(each);
   return reply({{"well", problems.empty()},
                 {"problems", problems},
-                {"cluster", on.cluster.settings().cluster},
-                {"self", on.cluster.settings().name},
+                {"cluster", monitor(on.cluster).settings().cluster},
+                {"self", monitor(on.cluster).settings().name},
                 {"connectivity", to_string(found.connectivity)},
                 {"fingerprint", fingerprint_text(found.fingerprint)},
                 {"failed", found.failed},
@@ -142,11 +142,14 @@ response post_phase(context& on, const request& asked) {
   const auto& phase = parameter(asked, "phase");
   if (phase != "draining" && phase != "serving")
     throw http_error(400, "the phase is draining or serving, not " + base::quoted(phase));
-  const auto target = on.cluster.find(name);
+  const auto members = on.cluster.members();
+  const auto* target = members.find(name);
   if (!target) throw http_error(404, "no present member is called " + base::quoted(name));
   const auto replies =
-      on.cluster.query({topic::phase, phase + ' ' + std::to_string(target->epoch), {name}},
-                       query_timeout(on.cluster));
+      messenger(on.cluster)
+          .query({topic::phase, phase + ' ' + std::to_string(target->epoch), {name}},
+                 query_timeout(on.cluster))
+          .or_throw();
   if (!replies.silent.empty()) throw http_error(503, base::quoted(name) + " does not answer");
   if (!replies.declined.empty())
     throw http_error(409, base::quoted(name) + " has no control address, so it takes no commands");

@@ -8,15 +8,14 @@ namespace lifering::control {
 
 class subscription {
  public:
-  subscription(cluster& member, cluster::event_handler listener)
-      : cluster_(member), id_(member.on_event(std::move(listener))) {}
-  ~subscription() { cluster_.remove_listener(id_); }
+  subscription(cluster& member, std::function<void(const event&)> function)
+      : listener_(member.on_event(std::move(function))) {}
+  ~subscription() { listener_.remove(); }
   subscription(const subscription&) = delete;
   subscription& operator=(const subscription&) = delete;
 
  private:
-  cluster& cluster_;
-  const listener_id id_;
+  const lifering::listener listener_;
 };
 
 }  // namespace lifering::control

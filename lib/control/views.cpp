@@ -16,7 +16,7 @@ std::vector<member> listed_members(const context& on, bool all) {
   std::vector<member> listed(present.begin(), present.end());
   if (auto self = on.cluster.self(); !present.find(self.name)) listed.push_back(std::move(self));
   const auto now = std::chrono::system_clock::now();
-  for (auto& gone : on.cluster.tombstones()) {
+  for (auto& gone : monitor(on.cluster).tombstones()) {
     const auto age = now - on.events.since(gone.name).value_or(on.events.started());
     const bool recent = age < (gone.state == member_state::failed ? failed_shown : left_shown);
     if ((all || recent) && !present.find(gone.name)) listed.push_back(std::move(gone));
@@ -59,18 +59,19 @@ ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_nod
 /// The reason why a load balancer should send no requests to this member, or an empty string if it
 /// is ready.
 std::string_view reason_not_ready(const cluster& of) {
-  if (!of.running()) return "not running";
+  if (!monitor(of).running()) return "not running";
   const auto self = of.self();
   if (!self.present()) return "out of the cluster";
-  const auto now = of.connectivity();
-  if (now == connectivity::refused || (now == connectivity::isolated && !of.settings().serve_alone))
+  const auto now = monitor(of).connectivity();
+  if (now == connectivity::refused ||
+      (now == connectivity::isolated && !monitor(of).settings().serve_alone))
     return to_string(now);
   // A member whose peers have all failed may be the one that is cut off, while the others go on
   // serving its keys.
-  if (now == connectivity::alone && !of.settings().serve_alone &&
-      std::ranges::count(of.tombstones(), member_state::failed, &member::state) > 0)
+  if (now == connectivity::alone && !monitor(of).settings().serve_alone &&
+      std::ranges::count(monitor(of).tombstones(), member_state::failed, &member::state) > 0)
     return to_string(now);
-  for (const auto& [name, report] : of.service_reports())
+  for (const auto& [name, report] : monitor(of).service_reports())
     if (!report.available) return "not able to serve requests";
   return self.phase == member_phase::serving ? "" : to_string(self.phase);
 }
@@ -82,8 +83,8 @@ response get_page(context&, const request&) {
 }
 
 response get_members(context& on, const request& asked) {
-  const auto& settings = on.cluster.settings();
-  const auto peers = on.cluster.agreement().peers;
+  const auto& settings = monitor(on.cluster).settings();
+  const auto peers = monitor(on.cluster).agreement().peers;
   auto rows = json::array();
   for (const auto& each : listed_members(on, flag_of(asked, "all"))) {
     json row = each;
@@ -98,8 +99,8 @@ response get_members(context& on, const request& asked) {
   }
   return reply({{"cluster", settings.cluster},
                 {"self", settings.name},
-                {"connectivity", to_string(on.cluster.connectivity())},
-                {"running", on.cluster.running()},
+                {"connectivity", to_string(monitor(on.cluster).connectivity())},
+                {"running", monitor(on.cluster).running()},
                 {"now", unix_seconds(std::chrono::system_clock::now())},
                 {"members", std::move(rows)}});
 }
@@ -160,7 +161,7 @@ response get_metrics(context& on, const request&) {
       "lifering_ring_info{fingerprint=\"" +
       fingerprint_text(on.cluster.ring().fingerprint()) + "\"} 1\n";
   return {.content_type = "text/plain; version=0.0.4; charset=utf-8",
-          .body = to_prometheus(on.cluster.stats()) + ring_info};
+          .body = to_prometheus(monitor(on.cluster).stats()) + ring_info};
 }
 
 response get_ready(context& on, const request&) {

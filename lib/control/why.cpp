@@ -43,7 +43,8 @@ struct reported_rejection {
 /// known come first, and within each group the newest come first.
 std::vector<reported_rejection> collect_rejections(cluster& asker, const std::string& target) {
   std::vector<reported_rejection> all;
-  const auto replies = asker.query({topic::rejections, target}, query_timeout(asker) / 2);
+  const auto replies =
+      messenger(asker).query({topic::rejections, target}, query_timeout(asker) / 2).or_throw();
   for (const auto& [by, answer] : replies.answers) {
     try {
       for (const auto& row : json::parse(answer)) {
@@ -68,7 +69,7 @@ template <class Value>
 std::optional<member> find_known(const cluster& in, Value member::*field, const Value& value) {
   for (const auto& each : in.members())
     if (each.*field == value) return each;
-  for (const auto& each : in.tombstones())
+  for (const auto& each : monitor(in).tombstones())
     if (each.*field == value) return each;
   // If our peers refuse us, we are in neither of the two lists ourselves.
   if (auto self = in.self(); self.*field == value) return self;
@@ -130,14 +131,16 @@ class investigation {
 std::future<inspection> investigation::begin_inspection(const endpoint& address) {
   const auto result = std::make_shared<std::promise<inspection>>();
   auto pending = result->get_future();
-  cluster_.inspect(address, [result](const inspection& found) { result->set_value(found); });
+  monitor(cluster_)
+      .inspect(address, [result](const inspection& found) { result->set_value(found); })
+      .or_throw();
   return pending;
 }
 
 inspection investigation::await(std::future<inspection> pending) {
   if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
     throw http_error(503, "a listener of this member is blocked; ask another member");
-  if (!cluster_.running()) throw std::system_error(errc::stopped);
+  if (!monitor(cluster_).running()) throw std::system_error(errc::stopped);
   auto found = pending.get();
   if (found.udp == errc::busy || found.udp == errc::stopped) throw std::system_error(found.udp);
   return found;
@@ -147,7 +150,9 @@ reach_by_member investigation::ask_reach(const std::string& name, std::vector<st
   reach_by_member all;
   if (asked.empty()) return all;
   const auto replies =
-      cluster_.query({topic::reach, name, std::move(asked)}, query_timeout(cluster_) * 3 / 2);
+      messenger(cluster_)
+          .query({topic::reach, name, std::move(asked)}, query_timeout(cluster_) * 3 / 2)
+          .or_throw();
   for (const auto& [by, answer] : replies.answers)
     all[by] = {answer.starts_with("udp"), answer.ends_with("tcp")};
   return all;
@@ -157,7 +162,7 @@ std::vector<std::string> investigation::choose_witnesses(const std::string& subj
   std::vector<std::string> names;
   for (const auto& each : cluster_.members()) {
     if (each.state == member_state::alive && each.name != subject &&
-        each.name != cluster_.settings().name)
+        each.name != monitor(cluster_).settings().name)
       names.push_back(each.name);
     if (names.size() == witnesses_max) break;
   }
@@ -165,10 +170,10 @@ std::vector<std::string> investigation::choose_witnesses(const std::string& subj
 }
 
 case_file investigation::examine(const endpoint& address, std::optional<member> expected) {
-  case_file evidence{cluster_.self(), cluster_.connectivity() == connectivity::joined, address,
-                     expected};
+  case_file evidence{cluster_.self(), monitor(cluster_).connectivity() == connectivity::joined,
+                     address, expected};
   examined_.push_back(address);
-  for (const auto& each : cluster_.tombstones())
+  for (const auto& each : monitor(cluster_).tombstones())
     if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
   auto pending = begin_inspection(address);
   if (expected) {
@@ -180,14 +185,17 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
   }
   const auto& found = evidence.found = await(std::move(pending));
   if (!evidence.has_answered()) return evidence;
-  evidence.name_holder = cluster_.find(found.name);
+  const auto members = cluster_.members();
+  if (const auto* holder = members.find(found.name)) evidence.name_holder = *holder;
   if (found.advertised != address) {
     evidence.answers_as_advertised = is_inspectable(found.advertised) &&
                                      await(begin_inspection(found.advertised)).name == found.name;
   }
   if (evidence.name_holder && !evidence.to_us)
-    evidence.ignores_queries =
-        !cluster_.query({topic::view, "", {found.name}}, query_timeout(cluster_)).silent.empty();
+    evidence.ignores_queries = !messenger(cluster_)
+                                    .query({topic::view, "", {found.name}}, query_timeout(cluster_))
+                                    .or_throw()
+                                    .silent.empty();
   evidence.witnesses_to_us = ask_reach(evidence.self.name, choose_witnesses(found.name));
   return evidence;
 }
@@ -299,21 +307,25 @@ std::vector<finding> investigation::run() {
 /// names this member, inspects the sender of the query instead. The query carries a name and not an
 /// address, because a forged query could otherwise make us send packets to any host.
 void peer_service::answer_reach(const incoming_query& query) {
-  const auto& name = query.payload == cluster_.settings().name ? query.from : query.payload;
+  const auto& name =
+      query.payload == monitor(cluster_).settings().name ? query.from : query.payload;
   const auto known = find_known(cluster_, &member::name, name);
   if (!known) return;
-  cluster_.inspect(known->address, [name, respond = query.respond](const inspection& found) {
-    if (found.udp == errc::busy) return;
-    const auto reached = found.name == name ? reach_of(found) : reach{};
-    respond(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
-  });
+  monitor(cluster_)
+      .inspect(known->address,
+               [name, respond = query.respond](const inspection& found) {
+                 if (found.udp == errc::busy) return;
+                 const auto reached = found.name == name ? reach_of(found) : reach{};
+                 respond(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
+               })
+      .or_throw();
 }
 
 /// Answers with our recent rejections, as a JSON array of [reason, address, name, age in seconds].
 /// The answer has a size limit, so the rejections of the name in the query come first, and rows
 /// that do not fit are left out.
 void peer_service::answer_rejections(const incoming_query& query) {
-  auto all = cluster_.rejections();
+  auto all = monitor(cluster_).rejections();
   std::ranges::reverse(all);
   std::stable_partition(all.begin(), all.end(),
                         [&](const auto& each) { return each.name == query.payload; });

@@ -19,6 +19,7 @@
 #include <cstdint>
 #include <cstdio>
 #include <future>
+#include <lifering/asio.hpp>
 #include <lifering/lifering.hpp>
 #include <memory>
 #include <string>
@@ -181,8 +182,8 @@ void measure_large(loop& app, std::size_t members, unsigned rounds) {
 
   app.begin("join, merging " + size + " members");
   bool joined = false;
-  subject.async_join({peer.address()}, [&](std::error_code error, std::size_t) {
-    LIFERING_CHECK(!error);
+  lifering::async_join(subject, {peer.address()}, [&](const lifering::result<>& outcome) {
+    LIFERING_CHECK(outcome);
     joined = true;
   });
   LIFERING_CHECK(
@@ -193,7 +194,7 @@ void measure_large(loop& app, std::size_t members, unsigned rounds) {
     auto visit = std::async([&] {
       lifering::cluster visitor(options_of("visitor-" + std::to_string(i)));
       visitor.start();
-      visitor.join({subject.local_address().to_string()});
+      visitor.join({lifering::monitor(subject).local_address().to_string()}).or_throw();
     });
     LIFERING_CHECK(app.run_until([&] { return visit.wait_for(0s) == std::future_status::ready; }));
     visit.get();
@@ -203,7 +204,7 @@ void measure_large(loop& app, std::size_t members, unsigned rounds) {
   for (unsigned i = 0; i < rounds; ++i) {
     const auto version = subject.ring().version();
     const auto weight = lifering::weight::parse(i % 2 == 0 ? "1.5" : "1");
-    app.call([&] { subject.set_weight(*weight); });
+    app.call([&] { subject.update({.weight = weight}); });
     LIFERING_CHECK(app.run_until([&] { return subject.ring().version() > version; }));
   }
 
@@ -211,7 +212,7 @@ void measure_large(loop& app, std::size_t members, unsigned rounds) {
   app.run_for(10s);
 
   app.begin("stop, with a ring under way");
-  app.call([&] { subject.set_weight(*lifering::weight::parse("2")); });
+  app.call([&] { subject.update({.weight = *lifering::weight::parse("2")}); });
   app.call([&] { subject.stop(); });
   app.run_for(200ms);
 }
@@ -230,12 +231,12 @@ void measure_small(loop& app, unsigned rounds) {
   lifering::cluster subject(app.context, encrypted("subject"));
   app.begin("start, the call itself");
   app.call([&] { subject.start(); });
-  const std::vector<std::string> seeds{subject.local_address().to_string()};
+  const std::vector<std::string> seeds{lifering::monitor(subject).local_address().to_string()};
   lifering::cluster other(encrypted("other"));
   other.start();
 
   app.begin("joins and leaves");
-  auto first = std::async([&] { other.join(seeds); });
+  auto first = std::async([&] { other.join(seeds).or_throw(); });
   const auto is_ready = [](const std::future<void>& of) {
     return of.wait_for(0s) == std::future_status::ready;
   };
@@ -245,8 +246,8 @@ void measure_small(loop& app, unsigned rounds) {
     auto visit = std::async([&] {
       lifering::cluster visitor(encrypted("visitor"));
       visitor.start();
-      visitor.join(seeds);
-      visitor.leave();
+      visitor.join(seeds).or_throw();
+      visitor.leave().or_throw();
     });
     LIFERING_CHECK(app.run_until([&] { return is_ready(visit); }));
     visit.get();

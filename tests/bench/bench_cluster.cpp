@@ -28,6 +28,7 @@
 #include <cstdint>
 #include <cstdio>
 #include <fstream>
+#include <lifering/asio.hpp>
 #include <lifering/lifering.hpp>
 #include <map>
 #include <memory>
@@ -207,8 +208,8 @@ bool testbed::join() {
   const double used = processor_seconds();
   const std::string seed = "127.0.0.1:" + std::to_string(plan_.port);
   for (std::size_t i = 1; i < members_.size(); ++i) {
-    members_[i].cluster->async_join({seed}, std::chrono::seconds(plan_.limit),
-                                    [](std::error_code, std::size_t) {});
+    lifering::async_join(*members_[i].cluster, {seed}, std::chrono::seconds(plan_.limit),
+                         [](const lifering::result<>&) {});
   }
   const double issued = seconds_since(since);
   const auto complete = [&] {

@@ -61,7 +61,7 @@ class black_hole {
 };
 
 std::uint64_t dropped(const cluster& of, std::string_view reason) {
-  for (const auto& row : of.stats()) {
+  for (const auto& row : monitor(of).stats()) {
     if (row.name == "dropped" && row.reason == reason) return row.value;
   }
   throw std::logic_error("no such reason");
@@ -88,9 +88,9 @@ TEST_CASE("thirty dead seeds and a good one join in under two seconds", "[cluste
   cluster joiner(options);
   joiner.start();
   const auto begin = std::chrono::steady_clock::now();
-  CHECK(joiner.join(seeds, 20s) == 1);
+  CHECK(joiner.join(seeds, 20s).or_throw() == 1);
   CHECK(std::chrono::steady_clock::now() - begin < 2s);
-  CHECK(joiner.wait_for(2, patience));
+  CHECK(monitor(joiner).wait_for(2, patience));
 }
 
 TEST_CASE("a service's SRV records are seeds", "[cluster][addresses]") {
@@ -98,15 +98,16 @@ TEST_CASE("a service's SRV records are seeds", "[cluster][addresses]") {
   cluster seed(member_options("seed"));
   seed.start();
   names.add_v4("seed.test", "127.0.0.1");
-  names.add_service("_lifering._udp.shop.test", 0, 0, seed.local_address().port, "seed.test");
+  names.add_service("_lifering._udp.shop.test", 0, 0, monitor(seed).local_address().port,
+                    "seed.test");
   const auto text =
       GENERATE(as<std::string>{}, "_lifering._udp.shop.test", "srv:_lifering._udp.shop.test");
   auto options = member_options("joiner");
   options.name_server = names.address();
   cluster joiner(options);
   joiner.start();
-  CHECK(joiner.join({text}) == 1);
-  CHECK(joiner.wait_for(2, patience));
+  CHECK(joiner.join({text}).or_throw() == 1);
+  CHECK(monitor(joiner).wait_for(2, patience));
 }
 
 TEST_CASE("a seed that has no address yet is looked for again", "[cluster][addresses]") {
@@ -118,11 +119,11 @@ TEST_CASE("a seed that has no address yet is looked for again", "[cluster][addre
   cluster joiner(options);
   joiner.start();
   std::error_code error;
-  const auto port = std::to_string(seed.local_address().port);
-  joiner.join({"late.test:" + port}, error);
+  const auto port = std::to_string(monitor(seed).local_address().port);
+  error = joiner.join({"late.test:" + port}).error;
   CHECK(error == errc::no_seed_answered);
   names.add_v4("late.test", "127.0.0.1");
-  CHECK(joiner.wait_for(2, patience));
+  CHECK(monitor(joiner).wait_for(2, patience));
 }
 
 TEST_CASE("a host name is advertised by its address", "[cluster][addresses]") {
@@ -135,10 +136,10 @@ TEST_CASE("a host name is advertised by its address", "[cluster][addresses]") {
   cluster named(options);
   named.start();
   CHECK(named.self().address.to_string() ==
-        "198.51.100.7:" + std::to_string(named.local_address().port));
+        "198.51.100.7:" + std::to_string(monitor(named).local_address().port));
   options.advertise = "absent.test:80";
   cluster nowhere(options);
-  const auto found = nowhere.try_start();
+  const auto found = start_problem(nowhere);
   REQUIRE(found);
   CHECK(found->code == errc::invalid_address);
   CHECK(found->text.find("absent.test") != std::string::npos);
@@ -152,14 +153,13 @@ TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by 
   closed.start();
   cluster outside(member_options("outside"));
   outside.start();
-  std::error_code error;
-  outside.join(seeds_of(closed), error, 1s);
+  auto error = outside.join(seeds_of(closed), 1s).error;
   CHECK(error == errc::no_seed_answered);
   CHECK(eventually([&] { return dropped(closed, "not_allowed") > 0; }));
   CHECK(closed.members().size() == 1);
 
   // Nor are connections opened to an address outside of them.
-  closed.join(seeds_of(outside), error, 1s);
+  error = closed.join(seeds_of(outside), 1s).error;
   CHECK(error == errc::no_seed_answered);
   CHECK(outside.members().size() == 1);
 
@@ -167,8 +167,8 @@ TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by 
   inside_options.bind = "127.0.0.2:0";
   cluster inside(inside_options);
   inside.start();
-  CHECK(inside.join(seeds_of(closed)) == 1);
-  CHECK(closed.wait_for(2, patience));
+  CHECK(inside.join(seeds_of(closed)).or_throw() == 1);
+  CHECK(monitor(closed).wait_for(2, patience));
 }
 
 TEST_CASE("a member elsewhere isn't admitted through an allowed peer", "[cluster][addresses]") {
@@ -182,12 +182,12 @@ TEST_CASE("a member elsewhere isn't admitted through an allowed peer", "[cluster
   far_options.bind = "127.0.0.3:0";
   cluster far(far_options);
   far.start();
-  REQUIRE(far.join(seeds_of(friendly)) == 1);
-  REQUIRE(friendly.wait_for(2, patience));
-  REQUIRE(closed.join(seeds_of(friendly)) == 1);
-  CHECK(closed.wait_for(2, patience));
+  REQUIRE(far.join(seeds_of(friendly)).or_throw() == 1);
+  REQUIRE(monitor(friendly).wait_for(2, patience));
+  REQUIRE(closed.join(seeds_of(friendly)).or_throw() == 1);
+  CHECK(monitor(closed).wait_for(2, patience));
   CHECK(eventually([&] { return dropped(closed, "not_allowed") > 0; }));
-  CHECK_FALSE(closed.find("far"));
+  CHECK_FALSE(find_member(closed, "far"));
 }
 
 TEST_CASE("addresses that can't be are refused with a message that names them",

@@ -35,16 +35,22 @@ TEST_CASE("use_future waits for a join and a leave", "[async]") {
   first.start();
   cluster second(member_options("b"));
   second.start();
-  auto joined = second.async_join(seeds_of(first), asio::use_future);
-  CHECK(joined.get() == 1);
+  auto joined = lifering::async_join(second, seeds_of(first), asio::use_future);
+  CHECK(joined.get().or_throw() == 1);
   CHECK(second.members().size() == 2);
-  CHECK(second.async_leave(10s, asio::use_future).get() == 1);
+  CHECK(lifering::async_leave(second, 10s, asio::use_future).get().or_throw().acknowledged == 1);
 }
 
-TEST_CASE("a future carries the error as an exception", "[async]") {
+TEST_CASE("a mistake is thrown at once, and a fault of the network is in the result", "[async]") {
   cluster member(member_options("a"));
-  auto refused = member.async_join({}, asio::use_future);
-  CHECK_THROWS_AS(refused.get(), std::system_error);
+  CHECK(thrown_by([&] { lifering::async_join(member, {}, asio::use_future); }) ==
+        errc::not_started);
+  member.start();
+  CHECK(thrown_by([&] { lifering::async_join(member, {"a b"}, asio::use_future); }) ==
+        errc::invalid_seed);
+  const auto joined = lifering::async_join(member, {"127.0.0.1:1"}, asio::use_future).get();
+  CHECK(joined.error == errc::no_seed_answered);
+  CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring("127.0.0.1:1"));
 }
 
 TEST_CASE("a callback may be movable only, and runs on its associated executor", "[async]") {
@@ -53,14 +59,15 @@ TEST_CASE("a callback may be movable only, and runs on its associated executor",
   member.start();
   auto token = std::make_unique<int>(7);
   bool called = false;
-  member.async_join({}, asio::bind_executor(own, [&, token = std::move(token)](
-                                                     std::error_code error, std::size_t seeds) {
-                      CHECK_FALSE(error);
-                      CHECK(seeds == 0);
-                      CHECK(*token == 7);
-                      CHECK(own.get_executor().running_in_this_thread());
-                      called = true;
-                    }));
+  lifering::async_join(
+      member, {},
+      asio::bind_executor(own, [&, token = std::move(token)](lifering::result<std::size_t> joined) {
+        CHECK(joined);
+        CHECK(joined.value == 0);
+        CHECK(*token == 7);
+        CHECK(own.get_executor().running_in_this_thread());
+        called = true;
+      }));
   own.run();  // The operation counts as work of its executor.
   CHECK(called);
 }
@@ -70,8 +77,8 @@ TEST_CASE("a callback without an executor runs where events are handled", "[asyn
   cluster member(context, member_options("a"));
   member.start();
   bool called = false;
-  member.async_join({}, [&](std::error_code error, std::size_t) {
-    CHECK_FALSE(error);
+  lifering::async_join(member, {}, [&](const lifering::result<>& joined) {
+    CHECK(joined);
     CHECK(context.get_executor().running_in_this_thread());
     called = true;
     member.stop();
@@ -87,14 +94,16 @@ TEST_CASE("what is pending when the object goes completes as canceled", "[async]
   SECTION("on its own threads, before the destructor returns") {
     cluster member(member_options("a"));
     member.start();
-    member.async_join(seed.text(), [&](std::error_code error, std::size_t) { result = error; });
+    lifering::async_join(member, seed.text(),
+                         [&](const lifering::result<>& joined) { result = joined.error; });
   }
   SECTION("on the caller's context, in its next turns") {
     asio::io_context context;
     {
       cluster member(context, member_options("a"));
       member.start();
-      member.async_join(seed.text(), [&](std::error_code error, std::size_t) { result = error; });
+      lifering::async_join(member, seed.text(),
+                           [&](const lifering::result<>& joined) { result = joined.error; });
       context.poll();
     }
     context.run();
@@ -109,11 +118,12 @@ TEST_CASE("a cancellation slot ends a join at once", "[async]") {
   member.start();
   asio::cancellation_signal signal;
   std::error_code result;
-  member.async_join(
-      seed.text(), patience,
-      asio::bind_cancellation_slot(
-          signal.slot(),
-          asio::bind_executor(own, [&](std::error_code error, std::size_t) { result = error; })));
+  lifering::async_join(
+      member, seed.text(), patience,
+      asio::bind_cancellation_slot(signal.slot(),
+                                   asio::bind_executor(own, [&](const lifering::result<>& joined) {
+                                     result = joined.error;
+                                   })));
   const auto begin = std::chrono::steady_clock::now();
   signal.emit(asio::cancellation_type::terminal);
   own.run();
@@ -133,10 +143,12 @@ TEST_CASE("a coroutine awaits a join and a leave on the caller's context", "[asy
   asio::co_spawn(
       context,
       [&]() -> asio::awaitable<void> {
-        const auto seeds = co_await second.async_join(seeds_of(first), asio::use_awaitable);
-        CHECK(seeds == 1);
+        const auto seeds =
+            co_await lifering::async_join(second, seeds_of(first), asio::use_awaitable);
+        CHECK(seeds.or_throw() == 1);
         CHECK(second.members().size() == 2);
-        acknowledged = co_await second.async_leave(asio::use_awaitable);
+        const auto left = co_await lifering::async_leave(second, asio::use_awaitable);
+        acknowledged = left.or_throw().acknowledged;
         first.stop();
         second.stop();
       },

@@ -29,62 +29,52 @@ struct running_context {
   }
 };
 
-/// Calls every function that is allowed inside of a handler. `error` is what waiting calls say.
+/// Calls every function inside of a handler. `waiting` is what the functions that wait throw.
 void call_everything(cluster& member, std::error_code& waiting) {
-  std::error_code error;
+  const monitor watch(member);
+  const messenger messages(member);
   CHECK(member.members().size() >= 1);
   CHECK(member.ring().size() >= 1);
   CHECK(member.owner("key").has_value());
   CHECK_FALSE(member.owners("key", 2).empty());
   static_cast<void>(member.owns("key"));
-  static_cast<void>(member.find("nobody"));
   static_cast<void>(member.self());
-  static_cast<void>(member.agreement());
-  static_cast<void>(member.stats());
-  static_cast<void>(member.local_address());
-  static_cast<void>(member.get_executor());
-  member.on_event({});  // ignored
-  member.start(error);
-  CHECK(error == errc::already_started);
-  member.set_metadata("from inside", error);
-  CHECK_FALSE(error);
-  member.set_weight(lifering::weight{}, error);
-  CHECK_FALSE(error);
-  member.drain(error);
-  CHECK_FALSE(error);
-  member.ready(error);
-  CHECK_FALSE(error);
-  member.set_service("from inside", error);
-  CHECK_FALSE(error);
-  member.set_health(true, error);
-  CHECK_FALSE(error);
-  member.on_message({});  // ignored
-  member.broadcast("from inside", error);
-  CHECK_FALSE(error);
-  member.send("nobody", "from inside", error);
-  CHECK(error == errc::unknown_member);
-  static_cast<void>(member.tombstones());
-  member.async_join({}, [](std::error_code, std::size_t) {});
-  member.async_send_reliably("nobody", "from inside", [](std::error_code) {});
-  member.async_forget("nobody", [](std::error_code) {});
+  static_cast<void>(watch.agreement());
+  static_cast<void>(watch.stats());
+  static_cast<void>(watch.local_address());
+  static_cast<void>(watch.tombstones());
+  static_cast<void>(lifering::get_executor(member));
+  member.on_event({});      // ignored
+  messages.on_message({});  // ignored
+  CHECK(thrown_by([&] { member.start(); }) == errc::already_started);
+  CHECK_NOTHROW(member.update({.weight = 1, .metadata = "from inside", .service = "from inside"}));
+  CHECK_NOTHROW(member.drain());
+  CHECK_NOTHROW(member.ready());
+  CHECK_NOTHROW(watch.set_health(true));
+  CHECK(messages.broadcast("from inside"));
+  CHECK(messages.send("nobody", "from inside").error == errc::unknown_member);
+  lifering::async_join(member, {}, ignore_result);
+  lifering::async_send_reliably(member, "nobody", "from inside", ignore_result);
 
-  member.wait_for(1, 1s, waiting);
-  member.send_reliably("nobody", "from inside", error);
-  CHECK(error == errc::unknown_member);
-  member.forget("nobody", error);
-  CHECK(error == (waiting ? waiting : errc::unknown_member));
-  member.agreed(patience, error);
-  CHECK(error == waiting);
-  member.join({}, error);
-  CHECK((waiting ? error == waiting : (!error || error == errc::busy)));
-  member.leave(error);
-  CHECK(error == waiting);
+  waiting = thrown_by([&] { return watch.wait_for(1, 1s); });
+  const auto returned_by = [&](auto call) {
+    std::error_code returned;
+    CHECK(thrown_by([&] { returned = call().error; }) == waiting);
+    return returned;
+  };
+  const auto unknown = waiting ? std::error_code() : errc::unknown_member;
+  CHECK(returned_by([&] { return messages.send_reliably("nobody", "from inside"); }) == unknown);
+  CHECK(returned_by([&] { return watch.forget("nobody"); }) == unknown);
+  CHECK_FALSE(returned_by([&] { return member.agreed(patience); }));
+  const auto join_error = returned_by([&] { return member.join(); });
+  CHECK((!join_error || join_error == errc::busy));
+  CHECK_FALSE(returned_by([&] { return member.leave(); }));
 }
 
 }  // namespace
 
 /// The places where an object on threads of its own calls the application.
-enum class call_site { in_event, in_message, in_check, in_completion };
+enum class call_site { in_event, in_message, in_completion };
 
 /// Runs `act` once at that call site of `member`, which `peer` helps to reach. The member has
 /// threads of its own unless it is given a context.
@@ -97,28 +87,20 @@ struct caller {
       done.set_value();
     };
     auto options = member_options("a");
-    options.health.interval = 10ms;
-    if (where == call_site::in_check) {
-      options.health.check = [once] {
-        once();
-        return true;
-      };
-    }
     member = context != nullptr ? std::make_unique<cluster>(*context, options)
                                 : std::make_unique<cluster>(options);
     if (where == call_site::in_event) member->on_event([once](const event&) { once(); });
     if (where == call_site::in_message) {
-      member->on_message([once](const lifering::message&) { once(); });
+      messenger(*member).on_message([once](const lifering::message&) { once(); });
     }
     member->start();
     if (where == call_site::in_completion) {
-      member->async_join({}, [once](std::error_code, std::size_t) { once(); });
+      lifering::async_join(*member, {}, [once](const lifering::result<>&) { once(); });
     }
     if (where == call_site::in_message) {
       peer.start();
-      peer.async_join(seeds_of(*member), [this](std::error_code, std::size_t) {
-        std::error_code error;
-        peer.send("a", "now", error);
+      lifering::async_join(peer, seeds_of(*member), [this](const lifering::result<>&) {
+        static_cast<void>(messenger(peer).send("a", "now"));
       });
     }
   }
@@ -131,8 +113,7 @@ struct caller {
 };
 
 TEST_CASE("every call works inside every callback on the library's own threads", "[callback]") {
-  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_check,
-                              call_site::in_completion);
+  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_completion);
   std::error_code waiting = errc::busy;
   caller on(where, [&](cluster& member) { call_everything(member, waiting); });
   REQUIRE(on.is_done());
@@ -140,8 +121,7 @@ TEST_CASE("every call works inside every callback on the library's own threads",
 }
 
 TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[callback]") {
-  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_check,
-                              call_site::in_completion);
+  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_completion);
   SECTION("stopped") {
     caller on(where, [](cluster& member) { member.stop(); });
     REQUIRE(on.is_done());
@@ -157,8 +137,7 @@ TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[ca
 }
 
 TEST_CASE("on the caller's context every callback may stop or destroy the object", "[callback]") {
-  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_check,
-                              call_site::in_completion);
+  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_completion);
   const bool destroys = GENERATE(false, true);
   asio::io_context context;
   caller* made = nullptr;
@@ -191,7 +170,7 @@ TEST_CASE("inside a handler on the caller's thread waiting calls are refused, th
   while (first)
     context.run_one();
   CHECK(waiting == errc::would_deadlock);
-  member.async_leave([&](std::error_code, std::size_t) { member.stop(); });
+  lifering::async_leave(member, [&](const lifering::result<>&) { member.stop(); });
   context.run();
 }
 
@@ -213,8 +192,7 @@ TEST_CASE("an object may be stopped inside its own handler", "[callback]") {
     member.on_event([&](const event&) { member.stop(); });
     member.start();
     context.run();  // Returns as nothing is pending any more.
-    std::error_code error;
-    member.leave(error);
+    auto error = member.leave().error;
     CHECK(error == errc::stopped);
   }
 }
@@ -244,7 +222,7 @@ TEST_CASE("an object may be destroyed inside its own handler", "[callback]") {
     auto member = std::make_unique<cluster>(member_options("a"));
     std::promise<void> gone;
     member->start();
-    member->async_leave([&](std::error_code, std::size_t) {
+    lifering::async_leave(*member, [&](const lifering::result<>&) {
       member.reset();
       gone.set_value();
     });
@@ -263,7 +241,7 @@ TEST_CASE("a handler that throws is counted and the next event comes", "[callbac
   first.start();
   cluster second(member_options("b"));
   second.start();
-  second.join(seeds_of(first));
+  second.join(seeds_of(first)).or_throw();
   REQUIRE(joined.get_future().wait_for(patience) == std::future_status::ready);
   CHECK(eventually([&] { return stat(first, "callbacks_thrown") >= 2; }));
 }
@@ -271,7 +249,8 @@ TEST_CASE("a handler that throws is counted and the next event comes", "[callbac
 TEST_CASE("a completion that throws on the library's thread is counted", "[callback]") {
   cluster member(member_options("a"));
   member.start();
-  member.async_join({}, [](std::error_code, std::size_t) { throw std::runtime_error("here"); });
+  lifering::async_join(member, {},
+                       [](const lifering::result<>&) { throw std::runtime_error("here"); });
   CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 1; }));
 }
 
@@ -299,13 +278,13 @@ TEST_CASE("a handler that is stuck holds up neither the membership nor the looku
   cluster second(member_options("b"));
   second.start();
   for (int i = 0; i < 12; ++i) {
-    second.join(seeds_of(first));
-    REQUIRE(first.wait_for(2, patience));
-    second.leave();
+    second.join(seeds_of(first)).or_throw();
+    REQUIRE(monitor(first).wait_for(2, patience));
+    second.leave().or_throw();
     REQUIRE(eventually([&] { return first.members().size() == 1; }));
   }
-  second.join(seeds_of(first));
-  REQUIRE(first.wait_for(2, patience));
+  second.join(seeds_of(first)).or_throw();
+  REQUIRE(monitor(first).wait_for(2, patience));
   CHECK(first.owner("key").has_value());
   release.count_down();
   CHECK(seen.has(event_kind::joined, "b"));
@@ -319,13 +298,13 @@ TEST_CASE("while handlers are stuck the member probes, answers and takes what is
   event_memory seen;
   cluster first(member_options("a"));
   first.on_event([&](const event&) { release.wait(); });
-  first.on_message([&](const lifering::message&) { release.wait(); });
+  messenger(first).on_message([&](const lifering::message&) { release.wait(); });
   first.start();
   cluster second(member_options("b"));
   seen.attach(second);
   second.start();
-  second.join(seeds_of(first));
-  REQUIRE(first.wait_for(2, patience));
+  second.join(seeds_of(first)).or_throw();
+  REQUIRE(monitor(first).wait_for(2, patience));
   REQUIRE(eventually([&] { return stat(first, "events_queued") > 0; }));
   // Much longer than it takes to find a silent member failed.
   const auto ours = stat(first, "probes");
@@ -333,8 +312,7 @@ TEST_CASE("while handlers are stuck the member probes, answers and takes what is
   REQUIRE(eventually(
       [&] { return stat(first, "probes") > ours + 40 && stat(second, "probes") > theirs + 40; }));
   // Acknowledged when it is queued.
-  std::error_code error;
-  second.send_reliably("a", "hello", error);
+  auto error = messenger(second).send_reliably("a", "hello").error;
   CHECK_FALSE(error);
   CHECK(first.members().size() == 2);
   const auto all = seen.all();
@@ -372,9 +350,9 @@ TEST_CASE("on a context that somebody runs, waiting calls work from other thread
   first.start();
   cluster second(on.context, member_options("b"));
   second.start();
-  CHECK(second.join(seeds_of(first)) == 1);
-  CHECK(first.wait_for(2, patience));
-  CHECK(second.leave() == 1);
+  CHECK(second.join(seeds_of(first)).or_throw() == 1);
+  CHECK(monitor(first).wait_for(2, patience));
+  CHECK(second.leave().or_throw().acknowledged == 1);
   second.stop();
   first.stop();
 }
@@ -400,7 +378,7 @@ TEST_CASE("a context that nobody runs any more holds up neither stop nor the des
     member.start();
     std::error_code error;
     member.stop();
-    member.leave(error);
+    error = member.leave().error;
     CHECK(error == errc::stopped);
     context.run();  // Ends, since nothing is left to do.
     member.stop();
@@ -412,8 +390,8 @@ TEST_CASE("a context that nobody runs any more holds up neither stop nor the des
     for (int i = 0; i < 3; ++i)
       context->run_one();
     std::error_code result;
-    member->async_join({"127.0.0.1:1"},
-                       [&](std::error_code error, std::size_t) { result = error; });
+    lifering::async_join(*member, {"127.0.0.1:1"},
+                         [&](const lifering::result<>& joined) { result = joined.error; });
     context->poll();
     member.reset();
     context.reset();

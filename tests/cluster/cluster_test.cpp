@@ -21,11 +21,11 @@ TEST_CASE("a member alone owns every key", "[cluster]") {
   CHECK(alone.members().size() == 1);
   CHECK(alone.owns("key"));
   REQUIRE(alone.owner("key").has_value());
-  CHECK(alone.owner("key")->address == alone.local_address());
+  CHECK(alone.owner("key")->address == monitor(alone).local_address());
   CHECK_FALSE(alone.owner("").has_value());
   CHECK(alone.owners("key", 5).size() == 1);
   CHECK(alone.self().name == "a");
-  CHECK(alone.leave() == 0);
+  CHECK(alone.leave().or_throw().acknowledged == 0);
   CHECK_FALSE(alone.owns("key"));
 }
 
@@ -36,12 +36,12 @@ TEST_CASE("two members agree on who owns what, at once after the join", "[cluste
   options.service = "10.1.2.3:80";
   cluster second(options);
   second.start();
-  CHECK(second.join(seeds_of(first)) == 1);
+  CHECK(second.join(seeds_of(first)).or_throw() == 1);
   CHECK(second.members().size() == 2);
-  REQUIRE(first.wait_for(2, patience));
+  REQUIRE(monitor(first).wait_for(2, patience));
   CHECK(first.ring().fingerprint() == second.ring().fingerprint());
-  REQUIRE(first.find("b").has_value());
-  CHECK(first.find("b")->service == "10.1.2.3:80");
+  REQUIRE(find_member(first, "b").has_value());
+  CHECK(find_member(first, "b")->service == "10.1.2.3:80");
   int owned = 0;
   for (int i = 0; i < 1000; ++i) {
     const std::string key = "key-" + std::to_string(i);
@@ -53,38 +53,35 @@ TEST_CASE("two members agree on who owns what, at once after the join", "[cluste
   CHECK(owned < 600);
 }
 
-TEST_CASE("operations out of turn are refused and change nothing", "[cluster]") {
-  std::error_code error;
+TEST_CASE("the caller's mistakes are thrown and change nothing; a stop is returned", "[cluster]") {
   cluster member(member_options("a"));
-  member.join({}, error);
-  CHECK(error == errc::not_started);
-  member.leave(error);
-  CHECK(error == errc::not_started);
-  member.set_weight(weight{}, error);
-  CHECK(error == errc::not_started);
-  CHECK_THROWS_AS(member.set_metadata("m"), std::system_error);
+  CHECK(thrown_by([&] { return member.join(); }) == errc::not_started);
+  CHECK(thrown_by([&] { return member.leave(); }) == errc::not_started);
+  CHECK(thrown_by([&] { return member.agreed(); }) == errc::not_started);
+  CHECK(thrown_by([&] { member.update({.weight = 2}); }) == errc::not_started);
+  CHECK(thrown_by([&] { member.drain(); }) == errc::not_started);
+  CHECK(thrown_by([&] { monitor(member).set_health(true); }) == errc::not_started);
 
-  member.start(error);
-  CHECK_FALSE(error);
-  member.start(error);
-  CHECK(error == errc::already_started);
-  member.join({"not a seed"}, error);
-  CHECK(error == errc::invalid_seed);
-  CHECK_THROWS_WITH(member.join({"not a seed"}),
-                    Catch::Matchers::ContainsSubstring("\"not a seed\""));
+  member.start();
+  CHECK(thrown_by([&] { member.start(); }) == errc::already_started);
+  CHECK(thrown_by([&] { return member.join({"not a seed"}); }) == errc::invalid_seed);
+  CHECK(thrown_by([&] { member.update({.weight = 2, .service = std::string(256, 's')}); }) ==
+        errc::service_too_long);
+  CHECK(member.self().weight == 1);
 
   member.stop();
   member.stop();
-  member.join({}, error);
-  CHECK(error == errc::stopped);
-  member.leave(error);
-  CHECK(error == errc::stopped);
-  member.start(error);
-  CHECK(error == errc::stopped);
+  CHECK(member.join().error == errc::stopped);
+  CHECK(member.leave().error == errc::stopped);
+  CHECK(thrown_by([&] { member.start(); }) == errc::stopped);
+  member.update({.weight = 2});
+  member.drain();
+  CHECK(member.self().weight == 1);
+  CHECK(member.self().phase == lifering::member_phase::serving);
   CHECK(member.members().size() == 1);  // the last view
 }
 
-TEST_CASE("options that are wrong are refused by the constructor, in a explanation", "[cluster]") {
+TEST_CASE("options that are wrong are refused by the constructor, with a message", "[cluster]") {
   auto options = member_options("");
   CHECK_THROWS_WITH(cluster(options), Catch::Matchers::ContainsSubstring("the name is empty"));
 }
@@ -93,27 +90,26 @@ TEST_CASE("a port in use is said with its number, and another start may follow",
   auto first = std::make_unique<cluster>(member_options("a"));
   first->start();
   auto options = member_options("b");
-  options.bind = first->local_address().to_string();
+  options.bind = monitor(*first).local_address().to_string();
   cluster second(options);
-  const auto problem = second.try_start();
+  const auto problem = start_problem(second);
   REQUIRE(problem.has_value());
   CHECK(problem->code == errc::address_in_use);
   CHECK(problem->text.find(options.bind) != std::string::npos);
   first.reset();
-  CHECK_FALSE(second.try_start().has_value());
+  CHECK_FALSE(start_problem(second).has_value());
 }
 
 TEST_CASE("without an answer from any seed the member serves alone, and finds them later",
           "[cluster]") {
   cluster late(member_options("late"));
   late.start();
-  const auto address = late.local_address();
+  const auto address = monitor(late).local_address();
   late.stop();  // Its port is free now, and nobody answers there.
 
   cluster early(member_options("early"));
   early.start();
-  std::error_code error;
-  early.join({address.to_string()}, error, 300ms);
+  auto error = early.join({address.to_string()}, 300ms).error;
   CHECK(error == errc::no_seed_answered);
   CHECK(early.owns("key"));
 
@@ -121,13 +117,13 @@ TEST_CASE("without an answer from any seed the member serves alone, and finds th
   options.bind = address.to_string();
   cluster again(options);
   again.start();
-  CHECK(early.wait_for(2, patience));
+  CHECK(monitor(early).wait_for(2, patience));
 }
 
 TEST_CASE("one's own address among the seeds is ignored", "[cluster]") {
   cluster member(member_options("a"));
   member.start();
-  CHECK(member.join(seeds_of(member)) == 0);
+  CHECK(member.join(seeds_of(member)).or_throw() == 0);
   CHECK(member.members().size() == 1);
 }
 
@@ -141,14 +137,14 @@ TEST_CASE("another cluster's members and another placement's are refused with th
   options.cluster = "another";
   cluster foreign(options);
   foreign.start();
-  foreign.join(seeds_of(seed), error, 3s);
+  error = foreign.join(seeds_of(seed), 3s).error;
   CHECK(error == errc::wrong_cluster);
 
   options = member_options("c");
   options.placement = lifering::placement_options::classic();
   cluster differing(options);
   differing.start();
-  differing.join(seeds_of(seed), error, 3s);
+  error = differing.join(seeds_of(seed), 3s).error;
   CHECK(error == errc::wrong_placement);
 
   CHECK(seed.members().size() == 1);
@@ -168,33 +164,33 @@ TEST_CASE("a member that leaves is reported as left, and may join again with the
   restart_options.name = "restarts";
   auto restarts = std::make_unique<cluster>(restart_options);
   restarts->start();
-  restarts->join(seeds_of(stays));
+  restarts->join(seeds_of(stays)).or_throw();
   options.name = "goes";
   cluster goes(options);
   seen_by_goer.attach(goes);
   goes.start();
   for (int cycle = 1; cycle <= 50; ++cycle) {
     INFO("cycle " << cycle);
-    REQUIRE(goes.join(seeds_of(stays)) == 1);
-    REQUIRE(goes.find("stays").has_value());
+    REQUIRE(goes.join(seeds_of(stays)).or_throw() == 1);
+    REQUIRE(find_member(goes, "stays").has_value());
     REQUIRE(seen.has(event_kind::joined, "goes", cycle));
-    REQUIRE(goes.leave() >= 1);
+    REQUIRE(goes.leave().or_throw().acknowledged >= 1);
     REQUIRE(seen.has(event_kind::left, "goes", cycle));
-    REQUIRE_FALSE(stays.find("goes").has_value());
-    REQUIRE_FALSE(goes.find("goes").has_value());
+    REQUIRE_FALSE(find_member(stays, "goes").has_value());
+    REQUIRE_FALSE(find_member(goes, "goes").has_value());
     REQUIRE_FALSE(goes.owns("key"));
     // What happens while it is away: now a departure, now an arrival.
     if (restarts) {
-      restarts->leave();
+      restarts->leave().or_throw();
       restarts.reset();
     } else {
       restarts = std::make_unique<cluster>(restart_options);
       restarts->start();
-      restarts->join(seeds_of(stays));
+      restarts->join(seeds_of(stays)).or_throw();
     }
   }
   // Its events alternated, whatever it missed; and nobody was ever taken for dead.
-  REQUIRE(goes.join(seeds_of(stays)) == 1);
+  REQUIRE(goes.join(seeds_of(stays)).or_throw() == 1);
   CHECK(eventually([&] {
     return goes.members().size() == stays.members().size() &&
            goes.ring().fingerprint() == stays.ring().fingerprint();
@@ -225,21 +221,21 @@ TEST_CASE("what a member says of itself reaches the others", "[cluster]") {
   first.start();
   cluster second(member_options("b"));
   second.start();
-  second.join(seeds_of(first));
-  REQUIRE(first.wait_for(2, patience));
+  second.join(seeds_of(first)).or_throw();
+  REQUIRE(monitor(first).wait_for(2, patience));
 
-  second.set_metadata("version=2");
-  CHECK(eventually([&] { return first.find("b")->metadata == "version=2"; }));
+  second.update({.metadata = "version=2"});
+  CHECK(eventually([&] { return find_member(first, "b")->metadata == "version=2"; }));
   CHECK(second.self().metadata == "version=2");
 
-  second.set_weight(*weight::parse("0"));
+  second.update({.weight = 0});
   CHECK(eventually([&] {
     for (int i = 0; i < 50; ++i) {
       if (first.owner(std::to_string(i))->name != "a") return false;
     }
     return first.ring().fingerprint() == second.ring().fingerprint();
   }));
-  second.set_weight(weight{});
+  second.update({.weight = weight{}});
   CHECK(eventually([&] { return first.ring().share("b") > 0; }));
 
   second.drain();
@@ -249,8 +245,7 @@ TEST_CASE("what a member says of itself reaches the others", "[cluster]") {
   CHECK(eventually([&] { return first.ring().find("b") != nullptr; }));
   CHECK(seen.has(event_kind::updated, "b"));
 
-  std::error_code error;
-  second.set_metadata(std::string(513, 'x'), error);
+  auto error = thrown_by([&] { second.update({.metadata = std::string(513, 'x')}); });
   CHECK(error == errc::metadata_too_large);
 }
 
@@ -261,7 +256,7 @@ TEST_CASE("a member that joins without taking keys takes them when it is ready",
   options.phase = lifering::member_phase::joining;
   cluster second(options);
   second.start();
-  second.join(seeds_of(first));
+  second.join(seeds_of(first)).or_throw();
   CHECK(second.ring().find("b") == nullptr);
   CHECK(second.owner("key")->name == "a");
   second.ready();
@@ -275,15 +270,14 @@ TEST_CASE("a crashed member is reported as failed, and can be forgotten", "[clus
   first.start();
   auto second = std::make_unique<cluster>(member_options("b"));
   second->start();
-  second->join(seeds_of(first));
-  REQUIRE(first.wait_for(2, patience));
+  second->join(seeds_of(first)).or_throw();
+  REQUIRE(monitor(first).wait_for(2, patience));
   second.reset();  // without leaving
   CHECK(seen.has(event_kind::failed, "b"));
   CHECK(first.ring().find("b") == nullptr);
-  std::error_code error;
-  first.forget("b", error);
+  auto error = monitor(first).forget("b").error;
   CHECK_FALSE(error);
-  first.forget("nobody", error);
+  error = monitor(first).forget("nobody").error;
   CHECK(error == errc::unknown_member);
 }
 
@@ -292,20 +286,16 @@ TEST_CASE("a second process under one name is refused and told where the first i
   seed.start();
   cluster first(member_options("same"));
   first.start();
-  first.join(seeds_of(seed));
+  first.join(seeds_of(seed)).or_throw();
   cluster second(member_options("same"));
   second.start();
   const bool asks_the_first = GENERATE(false, true);
   CAPTURE(asks_the_first);
-  try {
-    second.join(seeds_of(asks_the_first ? first : seed));
-    FAIL("the join succeeded");
-  } catch (const std::system_error& error) {
-    CHECK(error.code() == errc::name_in_use);
-    CHECK_THAT(error.what(), Catch::Matchers::ContainsSubstring(seeds_of(first).front()));
-  }
-  CHECK(first.agreed(patience).empty());
-  CHECK(seed.find("same").value().address == first.local_address());
+  const auto joined = second.join(seeds_of(asks_the_first ? first : seed));
+  CHECK(joined.error == errc::name_in_use);
+  CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring(seeds_of(first).front()));
+  CHECK(first.agreed(patience).or_throw().empty());
+  CHECK(find_member(seed, "same").value().address == monitor(first).local_address());
 }
 
 TEST_CASE("an instance that was replaced while frozen learns it from probes, and owns nothing",
@@ -318,22 +308,21 @@ TEST_CASE("an instance that was replaced while frozen learns it from probes, and
   cluster seed(without_push_pull("seed"));
   seed.start();
   freezable_member older(without_push_pull("same"), seed);
-  REQUIRE(seed.wait_for(2, patience));
+  REQUIRE(monitor(seed).wait_for(2, patience));
   older.freeze();
   cluster newer(without_push_pull("same"));
   newer.start();
-  newer.join(seeds_of(seed));
+  newer.join(seeds_of(seed)).or_throw();
   older.thaw();
   REQUIRE(older.events.has(event_kind::superseded, "same"));
   CHECK(older.member.ring().find("same") == nullptr);
+  CHECK(eventually([&] { return !monitor(older.member).running(); }));
+  // A peer has caused this stop, so nothing is thrown.
+  CHECK(older.member.leave().error == errc::stopped);
+  CHECK_NOTHROW(older.member.update({.metadata = "late"}));
   CHECK(eventually([&] {
-    std::error_code error;
-    older.member.set_metadata("late", error);
-    return error == errc::stopped;
-  }));
-  CHECK(eventually([&] {
-    const auto held = seed.find("same");
-    return held && held->address == newer.local_address();
+    const auto held = find_member(seed, "same");
+    return held && held->address == monitor(newer).local_address();
   }));
 }
 
@@ -342,9 +331,9 @@ TEST_CASE("a leave ends when the hosts of all peers say that nobody is there", "
   first.start();
   cluster second(member_options("b"));
   second.start();
-  second.join(seeds_of(first));
+  second.join(seeds_of(first)).or_throw();
   first.stop();
-  CHECK(second.leave(patience) == 0);
+  CHECK(second.leave(patience).or_throw().acknowledged == 0);
 }
 
 TEST_CASE("stop ends a leave that waits in vain, from another thread", "[cluster]") {
@@ -355,11 +344,11 @@ TEST_CASE("stop ends a leave that waits in vain, from another thread", "[cluster
   std::thread runner([&] { context.run(); });
   cluster second(never_failing_options("b"));
   second.start();
-  second.join(seeds_of(first));
+  second.join(seeds_of(first)).or_throw();
   context.stop();  // From now on nobody reads at the other end, nor says that nobody is there.
   runner.join();
   std::error_code error;
-  auto leaving = std::async(std::launch::async, [&] { second.leave(error, patience); });
+  auto leaving = std::async(std::launch::async, [&] { error = second.leave(patience).error; });
   CHECK(eventually([&] { return second.ring().find("b") == nullptr; }));
   second.stop();
   leaving.get();
@@ -371,9 +360,9 @@ TEST_CASE("peers that hold one ring say that they agree", "[cluster]") {
   first.start();
   cluster second(member_options("b"));
   second.start();
-  second.join(seeds_of(first));
+  second.join(seeds_of(first)).or_throw();
   CHECK(eventually([&] {
-    const auto agreement = first.agreement();
+    const auto agreement = monitor(first).agreement();
     return agreement.agreeing == 1 && agreement.differing == 0 && agreement.agreed_for;
   }));
 }
@@ -412,8 +401,8 @@ TEST_CASE("a log sink that throws loses its lines and nothing else", "[cluster]"
   };
   cluster member(options);
   member.start();
-  CHECK(member.join(seeds_of(first)) == 1);
-  CHECK(member.leave() == 1);
+  CHECK(member.join(seeds_of(first)).or_throw() == 1);
+  CHECK(member.leave().or_throw().acknowledged == 1);
   CHECK(lines > 1);
 }
 
@@ -429,15 +418,15 @@ TEST_CASE("readers on other threads see whole views while members come and go", 
         const auto all = first.members();
         if (!owner || all.empty() || first.owners("key", 3).empty()) over = true;
         static_cast<void>(first.owns("key"));
-        static_cast<void>(first.stats());
+        static_cast<void>(monitor(first).stats());
       }
     });
   }
   for (int i = 0; i < 10 && !over; ++i) {
     cluster other(member_options("b"));
     other.start();
-    other.join(seeds_of(first));
-    other.leave();
+    other.join(seeds_of(first)).or_throw();
+    other.leave().or_throw();
   }
   CHECK_FALSE(over.exchange(true));
   for (auto& each : readers)

@@ -15,14 +15,14 @@ TEST_CASE("the connectivity is an event from the start, a field and a metric", "
   cluster second(member_options("b"));
   seen.attach(second);
   second.start();
-  CHECK(second.connectivity() == connectivity::alone);
+  CHECK(monitor(second).connectivity() == connectivity::alone);
   CHECK(stat(second, "connectivity", "alone") == 1);
-  second.join(seeds_of(first));
-  CHECK(second.connectivity() == connectivity::joined);
+  second.join(seeds_of(first)).or_throw();
+  CHECK(monitor(second).connectivity() == connectivity::joined);
   CHECK(stat(second, "connectivity", "alone") == 0);
   CHECK(stat(second, "connectivity", "joined") == 1);
-  first.leave();
-  CHECK(eventually([&] { return second.connectivity() == connectivity::alone; }));
+  first.leave().or_throw();
+  CHECK(eventually([&] { return monitor(second).connectivity() == connectivity::alone; }));
   second.stop();
   std::vector<connectivity> reported;
   for (const auto& each : seen.all_of<lifering::connectivity_event>())
@@ -39,22 +39,21 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
   CHECK_FALSE(first.owner("key"));
 
   SECTION("the only seed founds the cluster") {
-    first.join(seeds_of(first));
+    first.join(seeds_of(first)).or_throw();
     CHECK(first.owns("key"));
   }
   SECTION("one of several seeds waits for a second member, and may outlive it") {
-    std::error_code error;
-    first.join({seeds_of(first).front(), "127.0.0.1:1"}, error);
+    auto error = first.join({seeds_of(first).front(), "127.0.0.1:1"}).error;
     CHECK(error == errc::no_seed_answered);
     CHECK_FALSE(first.owner("key"));
     options.name = "b";
     cluster second(options);
     second.start();
-    second.join(seeds_of(first));
+    second.join(seeds_of(first)).or_throw();
     CHECK(second.ring().find("b") != nullptr);
     CHECK(eventually([&] { return first.ring().size() == 2 && second.ring().size() == 2; }));
-    second.leave();
-    CHECK(eventually([&] { return first.connectivity() == connectivity::alone; }));
+    second.leave().or_throw();
+    CHECK(eventually([&] { return monitor(first).connectivity() == connectivity::alone; }));
     CHECK(first.owns("key"));
   }
 }
@@ -66,16 +65,16 @@ TEST_CASE("a refused member knows it, and has the ring of the others", "[connect
   {
     cluster crashes(options);
     crashes.start();
-    crashes.join(seeds_of(first));
-    REQUIRE(first.wait_for(2, patience));
+    crashes.join(seeds_of(first)).or_throw();
+    REQUIRE(monitor(first).wait_for(2, patience));
     options.bind = seeds_of(crashes).front();
   }
-  REQUIRE(eventually([&] { return !first.find("b"); }));
+  REQUIRE(eventually([&] { return !find_member(first, "b"); }));
   options.advertise = "127.0.0.1:1";
   cluster second(options);
   second.start();
-  second.async_join(seeds_of(first), [](std::error_code, std::size_t) {});
-  REQUIRE(eventually([&] { return second.connectivity() == connectivity::refused; }));
+  lifering::async_join(second, seeds_of(first), ignore_result);
+  REQUIRE(eventually([&] { return monitor(second).connectivity() == connectivity::refused; }));
   CHECK(second.ring().fingerprint() == first.ring().fingerprint());
   CHECK_FALSE(second.owns("key"));
 }

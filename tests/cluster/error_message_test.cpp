@@ -39,13 +39,13 @@ void check(const std::vector<refusal>& refusals) {
 
 }  // namespace
 
-TEST_CASE("a refused call throws one message that names the value", "[cluster]") {
+TEST_CASE("an error, thrown or returned, has one message that names the value", "[cluster]") {
   cluster first(member_options("a"));
   first.start();
   cluster second(member_options("b"));
   second.start();
-  second.join(seeds_of(first));
-  REQUIRE(first.wait_for(2, patience));
+  second.join(seeds_of(first)).or_throw();
+  REQUIRE(monitor(first).wait_for(2, patience));
   auto unnamed = member_options("");
   auto on_slots = member_options("c");
   on_slots.placement.vnodes = 200;
@@ -53,22 +53,32 @@ TEST_CASE("a refused call throws one message that names the value", "[cluster]")
       {"options", [&] { cluster{unnamed}; }, errc::empty_name, "1 to 255 bytes"},
       {"placement", [&] { cluster{on_slots}; }, errc::invalid_placement, "vnodes is 200"},
       {"second start", [&] { first.start(); }, errc::already_started, "started before"},
-      {"seed", [&] { first.join({"a b"}); }, errc::invalid_seed, "\"a b\" is no seed"},
-      {"seed's port", [&] { first.join({"[::1]:70000"}); }, errc::invalid_seed,
+      {"seed", [&] { first.join({"a b"}).or_throw(); }, errc::invalid_seed, "\"a b\" is no seed"},
+      {"seed's port", [&] { first.join({"[::1]:70000"}).or_throw(); }, errc::invalid_seed,
        "whose port is above 65535"},
-      {"metadata", [&] { first.set_metadata(std::string(513, 'm')); }, errc::metadata_too_large,
-       "513 bytes; at most 512"},
-      {"service", [&] { first.set_service(std::string(256, 's')); }, errc::service_too_long,
+      {"metadata", [&] { first.update({.metadata = std::string(513, 'm')}); },
+       errc::metadata_too_large, "513 bytes; at most 512"},
+      {"service", [&] { first.update({.service = std::string(256, 's')}); }, errc::service_too_long,
        "256 bytes; at most 255"},
-      {"message", [&] { first.send_reliably("b", std::string(2 << 20, 'x')); },
+      {"message",
+       [&] { messenger(first).send_reliably("b", std::string(2 << 20, 'x')).or_throw(); },
        errc::message_too_large, "2097152 bytes; at most"},
-      {"receiver", [&] { first.send("nobody", "x"); }, errc::unknown_member, "\"nobody\""},
-      {"forget nobody", [&] { first.forget("nobody"); }, errc::unknown_member, "\"nobody\""},
-      {"forget oneself", [&] { first.forget("a"); }, errc::unknown_member,
+      {"receiver", [&] { messenger(first).send("nobody", "x").or_throw(); }, errc::unknown_member,
+       "\"nobody\""},
+      {"forget nobody", [&] { monitor(first).forget("nobody").or_throw(); }, errc::unknown_member,
+       "\"nobody\""},
+      {"forget oneself", [&] { monitor(first).forget("a").or_throw(); }, errc::unknown_member,
        "no failed member that is remembered is called \"a\""},
-      {"forget a live one", [&] { first.forget("b"); }, errc::unknown_member, "tombstones() lists"},
-      {"leave twice", [&] { second.leave(), second.leave(); }, errc::stopped, "has left"},
-      {"speak after a leave", [&] { second.send("a", "x"); }, errc::stopped, "has left"},
+      {"forget a live one", [&] { monitor(first).forget("b").or_throw(); }, errc::unknown_member,
+       "tombstones() lists"},
+      {"leave twice",
+       [&] {
+         second.leave().or_throw();
+         second.leave().or_throw();
+       },
+       errc::stopped, "has left"},
+      {"speak after a leave", [&] { messenger(second).send("a", "x").or_throw(); }, errc::stopped,
+       "has left"},
   });
 }
 
@@ -92,8 +102,7 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
   {
     cluster member(options);
     member.start();
-    std::error_code error;
-    member.join(seeds, error, 300ms);
+    auto error = member.join(seeds, 300ms).error;
     CHECK(error == errc::no_seed_answered);
   }
   CHECK(log.says("No seed has answered yet ("));
@@ -118,7 +127,7 @@ TEST_CASE("a member that joins only itself isn't said to have joined", "[cluster
     member.start();
     auto seeds = seeds_of(is_mistaken ? other : member);
     if (seed == "none") seeds.clear();
-    CHECK(member.join(seeds) == 0);
+    CHECK(member.join(seeds).or_throw() == 0);
   }
   CHECK(log.says("Every seed is ourselves. Serving alone.") == (seed != "none"));
   CHECK(log.says("No seed was given. Serving alone.") == (seed == "none"));
@@ -127,21 +136,20 @@ TEST_CASE("a member that joins only itself isn't said to have joined", "[cluster
 
 TEST_CASE("a time below zero has passed, and one beyond all clocks doesn't end early",
           "[cluster]") {
-  constexpr auto least = cluster::milliseconds::min();
-  constexpr auto most = cluster::milliseconds::max();
+  constexpr auto least = std::chrono::milliseconds::min();
+  constexpr auto most = std::chrono::milliseconds::max();
   cluster member(member_options("a"));
   member.start();
-  CHECK(member.wait_for(1, least));
-  CHECK(member.wait_for(0, -1s));
-  CHECK_FALSE(member.wait_for(2, least));
-  std::error_code error;
-  member.join({"127.0.0.1:1"}, error, least);
+  CHECK(monitor(member).wait_for(1, least));
+  CHECK(monitor(member).wait_for(0, -1s));
+  CHECK_FALSE(monitor(member).wait_for(2, least));
+  auto error = member.join({"127.0.0.1:1"}, least).error;
   CHECK((error == errc::no_seed_answered || error == errc::timed_out));
   CHECK(error != errc::invalid_seed);
 
   cluster second(member_options("b"));
   second.start();
-  CHECK(second.join(seeds_of(member), most) == 1);
-  CHECK(member.wait_for(2, most));
-  CHECK(second.leave(most) == 1);
+  CHECK(second.join(seeds_of(member), most).or_throw() == 1);
+  CHECK(monitor(member).wait_for(2, most));
+  CHECK(second.leave(most).or_throw().acknowledged == 1);
 }

@@ -4,18 +4,23 @@
 #include <algorithm>
 #include <chrono>
 #include <condition_variable>
+#include <lifering/asio.hpp>
 #include <lifering/lifering.hpp>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <thread>
 #include <vector>
 
 #include "support/eventually.hpp"
 #include "support/sanitized.hpp"
+#include "support/thrown_by.hpp"
 
 namespace lifering_test {
 
 using namespace std::chrono_literals;
+using lifering::messenger;
+using lifering::monitor;
 
 /// How long a test waits for what must come: long, since it only passes when something is broken.
 inline constexpr std::chrono::seconds patience{30};
@@ -42,8 +47,26 @@ inline lifering::options never_failing_options(std::string name) {
 }
 
 inline std::vector<std::string> seeds_of(const lifering::cluster& cluster) {
-  return {cluster.local_address().to_string()};
+  return {monitor(cluster).local_address().to_string()};
 }
+
+inline std::optional<lifering::member> find_member(const lifering::cluster& in,
+                                                   std::string_view name) {
+  const auto members = in.members();
+  const auto* found = members.find(name);
+  return found != nullptr ? std::optional(*found) : std::nullopt;
+}
+
+/// The code and the message that start() throws, or nothing if it succeeds.
+inline std::optional<lifering::problem> start_problem(lifering::cluster& member) try {
+  member.start();
+  return std::nullopt;
+} catch (const std::system_error& error) {
+  return lifering::problem{static_cast<lifering::errc>(error.code().value()), error.what()};
+}
+
+/// A completion handler for operations whose outcome doesn't matter to the test.
+inline constexpr auto ignore_result = [](const lifering::result<>&) {};
 
 /// Keeps all events, and lets a test wait for one.
 class event_memory {
@@ -97,8 +120,8 @@ struct freezable_member {
     events.attach(member);
     member.start();
     thaw();
-    std::error_code ignored;  // The test's first check fails instead.
-    member.join(seeds_of(seed), ignored);
+    // An exception would leave the thread running. The test's first check fails instead.
+    static_cast<void>(member.join(seeds_of(seed)));
   }
   ~freezable_member() { freeze(); }
 
@@ -122,7 +145,7 @@ struct freezable_member {
 
 inline std::uint64_t stat(const lifering::cluster& of, std::string_view name,
                           std::string_view reason = {}) {
-  for (const auto& row : of.stats()) {
+  for (const auto& row : monitor(of).stats()) {
     if (row.name == name && row.reason == reason) return row.value;
   }
   throw std::logic_error("no metric " + std::string(name));

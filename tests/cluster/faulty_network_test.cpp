@@ -91,8 +91,7 @@ struct dweller : memory_member {
         }()) {}
 
   bool join() {
-    std::error_code error;
-    member->join({host_address(1).to_string(), host_address(2).to_string()}, error);
+    auto error = member->join({host_address(1).to_string(), host_address(2).to_string()}).error;
     return !error;
   }
 
@@ -117,12 +116,12 @@ void rotate(lifering::keyring& keys) {
 
 void talk(dwellers& all, int round) {
   for (auto& each : all) {
-    std::error_code ignored;
     const auto text = each->member->self().name.substr(0, 1) + std::to_string(round);
-    each->member->broadcast("broadcast " + text, ignored);
+    // The receiver may be unknown at the moment, and one of them is the sender itself.
+    static_cast<void>(messenger(*each->member).broadcast("broadcast " + text));
     for (std::uint8_t to = 1; to <= members; ++to) {
-      each->member->send(name_of(to), "direct " + text, ignored);
-      each->member->async_send_reliably(name_of(to), "reliable " + text, [](std::error_code) {});
+      static_cast<void>(messenger(*each->member).send(name_of(to), "direct " + text));
+      lifering::async_send_reliably(*each->member, name_of(to), "reliable " + text, ignore_result);
     }
   }
 }
@@ -144,7 +143,7 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
     for (auto& each : all)
       CHECK((each == all.front() || each->join()));
     for (auto& each : all)
-      CHECK(each->member->wait_for(members, patience));
+      CHECK(monitor(*each->member).wait_for(members, patience));
 
     int round = 0;
     for (; round < 5; ++round)
@@ -156,7 +155,7 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
     all[2].reset();
     all[2] = std::make_unique<dweller>(network, 3, keys);
     CHECK(all[2]->join());
-    CHECK(all[2]->member->wait_for(members, patience));
+    CHECK(monitor(*all[2]->member).wait_for(members, patience));
     for (; round < 15; ++round)
       talk(all, round);
 

@@ -31,13 +31,9 @@ bool holds_in_child(const Rule& rule) {
 }
 
 bool fails_in_child(cluster& member) {
-  std::error_code join;
-  std::error_code metadata;
-  std::error_code waited;
-  member.join({"127.0.0.1:1"}, join);
-  member.set_metadata("child", metadata);
-  member.wait_for(3, patience, waited);
-  return join == errc::stopped && metadata == errc::stopped && waited;
+  member.update({.metadata = "child"});
+  return member.join({"127.0.0.1:1"}).error == errc::stopped &&
+         thrown_by([&] { return monitor(member).wait_for(3, patience); });
 }
 
 }  // namespace
@@ -48,8 +44,8 @@ TEST_CASE("a forked child reads the ring and ends a member that has threads of i
   cluster second(member_options("b"));
   first->start();
   second.start();
-  REQUIRE(second.join(seeds_of(*first)) == 1);
-  REQUIRE(first->wait_for(2, patience));
+  REQUIRE(second.join(seeds_of(*first)).or_throw() == 1);
+  REQUIRE(monitor(*first).wait_for(2, patience));
 
   CHECK(holds_in_child([&] {
     const bool known = first->ring().size() == 2 && first->owns("key") != second.owns("key");
@@ -59,8 +55,8 @@ TEST_CASE("a forked child reads the ring and ends a member that has threads of i
     return known && failed;
   }));
   // The parent's member doesn't notice.
-  first->set_metadata("parent");
-  CHECK(eventually([&] { return second.find("a")->metadata == "parent"; }));
+  first->update({.metadata = "parent"});
+  CHECK(eventually([&] { return find_member(second, "a")->metadata == "parent"; }));
 }
 
 TEST_CASE("a forked child ends a member that runs on the application's executor, and the executor",
@@ -71,8 +67,8 @@ TEST_CASE("a forked child ends a member that runs on the application's executor,
   first->start();
   second.start();
   std::thread runner([&] { context->run(); });
-  REQUIRE(second.join(seeds_of(*first)) == 1);
-  REQUIRE(first->wait_for(2, patience));
+  REQUIRE(second.join(seeds_of(*first)).or_throw() == 1);
+  REQUIRE(monitor(*first).wait_for(2, patience));
 
   CHECK(holds_in_child([&] {
     const bool failed = fails_in_child(*first);
@@ -80,8 +76,8 @@ TEST_CASE("a forked child ends a member that runs on the application's executor,
     first.reset();
     return failed;
   }));
-  first->set_metadata("parent");
-  CHECK(eventually([&] { return second.find("a")->metadata == "parent"; }));
+  first->update({.metadata = "parent"});
+  CHECK(eventually([&] { return find_member(second, "a")->metadata == "parent"; }));
   first->stop();
   runner.join();
   // Nobody holds a lock of the context now.

@@ -24,10 +24,12 @@ TEST_CASE("a blocked listener still sees keys move away and back", "[handover]")
   first.start();
   cluster second(member_options("b"));
   second.start();
-  second.join(seeds_of(first));
+  second.join(seeds_of(first)).or_throw();
   for (int i = 0; i < 10; ++i) {
-    REQUIRE(second.ready(patience).empty());
-    REQUIRE(second.drain(patience).empty());
+    second.ready();
+    REQUIRE(second.agreed(patience));
+    second.drain();
+    REQUIRE(second.agreed(patience));
   }
   release.set_value();
   first.stop();
@@ -52,18 +54,18 @@ TEST_CASE("our own phase and weight are in our ring when the call returns", "[ha
   cluster second(options);
   seen.attach(second);
   second.start();
-  second.join(seeds_of(first));
+  second.join(seeds_of(first)).or_throw();
   second.ready();
   REQUIRE(second.ring().find("b") != nullptr);
-  second.set_weight(*lifering::weight::parse("3"));
-  CHECK(second.ring().find("b")->weight == *lifering::weight::parse("3"));
+  second.update({.weight = 3});
+  CHECK(second.ring().find("b")->weight == 3);
   std::string key = "k";
   while (!second.owns(key))
     key += 'k';
   second.drain();
   CHECK_FALSE(second.owns(key));
-  CHECK(second.previous_owner(key).value().name == "b");
-  REQUIRE(second.agreed(patience).empty());
+  CHECK(monitor(second).previous_owner(key).value().name == "b");
+  REQUIRE(second.agreed(patience).or_throw().empty());
   second.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), event_kind::updated,
                            &lifering::member_event::kind) == 3);
@@ -86,9 +88,10 @@ TEST_CASE("peers learn of our drain only after our own ring has it", "[handover]
   cluster first(options);
   first.start();
   second.start();
-  second.join(seeds_of(first));
+  second.join(seeds_of(first)).or_throw();
   drainer = &second;
-  REQUIRE(second.drain(patience).empty());
+  second.drain();
+  REQUIRE(second.agreed(patience));
   REQUIRE(drainer == nullptr);
   CHECK(was_out.get_future().get());
 }
@@ -97,52 +100,54 @@ TEST_CASE("drain, ready and leave return when every member has the new ring", "[
   std::list<cluster> all;
   for (int i = 0; i < 6; ++i) {
     all.emplace_back(member_options("m" + std::to_string(i))).start();
-    all.back().join(seeds_of(all.front()));
+    all.back().join(seeds_of(all.front())).or_throw();
   }
   cluster& last = all.back();
-  REQUIRE(last.wait_for(6, patience));
+  REQUIRE(monitor(last).wait_for(6, patience));
   const auto rings_with_last = [&] {
     return std::ranges::count_if(all,
                                  [](cluster& each) { return each.ring().find("m5") != nullptr; });
   };
-  CHECK(last.drain(patience).empty());
+  last.drain();
+  CHECK(last.agreed(patience));
   CHECK(rings_with_last() == 0);
   last.ready();
-  CHECK(last.async_agreed(patience, asio::use_future).get().empty());
+  CHECK(lifering::async_agreed(last, patience, asio::use_future).get().or_throw().empty());
   CHECK(rings_with_last() == 6);
-  CHECK(last.agreement().all_agree());
-  last.leave(patience);
+  CHECK(monitor(last).agreement().all_agree());
+  last.leave(patience).or_throw();
   CHECK(rings_with_last() == 0);
 }
 
 TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[handover]") {
   cluster first(never_failing_options("a"));
   first.start();
-  CHECK(first.agreed(patience).empty());
-  CHECK_FALSE(first.agreement().all_agree());
-  CHECK_FALSE(first.agreement().agreed_for);
+  CHECK(first.agreed(patience).or_throw().empty());
+  CHECK_FALSE(monitor(first).agreement().all_agree());
+  CHECK_FALSE(monitor(first).agreement().agreed_for);
 
   freezable_member second(member_options("b"), first);
-  REQUIRE(first.wait_for(2, patience));
-  REQUIRE(first.agreed(patience).empty());
-  REQUIRE(eventually([&] { return first.agreement().peers.at(0).round_trip.has_value(); }));
-  const auto peer = first.agreement().peers.at(0);
+  REQUIRE(monitor(first).wait_for(2, patience));
+  REQUIRE(first.agreed(patience).or_throw().empty());
+  REQUIRE(
+      eventually([&] { return monitor(first).agreement().peers.at(0).round_trip.has_value(); }));
+  const auto peer = monitor(first).agreement().peers.at(0);
   CHECK(peer.name == "b");
   CHECK(peer.agrees == true);
   CHECK(peer.fingerprint == first.ring().fingerprint());
   CHECK(peer.heard_ago.value() < patience);
 
   second.freeze();
-  const cluster::member_names frozen{"b"};
-  CHECK(first.drain(50ms) == frozen);
-  CHECK(first.agreement().agreeing == 0);
-  std::error_code error;
-  CHECK(first.agreed(50ms, error) == frozen);
-  CHECK(error == errc::timed_out);
-  cluster::member_names lagging;
-  first.leave(error, 100ms, lagging);
-  CHECK(error == errc::timed_out);
-  CHECK(lagging == frozen);
+  const lifering::member_names frozen{"b"};
+  first.drain();
+  const auto agreed = first.agreed(50ms);
+  CHECK(agreed.error == errc::timed_out);
+  CHECK(agreed.value == frozen);
+  CHECK(monitor(first).agreement().agreeing == 0);
+  const auto left = first.leave(100ms);
+  CHECK(left.error == errc::timed_out);
+  CHECK(left.value.lagging == frozen);
+  CHECK_THAT(left.message, Catch::Matchers::ContainsSubstring("not confirmed by"));
   CHECK(first.self().state == lifering::member_state::left);
 }
 
@@ -151,15 +156,17 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
   cluster first(never_failing_options("a"));
   first.start();
   freezable_member second(member_options("b"), first);
-  REQUIRE(first.wait_for(2, patience));
+  REQUIRE(monitor(first).wait_for(2, patience));
   const bool is_announced = GENERATE(false, true);
-  if (is_announced) REQUIRE(first.drain(patience).empty());  // Then only the acks are missing.
+  if (is_announced) {  // Then only the acks are missing.
+    first.drain();
+    REQUIRE(first.agreed(patience));
+  }
   second.freeze();
-  auto patient = first.async_leave(10min, asio::use_future);
+  auto patient = lifering::async_leave(first, 10min, asio::use_future);
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
-  std::error_code error;
-  first.leave(error, 100ms);
+  auto error = first.leave(100ms).error;
   CHECK(error == errc::timed_out);
   CHECK(first.self().state == lifering::member_state::left);
   CHECK(patient.wait_for(patience) == std::future_status::ready);
@@ -173,11 +180,11 @@ TEST_CASE("a member that was declared failed learns that it was evicted", "[hand
   freezable_member second(member_options("b"), first);
   second.freeze();
   REQUIRE(seen.has(event_kind::failed, "b"));
-  CHECK(second.member.evictions() == 0);
+  CHECK(monitor(second.member).evictions() == 0);
   second.thaw();
   CHECK(second.events.has(event_kind::evicted, "b"));
-  CHECK(second.member.evictions() == 1);
-  CHECK(first.evictions() == 0);
+  CHECK(monitor(second.member).evictions() == 1);
+  CHECK(monitor(first).evictions() == 0);
 }
 
 TEST_CASE("a restart shows in events and in the diff, though no key moves", "[handover]") {
@@ -186,11 +193,11 @@ TEST_CASE("a restart shows in events and in the diff, though no key moves", "[ha
   seen.attach(first);
   first.start();
   freezable_member old_instance(member_options("b"), first);
-  REQUIRE(first.wait_for(2, patience));
+  REQUIRE(monitor(first).wait_for(2, patience));
   old_instance.freeze();
   cluster new_instance(member_options("b"));
   new_instance.start();
-  new_instance.join(seeds_of(first));
+  new_instance.join(seeds_of(first)).or_throw();
   REQUIRE(seen.has(event_kind::updated, "b"));
   first.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), true,
@@ -210,14 +217,13 @@ TEST_CASE("suspect() probes a member at once", "[handover]") {
   options.name = "b";
   cluster second(options);
   second.start();
-  second.join(seeds_of(first));
-  REQUIRE(first.wait_for(2, patience));
-  std::error_code error;
-  first.suspect("a", error);
+  second.join(seeds_of(first)).or_throw();
+  REQUIRE(monitor(first).wait_for(2, patience));
+  auto error = monitor(first).suspect("a").error;
   CHECK(error == errc::unknown_member);
   const auto before = stat(first, "probes");
-  first.suspect("b");
-  first.set_metadata("refreshes the metrics");
+  monitor(first).suspect("b").or_throw();
+  first.update({.metadata = "refreshes the metrics"});
   first.stop();
   CHECK(stat(first, "probes") > before);
 }
@@ -229,14 +235,13 @@ TEST_CASE("named services are set one by one and reach the peers", "[handover]")
   options.services = {{"http", "10.0.0.2:80"}, {"old", "10.0.0.2:81"}};
   cluster second(options);
   second.start();
-  second.join(seeds_of(first));
-  REQUIRE(first.wait_for(2, patience));
-  second.set_service("shards", "10.0.0.2:82");
-  second.set_service("old", "");
-  std::error_code error;
-  second.set_service("long", std::string(256, 'x'), error);
+  second.join(seeds_of(first)).or_throw();
+  REQUIRE(monitor(first).wait_for(2, patience));
+  second.update({.services = {{"shards", "10.0.0.2:82"}}});
+  second.update({.services = {{"old", ""}}});
+  auto error = thrown_by([&] { second.update({.services = {{"long", std::string(256, 'x')}}}); });
   CHECK(error == errc::service_too_long);
   const lifering::service_map expected{{"http", "10.0.0.2:80"}, {"shards", "10.0.0.2:82"}};
   CHECK(second.self().services == expected);
-  CHECK(eventually([&] { return first.find("b").value().services == expected; }));
+  CHECK(eventually([&] { return find_member(first, "b").value().services == expected; }));
 }

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <chrono>
 #include <iostream>
+#include <lifering/asio.hpp>
 #include <lifering/lifering.hpp>
 #include <memory>
 #include <string>
@@ -66,9 +67,10 @@ class crowd {
   crowd& operator=(const crowd&) = delete;
 
   void join() {
-    const std::vector<std::string> seeds{members_[0]->local_address().to_string()};
+    const std::vector<std::string> seeds{
+        lifering::monitor(*members_[0]).local_address().to_string()};
     for (std::size_t i = 1; i < count; ++i)
-      members_[i]->async_join(seeds, 60s, [](std::error_code, std::size_t) {});
+      lifering::async_join(*members_[i], seeds, 60s, [](const lifering::result<>&) {});
   }
 
   bool all_see_all() const { return joined_ >= count * (count - 1); }

@@ -40,7 +40,7 @@ struct memory_member {
   explicit memory_member(lifering::options options) {
     member.emplace(std::move(options));
     events.attach(*member);
-    member->on_message([this](const lifering::message& message) {
+    messenger(*member).on_message([this](const lifering::message& message) {
       const std::lock_guard lock(mutex);
       messages.push_back(message.payload);
     });

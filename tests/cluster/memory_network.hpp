@@ -1,8 +1,9 @@
-// A network in the memory of one process, for members of a cluster: an example of a transport, and
-// the way to test one's own service without a socket.
+// The network in memory of <lifering/testing.hpp>, with an attacker on it: it records all traffic,
+// and can replay, divert and forge it.
 #pragma once
 
 #include <functional>
+#include <lifering/testing.hpp>
 #include <lifering/transport.hpp>
 #include <map>
 #include <memory>
@@ -49,20 +50,16 @@ class memory_network : public std::enable_shared_from_this<memory_network> {
                                                           const lifering::endpoint& to);
 
  private:
-  friend class memory_transport;
+  friend class tapped_transport;
   using listener = lifering::transport::listener;
 
-  bool add(const lifering::endpoint& at, std::shared_ptr<listener> told);
-  void remove(const lifering::endpoint& at);
+  std::shared_ptr<lifering::transport> untapped_transport(const lifering::endpoint& at);
   std::shared_ptr<listener> listener_at(const lifering::endpoint& at);
-  std::shared_ptr<lifering::transport_stream> connect(const lifering::endpoint& from,
-                                                      const lifering::endpoint& to);
-  void record(const lifering::endpoint& from, const lifering::endpoint& to,
-              std::span<const std::uint8_t> bytes);
   bool is_cut(const lifering::endpoint& from, const lifering::endpoint& to);
 
+  lifering::testing::network network_;
   std::mutex mutex_;
-  std::map<lifering::endpoint, std::shared_ptr<listener>> listeners_;
+  std::map<lifering::endpoint, std::weak_ptr<listener>> listeners_;
   std::set<lifering::endpoint> cut_;
   std::vector<datagram> datagrams_;
   std::vector<stream> streams_;

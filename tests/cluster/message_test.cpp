@@ -22,7 +22,7 @@ namespace {
 class mailbox {
  public:
   void attach(cluster& to) {
-    to.on_message([this](const message& heard) {
+    messenger(to).on_message([this](const message& heard) {
       const std::lock_guard lock(mutex_);
       all_.push_back(heard);
       changed_.notify_all();
@@ -51,10 +51,10 @@ struct company {
       boxes.push_back(std::make_unique<mailbox>());
       boxes.back()->attach(*all.back());
       all.back()->start();
-      if (i > 0) all.back()->join(seeds_of(*all.front()));
+      if (i > 0) all.back()->join(seeds_of(*all.front())).or_throw();
     }
     for (auto& each : all)
-      each->wait_for(all.size(), patience);
+      REQUIRE(monitor(*each).wait_for(all.size(), patience));
   }
 
   // The members go first: their handlers use the boxes.
@@ -67,19 +67,19 @@ struct company {
 TEST_CASE("each kind of message brings its bytes, sender and kind", "[message]") {
   company of(3);
   const std::string bytes("\0\xff\n\"", 4);
-  of.all[1]->send("n0", bytes);
+  messenger(*of.all[1]).send("n0", bytes).or_throw();
   auto heard = of.boxes[0]->await(1);
   CHECK(heard[0].from == "n1");
   CHECK(heard[0].kind == message_kind::direct);
   CHECK(heard[0].payload == bytes);
 
-  of.all[1]->send_reliably("n0", bytes + bytes);
+  messenger(*of.all[1]).send_reliably("n0", bytes + bytes).or_throw();
   heard = of.boxes[0]->await(2);
   CHECK(heard[1].from == "n1");
   CHECK(heard[1].kind == message_kind::reliable);
   CHECK(heard[1].payload == bytes + bytes);
 
-  of.all[1]->broadcast("to all");
+  messenger(*of.all[1]).broadcast("to all").or_throw();
   for (const std::size_t each : {std::size_t{0}, std::size_t{2}}) {
     heard = of.boxes[each]->await(each == 0 ? 3 : 1);
     CHECK(heard.back().from == "n1");
@@ -92,8 +92,8 @@ TEST_CASE("each kind of message brings its bytes, sender and kind", "[message]")
 TEST_CASE("many broadcasts arrive once each, in the order of each sender", "[message]") {
   company of(4);
   for (int i = 0; i < 20; ++i) {
-    of.all[1]->broadcast("a" + std::to_string(i));
-    of.all[2]->broadcast("b" + std::to_string(i));
+    messenger(*of.all[1]).broadcast("a" + std::to_string(i)).or_throw();
+    messenger(*of.all[2]).broadcast("b" + std::to_string(i)).or_throw();
   }
   for (const std::size_t each : {std::size_t{0}, std::size_t{3}}) {
     std::multiset<std::string> payloads;
@@ -118,25 +118,27 @@ TEST_CASE("a message of each kind's limit arrives, and one byte more is refused 
     }
     return std::size_t{0};
   };
-  const auto direct = limit_of([&](auto bytes) { sender.send("n0", std::move(bytes)); });
-  const auto all = limit_of([&](auto bytes) { sender.broadcast(std::move(bytes)); });
-  const auto stream = limit_of([&](auto bytes) { sender.send_reliably("n0", std::move(bytes)); });
+  const auto direct =
+      limit_of([&](auto bytes) { messenger(sender).send("n0", std::move(bytes)).or_throw(); });
+  const auto all =
+      limit_of([&](auto bytes) { messenger(sender).broadcast(std::move(bytes)).or_throw(); });
+  const auto stream = limit_of(
+      [&](auto bytes) { messenger(sender).send_reliably("n0", std::move(bytes)).or_throw(); });
   CHECK(direct > 1200);
   CHECK(all > 900);
   CHECK(stream == std::size_t{1} << 20);
 
-  std::error_code error;
-  sender.send("n0", std::string(direct, 'd'), error);
+  auto error = messenger(sender).send("n0", std::string(direct, 'd')).error;
   CHECK_FALSE(error);
   CHECK(of.boxes[0]->await(1).back().payload == std::string(direct, 'd'));
-  sender.send("n0", std::string(direct + 1, 'd'), error);
-  CHECK(error == errc::message_too_large);
-  sender.broadcast(std::string(all, 'b'), error);
+  CHECK(thrown_by([&] { return messenger(sender).send("n0", std::string(direct + 1, 'd')); }) ==
+        errc::message_too_large);
+  error = messenger(sender).broadcast(std::string(all, 'b')).error;
   CHECK_FALSE(error);
   CHECK(of.boxes[0]->await(2).back().payload == std::string(all, 'b'));
-  sender.broadcast(std::string(all + 1, 'b'), error);
-  CHECK(error == errc::message_too_large);
-  sender.send_reliably("n0", std::string(stream, 's'), error);
+  CHECK(thrown_by([&] { return messenger(sender).broadcast(std::string(all + 1, 'b')); }) ==
+        errc::message_too_large);
+  error = messenger(sender).send_reliably("n0", std::string(stream, 's')).error;
   CHECK_FALSE(error);
   CHECK(of.boxes[0]->await(3).back().payload == std::string(stream, 's'));
 }
@@ -146,24 +148,26 @@ TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes no
   cluster alone(member_options("a"));
   std::error_code error;
   const auto all_refused_with = [&](errc code) {
-    alone.send("b", "x", error);
+    error = messenger(alone).send("b", "x").error;
     CHECK(error == code);
-    alone.send_reliably("b", "x", error);
+    error = messenger(alone).send_reliably("b", "x").error;
     CHECK(error == code);
-    CHECK_THROWS_AS(alone.async_send_reliably("b", "x", asio::use_future).get(), std::system_error);
+    CHECK(lifering::async_send_reliably(alone, "b", "x", asio::use_future).get().error == code);
   };
-  all_refused_with(errc::not_started);
-  alone.broadcast("x", error);
-  CHECK(error == errc::not_started);
+  CHECK(thrown_by([&] { return messenger(alone).send("b", "x"); }) == errc::not_started);
+  CHECK(thrown_by([&] { return messenger(alone).send_reliably("b", "x"); }) == errc::not_started);
+  CHECK(thrown_by([&] { return messenger(alone).broadcast("x"); }) == errc::not_started);
+  CHECK(thrown_by([&] { lifering::async_send_reliably(alone, "b", "x", ignore_result); }) ==
+        errc::not_started);
   alone.start();
   all_refused_with(errc::unknown_member);
-  alone.send("a", "x", error);
+  error = messenger(alone).send("a", "x").error;
   CHECK(error == errc::unknown_member);
-  alone.broadcast("nobody hears it", error);
+  error = messenger(alone).broadcast("nobody hears it").error;
   CHECK_FALSE(error);
-  alone.leave();
+  alone.leave().or_throw();
   all_refused_with(errc::stopped);
-  alone.broadcast("x", error);
+  error = messenger(alone).broadcast("x").error;
   CHECK(error == errc::stopped);
   alone.stop();
   all_refused_with(errc::stopped);
@@ -171,11 +175,12 @@ TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes no
 
 TEST_CASE("a reliable message is awaited by any token", "[message]") {
   company of(2);
-  of.all[1]->async_send_reliably("n0", "future", asio::use_future).get();
+  lifering::async_send_reliably(*of.all[1], "n0", "future", asio::use_future).get().or_throw();
   CHECK(of.boxes[0]->await(1).back().payload == "future");
   std::promise<std::error_code> told;
-  of.all[1]->async_send_reliably("n0", "callback",
-                                 [&](std::error_code error) { told.set_value(error); });
+  lifering::async_send_reliably(*of.all[1], "n0", "callback", [&](const lifering::result<>& sent) {
+    told.set_value(sent.error);
+  });
   CHECK_FALSE(told.get_future().get());
   CHECK(of.boxes[0]->await(2).back().payload == "callback");
 }
@@ -183,8 +188,7 @@ TEST_CASE("a reliable message is awaited by any token", "[message]") {
 TEST_CASE("a member that died takes no reliable message, and its sender is told", "[message]") {
   company of(2);
   of.all[0]->stop();
-  std::error_code error;
-  of.all[1]->send_reliably("n0", "x", error);
+  auto error = messenger(*of.all[1]).send_reliably("n0", "x").error;
   CHECK((error == errc::unreachable || error == errc::unknown_member));
 }
 
@@ -193,15 +197,16 @@ TEST_CASE("a reliable message may be given up", "[message]") {
   first.start();
   cluster second(member_options("b"));
   second.start();
-  second.join(seeds_of(first));
-  REQUIRE(first.wait_for(2, patience));
+  second.join(seeds_of(first)).or_throw();
+  REQUIRE(monitor(first).wait_for(2, patience));
   asio::io_context own;
   asio::cancellation_signal signal;
   std::optional<std::error_code> result;
-  first.async_send_reliably(
-      "b", std::string(1 << 20, 'x'),
+  lifering::async_send_reliably(
+      first, "b", std::string(1 << 20, 'x'),
       asio::bind_cancellation_slot(
-          signal.slot(), asio::bind_executor(own, [&](std::error_code error) { result = error; })));
+          signal.slot(),
+          asio::bind_executor(own, [&](const lifering::result<>& sent) { result = sent.error; })));
   signal.emit(asio::cancellation_type::terminal);
   own.run();
   REQUIRE(result.has_value());
@@ -216,35 +221,34 @@ TEST_CASE("behind a stuck handler reliable messages are refused, others dropped,
   auto options = member_options("slow");
   options.limits.message_queue = 64 << 10;
   cluster slow(options);
-  slow.on_message([&](const message&) {
+  messenger(slow).on_message([&](const message&) {
     release.wait();
     ++delivered;
   });
   slow.start();
   cluster sender(member_options("sender"));
   sender.start();
-  sender.join(seeds_of(slow));
-  REQUIRE(slow.wait_for(2, patience));
+  sender.join(seeds_of(slow)).or_throw();
+  REQUIRE(monitor(slow).wait_for(2, patience));
   // The first one is in the handler, the next ones fill the queue.
   const std::string half(30 << 10, 'x');
-  sender.send_reliably("slow", half);
+  messenger(sender).send_reliably("slow", half).or_throw();
   REQUIRE(eventually([&] { return stat(slow, "messages_delivered") == 1; }));
-  sender.send_reliably("slow", half);
-  sender.send_reliably("slow", half);
-  std::error_code error;
-  sender.send_reliably("slow", half, error);
+  messenger(sender).send_reliably("slow", half).or_throw();
+  messenger(sender).send_reliably("slow", half).or_throw();
+  auto error = messenger(sender).send_reliably("slow", half).error;
   CHECK(error == errc::busy);
-  CHECK_THROWS_WITH(sender.send_reliably("slow", half),
+  CHECK_THROWS_WITH(messenger(sender).send_reliably("slow", half).or_throw(),
                     Catch::Matchers::ContainsSubstring("behind"));
   CHECK(eventually([&] {
-    sender.send("slow", std::string(1000, 'y'));
+    messenger(sender).send("slow", std::string(1000, 'y')).or_throw();
     return stat(slow, "messages_dropped") > 0;
   }));
   CHECK(stat(slow, "messages_refused") == 2);
   CHECK(delivered == 0);
   release.count_down();
   CHECK(eventually([&] { return stat(slow, "message_bytes_queued") == 0; }));
-  sender.send_reliably("slow", half);
+  messenger(sender).send_reliably("slow", half).or_throw();
   CHECK(eventually([&] { return delivered >= 4; }));
 }
 
@@ -253,18 +257,16 @@ TEST_CASE("without a message handler reliable messages are refused", "[message]"
   deaf.start();
   cluster sender(member_options("sender"));
   sender.start();
-  sender.join(seeds_of(deaf));
-  std::error_code error;
-  sender.send_reliably("deaf", "x", error);
+  sender.join(seeds_of(deaf)).or_throw();
+  auto error = messenger(sender).send_reliably("deaf", "x").error;
   CHECK(error == errc::not_listening);
 }
 
 TEST_CASE("a message may be answered as soon as it is heard", "[message]") {
   cluster first(member_options("a"));
   std::atomic<int> refused{0};
-  first.on_message([&](const message& heard) {
-    std::error_code error;
-    first.send(heard.from, "answer to " + heard.payload, error);
+  messenger(first).on_message([&](const message& heard) {
+    auto error = messenger(first).send(heard.from, "answer to " + heard.payload).error;
     if (error) ++refused;
   });
   first.start();
@@ -272,21 +274,17 @@ TEST_CASE("a message may be answered as soon as it is heard", "[message]") {
   mailbox box;
   box.attach(second);
   second.start();
-  second.join(seeds_of(first));
-  second.send_reliably("a", "question");
+  second.join(seeds_of(first)).or_throw();
+  messenger(second).send_reliably("a", "question").or_throw();
   CHECK(box.await(1).back().payload == "answer to question");
   CHECK(refused == 0);
 }
 
 TEST_CASE("stop completes what was being sent", "[message]") {
   company of(2);
-  auto sent = of.all[1]->async_send_reliably("n0", std::string(1 << 20, 'x'), asio::use_future);
+  auto sent =
+      lifering::async_send_reliably(*of.all[1], "n0", std::string(1 << 20, 'x'), asio::use_future);
   of.all[1]->stop();
-  std::error_code result;
-  try {
-    sent.get();
-  } catch (const std::system_error& error) {
-    result = error.code();
-  }
+  const auto result = sent.get().error;
   CHECK((!result || result == errc::canceled));
 }

@@ -16,12 +16,13 @@ struct query_pair {
   query_pair() {
     asker.start();
     peer.start();
-    asker.join(seeds_of(peer));
+    asker.join(seeds_of(peer)).or_throw();
   }
 
   /// Makes the peer keep its first query unanswered.
   std::future<lifering::incoming_query> hold_query() {
-    peer.on_query("load", [this](const lifering::incoming_query& query) { held.set_value(query); });
+    messenger(peer).on_query(
+        "load", [this](const lifering::incoming_query& query) { held.set_value(query); });
     return held.get_future();
   }
 
@@ -33,31 +34,32 @@ struct query_pair {
 }  // namespace
 
 TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "[query]") {
-  const auto listener = peer.on_query(
+  const auto listener = messenger(peer).on_query(
       "greet", [](const auto& query) { query.respond(query.payload + ' ' + query.from); });
-  peer.on_query("most",
-                [](const auto& query) { query.respond(std::string(query.answer_max, 'x')); });
-  peer.on_query("more",
-                [](const auto& query) { query.respond(std::string(query.answer_max + 1, 'x')); });
-  const auto result = asker.query({"greet", "hello"}, patience);
+  messenger(peer).on_query(
+      "most", [](const auto& query) { query.respond(std::string(query.answer_max, 'x')); });
+  messenger(peer).on_query(
+      "more", [](const auto& query) { query.respond(std::string(query.answer_max + 1, 'x')); });
+  const auto result = messenger(asker).query({"greet", "hello"}, patience).or_throw();
   CHECK(result.answers.at("peer") == "hello asker");
   CHECK(result.declined == std::vector<std::string>{"asker"});
-  CHECK(asker.query({"most"}, patience).answers.at("peer").size() > 1250);
-  CHECK(asker.query({"more"}, patience).declined.size() == 2);
+  CHECK(messenger(asker).query({"most"}, patience).or_throw().answers.at("peer").size() > 1250);
+  CHECK(messenger(asker).query({"more"}, patience).or_throw().declined.size() == 2);
   CHECK(stat(peer, "callbacks_thrown") == 1);
-  CHECK(asker.query({"other"}, patience).declined.size() == 2);
-  peer.remove_listener(listener);
-  CHECK(asker.query({"greet"}, patience).declined.size() == 2);
-  CHECK_THROWS_WITH(asker.query({"", std::string(2000, 'x')}, patience), Catch::Contains("2000"));
+  CHECK(messenger(asker).query({"other"}, patience).or_throw().declined.size() == 2);
+  listener.remove();
+  CHECK(messenger(asker).query({"greet"}, patience).or_throw().declined.size() == 2);
+  CHECK_THROWS_WITH(messenger(asker).query({"", std::string(2000, 'x')}, patience).or_throw(),
+                    Catch::Contains("2000"));
 }
 
 TEST_CASE_METHOD(query_pair, "a query may be answered later, on another thread", "[query]") {
   auto arrived = hold_query();
-  auto result = asker.async_query({"load"}, patience, asio::use_future);
+  auto result = lifering::async_query(asker, {"load"}, patience, asio::use_future);
   const auto query = arrived.get();
   query.respond("first");
   query.respond("second");
-  CHECK(result.get().answers.at("peer") == "first");
+  CHECK(result.get().or_throw().answers.at("peer") == "first");
 }
 
 TEST_CASE_METHOD(query_pair, "cancellation and stop() end a query", "[query]") {
@@ -65,9 +67,9 @@ TEST_CASE_METHOD(query_pair, "cancellation and stop() end a query", "[query]") {
   asio::io_context context;
   asio::cancellation_signal signal;
   std::error_code ended;
-  const auto done = [&](std::error_code error, const lifering::query_result&) { ended = error; };
-  asker.async_query(
-      {"load"}, 1h,
+  const auto done = [&](const lifering::result<>& outcome) { ended = outcome.error; };
+  lifering::async_query(
+      asker, {"load"}, 1h,
       asio::bind_cancellation_slot(signal.slot(), asio::bind_executor(context, done)));
   const auto query = arrived.get();
   SECTION("cancellation") {

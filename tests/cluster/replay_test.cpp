@@ -30,7 +30,7 @@ struct witness : memory_member {
   }
 
   std::uint64_t dropped(std::string_view reason) const {
-    for (const auto& row : member->stats()) {
+    for (const auto& row : monitor(*member).stats()) {
       if (row.name == "dropped" && row.reason == reason) return row.value;
     }
     return 0;
@@ -90,20 +90,21 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   witness four(network, 4, keys);
   const std::vector<witness*> all{&one, &two, &three, &four};
   for (auto* each : {&two, &three, &four})
-    REQUIRE(each->member->join({host_address(1).to_string()}) == 1);
+    REQUIRE(each->member->join({host_address(1).to_string()}).or_throw() == 1);
   for (auto* each : all)
-    REQUIRE(each->member->wait_for(4, patience));
+    REQUIRE(monitor(*each->member).wait_for(4, patience));
 
   // Something of each kind.
-  one.member->send_reliably("member-2", "reliable");
-  one.member->send("member-2", "direct");
-  one.member->broadcast("broadcast");
-  one.member->set_metadata(std::string(400, 'm'));
+  messenger(*one.member).send_reliably("member-2", "reliable").or_throw();
+  messenger(*one.member).send("member-2", "direct").or_throw();
+  messenger(*one.member).broadcast("broadcast").or_throw();
+  one.member->update({.metadata = std::string(400, 'm')});
   REQUIRE(eventually([&] { return two.times_heard("direct") == 1; }));
   REQUIRE(eventually([&] { return three.times_heard("broadcast") == 1; }));
-  REQUIRE(eventually([&] { return three.member->find("member-1")->metadata.size() == 400; }));
+  REQUIRE(
+      eventually([&] { return find_member(*three.member, "member-1")->metadata.size() == 400; }));
   // Replaying the packets of a member that has left must not bring it back.
-  REQUIRE(four.member->leave() > 0);
+  REQUIRE(four.member->leave().or_throw().acknowledged > 0);
   for (auto* each : {&one, &two, &three})
     REQUIRE(each->events.has(event_kind::left, "member-4"));
   const auto agrees = [&] {
@@ -175,11 +176,11 @@ TEST_CASE("a stream's frames can't be replayed as datagrams", "[replay][long]") 
   const auto network = std::make_shared<memory_network>();
   witness one(network, 1, keys);
   witness two(network, 2, keys);
-  REQUIRE(two.member->join({host_address(1).to_string()}) == 1);
-  REQUIRE(one.member->wait_for(2, patience));
+  REQUIRE(two.member->join({host_address(1).to_string()}).or_throw() == 1);
+  REQUIRE(monitor(*one.member).wait_for(2, patience));
   for (int round = 0; round < 5; ++round) {
     const std::string text = "reliable " + std::to_string(round);
-    one.member->send_reliably("member-2", text);
+    messenger(*one.member).send_reliably("member-2", text).or_throw();
     REQUIRE(eventually([&] { return two.times_heard(text) == 1; }));
     // Replay at once: later the sequence number would be outside of the replay window anyway.
     const auto said = network->streams().back();

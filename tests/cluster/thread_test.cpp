@@ -8,7 +8,6 @@
 using namespace lifering_test;
 using lifering::cluster;
 using lifering::errc;
-using lifering::weight;
 
 namespace {
 
@@ -32,11 +31,11 @@ bool is_whole(const cluster& member) {
     sorted = sorted && all[i - 1].name < all[i].name;
   static_cast<void>(member.owners("key", 3));
   static_cast<void>(member.owns("key"));
-  static_cast<void>(member.find("a"));
+  static_cast<void>(find_member(member, "a"));
   static_cast<void>(member.self());
-  static_cast<void>(member.tombstones());
-  static_cast<void>(member.agreement());
-  static_cast<void>(member.stats());
+  static_cast<void>(monitor(member).tombstones());
+  static_cast<void>(monitor(member).agreement());
+  static_cast<void>(monitor(member).stats());
   return sorted && (!owner || !owner->name.empty()) && ring.size() <= 3;
 }
 
@@ -47,27 +46,26 @@ std::error_code change_everything(cluster& member, int round) {
   const auto note = [&] {
     if (!is_expected(error) && !found) found = error;
   };
-  member.set_metadata("round " + std::to_string(round), error);
+  error = thrown_by([&] { member.update({.metadata = "round " + std::to_string(round)}); });
   note();
-  member.set_weight(*weight::parse(round % 2 == 0 ? "1" : "2"), error);
+  error = thrown_by([&] { member.update({.weight = 1 + round % 2}); });
   note();
-  member.set_service("10.0.0.1:" + std::to_string(round), error);
+  error = thrown_by([&] { member.update({.service = "10.0.0.1:" + std::to_string(round)}); });
   note();
-  (round % 3 == 0 ? member.drain(error) : member.ready(error));
+  error = thrown_by([&] { round % 3 == 0 ? member.drain() : member.ready(); });
   note();
-  member.set_health(round % 5 != 0, error);
+  error = thrown_by([&] { monitor(member).set_health(round % 5 != 0); });
   note();
-  member.send("a", "hello", error);
+  error = messenger(member).send("a", "hello").error;
   note();
-  if (round % 10 == 0) member.broadcast("hello all", error);
+  if (round % 10 == 0) error = messenger(member).broadcast("hello all").error;
   note();
-  if (round % 10 == 5) member.send_reliably("a", std::string(5000, 'x'), error);
+  if (round % 10 == 5) error = messenger(member).send_reliably("a", std::string(5000, 'x')).error;
   note();
-  member.async_forget("nobody", [](std::error_code) {});
   // This call waits, so that requests don't pile up in front of the joining threads.
-  member.forget("nobody", error);
+  error = monitor(member).forget("nobody").error;
   note();
-  member.async_send_reliably("a", "hello", [](std::error_code) {});
+  lifering::async_send_reliably(member, "a", "hello", ignore_result);
   return found;
 }
 
@@ -75,8 +73,7 @@ constexpr int joins_min = 3;
 
 std::error_code come_and_go(cluster& member, const std::vector<std::string>& seeds, int round,
                             std::atomic<int>& joins) {
-  std::error_code error;
-  member.join(seeds, error, 5s);
+  auto error = member.join(seeds, 5s).error;
   if (!is_expected(error)) return error;
   if (!error) ++joins;
   // A leave cancels another thread's join, so let some joins finish.
@@ -84,7 +81,7 @@ std::error_code come_and_go(cluster& member, const std::vector<std::string>& see
     std::this_thread::sleep_for(5ms);
     return {};
   }
-  member.leave(error, 500ms);
+  error = member.leave(500ms).error;
   return is_expected(error) ? std::error_code() : error;
 }
 
@@ -144,25 +141,13 @@ void together(One one, Other other) {
   beside.join();
 }
 
-lifering::options stormy_options(std::string name, std::atomic<int>& inside,
-                                 std::atomic<bool>& overlap) {
-  auto options = member_options(std::move(name));
-  options.health.interval = 10ms;
-  options.health.check = [&] {
-    if (++inside > 1) overlap = true;
-    --inside;
-    return true;
-  };
-  return options;
-}
-
 void watch(cluster& member, std::atomic<int>& inside, std::atomic<bool>& overlap) {
   const auto called = [&](const auto&) {
     if (++inside > 1) overlap = true;
     --inside;
   };
   member.on_event(called);
-  member.on_message(called);
+  messenger(member).on_message(called);
 }
 
 }  // namespace
@@ -174,7 +159,8 @@ TEST_CASE("Of two threads that start an object at once, one does", "[threads]") 
     cluster member(options);
     std::error_code first;
     std::error_code second;
-    together([&] { member.start(first); }, [&] { member.start(second); });
+    together([&] { first = thrown_by([&] { member.start(); }); },
+             [&] { second = thrown_by([&] { member.start(); }); });
     REQUIRE(!first != !second);
     CHECK((first ? first : second) == errc::already_started);
     CHECK(member.self().metadata == options.metadata);
@@ -185,24 +171,23 @@ TEST_CASE("An object that is stopped while it starts stays stopped", "[threads]"
   for (int round = 0; round < 50; ++round) {
     cluster member(member_options("a"));
     std::error_code error;
-    together([&] { member.start(error); }, [&] { member.stop(); });
+    together([&] { error = thrown_by([&] { member.start(); }); }, [&] { member.stop(); });
     CHECK((!error || error == errc::stopped));
-    member.start(error);
+    error = thrown_by([&] { member.start(); });
     CHECK(error == errc::stopped);
-    member.set_weight({}, error);
-    CHECK(error == errc::stopped);
+    CHECK_FALSE(monitor(member).running());
   }
 }
 
 TEST_CASE("an object of its own threads stands everything at once, and a stop in the midst",
           "[thread]") {
   cluster first(member_options("a"));
-  first.on_message([](const lifering::message&) {});
+  messenger(first).on_message([](const lifering::message&) {});
   first.start();
   std::atomic<int> inside{0};
   std::atomic<bool> overlap{false};
   {
-    cluster second(stormy_options("b", inside, overlap));
+    cluster second(member_options("b"));
     watch(second, inside, overlap);
     second.start();
     storm(second, seeds_of(first));
@@ -218,9 +203,9 @@ TEST_CASE("an object on a pool of threads stands everything at once, and a stop 
   std::atomic<bool> overlap{false};
   {
     cluster first(pool.get_executor(), member_options("a"));
-    first.on_message([](const lifering::message&) {});
+    messenger(first).on_message([](const lifering::message&) {});
     first.start();
-    cluster second(pool.get_executor(), stormy_options("b", inside, overlap));
+    cluster second(pool.get_executor(), member_options("b"));
     watch(second, inside, overlap);
     second.start();
     storm(second, seeds_of(first));

@@ -43,29 +43,29 @@ TEST_CASE("members find, hear and miss each other over a transport without a soc
   memory_member three(network, 3, keys);
   memory_member four(network, 4, keys);
   for (auto* each : {&two, &three, &four})
-    REQUIRE(each->member->join({host_address(1).to_string()}) == 1);
+    REQUIRE(each->member->join({host_address(1).to_string()}).or_throw() == 1);
   for (auto* each : {&one, &two, &three, &four})
-    REQUIRE(each->member->wait_for(4, patience));
+    REQUIRE(monitor(*each->member).wait_for(4, patience));
   CHECK(open_sockets() == sockets_before);
-  CHECK(one.member->local_address() == host_address(1));
-  CHECK(one.member->find("member-3")->address == host_address(3));
+  CHECK(monitor(*one.member).local_address() == host_address(1));
+  CHECK(find_member(*one.member, "member-3")->address == host_address(3));
   CHECK(eventually(
       [&] { return one.member->ring().fingerprint() == four.member->ring().fingerprint(); }));
 
-  // Streams, in both directions and larger than the transport keeps.
+  // Streams, in both directions and larger than one read.
   const std::string large(300'000, 'm');
-  two.member->send_reliably("member-4", large);
+  messenger(*two.member).send_reliably("member-4", large).or_throw();
   CHECK(heard(four, large));
-  one.member->send("member-2", "direct");
+  messenger(*one.member).send("member-2", "direct").or_throw();
   CHECK(heard(two, "direct"));
-  three.member->broadcast("news");
+  messenger(*three.member).broadcast("news").or_throw();
   CHECK(heard(one, "news"));
 
   // The largest metadata.
   const std::string metadata(512, 'd');
-  four.member->set_metadata(metadata);
-  CHECK(eventually([&] { return one.member->find("member-4")->metadata == metadata; }));
-  CHECK(eventually([&] { return two.member->find("member-4")->metadata == metadata; }));
+  four.member->update({.metadata = metadata});
+  CHECK(eventually([&] { return find_member(*one.member, "member-4")->metadata == metadata; }));
+  CHECK(eventually([&] { return find_member(*two.member, "member-4")->metadata == metadata; }));
 
   // First a crash, which the transport reports; then a silent loss, which it doesn't.
   three.member.reset();
@@ -77,7 +77,7 @@ TEST_CASE("members find, hear and miss each other over a transport without a soc
   CHECK(one.events.has(event_kind::failed, "member-4"));
   CHECK(two.events.has(event_kind::failed, "member-4"));
 
-  CHECK(two.member->leave() == 1);
+  CHECK(two.member->leave().or_throw().acknowledged == 1);
   CHECK(one.events.has(event_kind::left, "member-2"));
   CHECK(one.member->members().size() == 1);
 }
@@ -89,13 +89,12 @@ TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") 
   options.limits.streams_per_source = 16;
   memory_member one(std::move(options));
   memory_member two(network, 2);
-  REQUIRE(two.member->join({host_address(1).to_string()}) == 1);
+  REQUIRE(two.member->join({host_address(1).to_string()}).or_throw() == 1);
 
   SECTION("a connection that never comes") {
-    REQUIRE(one.member->wait_for(2, patience));
+    REQUIRE(monitor(*one.member).wait_for(2, patience));
     network->cut(host_address(2));
-    std::error_code error;
-    one.member->send_reliably("member-2", "lost", error);
+    auto error = messenger(*one.member).send_reliably("member-2", "lost").error;
     CHECK((error == errc::timed_out || error == errc::unknown_member));
   }
   SECTION("a stream that says nothing loses its place") {
@@ -122,7 +121,7 @@ TEST_CASE("what unknown senders send over a transport is judged as over sockets"
   memory_member one(std::move(options));
   const std::vector<std::uint8_t> junk(1200, 0x5a);
   const auto dropped = [&](std::string_view reason) {
-    for (const auto& row : one.member->stats()) {
+    for (const auto& row : monitor(*one.member).stats()) {
       if (row.name == "dropped" && row.reason == reason) return row.value;
     }
     return std::uint64_t{0};
@@ -148,16 +147,17 @@ TEST_CASE("a transport that can't open says why, and the start may be tried agai
   std::optional<lifering::cluster> one(std::in_place, std::move(first));
   lifering::cluster two(std::move(second));
   one->start();
-  const auto found = two.try_start();
+  const auto found = start_problem(two);
   REQUIRE(found);
   CHECK(found->code == errc::address_in_use);
   CHECK(found->text == "10.0.0.1:7946 is taken");
   one.reset();
-  CHECK_FALSE(two.try_start());
+  CHECK_FALSE(start_problem(two));
 
   auto nowhere = member_options("nowhere");
   nowhere.transport = network->make_transport(lifering::endpoint{});
-  const auto refused = lifering::cluster(std::move(nowhere)).try_start();
+  lifering::cluster homeless(std::move(nowhere));
+  const auto refused = start_problem(homeless);
   REQUIRE(refused);
   CHECK(refused->code == errc::invalid_address);
 }
@@ -169,14 +169,13 @@ TEST_CASE("what was opened is closed when a stop during the start returns", "[tr
     lifering::cluster second(memory_member::options_of(network, 1));
     std::atomic<bool> begun = false;
     std::thread starter([&] {
-      std::error_code ignored;
       begun = true;
-      first.start(ignored);
+      thrown_by([&] { first.start(); });  // It may find the object stopped.
     });
     while (!begun)
       std::this_thread::yield();
     first.stop();
-    const auto taken = second.try_start();
+    const auto taken = start_problem(second);
     starter.join();
     REQUIRE_FALSE(taken);
   }
@@ -188,14 +187,14 @@ TEST_CASE("members over a transport run on the application's own executor", "[tr
   auto work = asio::make_work_guard(context);
   lifering::cluster one(context, memory_member::options_of(network, 1));
   std::string heard;
-  one.on_message([&](const lifering::message& message) { heard = message.payload; });
+  messenger(one).on_message([&](const lifering::message& message) { heard = message.payload; });
   one.start();
   std::thread runner([&] { context.run(); });
   std::error_code error;
   memory_member two(network, 2);
-  two.member->join({host_address(1).to_string()}, error);
+  error = two.member->join({host_address(1).to_string()}).error;
   CHECK_FALSE(error);
-  two.member->send_reliably("member-1", "hello", error);
+  error = messenger(*two.member).send_reliably("member-1", "hello").error;
   CHECK_FALSE(error);
   one.stop();
   work.reset();

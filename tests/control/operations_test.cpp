@@ -57,9 +57,9 @@ lifering::options operated_options(std::string name) {
 
 struct operated_trio {
   operated_trio() {
-    b.member.join(seeds_of(a.member));
-    c.member.join(seeds_of(a.member));
-    REQUIRE(b.member.wait_for(3, patience));
+    b.member.join(seeds_of(a.member)).or_throw();
+    c.member.join(seeds_of(a.member)).or_throw();
+    REQUIRE(lifering::monitor(b.member).wait_for(3, patience));
   }
 
   void check_keys(const std::vector<std::string>& ids) {
@@ -71,10 +71,10 @@ struct operated_trio {
 
   /// Runs `fault` when c has taken a step of a rotation, and before it takes the next.
   void after_step(const std::string& step, const std::function<void()>& fault) {
-    c.member.on_query("lifering.keys",
-                      [=, done = false](const lifering::incoming_query& query) mutable {
-                        if (query.payload.starts_with(step) && !std::exchange(done, true)) fault();
-                      });
+    lifering::messenger(c.member).on_query(
+        "lifering.keys", [=, done = false](const lifering::incoming_query& query) mutable {
+          if (query.payload.starts_with(step) && !std::exchange(done, true)) fault();
+        });
   }
 
   operated_member a{operated_options("a")};
@@ -100,13 +100,14 @@ TEST_CASE_METHOD(operated_trio, "status is well right after a change", "[operati
 TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[operations][long]") {
   b.routes.reset();
   SECTION("another view") {
-    b.member.on_query("lifering.view",
-                      [](const lifering::incoming_query& query) { query.respond("another"); });
+    lifering::messenger(b.member).on_query(
+        "lifering.view", [](const lifering::incoming_query& query) { query.respond("another"); });
     CHECK_THAT(a.status(), Contains(R"("well":false)") && Contains(R"("differing":["b"])"));
   }
   SECTION("no answer") {
-    b.member.on_query("lifering.view", [held = lifering::incoming_query()](
-                                           const auto& query) mutable { held = query; });
+    lifering::messenger(b.member).on_query(
+        "lifering.view",
+        [held = lifering::incoming_query()](const auto& query) mutable { held = query; });
     CHECK_THAT(a.status(), Contains(R"("well":false)") && Contains(R"("silent":["b"])"));
   }
 }
@@ -160,8 +161,8 @@ TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated",
 }
 
 TEST_CASE_METHOD(operated_trio, "a rotation waits for a member that has left", "[operations]") {
-  c.member.leave();
-  REQUIRE(eventually([this] { return !a.member.find("c"); }));
+  c.member.leave().or_throw();
+  REQUIRE(eventually([this] { return !find_member(a.member, "c"); }));
   CHECK_THAT(a.rotate().body, Contains("--without-left"));
   check_keys(first_key);
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"without_left", ""}}}).status == 200);

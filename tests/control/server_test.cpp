@@ -3,7 +3,8 @@
 #include <sys/resource.h>
 
 #include <fstream>
-#include <lifering/cluster.hpp>
+#include <lifering/asio.hpp>
+#include <lifering/monitor.hpp>
 #include <list>
 
 #include "control/server/access.hpp"
@@ -164,18 +165,20 @@ TEST_CASE("a mounted handler says when the member is ready") {
   member.start();
   CHECK_THAT(readiness().body, Contains("joining"));
   CHECK(handle({"POST", "/ready"}).status == 503);
-  member.join({});
+  member.join({}).or_throw();
   CHECK(readiness().status == 200);
-  member.report_service("store", lifering::service_report{.available = false});
+  lifering::monitor(member).report_service("store", lifering::service_report{.available = false});
   CHECK(readiness().status == 503);
-  member.report_service("store", lifering::service_report{true, lifering::member_phase::serving});
+  lifering::monitor(member).report_service(
+      "store", lifering::service_report{true, lifering::member_phase::serving});
   CHECK(readiness().status == 200);
   const auto drain = [&] {
     return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
   };
   CHECK_THAT(drain().body, Contains("has not all moved"));
   CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("unsettled":["a"])"));
-  member.report_service("store", lifering::service_report{true, lifering::member_phase::draining});
+  lifering::monitor(member).report_service(
+      "store", lifering::service_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
   CHECK_THAT(readiness().body, Contains("draining"));
   CHECK_THAT(handle({"GET", "/ring"}).body, Contains(R"("a":[0.0,1.0])"));
@@ -221,7 +224,7 @@ TEST_CASE("destroying a member answers the requests that wait, and ends its stre
 TEST_CASE("a control address never takes what belongs to another") {
   const scratch_folder folder;
   const auto error_for = [](const std::string& address) {
-    return lifering::cluster(controlled(address)).try_start().value().code;
+    return thrown_by([&] { lifering::cluster(controlled(address)).start(); });
   };
   for (const auto& address : {folder / "a.sock", tcp_address}) {
     lifering::cluster holder(controlled(address));

@@ -141,6 +141,15 @@ endforeach()
 program_test(another_asio_for_an_executor_is_refused static consumer/consumer.cpp ARGUMENTS -I ${other_asio}
   SAYS "lifering was built with Asio [0-9]+, and this file sees Asio 999900")
 
+# Boost.Asio can't share a file with standalone Asio, so the main headers must not include that.
+find_path(LIFERING_BEAST_INCLUDE_DIR boost/beast.hpp)
+mark_as_advanced(LIFERING_BEAST_INCLUDE_DIR)
+if(LIFERING_BEAST_INCLUDE_DIR)
+  program_test(boost_beast_in_the_same_file static with_beast.cpp ARGUMENTS -I ${LIFERING_BEAST_INCLUDE_DIR})
+else()
+  message(STATUS "The test with Boost.Beast is left out: it needs Boost")
+endif()
+
 # --- The version ---
 
 if(TARGET lifering-agent)

@@ -1,7 +1,6 @@
 // A program that uses another version of Asio than the library: members with threads of their own
 // know nothing of it.
 #include <lifering/lifering.hpp>
-#include <system_error>
 
 bool asio_works();  // other_asio.cpp
 
@@ -17,9 +16,9 @@ int main() {
   first.start();
   second.start();
   bool fine = asio_works();
-  std::error_code error;
-  fine = second.join({first.local_address().to_string()}, error) == 1 && fine;
+  fine =
+      second.join({lifering::monitor(first).local_address().to_string()}).or_throw() == 1 && fine;
   fine = asio_works() && fine;
-  fine = second.leave(error) == 1 && fine;
+  fine = second.leave().or_throw().acknowledged == 1 && fine;
   return fine ? 0 : 1;
 }

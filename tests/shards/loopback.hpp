@@ -1,6 +1,7 @@
 // Members on loopback, with timeouts that a loaded machine doesn't reach.
 #pragma once
 
+#include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 
 namespace lifering_test {
@@ -27,7 +28,8 @@ struct joined_member : lifering::cluster {
                  .placement = {.kind = lifering::placement_kind::slots, .segments = 10},
                  .level = lifering::log_level::off}) {
     start();
-    if (seed != nullptr) join({seed->local_address().to_string()}, patience);
+    if (seed != nullptr)
+      join({lifering::monitor(*seed).local_address().to_string()}, patience).or_throw();
   }
 };
 

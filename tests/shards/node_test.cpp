@@ -119,7 +119,7 @@ TEST_CASE("when two groups meet, the smaller drops its entries") {
   service b("b", &a);
   alone.node.write("key", "smaller").or_throw();
   a.node.write("key", "larger").or_throw();
-  alone.member.join({a.member.local_address().to_string()}, patience);
+  alone.member.join({lifering::monitor(a.member).local_address().to_string()}, patience).or_throw();
   REQUIRE(eventually([&] { return alone.node.stats().resets == 1; }));
   CHECK(alone.node.read("key", "").or_throw() == "larger");
 }

@@ -55,18 +55,17 @@ json agreed_answer(lifering::cluster& cluster, std::string_view text) {
   if (wrong != std::errc{} || end != text.data() + text.size()) {
     return error_answer("agreed takes a timeout in milliseconds, not " + shown(text));
   }
-  std::error_code error;
-  const auto lagging = cluster.agreed(std::chrono::milliseconds(timeout), error);
-  return {{"agreed", !error}, {"lagging", lagging}};
+  const auto agreed = cluster.agreed(std::chrono::milliseconds(timeout));
+  return {{"agreed", static_cast<bool>(agreed)}, {"lagging", agreed.value}};
 }
 
 json previous_owner_answer(const lifering::cluster& cluster, std::string_view key) {
-  const auto owner = cluster.previous_owner(key);
+  const auto owner = lifering::monitor(cluster).previous_owner(key);
   return {{"key", key}, {"previous_owner", owner ? json(owner->name) : json()}};
 }
 
 json agreement_answer(const lifering::cluster& cluster) {
-  const auto seen = cluster.agreement();
+  const auto seen = lifering::monitor(cluster).agreement();
   auto peers = json::array();
   for (const auto& peer : seen.peers)
     peers.push_back(peer_json(peer));
@@ -116,7 +115,7 @@ std::optional<std::string> former_name(const std::string& name) {
 
 json stats_answer(const lifering::cluster& cluster) {
   json all;
-  for (const auto& row : cluster.stats()) {
+  for (const auto& row : lifering::monitor(cluster).stats()) {
     std::string name(row.name);
     if (!row.reason.empty()) name += '_' + std::string(row.reason);
     all[name] = name == "ring_fingerprint" ? json(hex(row.value)) : json(row.value);
@@ -142,14 +141,14 @@ json weight_answer(lifering::cluster& cluster, std::string_view text) {
     return error_answer("set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not " +
                         shown(text));
   }
-  return change_answer([&] { cluster.set_weight(*weight); });
+  return change_answer([&] { cluster.update({.weight = *weight}); });
 }
 
 json health_answer(lifering::cluster& cluster, std::string_view word) {
   if (word != "good" && word != "bad") {
     return error_answer("health takes good or bad, not " + shown(word));
   }
-  return change_answer([&] { cluster.set_health(word == "good"); });
+  return change_answer([&] { lifering::monitor(cluster).set_health(word == "good"); });
 }
 
 /// `send NAME TEXT` and `send-reliably NAME TEXT`. A name in double quotes may contain spaces.
@@ -161,18 +160,20 @@ json send_answer(lifering::cluster& cluster, std::string_view rest, bool reliabl
   if (to.empty()) return error_answer("a message needs the name of a member and a text");
   const auto end = words.eof() ? rest.size() : static_cast<std::size_t>(words.tellg());
   const std::string text(rest.substr(std::min(end + 1, rest.size())));
-  return change_answer(
-      [&] { reliable ? cluster.send_reliably(to, text) : cluster.send(to, text); });
+  return change_answer([&] {
+    reliable ? lifering::messenger(cluster).send_reliably(to, text).or_throw()
+             : lifering::messenger(cluster).send(to, text).or_throw();
+  });
 }
 
 /// Runs a command that changes or sends something. Returns nothing for any other command.
 std::optional<json> run_change(lifering::cluster& cluster, std::string_view command,
                                std::string_view rest) {
   if (command == "set-meta") {
-    return change_answer([&] { cluster.set_metadata(std::string(rest)); });
+    return change_answer([&] { cluster.update({.metadata = std::string(rest)}); });
   }
   if (command == "set-service") {
-    return change_answer([&] { cluster.set_service(std::string(rest)); });
+    return change_answer([&] { cluster.update({.service = std::string(rest)}); });
   }
   if (command == "set-weight") return weight_answer(cluster, rest);
   if (command == "ready") return change_answer([&] { cluster.ready(); });
@@ -181,21 +182,25 @@ std::optional<json> run_change(lifering::cluster& cluster, std::string_view comm
   if (command == "send") return send_answer(cluster, rest, false);
   if (command == "send-reliably") return send_answer(cluster, rest, true);
   if (command == "broadcast") {
-    return change_answer([&] { cluster.broadcast(std::string(rest)); });
+    return change_answer(
+        [&] { lifering::messenger(cluster).broadcast(std::string(rest)).or_throw(); });
   }
-  if (command == "suspect") return change_answer([&] { cluster.suspect(rest); });
-  if (command == "forget") return change_answer([&] { cluster.forget(rest); });
+  if (command == "suspect")
+    return change_answer([&] { lifering::monitor(cluster).suspect(rest).or_throw(); });
+  if (command == "forget")
+    return change_answer([&] { lifering::monitor(cluster).forget(rest).or_throw(); });
   return std::nullopt;
 }
 
 std::optional<json> answer_to(lifering::cluster& cluster, std::string_view command,
                               std::string_view rest) {
   if (command == "members") return json{{"members", members_json(cluster.members())}};
-  if (command == "tombstones") return json{{"tombstones", members_json(cluster.tombstones())}};
+  if (command == "tombstones")
+    return json{{"tombstones", members_json(lifering::monitor(cluster).tombstones())}};
   if (command == "agreement") return agreement_answer(cluster);
   if (command == "agreed") return agreed_answer(cluster, rest);
   if (command == "connectivity" || command == "standing") {  // The latter is the older name.
-    return json{{command, to_string(cluster.connectivity())}};
+    return json{{command, to_string(lifering::monitor(cluster).connectivity())}};
   }
   if (command == "previous-owner") return previous_owner_answer(cluster, rest);
   if (command == "owner") return owner_answer(cluster, rest);

@@ -3,6 +3,8 @@
 
 #include <lifering/cluster.hpp>
 #include <lifering/keyring.hpp>
+#include <lifering/messenger.hpp>
+#include <lifering/monitor.hpp>
 #include <string_view>
 
 #include "json.hpp"

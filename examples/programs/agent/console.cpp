@@ -83,7 +83,7 @@ next_step console::run_lines() {
     if (std::exchange(skipping_, false)) continue;
     id_ = take_id(line);
     json answer;
-    step = run_command(cluster_, *cluster_.settings().keys, line, answer);
+    step = run_command(cluster_, *lifering::monitor(cluster_).settings().keys, line, answer);
     if (step != next_step::leave) answers += answer_line(id_, answer);
     if (answers.size() > answers_max) out_.write(std::exchange(answers, {}));
   }

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <lifering/event.hpp>
 #include <lifering/json.hpp>
+#include <lifering/message.hpp>
 #include <string>
 #include <string_view>
 

@@ -8,8 +8,11 @@
 #include <chrono>
 #include <csignal>
 #include <latch>
+#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/keyring.hpp>
+#include <lifering/messenger.hpp>
+#include <lifering/monitor.hpp>
 #include <memory>
 #include <optional>
 #include <span>
@@ -162,7 +165,7 @@ void agent::print_ready() {
   json event = event_object("ready", std::chrono::system_clock::now());
   event["name"] = self.name;
   event["address"] = self.address.to_string();
-  event["bind"] = cluster_.local_address().to_string();
+  event["bind"] = lifering::monitor(cluster_).local_address().to_string();
   event["pid"] = getpid();
   out_.write(json_line(event));
   ready_.count_down();
@@ -171,22 +174,27 @@ void agent::print_ready() {
 void agent::join() {
   if (!joins_) return notify_service_manager("READY=1");
   // The library logs why a join failed, and keeps trying.
-  cluster_.async_join(
-      seeds_, [alone = cluster_.settings().serve_alone](std::error_code error, std::size_t) {
-        // The first member of a cluster finds nobody to join, and must start all the same.
-        if (!error || (alone && error == lifering::errc::no_seed_answered))
-          notify_service_manager("READY=1");
-      });
+  lifering::async_join(cluster_, seeds_,
+                       [alone = lifering::monitor(cluster_).settings().serve_alone](
+                           const lifering::result<>& joined) {
+                         // The first member of a cluster finds nobody to join, and must start all
+                         // the same.
+                         if (joined || (alone && joined.error == lifering::errc::no_seed_answered))
+                           notify_service_manager("READY=1");
+                       });
 }
 
 int agent::run() {
   cluster_.on_event([this](const lifering::event& event) { on_event(event); });
-  cluster_.on_message([this](const lifering::message& message) { on_message(message); });
-  if (const auto wrong = cluster_.try_start(seeds_.empty() ? "" : seeds_.front())) {
+  lifering::messenger(cluster_).on_message(
+      [this](const lifering::message& message) { on_message(message); });
+  try {
+    cluster_.start(seeds_.empty() ? "" : seeds_.front());
+  } catch (const std::system_error& wrong) {
     ready_.count_down();
-    log_(log_level::error, wrong->text);
+    log_(log_level::error, wrong.what());
     // The options are valid, so an address that doesn't work may do so once the network is up.
-    return wrong->code == lifering::errc::invalid_option ? exit_usage : exit_try_again;
+    return wrong.code() == lifering::errc::invalid_option ? exit_usage : exit_try_again;
   }
   print_ready();
   join();
@@ -199,14 +207,14 @@ int agent::run() {
 }
 
 void agent::serve(console& input) {
-  const bool has_control = !cluster_.settings().control.text().empty();
+  const bool has_control = !lifering::monitor(cluster_).settings().control.text().empty();
   for (;;) {
     switch (await_wakeup(has_control ? left_poll_interval : -1ms)) {
       case wakeup::reload:
         reload_keys();
         break;
       case wakeup::none:
-        if (!has_left() || !cluster_.running()) break;
+        if (!has_left() || !lifering::monitor(cluster_).running()) break;
         [[fallthrough]];
       case wakeup::terminate:
         input.close();
@@ -222,15 +230,15 @@ void agent::serve(console& input) {
 void agent::reload_keys() {
   if (const auto wrong = keys_->reload())
     return log_(log_level::warning, "the keys stay as they were: " + wrong->text);
-  if (cluster_.settings().level <= log_level::info)
+  if (lifering::monitor(cluster_).settings().level <= log_level::info)
     log_(log_level::info, "read the keys again: " + json_text(keys_->ids()));
 }
 
 void agent::leave(std::string_view id) {
   notify_service_manager("STOPPING=1");
-  std::error_code error;
-  lifering::cluster::member_names lagging;
-  const auto acknowledged = cluster_.leave(error, leave_timeout, lagging);
+  const auto outcome = cluster_.leave(leave_timeout);
+  const auto& [acknowledged, lagging] = outcome.value;
+  auto error = outcome.error;
   const bool left = has_left();
   // A leave that came through the control address may have been first.
   if (left && error == lifering::errc::stopped) error.clear();

@@ -3,6 +3,7 @@
 
 #include <iostream>
 #include <lifering/keyring.hpp>
+#include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 
 #include "arguments.hpp"
@@ -33,28 +34,28 @@ bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
                 std::chrono::nanoseconds wait) {
   const timespec timeout{0, static_cast<long>(wait.count())};
   const int signal = sigtimedwait(&signals, nullptr, &timeout);
-  if (const auto& keys = cluster.settings().keys; keys && signal == SIGHUP) {
+  if (const auto& keys = lifering::monitor(cluster).settings().keys; keys && signal == SIGHUP) {
     if (const auto problem = keys->reload()) std::cerr << problem->text << '\n';
   }
-  if (!cluster.running()) throw std::system_error(lifering::errc::name_in_use);
+  if (!lifering::monitor(cluster).running()) throw std::system_error(lifering::errc::name_in_use);
   return signal != SIGTERM && signal != SIGINT &&
          cluster.self().state != lifering::member_state::left;
 }
 
 void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (!member.joins()) return;
-  std::error_code error;
-  cluster.join(member.seeds, error, join_timeout);
+  const auto joined = cluster.join(member.seeds, join_timeout);
   // The first instance finds no seed. After a refusal, serving alone would hide the mistake.
-  if (error && error != lifering::errc::no_seed_answered) {
-    throw std::system_error(error, "can't join");
+  if (!joined && joined.error != lifering::errc::no_seed_answered) {
+    throw std::system_error(joined.error, "can't join");
   }
 }
 
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
   lifering::cluster cluster(given.member.options);
-  cluster.report_service("clients", lifering::service_report{.available = false});
+  lifering::monitor(cluster).report_service("clients",
+                                            lifering::service_report{.available = false});
   cluster.start();
   memcache::item_store items(given.memory);
   lifering::shards::node node(cluster, items, given.node);
@@ -64,15 +65,14 @@ int run(const memcache::arguments& given) {
     for (bool ready = false; carries_on(cluster, signals, ready ? 500ms : 0ms);) {
       if (ready || !node.wait_balanced(200ms)) continue;
       clients.start();
-      cluster.report_service("clients", std::nullopt);
+      lifering::monitor(cluster).report_service("clients", std::nullopt);
       std::cout << "ready" << std::endl;
       ready = true;
     }
   }
   const auto handed_over = node.leave(hand_over_timeout);
   if (!handed_over) std::cerr << "lifering-cache: not all entries were handed over\n";
-  std::error_code ignored;  // Peers that miss the leave find the port closed.
-  cluster.leave(ignored, 2s);
+  static_cast<void>(cluster.leave(2s));  // Peers that miss the leave find the port closed.
   return handed_over ? programs::exit_ok : programs::exit_failed;
 }
 

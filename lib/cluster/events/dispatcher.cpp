@@ -26,15 +26,15 @@ listener_id dispatcher::add(listeners<Value>& to, std::function<void(const Value
   return id;
 }
 
-listener_id dispatcher::on_event(cluster::event_handler listener) {
+listener_id dispatcher::on_event(std::function<void(const event&)> listener) {
   return add(event_listeners_, std::move(listener));
 }
 
-listener_id dispatcher::on_message(cluster::message_handler listener) {
+listener_id dispatcher::on_message(std::function<void(const message&)> listener) {
   return add(message_listeners_, std::move(listener));
 }
 
-listener_id dispatcher::on_query(cluster::query_handler listener) {
+listener_id dispatcher::on_query(std::function<void(const incoming_query&)> listener) {
   return add(query_listeners_, std::move(listener));
 }
 

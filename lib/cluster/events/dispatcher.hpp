@@ -7,7 +7,9 @@
 #include <cstdint>
 #include <exception>
 #include <functional>
-#include <lifering/cluster.hpp>
+#include <lifering/event.hpp>
+#include <lifering/message.hpp>
+#include <lifering/options.hpp>
 #include <list>
 #include <map>
 #include <memory>
@@ -22,6 +24,8 @@
 
 namespace lifering::cluster_detail {
 
+enum class listener_id : std::uint64_t {};
+
 /// Listeners run on a strand of their own, so a slow listener delays later calls of listeners but
 /// not the protocol. When both events and messages are waiting, they are delivered alternately, so
 /// that neither starves the other.
@@ -33,9 +37,9 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   dispatcher(asio::any_io_executor executor, const limit_options& limits,
              std::function<void(const std::string&)> on_exception);
 
-  listener_id on_event(cluster::event_handler listener);
-  listener_id on_message(cluster::message_handler listener);
-  listener_id on_query(cluster::query_handler listener);
+  listener_id on_event(std::function<void(const event&)> listener);
+  listener_id on_message(std::function<void(const message&)> listener);
+  listener_id on_query(std::function<void(const incoming_query&)> listener);
   void remove_listener(listener_id id);
 
   /// Queues the events of one batch, in the order of the arguments.

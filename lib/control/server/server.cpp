@@ -139,8 +139,8 @@ struct signals_blocked {
 };
 
 server::server(cluster& member)
-    : token_(member.settings().control_token),
-      listener_(member.settings().control.text()),
+    : token_(monitor(member).settings().control_token),
+      listener_(monitor(member).settings().control.text()),
       handler_(member),
       wake_on_event_(member, [this](const event&) { wake(); }),
       daemon_(start_daemon(), MHD_stop_daemon) {
@@ -348,14 +348,15 @@ MHD_Result server::on_answer(connection& client) {
 }
 
 std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opened) {
-  const auto& token = member.settings().control_token;
+  const auto& token = monitor(member).settings().control_token;
   if (token.size() > token_bytes_max ||
       !std::ranges::all_of(token, [](char c) { return c > ' ' && c <= '~'; })) {
     return problem{errc::invalid_option,
                    "the control token may have up to 255 visible ASCII characters, and no space"};
   }
   const auto failed = [&](errc code, const char* why) {
-    return problem{code, "the control address " + base::quoted(member.settings().control.text()) +
+    return problem{code, "the control address " +
+                             base::quoted(monitor(member).settings().control.text()) +
                              " can't be opened: " + why};
   };
   try {

@@ -267,7 +267,7 @@ std::string to_string(const cache_options& settings) {
 }
 
 cache::cache(cluster& members, loader load, cache_options settings)
-    : executor_(members.get_executor()) {
+    : executor_(get_executor(members)) {
   throw_if(settings.validate());
   if (!load) throw_if(problem{errc::invalid_option, "the loader is empty; give a function"});
   engine_ = std::make_unique<detail::cache_engine>(members, std::move(load), std::move(settings));

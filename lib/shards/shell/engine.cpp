@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <asio/post.hpp>
+#include <lifering/monitor.hpp>
 
 #include "base/text.hpp"
 #include "shards/shell/threads.hpp"
@@ -18,9 +19,9 @@ constexpr duration founding_delay = 2s;
 
 endpoint bind_address(const cluster& members, const options& settings) {
   throw_if(settings.validate());
-  if (!members.running()) throw std::system_error(errc::not_started);
+  if (!monitor(members).running()) throw std::system_error(errc::not_started);
   if (!settings.bind.empty()) return *endpoint::parse(settings.bind);
-  endpoint at = members.local_address();
+  endpoint at = monitor(members).local_address();
   at.port = 0;
   return at;
 }
@@ -54,12 +55,13 @@ session_id new_session_id() {
 engine::engine(cluster& members, store& entries, options given)
     : cluster_(members),
       store_(entries),
-      ours_{members.settings().cluster, std::move(given), members.settings().keys},
+      ours_{monitor(members).settings().cluster, std::move(given),
+            monitor(members).settings().keys},
       bound_(bind_address(members, ours_.settings)),
-      network_(io_, bound_, members.settings().allow, ours_, *this) {
+      network_(io_, bound_, monitor(members).settings().allow, ours_, *this) {
   bound_.port = network_.port();
   address_ = own_address();
-  cluster_.set_service(settings().name, address_);
+  cluster_.update({.services = {{settings().name, address_}}});
   start_session();
   schedule_turn(std::unique_lock(mutex_));
   thread_ = run_on_thread(io_, "lifering-shards");
@@ -71,7 +73,7 @@ engine::engine(cluster& members, store& entries, options given)
 }
 
 engine::~engine() {
-  cluster_.remove_listener(listener_);
+  listener_.remove();
   stop();
 }
 
@@ -81,10 +83,16 @@ void engine::stop() {
     stopping_ = true;
     schedule_turn(std::move(lock));
     thread_.join();
-    cluster_.report_service(settings().name, std::nullopt);
-    std::error_code ignored;  // The cluster may have stopped.
-    cluster_.set_service(settings().name, "", ignored);
+    monitor(cluster_).report_service(settings().name, std::nullopt);
+    publish_address("");
   });
+}
+
+/// For callers that must not throw. An address that is too long for our record is only logged.
+void engine::publish_address(const std::string& address) const try {
+  cluster_.update({.services = {{settings().name, address}}});
+} catch (const std::system_error& error) {
+  warn(error.what());
 }
 
 std::string engine::own_address() const {
@@ -106,7 +114,7 @@ void engine::start_session() {
     ++counters_.resets;
   }
   ours_.session = new_session_id();
-  const auto& member = cluster_.settings();
+  const auto& member = monitor(cluster_).settings();
   machine_.emplace(context{settings(), store_, *this, counters_, clock_now()},
                    participant{ours_.session, member.name, member.zone, address_});
   machine_->members().discover(discovered_);
@@ -221,7 +229,7 @@ void engine::warn(const std::string& explanation) const try {
   if (settings().log) {
     settings().log(level, line);
   } else {
-    cluster_.log(level, line);
+    monitor(cluster_).log(level, line);
   }
 } catch (...) {  // A sink that throws loses its line.
 }
@@ -276,12 +284,12 @@ void engine::turn() {
 
 void engine::observe_cluster() {
   const member self = cluster_.self();
-  const bool running = cluster_.running();
+  const bool running = monitor(cluster_).running();
   phase_ = self.phase;
   weight_ = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
   const std::string previous = std::exchange(address_, own_address());
   const bool moved = address_ != previous;
-  if (std::error_code ignored; moved) cluster_.set_service(settings().name, address_, ignored);
+  if (moved) publish_address(address_);
 
   discovered_.clear();
   all_advertise_ = true;
@@ -304,7 +312,7 @@ void engine::report_to_cluster() {
   const status state = machine_->describe();
   // The first request founds the group, so a load balancer must not hold it back.
   if (!first_used_ && machine_->members().current().origin == 0) return;
-  cluster_.report_service(
+  monitor(cluster_).report_service(
       settings().name,
       service_report{state.serving, state.balanced ? std::optional(phase_) : std::nullopt});
 }

@@ -64,6 +64,7 @@ class engine final : effects, network::listener {
   void start_session();
   void shut_down();
   void set_timer(instant at);
+  void publish_address(const std::string& address) const;
   std::string own_address() const;
   void warn(const std::string& explanation) const;
 
@@ -71,7 +72,7 @@ class engine final : effects, network::listener {
   store& store_;
   credentials ours_;
   endpoint bound_;
-  listener_id listener_{};
+  lifering::listener listener_;
 
   // Used on our thread only.
   asio::io_context io_{1};

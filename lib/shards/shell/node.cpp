@@ -60,7 +60,7 @@ result<std::string> detail::result_of(std::error_code error, std::string bytes) 
 }
 
 node::node(cluster& members, store& entries, options settings)
-    : executor_(members.get_executor()),
+    : executor_(get_executor(members)),
       engine_(std::make_unique<detail::engine>(members, entries, std::move(settings))) {}
 
 node::~node() = default;

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <lifering/event.hpp>
+#include <lifering/message.hpp>
 #include <lifering/metrics.hpp>
 #include <span>
 #include <string>

@@ -6,6 +6,7 @@
 #include <lifering/endpoint.hpp>
 #include <lifering/event.hpp>
 #include <lifering/member.hpp>
+#include <lifering/message.hpp>
 #include <optional>
 #include <string>
 #include <system_error>

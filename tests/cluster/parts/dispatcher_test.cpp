@@ -46,7 +46,7 @@ struct dispatching {
   std::shared_ptr<detail::dispatcher> made;
   std::vector<std::string> calls;
   std::vector<std::string> complaints;
-  lifering::listener_id message_listener{};
+  lifering::cluster_detail::listener_id message_listener{};
 };
 
 }  // namespace
@@ -134,7 +134,7 @@ TEST_CASE("a handler that throws is complained of, and the next is called", "[di
 TEST_CASE("listeners are called in order, whatever an earlier one throws or removes",
           "[dispatcher]") {
   dispatching on;
-  lifering::listener_id once{};
+  lifering::cluster_detail::listener_id once{};
   once = on.made->on_event([&](const lifering::event&) {
     on.made->remove_listener(once);
     on.calls.push_back("once");

@@ -140,8 +140,6 @@ TEST_CASE("message, ring and health options are checked", "[options]") {
        "ring_gather is 10001 ms"},
       {"gathering backwards", [](options& o) { o.ring_gather = -1ms; }, errc::invalid_option,
        "ring_gather is -1 ms"},
-      {"restless check", [](options& o) { o.health.interval = 9ms; }, errc::invalid_option,
-       "health.interval is 9 ms"},
       {"endless patience", [](options& o) { o.health.bad_for = 25h; }, errc::invalid_option,
        "health.bad_for"},
       {"negative patience", [](options& o) { o.health.good_for = -1ms; }, errc::invalid_option,

@@ -3,7 +3,9 @@
 #include <asio/io_context.hpp>
 #include <cstddef>
 #include <cstdio>
+#include <lifering/asio.hpp>
 #include <lifering/lifering.hpp>
+#include <lifering/testing.hpp>
 #include <string>
 #include <system_error>
 #include <vector>
@@ -79,22 +81,34 @@ bool two_members_meet_and_one_leaves() {
   first.start();
   options.name = "second";
 #if defined(LIFERING_CONTROL)
-  options.control = "consumer-" + std::to_string(first.local_address().port) + ".sock";
+  options.control =
+      "consumer-" + std::to_string(lifering::monitor(first).local_address().port) + ".sock";
 #endif
   lifering::cluster second(context, options);
   second.start();
   bool met = false;
   bool told = false;
-  second.async_join({first.local_address().to_string()}, [&](std::error_code error, std::size_t) {
-    met = !error && second.members().size() == 2;
-    second.async_leave([&](std::error_code failed, std::size_t peers) {
-      told = !failed && peers == 1;
-      first.stop();
-      second.stop();
-    });
-  });
+  lifering::async_join(second, {lifering::monitor(first).local_address().to_string()},
+                       [&](const lifering::result<>& joined) {
+                         met = joined && second.members().size() == 2;
+                         lifering::async_leave(
+                             second, [&](const lifering::result<lifering::leave_report>& left) {
+                               told = left && left.value.acknowledged == 1;
+                               first.stop();
+                               second.stop();
+                             });
+                       });
   context.run();
   return met && told;
+}
+
+bool members_meet_in_memory() {
+  lifering::testing::network network;
+  lifering::cluster first(network.options("first"));
+  lifering::cluster second(network.options("second"));
+  first.start();
+  second.start();
+  return lifering::testing::eventually([&] { return first.ring().size() == 2; });
 }
 
 bool a_cache_loads_a_key() {
@@ -121,6 +135,7 @@ int main() {
                    holds("a ring places keys as others do", ring_places_keys_as_others_do) &&
                    holds("no flag moves a key", no_flag_moves_a_key) &&
                    holds("error codes compare equal", error_codes_compare_equal) &&
+                   holds("members meet in memory", members_meet_in_memory) &&
                    holds("a cache loads a key", a_cache_loads_a_key) &&
                    holds("two members meet and one leaves", two_members_meet_and_one_leaves);
   return all ? 0 : 1;

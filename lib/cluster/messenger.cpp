@@ -1,0 +1,93 @@
+#include <lifering/asio.hpp>
+#include <lifering/messenger.hpp>
+
+#include "cluster/request.hpp"
+#include "cluster/validation.hpp"
+
+namespace lifering {
+namespace cluster_detail {
+namespace {
+
+void require_fits(std::string_view what, std::size_t size, std::size_t max) {
+  if (size > max) throw_if(too_long(errc::message_too_large, what, size, max));
+}
+
+/// The engine takes an empty `to` for a broadcast.
+engine::first_step send_step(std::string to, bool reliable, std::string payload) {
+  return [to = std::move(to), reliable, payload = std::move(payload)](engine& e,
+                                                                      swim::command_id id) mutable {
+    e.send(id, std::move(to), reliable, std::move(payload));
+  };
+}
+
+/// Sends a datagram to one member or, without `to`, a broadcast. Does not wait.
+result<> send_detached(engine& on, std::optional<std::string_view> to, std::string payload) {
+  if (auto check = check_peer(on, to); check.error) return std::move(check).as<void>();
+  const auto state = on.state();
+  require_fits("message", payload.size(),
+               to ? state.direct_payload_max : state.broadcast_payload_max);
+  on.begin(std::make_unique<promised_operation>(),
+           send_step(std::string(to.value_or("")), false, std::move(payload)));
+  return {};
+}
+
+}  // namespace
+
+request reliable_request(cluster& member, std::string to, std::string payload) {
+  require_fits("message", payload.size(), swim::user_payload_max);
+  auto& on = engine::of(member);
+  if (const auto check = check_peer(on, to); check.error)
+    return [check](std::unique_ptr<operation> done) { done->complete(check); };
+  return make_request(on, send_step(std::move(to), true, std::move(payload)));
+}
+
+request query_request(cluster& member, question asked, milliseconds timeout) {
+  auto& on = engine::of(member);
+  if (is_running(on)) {
+    require_fits("question", asked.topic.size() + asked.payload.size(),
+                 on.state().query_payload_max);
+  }
+  return make_request(on, [asked = std::move(asked), timeout](engine& e, swim::command_id id) {
+    e.ask({id, asked, bounded(timeout)});
+  });
+}
+
+}  // namespace cluster_detail
+
+using cluster_detail::engine;
+
+listener messenger::on_message(std::function<void(const message&)> function) const {
+  auto& listeners = engine::of(*cluster_).dispatcher();
+  return make_listener(listeners, listeners.on_message(std::move(function)));
+}
+
+listener messenger::on_query(std::string topic,
+                             std::function<void(const incoming_query&)> function) const {
+  auto& listeners = engine::of(*cluster_).dispatcher();
+  auto filtered = [topic = std::move(topic), function = std::move(function)](const auto& asked) {
+    if (function && asked.topic == topic) function(asked);
+  };
+  return make_listener(listeners, listeners.on_query(std::move(filtered)));
+}
+
+result<> messenger::send(std::string_view to, std::string payload) const {
+  return cluster_detail::send_detached(engine::of(*cluster_), to, std::move(payload));
+}
+
+result<> messenger::broadcast(std::string payload) const {
+  return cluster_detail::send_detached(engine::of(*cluster_), std::nullopt, std::move(payload));
+}
+
+result<> messenger::send_reliably(std::string_view to, std::string payload) const {
+  auto& on = engine::of(*cluster_);
+  const auto begin =
+      cluster_detail::reliable_request(*cluster_, std::string(to), std::move(payload));
+  return run_and_wait(on, begin, on.options().protocol.stream_timeout).as<void>();
+}
+
+result<query_result> messenger::query(question asked, std::chrono::milliseconds timeout) const {
+  const auto begin = cluster_detail::query_request(*cluster_, std::move(asked), timeout);
+  return run_and_wait(engine::of(*cluster_), begin, timeout).as<query_result>();
+}
+
+}  // namespace lifering

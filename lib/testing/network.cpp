@@ -1,0 +1,236 @@
+// The network in memory: a `transport` whose packets are function calls.
+#include <algorithm>
+#include <lifering/testing.hpp>
+#include <lifering/transport.hpp>
+#include <map>
+#include <mutex>
+#include <random>
+#include <thread>
+
+#include "base/text.hpp"
+
+namespace lifering::testing {
+
+struct network::state {
+  struct host {
+    std::shared_ptr<transport::listener> listener;  ///< Null while no member runs here.
+    std::size_t part = 0;  ///< Hosts reach each other if they are in the same part.
+  };
+
+  /// Where a packet ends up: nothing if it is cut off, and null if no member listens there.
+  std::optional<std::shared_ptr<transport::listener>> route(const endpoint& from,
+                                                            const endpoint& to) {
+    const std::lock_guard lock(mutex);
+    if (hosts[from].part != hosts[to].part) return std::nullopt;
+    return hosts[to].listener;
+  }
+
+  bool loses_datagram() {
+    const std::lock_guard lock(mutex);
+    return std::bernoulli_distribution(loss)(random);
+  }
+
+  std::mutex mutex;  ///< Guards all that follows. It is never held while a member is called.
+  std::map<std::string, endpoint> addresses;  ///< By the member's name.
+  std::map<endpoint, host> hosts;
+  std::size_t last_part = 0;
+  double loss = 0;
+  std::minstd_rand random;
+};
+
+namespace {
+
+/// One direction of a connection. It buffers without limit, so a write never waits.
+class pipe {
+ public:
+  void read(std::span<std::uint8_t> into, transport_stream::completion done) {
+    std::unique_lock lock(mutex_);
+    into_ = into;
+    reader_ = std::move(done);
+    complete_read(lock);
+  }
+
+  void write(std::span<const std::uint8_t> bytes) {
+    std::unique_lock lock(mutex_);
+    buffered_.insert(buffered_.end(), bytes.begin(), bytes.end());
+    complete_read(lock);
+  }
+
+  /// After the buffered bytes, the reader gets this error, or an orderly end if it is empty. Only
+  /// the first call counts.
+  void end(std::error_code error) {
+    std::unique_lock lock(mutex_);
+    if (!ending_) ending_ = error;
+    complete_read(lock);
+  }
+
+ private:
+  void complete_read(std::unique_lock<std::mutex>& lock) {
+    if (!reader_ || (buffered_.empty() && !ending_)) return;
+    const auto size = std::min(buffered_.size(), into_.size());
+    const auto taken = buffered_.begin() + static_cast<std::ptrdiff_t>(size);
+    std::copy(buffered_.begin(), taken, into_.begin());
+    buffered_.erase(buffered_.begin(), taken);
+    const auto error = size == 0 ? ending_.value_or(std::error_code()) : std::error_code();
+    const auto done = std::exchange(reader_, nullptr);
+    lock.unlock();
+    done(error, size);
+  }
+
+  std::mutex mutex_;
+  std::vector<std::uint8_t> buffered_;
+  std::optional<std::error_code> ending_;
+  std::span<std::uint8_t> into_;
+  transport_stream::completion reader_;
+};
+
+/// One end of a connection.
+class memory_stream final : public transport_stream {
+ public:
+  memory_stream(std::shared_ptr<pipe> in, std::shared_ptr<pipe> out,
+                std::function<bool()> is_connected)
+      : in_(std::move(in)), out_(std::move(out)), is_connected_(std::move(is_connected)) {}
+  ~memory_stream() override { close(); }
+
+  void async_read_some(std::span<std::uint8_t> into, completion done) override {
+    in_->read(into, std::move(done));
+  }
+
+  void async_write(std::span<const std::uint8_t> bytes, completion done) override {
+    if (gets_through()) out_->write(bytes);
+    done({}, bytes.size());
+  }
+
+  void shutdown_send() override {
+    if (gets_through()) out_->end({});
+  }
+
+  void close() override {
+    in_->read({}, nullptr);  // Drops our pending read.
+    if (gets_through()) out_->end(std::make_error_code(std::errc::connection_reset));
+  }
+
+ private:
+  /// Once a partition has swallowed bytes, nothing more may arrive, or the stream would have a gap.
+  bool gets_through() { return intact_ = intact_ && is_connected_(); }
+
+  const std::shared_ptr<pipe> in_;
+  const std::shared_ptr<pipe> out_;
+  const std::function<bool()> is_connected_;
+  bool intact_ = true;
+};
+
+class memory_transport final : public transport {
+ public:
+  memory_transport(std::shared_ptr<network::state> shared, const endpoint& address)
+      : network_(std::move(shared)), address_(address) {}
+
+  std::optional<problem> open(const endpoint&, std::shared_ptr<listener> ours,
+                              endpoint& local) override {
+    const std::lock_guard lock(network_->mutex);
+    auto& listening = network_->hosts[address_].listener;
+    if (listening) return problem{errc::address_in_use, address_.to_string() + " is taken"};
+    listening = listener_ = std::move(ours);
+    local = address_;
+    return std::nullopt;
+  }
+
+  std::error_code send(const endpoint& to, std::span<const std::uint8_t> bytes) override {
+    const auto receiver = network_->route(address_, to);
+    if (!receiver || network_->loses_datagram()) return {};
+    *receiver ? (*receiver)->datagram_received(address_, bytes) : listener_->peer_refused(to);
+    return {};
+  }
+
+  void async_connect(const endpoint& to, connected done) override {
+    const auto receiver = network_->route(address_, to);
+    if (!receiver) return;  // As behind a firewall that drops packets, the caller times out.
+    if (!*receiver) return done(std::make_error_code(std::errc::connection_refused), nullptr);
+    const auto there = std::make_shared<pipe>();
+    const auto back = std::make_shared<pipe>();
+    const auto is_connected = [weak = std::weak_ptr(network_), from = address_, to] {
+      const auto shared = weak.lock();
+      return shared && shared->route(from, to);
+    };
+    (*receiver)->stream_accepted(address_,
+                                 std::make_shared<memory_stream>(there, back, is_connected));
+    done({}, std::make_shared<memory_stream>(back, there, is_connected));
+  }
+
+  void close() override {
+    const std::lock_guard lock(network_->mutex);
+    network_->hosts[address_].listener = nullptr;
+  }
+
+ private:
+  const std::shared_ptr<network::state> network_;
+  const endpoint address_;
+  std::shared_ptr<listener> listener_;
+};
+
+}  // namespace
+
+network::network() : state_(std::make_shared<state>()) {}
+
+options network::options(std::string name) {
+  auto made = options::local();
+  made.name = std::move(name);
+  made.cluster = "test";
+  made.level = log_level::off;
+  return attach(std::move(made));
+}
+
+options network::attach(lifering::options given) {
+  const std::lock_guard lock(state_->mutex);
+  const auto number = state_->addresses.size() + 1;
+  const auto unused = endpoint::v4(
+      {10, 0, static_cast<std::uint8_t>(number >> 8), static_cast<std::uint8_t>(number)}, 7946);
+  auto& address = state_->addresses.try_emplace(given.name, unused).first->second;
+  const auto bind = endpoint::parse(given.bind);
+  if (bind && !bind->is_unspecified() && bind->port != 0) address = *bind;
+  given.transport = std::make_shared<memory_transport>(state_, address);
+  if (given.seeds.empty()) {
+    for (const auto& [name, each] : state_->addresses)
+      given.seeds.push_back(each.to_string());
+  }
+  return given;
+}
+
+void network::partition(const std::vector<std::string>& names) {
+  const std::lock_guard lock(state_->mutex);
+  for (const auto& name : names) {
+    if (state_->addresses.contains(name)) continue;
+    throw_if(problem{errc::unknown_member,
+                     "no member called " + base::quoted(name) + " was attached to this network"});
+  }
+  ++state_->last_part;
+  for (const auto& name : names)
+    state_->hosts[state_->addresses.at(name)].part = state_->last_part;
+}
+
+void network::heal() {
+  const std::lock_guard lock(state_->mutex);
+  for (auto& [address, host] : state_->hosts)
+    host.part = 0;
+}
+
+void network::lose_packets(double share) {
+  if (!(share >= 0 && share <= 1)) {
+    throw_if(problem{errc::invalid_option, "the share of lost packets is " + std::to_string(share) +
+                                               "; 0 to 1 would be right"});
+  }
+  const std::lock_guard lock(state_->mutex);
+  state_->loss = share;
+}
+
+bool eventually(const std::function<bool()>& condition, std::chrono::milliseconds timeout) {
+  using namespace std::chrono;
+  const auto began = steady_clock::now();
+  while (!condition()) {
+    if (duration_cast<milliseconds>(steady_clock::now() - began) >= timeout) return false;
+    std::this_thread::sleep_for(milliseconds(2));
+  }
+  return true;
+}
+
+}  // namespace lifering::testing
