@@ -55,7 +55,7 @@ set(rules
   "tests/base                    : std impure system value base local support catch"
   "tests/ring                    : std impure system value base ring local support catch"
   "tests/compat                  : std impure system value base ring compat compat_api local support catch"
-  "tests/control                 : std impure system public cluster control local support catch"
+  "tests/control                 : std impure system public base cluster control local support catch"
   "tests/stress                  : std impure system value base ring compat_api local support catch"
   "tests/model                   : std impure system value base ring local support catch"
   "tests/swim                    : std impure system value base swim local support catch"

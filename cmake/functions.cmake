@@ -60,10 +60,8 @@ function(lifering_companion name)
     VERSION ${PROJECT_VERSION}
     SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR})
 
-  # A shared lifering hides its helpers, so this library has its own copy of the two that it calls.
   if(BUILD_SHARED_LIBS)
-    target_sources(lifering-${name} PRIVATE ../base/check.cpp ../base/text.cpp)
-    target_include_directories(lifering-${name} PRIVATE ${PROJECT_SOURCE_DIR}/lib)
+    target_sources(lifering-${name} PRIVATE $<TARGET_OBJECTS:lifering_base_helpers>)
   endif()
   if(NOT LIFERING_SANITIZE)
     target_link_options(lifering-${name} PRIVATE LINKER:--no-undefined)

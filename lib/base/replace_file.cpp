@@ -7,16 +7,14 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
-#include <memory>
+#include <filesystem>
+
+#include "base/descriptor.hpp"
 
 namespace lifering::base {
 namespace {
 
-std::error_code last_error() {
-  return {errno, std::generic_category()};
-}
-
-/// Containers get single files by a bind mount, over which nothing can be renamed.
+/// A container gets a single file by a bind mount, and no file can be renamed over a mount point.
 bool is_mount_point([[maybe_unused]] const char* path) {
 #if defined(STATX_ATTR_MOUNT_ROOT)
   struct statx about = {};
@@ -27,50 +25,60 @@ bool is_mount_point([[maybe_unused]] const char* path) {
 #endif
 }
 
-std::error_code write_like(const struct stat& original, int descriptor, std::string_view content) {
-  // Only root may choose any group, and the group matters only if it has a permission.
-  const auto group = (original.st_mode & S_IRWXG) != 0 ? original.st_gid : static_cast<gid_t>(-1);
-  if (::fchown(descriptor, original.st_uid, group) != 0 ||
-      ::fchmod(descriptor, original.st_mode & 0777) != 0)
-    return last_error();
-  while (!content.empty()) {
-    const auto written = ::write(descriptor, content.data(), content.size());
-    if (written < 0 && errno != EINTR) return last_error();
-    if (written > 0) content.remove_prefix(static_cast<std::size_t>(written));
-  }
-  return ::fsync(descriptor) == 0 ? std::error_code() : last_error();
+/// Makes a rename survive a power cut. Errors are ignored: the file has been replaced by now.
+void sync_folder_of(const std::string& path) try {
+  const auto folder = path.substr(0, path.rfind('/') + 1) + '.';
+  ::fsync(descriptor(::open(folder.c_str(), O_RDONLY | O_CLOEXEC)).get());
+} catch (const std::system_error&) {
 }
 
-void sync_directory_of(const std::string& path) {
-  const int directory = ::open(path.substr(0, path.rfind('/') + 1).c_str(), O_RDONLY | O_CLOEXEC);
-  if (directory < 0) return;
-  ::fsync(directory);
-  ::close(directory);
+/// The new file gets the owner and mode of `original`, unless that is null.
+std::error_code write_and_rename(const std::string& path, std::string_view content,
+                                 const struct stat* original, replacement how) {
+  std::string temporary = path + ".XXXXXX";
+  const int created = ::mkostemp(temporary.data(), O_CLOEXEC);
+  std::error_code error;
+  try {
+    const descriptor file(created);
+    if (original != nullptr) {
+      // Only root may set any group. So we set it only where it matters: if it has a permission.
+      const bool keeps_group = (original->st_mode & S_IRWXG) != 0;
+      checked(::fchown(file.get(), original->st_uid, keeps_group ? original->st_gid : ~gid_t{0}));
+      checked(::fchmod(file.get(), original->st_mode & 0777));
+    }
+    while (!content.empty()) {
+      const auto written = ::write(file.get(), content.data(), content.size());
+      content.remove_prefix(static_cast<std::size_t>(checked(written)));
+    }
+    checked(::fsync(file.get()));
+    if (how == replacement::real) {
+      checked(std::rename(temporary.c_str(), path.c_str()));
+      sync_folder_of(path);
+      return {};
+    }
+  } catch (const std::system_error& failed) {
+    error = failed.code();
+  }
+  if (created >= 0) ::unlink(temporary.c_str());
+  return error;
 }
 
 }  // namespace
 
-std::error_code replace_file(const std::string& path, std::string_view content, replacement how) {
-  const std::unique_ptr<char, void (*)(void*)> target(::realpath(path.c_str(), nullptr), std::free);
-  struct stat original = {};
-  if (!target || ::stat(target.get(), &original) != 0 || ::access(target.get(), W_OK) != 0)
-    return last_error();
-  if ((original.st_mode & S_IWUSR) == 0) return std::make_error_code(std::errc::permission_denied);
-  if (is_mount_point(target.get())) return std::make_error_code(std::errc::device_or_resource_busy);
+std::error_code replace_file(const std::string& path, std::string_view content) {
+  return write_and_rename(path, content, nullptr, replacement::real);
+}
 
-  auto temporary = target.get() + std::string(".XXXXXX");
-  const int descriptor = ::mkostemp(temporary.data(), O_CLOEXEC);
-  if (descriptor < 0) return last_error();
-  auto error = write_like(original, descriptor, content);
-  ::close(descriptor);
-  if (!error && how == replacement::real && std::rename(temporary.c_str(), target.get()) != 0)
-    error = last_error();
-  if (error || how == replacement::dry_run) {
-    ::unlink(temporary.c_str());
-  } else {
-    sync_directory_of(temporary);
-  }
-  return error;
+std::error_code rewrite_file(const std::string& link, std::string_view content, replacement how) {
+  std::error_code error;
+  const std::string path = std::filesystem::canonical(link, error);
+  if (error) return error;
+  struct stat original = {};
+  if (::stat(path.c_str(), &original) != 0 || ::access(path.c_str(), W_OK) != 0)
+    return {errno, std::generic_category()};
+  if ((original.st_mode & S_IWUSR) == 0) return make_error_code(std::errc::permission_denied);
+  if (is_mount_point(path.c_str())) return make_error_code(std::errc::device_or_resource_busy);
+  return write_and_rename(path, content, &original, how);
 }
 
 }  // namespace lifering::base

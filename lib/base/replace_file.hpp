@@ -1,4 +1,5 @@
-// Replacing the content of a file so that a crash leaves the old content or the new one.
+// Writing a file so that a crash leaves either its old content or the new one. The content goes
+// into a new file with a random name in the same folder, which is synced to disk and then renamed.
 #pragma once
 
 #include <string>
@@ -7,11 +8,15 @@
 
 namespace lifering::base {
 
+/// Creates the file, or replaces whatever has that name. Only our own user can read the new file.
+std::error_code replace_file(const std::string& path, std::string_view content);
+
+/// A dry run does everything except the renaming, so it tells whether the real run would succeed.
 enum class replacement : bool { dry_run, real };
 
-/// Writes a new file beside an existing one, with its owner and mode, syncs it and renames it. A
-/// symbolic link is followed. A file without its owner's write permission is refused, also for
-/// root, and so is a mount point. A dry run does everything but the renaming.
-std::error_code replace_file(const std::string& path, std::string_view content, replacement how);
+/// Replaces the content of an existing file that the operator manages, and keeps its owner and
+/// mode. A symbolic link is followed. Fails for a file that its owner may not write, even if we are
+/// root, and for a mount point.
+std::error_code rewrite_file(const std::string& path, std::string_view content, replacement how);
 
 }  // namespace lifering::base

@@ -13,35 +13,14 @@
 #include <vector>
 
 #include "base/check.hpp"
+#include "base/descriptor.hpp"
 #include "base/text.hpp"
 
 namespace lifering::base {
 namespace {
 
-/// An open file that closes itself.
-class file {
- public:
-  explicit file(const std::string& path)
-      // Opening a pipe must not wait for its other end.
-      : descriptor_(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK)) {}
-  ~file() {
-    if (descriptor_ >= 0) ::close(descriptor_);
-  }
-  file(const file&) = delete;
-  file& operator=(const file&) = delete;
-
-  int descriptor() const noexcept { return descriptor_; }
-
- private:
-  int descriptor_;
-};
-
 problem wrong(const std::string& path, const std::string& what) {
   return {errc::invalid_option, "the file " + quoted(path) + " " + what};
-}
-
-problem unreadable(const std::string& path) {
-  return wrong(path, "can't be read: " + std::generic_category().message(errno));
 }
 
 bool is_our_group(gid_t group) {
@@ -95,18 +74,18 @@ void secret_text::shrink(std::size_t size) noexcept {
 }
 
 std::optional<problem> read_secret_file(const std::string& path, std::size_t size_max,
-                                        secret_text& out) {
-  const file source(path);
+                                        secret_text& out) try {
+  // Without O_NONBLOCK, opening a named pipe would wait until somebody opens its other end.
+  const descriptor source(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK));
   struct stat about = {};
-  if (source.descriptor() < 0 || ::fstat(source.descriptor(), &about) != 0) return unreadable(path);
+  checked(::fstat(source.get(), &about));
   if (auto found = check_access(path, about)) return found;
   secret_text text(size_max + 1);  // One byte more reveals a file that is too long.
   std::size_t size = 0;
   while (size <= size_max) {
-    const auto got = ::read(source.descriptor(), text.data() + size, size_max + 1 - size);
+    const auto got = ::read(source.get(), text.data() + size, size_max + 1 - size);
     if (got < 0 && errno == EINTR) continue;
-    if (got < 0) return unreadable(path);
-    if (got == 0) break;
+    if (checked(got) == 0) break;
     size += static_cast<std::size_t>(got);
   }
   if (size > size_max) {
@@ -115,6 +94,8 @@ std::optional<problem> read_secret_file(const std::string& path, std::size_t siz
   text.shrink(size);
   out = std::move(text);
   return std::nullopt;
+} catch (const std::system_error& error) {
+  return wrong(path, "can't be read: " + error.code().message());
 }
 
 }  // namespace lifering::base

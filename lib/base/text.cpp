@@ -1,35 +1,38 @@
 #include "base/text.hpp"
 
+#include <algorithm>
+
 namespace lifering::base {
 namespace {
 
 constexpr std::size_t shown_max = 64;
 
-bool is_control(char c) noexcept {
-  const auto byte = static_cast<unsigned char>(c);  // char is unsigned on some processors.
-  return byte < ' ' || byte == 0x7f;
-}
-
-void append_escape(std::string& to, char c) {
+/// Writes each byte for which `needs_escape` is true as \xHH.
+std::string escaped_if(std::string_view text, auto needs_escape) {
   constexpr std::string_view digits = "0123456789abcdef";
-  const auto byte = static_cast<unsigned char>(c);
-  to += "\\x";
-  to += digits[byte >> 4U];
-  to += digits[byte & 15U];
+  std::string result;
+  for (const char c : text) {
+    const auto byte = static_cast<unsigned char>(c);
+    if (needs_escape(byte)) {
+      result += {'\\', 'x', digits[byte >> 4U], digits[byte & 15U]};
+    } else {
+      result += c;
+    }
+  }
+  return result;
 }
 
 }  // namespace
 
+std::string escaped(std::string_view text, std::string_view also) {
+  return escaped_if(text, [also](unsigned char byte) {
+    return byte < ' ' || byte > '~' || also.find(static_cast<char>(byte)) != also.npos;
+  });
+}
+
 std::string quoted_start(std::string_view text) {
-  std::string result = "\"";
-  for (const char c : text.substr(0, shown_max)) {
-    if (c >= ' ' && c <= '~' && c != '"' && c != '\\') {
-      result += c;
-    } else {
-      append_escape(result, c);
-    }
-  }
-  return result + (text.size() > shown_max ? "...\"" : "\"");
+  return '"' + escaped(text.substr(0, shown_max), "\"\\") +
+         (text.size() > shown_max ? "...\"" : "\"");
 }
 
 std::string quoted(std::string_view text) {
@@ -39,16 +42,16 @@ std::string quoted(std::string_view text) {
 }
 
 std::string in_one_line(std::string_view text) {
-  std::string result;
-  result.reserve(text.size());
-  for (const char c : text) {
-    if (is_control(c)) {
-      append_escape(result, c);
-    } else {
-      result += c;
-    }
-  }
-  return result;
+  return escaped_if(text, [](unsigned char byte) { return byte < ' ' || byte == 0x7f; });
+}
+
+std::string name_list(std::span<const std::string> names) {
+  const auto shown = std::min<std::size_t>(names.size(), 10);
+  std::string text;
+  for (std::size_t i = 0; i < shown; ++i)
+    text += (i == 0 ? "" : i + 1 == names.size() ? " and " : ", ") + base::quoted(names[i]);
+  if (shown < names.size()) text += " and " + std::to_string(names.size() - shown) + " more";
+  return text;
 }
 
 }  // namespace lifering::base

@@ -1,19 +1,26 @@
-// Escaping of untrusted bytes for error messages and logs.
+// Makes untrusted bytes, such as the names of peers, safe to show in error messages and logs.
 #pragma once
 
+#include <span>
 #include <string>
 #include <string_view>
 
 namespace lifering::base {
 
-/// The text in double quotes; bytes outside printable ASCII, the quote and the backslash as \xHH,
-/// and after 64 bytes only how many there are. For messages and logs, not for machines.
+/// The text with each byte written as \xHH that is not printable ASCII or is one of `also`.
+std::string escaped(std::string_view text, std::string_view also);
+
+/// The text, escaped and in double quotes. A text of more than 64 bytes is cut there, and its full
+/// length follows in parentheses.
 std::string quoted(std::string_view text);
 
-/// As quoted(), without the length of a text that was cut.
+/// As quoted(), but without the length after a text that was cut.
 std::string quoted_start(std::string_view text);
 
-/// The text with control bytes written as \xHH.
+/// The text with control characters, such as line breaks, written as \xHH. UTF-8 stays readable.
 std::string in_one_line(std::string_view text);
+
+/// Lists names as in `"a", "b" and "c"`. After ten names it only says how many more there are.
+std::string name_list(std::span<const std::string> names);
 
 }  // namespace lifering::base

@@ -7,11 +7,11 @@
 #include <random>
 #include <utility>
 
+#include "base/allow_list.hpp"
 #include "base/check.hpp"
 #include "base/text.hpp"
 #include "cluster/validation.hpp"
 #include "net/advertise.hpp"
-#include "net/allow_list.hpp"
 #include "net/asio_threads.hpp"
 #include "net/dns/seed.hpp"
 #include "swim/values/record.hpp"
@@ -150,7 +150,7 @@ net::driver_options engine::driver_options(std::string_view towards) const {
   result.carried_by = options_.transport;
   result.seed_hint = towards.empty() && !options_.seeds.empty() ? options_.seeds.front() : towards;
   if (options_.keys) result.keys = keyring_access::inside(*options_.keys);
-  LIFERING_CHECK(!net::allow_list::read(options_.allow, result.allow));
+  result.allow = base::allow_list(options_.allow);
   result.protocol.timing = options_.protocol;
   result.protocol.limits = options_.limits;
   result.protocol.placement = options_.placement.id();
@@ -492,7 +492,8 @@ void engine::announce_leave(swim::command_id id, outcome agreement) {
   if (!leaving_ || std::ranges::count(leaving_->calls, id) == 0) return;
   if (std::exchange(leaving_->announced, true)) return;
   if (!agreement.lagging.empty()) {
-    agreement.reason = "the ring without us was not confirmed by " + list_of(agreement.lagging);
+    agreement.reason =
+        "the ring without us was not confirmed by " + base::name_list(agreement.lagging);
     log_(log_level::warning, "Leaving, although " + agreement.reason + '.');
   }
   issue(swim::leave_command{new_id(), time_until(leaving_->deadline)},

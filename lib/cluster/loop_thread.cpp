@@ -1,13 +1,12 @@
 #include "cluster/loop_thread.hpp"
 
 #include <pthread.h>
-#include <signal.h>
 
 #include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
 #include <utility>
 
-#include "base/check.hpp"
+#include "base/signals_blocked.hpp"
 
 namespace lifering::cluster_detail {
 namespace {
@@ -15,22 +14,6 @@ namespace {
 /// The loop that the current thread runs, if any. is_this_thread() uses this instead of thread ids,
 /// because the id of a thread that has ended may be given to a new one.
 thread_local const void* loop_of_this_thread = nullptr;
-
-/// Blocks all signals in a scope, so that a thread started there inherits that mask.
-class signals_blocked {
- public:
-  signals_blocked() {
-    sigset_t all;
-    sigfillset(&all);
-    LIFERING_CHECK(pthread_sigmask(SIG_SETMASK, &all, &before_) == 0);
-  }
-  ~signals_blocked() { pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
-  signals_blocked(const signals_blocked&) = delete;
-  signals_blocked& operator=(const signals_blocked&) = delete;
-
- private:
-  sigset_t before_{};
-};
 
 }  // namespace
 
@@ -68,7 +51,7 @@ loop_thread::loop_thread(std::string name, std::function<void(std::exception_ptr
     : loop_(std::make_shared<loop>()) {
   loop_->name = std::move(name);
   loop_->on_throw = std::move(on_throw);
-  const signals_blocked guard;
+  const base::signals_blocked guard;
   thread_ = std::thread([loop = loop_] { loop->run(); });
 }
 

@@ -1,67 +1,25 @@
 // The presets and the checks of `options`. Every check answers with one message that names the
 // option and its value, and says what would be right.
-#include <concepts>
 #include <lifering/options.hpp>
 
+#include "base/allow_list.hpp"
+#include "base/option_checks.hpp"
 #include "base/text.hpp"
 #include "cluster/validation.hpp"
 #include "net/address.hpp"
 #include "net/advertise.hpp"
-#include "net/allow_list.hpp"
 #include "swim/values/message.hpp"
 
 namespace lifering {
 namespace {
 
+using base::option_checks;
 using base::quoted;
-using base::quoted_start;
+using base::to_text;
 using cluster_detail::port_fault;
 using namespace std::chrono_literals;
-using std::chrono::milliseconds;
 
-std::string to_text(milliseconds time) {
-  return std::to_string(time.count()) + " ms";
-}
-
-/// Keeps the first problem that a sequence of checks finds.
-class checker {
- public:
-  void require(bool fine, errc code, auto&& explanation) {
-    if (!fine && !found_) found_ = problem{code, explanation()};
-  }
-
-  void length(std::string_view what, std::string_view value, std::size_t max, errc too_long) {
-    require(value.size() <= max, too_long, [&] {
-      return "the " + std::string(what) + " " + quoted_start(value) + " has " +
-             std::to_string(value.size()) + " bytes; at most " + std::to_string(max) + " would do";
-    });
-  }
-
-  void range(std::string_view what, milliseconds value, milliseconds min, milliseconds max) {
-    require(value >= min && value <= max, errc::invalid_option, [&] {
-      return std::string(what) + " is " + to_text(value) + "; it must be " + to_text(min) + " to " +
-             to_text(max);
-    });
-  }
-
-  void range(std::string_view what, std::integral auto value, std::size_t min, std::size_t max) {
-    require(value >= min && value <= max, errc::invalid_option, [&] {
-      return std::string(what) + " is " + std::to_string(value) + "; it must be " +
-             std::to_string(min) + " to " + std::to_string(max);
-    });
-  }
-
-  void merge(std::optional<problem> other) {
-    if (!found_) found_ = std::move(other);
-  }
-
-  std::optional<problem> result() { return std::move(found_); }
-
- private:
-  std::optional<problem> found_;
-};
-
-void check_identity(const options& given, checker& check) {
+void check_identity(const options& given, option_checks& check) {
   check.require(!given.name.empty(), errc::empty_name, [] {
     return "the name is empty; it takes 1 to 255 bytes that no other member has";
   });
@@ -85,7 +43,7 @@ bool is_unbracketed_v6(std::string_view text, const endpoint& parsed) {
   return !parsed.is_v4() && !text.starts_with('[');
 }
 
-void check_addresses(const options& given, checker& check) {
+void check_addresses(const options& given, option_checks& check) {
   const auto bind = endpoint::parse(given.bind);
   const bool may_listen = bind && !bind->is_multicast() && !net::is_broadcast(*bind) &&
                           !is_unbracketed_v6(given.bind, *bind);
@@ -93,8 +51,7 @@ void check_addresses(const options& given, checker& check) {
     return "cannot listen on " + quoted(given.bind) + port_fault(given.bind) +
            "; IP:PORT of this machine would be right, such as 127.0.0.1:7946 or [::]:7946";
   });
-  net::allow_list ignored;
-  check.merge(net::allow_list::read(given.allow, ignored));
+  check.merge(base::allow_list::validate(given.allow));
   const auto server = endpoint::parse(given.name_server, 53);
   check.require(given.name_server.empty() ||
                     (server && server->is_v4() && !server->is_unspecified() && server->port != 0),
@@ -113,7 +70,7 @@ void check_addresses(const options& given, checker& check) {
   });
 }
 
-void check_protocol(const protocol_options& given, checker& check) {
+void check_protocol(const protocol_options& given, option_checks& check) {
   check.range("protocol.probe_interval", given.probe_interval, 10ms, 1min);
   check.range("protocol.probe_timeout", given.probe_timeout, 1ms, 1min);
   check.require(given.probe_timeout < given.probe_interval, errc::invalid_option, [&] {
@@ -143,7 +100,7 @@ void check_protocol(const protocol_options& given, checker& check) {
                 });
 }
 
-void check_limits(const options& given, checker& check) {
+void check_limits(const options& given, option_checks& check) {
   check.range("limits.datagram", given.limits.datagram, 512, 65507);
   check.range("limits.members", given.limits.members, 2, 1'000'000);
   check.range("limits.tombstones", given.limits.tombstones, 16, 1'000'000);
@@ -155,7 +112,7 @@ void check_limits(const options& given, checker& check) {
               std::size_t{1} << 30);
 }
 
-void check_delays(const options& given, checker& check) {
+void check_delays(const options& given, option_checks& check) {
   check.range("ring_gather", given.ring_gather, 0ms, 10s);
   check.range("previous_owner_time", given.previous_owner_time, 0ms, 1h);
   check.range("health.bad_for", given.health.bad_for, 0ms, 24h);
@@ -208,7 +165,7 @@ std::optional<problem> validate_seed(std::string_view text) {
 }
 
 std::optional<problem> options::validate() const {
-  checker check;
+  option_checks check;
   check_identity(*this, check);
   check_addresses(*this, check);
   for (const auto& seed : seeds)

@@ -1,17 +1,14 @@
 #include "cluster/peers_file.hpp"
 
-#include <fcntl.h>
-#include <unistd.h>
-
 #include <algorithm>
 #include <asio/post.hpp>
 #include <cerrno>
-#include <cstdio>
 #include <fstream>
 #include <sstream>
 #include <system_error>
 #include <utility>
 
+#include "base/replace_file.hpp"
 #include "base/text.hpp"
 
 namespace lifering::cluster_detail {
@@ -75,22 +72,9 @@ void peers_file::save(std::vector<endpoint> peers) {
   written_ = std::move(peers);
   wrote_in_last_call_ = is_writing_ = true;
   asio::post(writer_.executor(), [this, text = std::move(text)] {
-    write(text);
+    error_ = base::replace_file(path_, text).value();
     is_writing_ = false;
   });
-}
-
-void peers_file::write(const std::string& text) {
-  const std::string next = path_ + ".new";
-  errno = 0;
-  const int file = ::open(next.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-  // Without fsync(), a power cut could leave the file empty, and that is exactly when all members
-  // restart and need it.
-  const bool is_replaced = file >= 0 &&
-                           ::write(file, text.data(), text.size()) == std::ssize(text) &&
-                           ::fsync(file) == 0 && std::rename(next.c_str(), path_.c_str()) == 0;
-  if (!is_replaced) error_ = errno != 0 ? errno : ENOSPC;
-  if (file >= 0) ::close(file);
 }
 
 std::vector<endpoint> peers_file::choose(const record_list& present, std::string_view self,

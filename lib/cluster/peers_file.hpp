@@ -39,8 +39,6 @@ class peers_file {
                                       std::span<const swim::view_row> gone);
 
  private:
-  void write(const std::string& text);
-
   const std::string path_;
   const std::string first_line_;
   const base::logger log_;

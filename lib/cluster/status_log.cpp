@@ -14,15 +14,6 @@ std::string name_and_address(std::string_view name, const endpoint& address) {
 
 }  // namespace
 
-std::string list_of(std::span<const std::string> names) {
-  const auto shown = std::min<std::size_t>(names.size(), 10);
-  std::string text;
-  for (const auto& name : names.first(shown))
-    text += (text.empty() ? "" : ", ") + base::quoted(name);
-  if (shown < names.size()) text += " and " + std::to_string(names.size() - shown) + " more";
-  return text;
-}
-
 void status_log::member_changed(event_kind kind, const swim::record& subject) const {
   if (kind == event_kind::isolated) return;  // connectivity() logs it.
   if (kind == event_kind::superseded) {

@@ -14,9 +14,6 @@
 
 namespace lifering::cluster_detail {
 
-/// Up to ten quoted names, separated by commas, and the number of the others.
-std::string list_of(std::span<const std::string> names);
-
 /// Formats those lines and limits how often they repeat. The runbook quotes some of them, and a
 /// comment in the source marks each of those. The time is passed in. Not thread-safe.
 class status_log {

@@ -10,21 +10,11 @@ namespace lifering::compat {
 namespace {
 
 constexpr std::string_view digits = "0123456789abcdef";
-constexpr std::string_view separators = "\\,;@";
 
+/// Also escapes the blank, the backslash, and the characters that separate the parts of a
+/// placement.
 std::string escape(std::string_view bytes) {
-  std::string text;
-  for (const char c : bytes) {
-    if (c > ' ' && c < '\x7f' && separators.find(c) == separators.npos) {
-      text += c;
-    } else {
-      const auto value = static_cast<unsigned char>(c);
-      text += "\\x";
-      text += digits[value / 16];
-      text += digits[value % 16];
-    }
-  }
-  return text;
+  return base::escaped(bytes, " \\,;@");
 }
 
 std::optional<std::string> unescape(std::string_view text) {

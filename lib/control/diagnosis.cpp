@@ -117,7 +117,7 @@ finding explain_silence(const case_file& evidence) {
                 "it does run, check its bind address and firewall rules that reject)."};
   const auto witnesses = failing(evidence.witnesses_to_it, &reach::udp);
   const auto symptom = who + " gives no answer over UDP or TCP" +
-                       (witnesses.empty() ? "" : ", nor to " + name_list(witnesses));
+                       (witnesses.empty() ? "" : ", nor to " + base::name_list(witnesses));
   if (!evidence.is_joined)
     return {"host_gone", "unknown",
             symptom +
@@ -153,7 +153,7 @@ std::string blocked_directions(const case_file& evidence, bool reach::*protocol)
   auto witnesses = failing(evidence.witnesses_to_it, protocol);
   if (witnesses.size() == 1 && witnesses == failing(evidence.witnesses_to_us, protocol))
     witnesses.clear();
-  return witnesses.empty() ? "" : "from " + name_list(witnesses) + " to " + who;
+  return witnesses.empty() ? "" : "from " + base::name_list(witnesses) + " to " + who;
 }
 
 std::optional<finding> check_protocol(const case_file& evidence, bool reach::*protocol) {

@@ -131,7 +131,7 @@ void require_no_problem(const key_reports& all, int status, const std::string& c
     if (!report.problem.empty()) names_by_problem[report.problem].push_back(name);
   std::string explanation;
   for (const auto& [problem, names] : names_by_problem)
-    explanation += name_list(names) + ": " + problem + "; ";
+    explanation += base::name_list(names) + ": " + problem + "; ";
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
@@ -196,7 +196,7 @@ response post_rotate(context& on, const request& asked) {
   for (const auto& each : monitor(on.cluster).tombstones())
     left.push_back(each.name);
   if (!left.empty() && !flag_of(asked, "without_left"))
-    throw http_error(503, name_list(left) +
+    throw http_error(503, base::name_list(left) +
                               ": left, and could not return with the old key; nothing was changed; "
                               "wait, or rotate --without-left");
   auto before = ask_step(on.cluster, "check", timeout);

@@ -31,13 +31,4 @@ std::chrono::milliseconds query_timeout(const cluster& asker) {
                   std::chrono::milliseconds(2000));
 }
 
-std::string name_list(std::span<const std::string> names) {
-  const auto shown = std::min<std::size_t>(names.size(), 10);
-  std::string text;
-  for (std::size_t i = 0; i < shown; ++i)
-    text += (i == 0 ? "" : i + 1 == names.size() ? " and " : ", ") + base::quoted(names[i]);
-  if (shown < names.size()) text += " and " + std::to_string(names.size() - shown) + " more";
-  return text;
-}
-
 }  // namespace lifering::control

@@ -45,7 +45,4 @@ class peer_service {
 /// member that does not answer. That is 2 s with the default options.
 std::chrono::milliseconds query_timeout(const cluster& asker);
 
-/// Formats names for a message, as in `"a", "b" and "c"`. Names beyond the tenth are only counted.
-std::string name_list(std::span<const std::string> names);
-
 }  // namespace lifering::control

@@ -85,7 +85,8 @@ cluster_status survey(cluster& asker) {
 std::vector<std::string> cluster_status::problems() const {
   std::vector<std::string> all;
   const auto add = [&all](const auto& names, const char* of_one, const char* of_several) {
-    if (!names.empty()) all.push_back(name_list(names) + (names.size() == 1 ? of_one : of_several));
+    if (!names.empty())
+      all.push_back(base::name_list(names) + (names.size() == 1 ? of_one : of_several));
   };
   // Members are counted here instead of testing for connectivity::alone. A seed reports `alone`
   // until its first probe is answered, although others have already joined it.

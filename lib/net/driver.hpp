@@ -16,9 +16,9 @@
 #include <string>
 #include <vector>
 
+#include "base/allow_list.hpp"
 #include "base/containers/scratch.hpp"
 #include "base/limited_log.hpp"
-#include "net/allow_list.hpp"
 #include "net/carrier.hpp"
 #include "net/dns/resolver.hpp"
 #include "net/own_address.hpp"
@@ -49,7 +49,7 @@ struct driver_options {
   swim::config protocol;
 
   std::shared_ptr<const wire::keyring> keys;  ///< Null: nothing is encrypted or opened.
-  allow_list allow;                           ///< Traffic from and to other networks is dropped.
+  base::allow_list allow;                     ///< Traffic from and to other networks is dropped.
   swim::record_fields self;                   ///< The driver fills in the address.
   std::uint64_t seed = 0;                     ///< For the machine's random generator.
   base::logger log;

@@ -1,8 +1,8 @@
 #include <lifering/endpoint.hpp>
 #include <lifering/store.hpp>
 
+#include "base/option_checks.hpp"
 #include "base/text.hpp"
-#include "shards/range_check.hpp"
 
 namespace lifering::shards {
 
@@ -17,19 +17,19 @@ std::optional<problem> options::validate() const {
                    "advertise is '" + advertise + "'; give an IP:PORT that other nodes reach"};
   }
   constexpr std::uint64_t rate_max = 1'000'000'000'000;
-  detail::range_check check;
-  check("the length of name", name.size(), 1, 64);
-  check("replicas", replicas, 1, 8);
-  check("shard_bits", shard_bits, 1, 16);
-  check("request_timeout", request_timeout, 1ms, 1h);
-  check("peer_timeout", peer_timeout, 10ms, 1h);
-  check("lease", lease, 100ms, 1min);
-  if (check.first) return check.first;
-  check("partition_timeout", partition_timeout, 2 * lease, std::chrono::years{10});
-  check("move_keys_per_second", move_keys_per_second, 0, rate_max);
-  check("move_bytes_per_second", move_bytes_per_second, 0, rate_max);
-  check("requests_max", requests_max, 1, 10'000'000);
-  return check.first;
+  base::option_checks check;
+  check.range("the length of name", name.size(), 1, 64);
+  check.range("replicas", replicas, 1, 8);
+  check.range("shard_bits", shard_bits, 1, 16);
+  check.range("request_timeout", request_timeout, 1ms, 1h);
+  check.range("peer_timeout", peer_timeout, 10ms, 1h);
+  check.range("lease", lease, 100ms, 1min);
+  if (check.result()) return check.result();
+  check.range("partition_timeout", partition_timeout, 2 * lease, std::chrono::years{10});
+  check.range("move_keys_per_second", move_keys_per_second, 0, rate_max);
+  check.range("move_bytes_per_second", move_bytes_per_second, 0, rate_max);
+  check.range("requests_max", requests_max, 1, 10'000'000);
+  return check.result();
 }
 
 std::string to_string(const options& settings) {

@@ -7,6 +7,7 @@
 #include <lifering/monitor.hpp>
 #include <list>
 
+#include "base/descriptor.hpp"
 #include "control/server/access.hpp"
 #include "control/server/listener.hpp"
 #include "support.hpp"
@@ -58,7 +59,7 @@ class http_client {
   std::string received;
 
  private:
-  control::descriptor socket_{::socket(AF_INET, SOCK_STREAM, 0)};
+  lifering::base::descriptor socket_{::socket(AF_INET, SOCK_STREAM, 0)};
 };
 
 std::string http(const std::string& line, const std::string& headers = "Host: localhost") {
@@ -215,7 +216,7 @@ TEST_CASE("destroying a member answers the requests that wait, and ends its stre
     context.poll();
     return (accepted = ::accept(silent.socket(), nullptr, nullptr)) >= 0;
   }));
-  const control::descriptor held(accepted);
+  const lifering::base::descriptor held(accepted);
   member.reset();
   CHECK(join.receives("HTTP/1.1 503"));
   CHECK(stream.receives("\r\n0\r\n\r\n"));

@@ -3,6 +3,7 @@
 
 #include <csignal>
 
+#include "base/descriptor.hpp"
 #include "control/server/listener.hpp"
 #include "support.hpp"
 #include "support/key_file.hpp"
@@ -60,7 +61,7 @@ TEST_CASE("SIGTERM doesn't wait for a command that waits for the network", "[lon
 
 TEST_CASE("the service manager hears READY when the agent has joined, and not before") {
   const scratch_folder folder;
-  const lifering::control::descriptor manager(::socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0));
+  const lifering::base::descriptor manager(::socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0));
   sockaddr_un address{AF_UNIX, {}};
   (folder / "notify").copy(address.sun_path, sizeof address.sun_path - 1);
   REQUIRE(::bind(manager.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) == 0);

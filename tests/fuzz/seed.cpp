@@ -1,9 +1,9 @@
 // Any text as a seed, as an allowed network and as what to advertise.
 #include "net/dns/seed.hpp"
 
+#include "base/allow_list.hpp"
 #include "fuzz/fuzz_target.hpp"
 #include "net/advertise.hpp"
-#include "net/allow_list.hpp"
 
 namespace lifering::fuzz {
 

@@ -1,6 +1,6 @@
 lifering_test(net
   SOURCES
-    advertise_test.cpp allow_list_test.cpp listening_test.cpp name_service_test.cpp own_address_test.cpp
+    advertise_test.cpp listening_test.cpp name_service_test.cpp own_address_test.cpp
     resolver_test.cpp stream_limits_test.cpp stream_test.cpp tcp_connection_test.cpp udp_socket_test.cpp
     driver_log_test.cpp driver_stop_test.cpp driver_test.cpp handshake_disturbed_test.cpp handshake_test.cpp
     encryption_test.cpp transport_test.cpp

@@ -144,7 +144,7 @@ TEST_CASE("a node closes connections from networks that the cluster doesn't allo
 TEST_CASE("a node reports what is wrong with options and requests") {
   service a("a", nullptr);
   CHECK_THROWS_WITH(shards::node(a.member, a.entries, {.replicas = 0}),
-                    "replicas is 0; give 1 to 8");
+                    "replicas is 0; it must be 1 to 8");
   CHECK_THROWS_WITH(shards::node(a.member, a.entries, {.bind = a.member.self().services["shards"]}),
                     Catch::Matchers::ContainsSubstring("can't listen for other nodes on 127."));
   const auto thrown_for = [&](std::string key, std::string request) -> std::error_code {

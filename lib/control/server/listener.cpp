@@ -13,13 +13,10 @@
 namespace lifering::control {
 namespace {
 
+using base::checked;
+
 constexpr int socket_type = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
 constexpr std::size_t v4_offset = 12;  // Where an IPv4 address begins in endpoint::bytes.
-
-int checked(int result) {
-  if (result < 0) throw std::system_error(errno, std::generic_category());
-  return result;
-}
 
 bool is_path(const std::string& address) {
   return (address.find('/') != address.npos || address.ends_with(".sock")) &&
@@ -56,7 +53,7 @@ void remove_if_stale(const sockaddr_un& address) {
   struct stat file = {};
   if (::lstat(address.sun_path, &file) != 0) return;
   if (!S_ISSOCK(file.st_mode)) throw std::runtime_error("a file that is no socket has that path");
-  const descriptor probe(::socket(AF_UNIX, socket_type, 0));
+  const base::descriptor probe(::socket(AF_UNIX, socket_type, 0));
   const auto* generic = reinterpret_cast<const sockaddr*>(&address);
   if (::connect(probe.get(), generic, sizeof address) != 0 && errno == ECONNREFUSED)
     ::unlink(address.sun_path);
@@ -84,12 +81,6 @@ ino_t inode_of(const std::string& path) {
 }
 
 }  // namespace
-
-descriptor::descriptor(int result) : value_(checked(result)) {}
-
-descriptor::~descriptor() {
-  ::close(value_);
-}
 
 listener::listener(const std::string& address)
     : path_(is_path(address) ? address : ""),

@@ -6,22 +6,9 @@
 
 #include <string>
 
+#include "base/descriptor.hpp"
+
 namespace lifering::control {
-
-/// Owns a file descriptor.
-class descriptor {
- public:
-  /// Takes the result of a system call; throws std::system_error with errno if that has failed.
-  explicit descriptor(int result);
-  ~descriptor();
-  descriptor(const descriptor&) = delete;
-  descriptor& operator=(const descriptor&) = delete;
-
-  int get() const noexcept { return value_; }
-
- private:
-  const int value_;
-};
 
 /// A non-blocking TCP or Unix socket that listens. The destructor removes the file of a Unix
 /// socket.
@@ -36,7 +23,7 @@ class listener {
 
  private:
   const std::string path_;
-  const descriptor socket_;
+  const base::descriptor socket_;
   /// The inode of our socket file. If another process has replaced the file, the destructor must
   /// not remove it.
   ino_t inode_ = 0;

@@ -16,6 +16,8 @@
 #include <thread>
 
 #include "base/check.hpp"
+#include "base/descriptor.hpp"
+#include "base/signals_blocked.hpp"
 #include "base/text.hpp"
 #include "control/exchange.hpp"
 #include "control/json.hpp"
@@ -97,7 +99,7 @@ class server {
 
   const std::string token_;
   const listener listener_;
-  const descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
+  const base::descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
   const handler handler_;
   /// Declared after the handler, so that the handler's listener has stored an event before this one
   /// wakes the event loop.
@@ -127,17 +129,6 @@ ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) no
   return static_cast<ssize_t>(size);
 }
 
-/// Blocks all signals for a scope. Threads that are started meanwhile inherit that.
-struct signals_blocked {
-  signals_blocked() {
-    sigset_t all;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-  }
-  ~signals_blocked() { pthread_sigmask(SIG_SETMASK, &before, nullptr); }
-  sigset_t before;
-};
-
 server::server(cluster& member)
     : token_(monitor(member).settings().control_token),
       listener_(monitor(member).settings().control.text()),
@@ -145,7 +136,7 @@ server::server(cluster& member)
       wake_on_event_(member, [this](const event&) { wake(); }),
       daemon_(start_daemon(), MHD_stop_daemon) {
   if (!daemon_) throw std::runtime_error("libmicrohttpd did not start");
-  const signals_blocked blocked;
+  const base::signals_blocked blocked;
   thread_ = std::thread([this] { run(); });
 }
 

@@ -14,8 +14,8 @@
 #include <mutex>
 #include <unordered_map>
 
+#include "base/option_checks.hpp"
 #include "shards/codec.hpp"
-#include "shards/range_check.hpp"
 #include "shards/shell/engine.hpp"
 #include "shards/shell/threads.hpp"
 
@@ -253,13 +253,13 @@ class cache_engine {
 
 std::optional<problem> cache_options::validate() const {
   using namespace std::chrono_literals;
-  detail::range_check check;
-  check("memory", memory, 64 << 10, SIZE_MAX);
-  check("expiry", expiry, 0ms, std::chrono::years{10});
-  check("near_time", near_time, 0ms, 1min);
-  check("load_timeout", load_timeout, 10ms, 1h);
-  check("loaders", loaders, 1, 1024);
-  return check.first ? check.first : node.validate();
+  base::option_checks check;
+  check.range("memory", memory, 64 << 10, SIZE_MAX);
+  check.range("expiry", expiry, 0ms, std::chrono::years{10});
+  check.range("near_time", near_time, 0ms, 1min);
+  check.range("load_timeout", load_timeout, 10ms, 1h);
+  check.range("loaders", loaders, 1, 1024);
+  return check.result() ? check.result() : node.validate();
 }
 
 std::string to_string(const cache_options& settings) {

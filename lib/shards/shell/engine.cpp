@@ -58,7 +58,7 @@ engine::engine(cluster& members, store& entries, options given)
       ours_{monitor(members).settings().cluster, std::move(given),
             monitor(members).settings().keys},
       bound_(bind_address(members, ours_.settings)),
-      network_(io_, bound_, monitor(members).settings().allow, ours_, *this) {
+      network_(io_, bound_, base::allow_list(monitor(members).settings().allow), ours_, *this) {
   bound_.port = network_.port();
   address_ = own_address();
   cluster_.update({.services = {{settings().name, address_}}});

@@ -5,7 +5,6 @@
 #include <time.h>
 
 #include <algorithm>
-#include <asio/ip/network_v6.hpp>
 #include <cstring>
 
 namespace lifering::shards::detail {
@@ -25,22 +24,11 @@ tcp::endpoint to_asio(const endpoint& at) {
   return {address, at.port};
 }
 
-/// `networks` are those of lifering::options::allow, which the cluster has validated.
-bool is_allowed(const tcp::socket& socket, const std::vector<std::string>& networks) {
-  const auto as_v6 = [](const asio::ip::address& at) {
-    return at.is_v4() ? make_address_v6(asio::ip::v4_mapped, at.to_v4()) : at.to_v6();
-  };
+endpoint peer_of(const tcp::socket& socket) {
   std::error_code ignored;
-  const auto peer = as_v6(socket.remote_endpoint(ignored).address());
-  return networks.empty() || std::ranges::any_of(networks, [&](const std::string& text) {
-           const std::size_t slash = text.find('/');
-           const auto base = asio::ip::make_address(text.substr(0, slash), ignored);
-           const int bits = slash == text.npos
-                                ? 128
-                                : std::stoi(text.substr(slash + 1)) + (base.is_v4() ? 96 : 0);
-           const asio::ip::network_v6 around_peer(peer, static_cast<unsigned short>(bits));
-           return around_peer.network().to_bytes() == as_v6(base).to_bytes();
-         });
+  const auto peer = socket.remote_endpoint(ignored).address();
+  return peer.is_v4() ? endpoint::v4(peer.to_v4().to_bytes(), 0)
+                      : endpoint{peer.to_v6().to_bytes()};
 }
 
 // A connection whose path is broken ends within seconds, so that TCP's growing pauses between
@@ -84,7 +72,7 @@ struct network::connection {
   bool closed = false;
 };
 
-network::network(asio::io_context& io, const endpoint& bind, std::vector<std::string> allow,
+network::network(asio::io_context& io, const endpoint& bind, base::allow_list allow,
                  const credentials& ours, listener& events)
     : io_(io), allow_(std::move(allow)), ours_(ours), events_(events), acceptor_(io) {
   try {
@@ -103,7 +91,7 @@ void network::accept() {
   acceptor_.async_accept([this](std::error_code error, tcp::socket socket) {
     accepting_ = false;
     if (error || !acceptor_.is_open()) return;  // Out of descriptors: maintain() tries again.
-    if (!is_allowed(socket, allow_)) return accept();
+    if (!allow_.allows(peer_of(socket))) return accept();
     const auto unproven = [](auto& each) { return each->dialed.empty() && !each->frames.peer(); };
     if (std::ranges::count_if(connections_, unproven) == handshakes_max) {
       close(*std::ranges::find_if(connections_, unproven));

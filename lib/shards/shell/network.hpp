@@ -13,6 +13,7 @@
 #include <string>
 #include <vector>
 
+#include "base/allow_list.hpp"
 #include "shards/framing.hpp"
 
 namespace lifering::shards::detail {
@@ -36,7 +37,7 @@ class network {
   };
 
   /// Throws std::system_error if it can't listen there.
-  network(asio::io_context& io, const endpoint& bind, std::vector<std::string> allow,
+  network(asio::io_context& io, const endpoint& bind, base::allow_list allow,
           const credentials& ours, listener& events);
 
   std::uint16_t port() const { return acceptor_.local_endpoint().port(); }
@@ -61,7 +62,7 @@ class network {
   void close(connection_ptr link);
 
   asio::io_context& io_;
-  const std::vector<std::string> allow_;
+  const base::allow_list allow_;
   const credentials& ours_;
   listener& events_;
   asio::ip::tcp::acceptor acceptor_;

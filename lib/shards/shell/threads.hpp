@@ -2,7 +2,6 @@
 #pragma once
 
 #include <pthread.h>
-#include <signal.h>
 
 #include <asio/io_context.hpp>
 #include <future>
@@ -13,16 +12,13 @@
 #include <thread>
 #include <utility>
 
+#include "base/signals_blocked.hpp"
+
 namespace lifering::shards::detail {
 
 /// A thread that runs the context, with all signals blocked.
 inline std::jthread run_on_thread(asio::io_context& io, const char* name) {
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
-  const auto restore = [](sigset_t* mask) { pthread_sigmask(SIG_SETMASK, mask, nullptr); };
-  const std::unique_ptr<sigset_t, decltype(restore)> guard(&before, restore);
+  const base::signals_blocked blocked;
   return std::jthread([&io, name] {
     pthread_setname_np(pthread_self(), name);
     io.run();

@@ -73,7 +73,7 @@ std::optional<problem> store_keys(const std::vector<std::string>& paths,
     end = std::ranges::copy(key->to_text().view(), end).out;
     *end++ = '\n';
   }
-  if (const auto error = base::replace_file(path, {text.data(), end}, how))
+  if (const auto error = base::rewrite_file(path, {text.data(), end}, how))
     return wrong(path, "can't be replaced: " + error.message());
   return std::nullopt;
 }

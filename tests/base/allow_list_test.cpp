@@ -1,14 +1,12 @@
-#include "net/allow_list.hpp"
+#include "base/allow_list.hpp"
 
 #include "support/catch.hpp"
 
-namespace lifering::net {
+namespace lifering::base {
 namespace {
 
 bool allows(const std::vector<std::string>& texts, const std::string& address) {
-  allow_list list;
-  REQUIRE_FALSE(allow_list::read(texts, list));
-  return list.allows(*endpoint::parse(address, 1));
+  return allow_list(texts).allows(*endpoint::parse(address, 1));
 }
 
 TEST_CASE("A network holds the addresses that share its prefix, and no others", "[allow]") {
@@ -51,8 +49,7 @@ TEST_CASE("What is no network is refused with a message that names it", "[allow]
        {"", "/", "10.0.0.0/33", "10.0.0.1/8", "10.0.0/8", "10.0.0.0/", "10.0.0.0/8x", "10.0.0.0/-1",
         "10.0.0.0/0008", "10.0.0.0:80", "[::1]", "::1/129", "2001:db8::1/64", "fe80::1%2", "name",
         "::ffff:10.0.0.0/97"}) {
-    allow_list list;
-    const auto found = allow_list::read({text}, list);
+    const auto found = allow_list::validate({text});
     CAPTURE(text);
     REQUIRE(found);
     CHECK(found->code == errc::invalid_address);
@@ -61,4 +58,4 @@ TEST_CASE("What is no network is refused with a message that names it", "[allow]
 }
 
 }  // namespace
-}  // namespace lifering::net
+}  // namespace lifering::base

@@ -1,0 +1,68 @@
+#include "base/allow_list.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <cstdint>
+
+#include "base/text.hpp"
+
+namespace lifering::base {
+namespace {
+
+/// The address with all bits after the first `prefix` set to zero.
+auto masked(const endpoint& address, unsigned prefix) noexcept {
+  auto bytes = address.bytes;
+  for (auto& byte : bytes) {
+    const unsigned kept = std::min(prefix, 8U);
+    byte &= static_cast<std::uint8_t>(0xff00U >> kept);
+    prefix -= kept;
+  }
+  return bytes;
+}
+
+}  // namespace
+
+std::optional<allow_list::network> allow_list::network::parse(std::string_view text) {
+  const auto slash = text.find('/');
+  const std::string host(text.substr(0, slash));
+  // With brackets around every text that has a colon, no port can be written.
+  const bool is_written_as_v6 = host.find(':') != host.npos;
+  const auto first = endpoint::parse(is_written_as_v6 ? '[' + host + ']' : host);
+  if (!first || host.find_first_of("[]%") != host.npos) return std::nullopt;
+  if (slash == text.npos) return network{*first, 128};
+
+  const auto digits = text.substr(slash + 1);
+  unsigned prefix = 0;
+  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), prefix);
+  if (error != std::errc{} || end != digits.data() + digits.size() || digits.size() > 3)
+    return std::nullopt;
+  if (!is_written_as_v6) prefix += 96;  // An endpoint keeps IPv4 in the last 32 of its 128 bits.
+  if (prefix > 128 || masked(*first, prefix) != first->bytes) return std::nullopt;
+  return network{*first, prefix};
+}
+
+bool allow_list::network::contains(const endpoint& address) const noexcept {
+  return address.is_v4() == first.is_v4() && masked(address, prefix) == first.bytes;
+}
+
+std::optional<problem> allow_list::validate(const std::vector<std::string>& texts) {
+  const auto wrong = std::ranges::find_if(texts, [](auto& text) { return !network::parse(text); });
+  if (wrong == texts.end()) return std::nullopt;
+  return problem{errc::invalid_address,
+                 base::quoted(*wrong) +
+                     " is no network; 10.0.0.0/8, 2001:db8::/32 or an address alone "
+                     "would be right, with no bit set beyond the prefix"};
+}
+
+allow_list::allow_list(const std::vector<std::string>& texts) {
+  throw_if(validate(texts));
+  for (const auto& text : texts)
+    networks_.push_back(*network::parse(text));
+}
+
+bool allow_list::allows(const endpoint& address) const noexcept {
+  return networks_.empty() ||
+         std::ranges::any_of(networks_, [&](auto& each) { return each.contains(address); });
+}
+
+}  // namespace lifering::base

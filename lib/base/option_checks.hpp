@@ -1,0 +1,64 @@
+// The checks from which the validate() functions of all option structs are made.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <lifering/error.hpp>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "base/text.hpp"
+
+namespace lifering::base {
+
+inline std::string to_text(std::chrono::milliseconds time) {
+  return std::to_string(time.count()) + " ms";
+}
+
+/// Runs a sequence of checks and keeps the first problem that they find. `what` is the name of the
+/// option, as the error message shows it.
+class option_checks {
+ public:
+  using milliseconds = std::chrono::milliseconds;
+
+  /// Unless `is_fine`, calls `make_message` for the text of the problem.
+  void require(bool is_fine, errc code, auto&& make_message) {
+    if (!is_fine && !found_) found_ = problem{code, make_message()};
+  }
+
+  void length(std::string_view what, std::string_view value, std::size_t max, errc too_long) {
+    require(value.size() <= max, too_long, [&] {
+      return "the " + std::string(what) + " " + quoted_start(value) + " has " +
+             std::to_string(value.size()) + " bytes; at most " + std::to_string(max) + " would do";
+    });
+  }
+
+  void range(std::string_view what, milliseconds value, milliseconds min, milliseconds max) {
+    require(value >= min && value <= max, errc::invalid_option, [&] {
+      return std::string(what) + " is " + to_text(value) + "; it must be " + to_text(min) + " to " +
+             to_text(max);
+    });
+  }
+
+  void range(std::string_view what, std::uint64_t value, std::uint64_t min, std::uint64_t max) {
+    require(value >= min && value <= max, errc::invalid_option, [&] {
+      return std::string(what) + " is " + std::to_string(value) + "; it must be " +
+             std::to_string(min) + " to " + std::to_string(max);
+    });
+  }
+
+  /// Takes over the outcome of another validate() function.
+  void merge(std::optional<problem> other) {
+    if (!found_) found_ = std::move(other);
+  }
+
+  const std::optional<problem>& result() const { return found_; }
+
+ private:
+  std::optional<problem> found_;
+};
+
+}  // namespace lifering::base
