@@ -1,6 +1,8 @@
-// The names and help texts of all metrics, and their text format for Prometheus.
+// Collects the metrics of all layers, and formats them for Prometheus.
+#include <algorithm>
 #include <lifering/metrics.hpp>
 
+#include "base/counter.hpp"
 #include "cluster/measurements.hpp"
 
 namespace lifering {
@@ -20,8 +22,8 @@ class metric_table {
              std::uint64_t value) {
     rows_.push_back({name, reason, help, false, value});
   }
-  void dropped(std::string_view reason, std::uint64_t value) {
-    rows_.push_back({"dropped", reason, "Input that was dropped, by reason.", true, value});
+  void count(const base::counter& from) {
+    rows_.push_back({from.name, from.reason, from.help, true, from.value});
   }
 
   std::vector<metric> result() { return std::move(rows_); }
@@ -86,93 +88,16 @@ void add_protocol_gauges(const swim::gauges& n, metric_table& to) {
   to.gauge("probe_timeout_microseconds", "Current timeout of a direct ping.", n.probe_timeout);
 }
 
-void add_transport(const net::counters& n, metric_table& to) {
-  to.count("datagrams_sent", "Datagrams sent.", n.datagrams_sent);
-  to.count("datagrams_received", "Datagrams received.", n.datagrams_received);
-  to.count("bytes_sent", "Bytes sent in datagrams and streams.", n.bytes_sent);
-  to.count("bytes_received", "Bytes received in datagrams and streams.", n.bytes_received);
-  to.count("streams_opened", "Streams opened to peers.", n.streams_opened);
-  to.count("streams_accepted", "Streams accepted from peers.", n.streams_accepted);
-  to.count("streams_failed", "Streams that failed or timed out.", n.streams_failed);
-  to.count("streams_refused", "Streams refused because too many were open.",
-           n.streams_refused_limit);
-  to.count("streams_refused_source", "Streams refused because too many came from one source.",
-           n.streams_refused_source);
-  to.count("challenges_sent", "Handshake challenges sent.", n.challenges_sent);
-  to.count("replies_withheld", "Replies to non-members withheld against amplification or overload.",
-           n.replies_withheld);
-  to.count("accept_errors", "Accepts that lacked descriptors or memory.", n.accept_errors);
-  to.count("send_errors", "Datagrams that the system refused to send.", n.send_errors);
-  to.count("refused", "ICMP errors for a closed port.", n.refused);
-  to.count("unreachable", "ICMP errors for an unreachable host.", n.unreachable);
-}
-
-void add_protocol(const swim::stats& n, metric_table& to) {
-  to.count("probes", "Probes of members.", n.probes);
-  to.count("probes_failed", "Probes without a direct or indirect ack.", n.probes_failed);
-  to.count("indirect_probes", "Indirect probes requested.", n.indirect_probes);
-  to.count("stream_probes", "Fallback probes over TCP.", n.stream_probes);
-  to.count("stream_probes_saved", "Probes answered over TCP only.", n.stream_probes_saved);
-  to.count("udp_blocked", "Times that a peer answered over TCP but not over UDP.", n.udp_blocked);
-  to.count("tcp_blocked", "Times that a peer answered over UDP but not over TCP.", n.tcp_blocked);
-  to.count("nacks_missed", "Indirect probes without an ack or nack.", n.nacks_missed);
-  to.count("presumed_acks", "Undecryptable packets counted as acks.", n.presumed_acks);
-  to.count("round_trips", "Round trips of pings that were measured.", n.round_trips);
-  to.count("round_trip_sum_microseconds", "Sum of round trips.", n.round_trip_microseconds);
-  to.count("late_wakes", "Timers that fired too late to blame a peer.", n.late_wakes);
-  to.count("stalls", "Detected pauses of this process.", n.stalls);
-  to.count("suspicions_raised", "Suspicions that we raised.", n.suspicions_raised);
-  to.count("suspicions_heard", "Suspicions received by gossip.", n.suspicions_heard);
-  to.count("suspicions_confirmed", "Suspicions that another member confirmed.",
-           n.suspicions_confirmed);
-  to.count("refutations", "Updates about us that we refuted.", n.refutations);
-  to.count("failures_declared", "Members that we declared failed.", n.failures_declared);
-  to.count("isolations", "Times that no peer answered any more.", n.isolations);
-  to.count("hold_downs", "Times that we stayed out of the ring for flapping.", n.hold_downs);
-  to.count("syncs_started", "Push-pull exchanges that we started.", n.syncs_started);
-  to.count("syncs_served", "Push-pull exchanges that peers started.", n.syncs_served);
-  to.count("digest_mismatches", "Contacts with a peer whose view differed.", n.digest_mismatches);
-  to.count("compares_started", "Comparisons of views row by row.", n.compares_started);
-  to.count("delta_rows_sent", "Rows of our view sent because a peer's differed.",
-           n.delta_rows_sent);
-  to.count("updates_sent", "Membership updates sent.", n.updates_sent);
-  to.count("updates_received", "Membership updates received.", n.updates_received);
-  to.count("updates_new", "Received updates that changed our view.", n.updates_new);
-  to.count("tombstones_evicted", "Tombstones dropped at their limit.", n.tombstones_evicted);
-  to.count("broadcasts_delivered", "Broadcasts of applications that arrived.",
-           n.broadcasts_delivered);
-  to.count("broadcasts_early", "Broadcasts from an instance not known yet.", n.broadcasts_early);
-  to.count("broadcasts_missed", "Broadcasts that could not be recovered.", n.broadcasts_missed);
-}
-
-void add_dropped(const net::counters& transport, const swim::stats& protocol, metric_table& to) {
-  to.dropped("not_ours", transport.dropped_not_ours);
-  to.dropped("malformed", transport.dropped_malformed);
-  to.dropped("over_limit", transport.dropped_over_limit);
-  to.dropped("wrong_cluster", transport.dropped_wrong_cluster);
-  to.dropped("wrong_version", transport.dropped_wrong_version);
-  to.dropped("too_large", transport.dropped_too_large);
-  to.dropped("no_room", transport.dropped_no_room);
-  to.dropped("not_allowed", transport.dropped_not_allowed);
-  to.dropped("member_not_allowed", protocol.dropped_not_allowed);
-  to.dropped("not_encrypted", transport.dropped_not_encrypted);
-  to.dropped("cannot_decrypt", transport.dropped_cannot_decrypt);
-  to.dropped("repeated", transport.dropped_repeated);
-  to.dropped("unverified", transport.dropped_unverified);
-  to.dropped("wrong_placement", protocol.dropped_wrong_placement);
-  to.dropped("from_self", protocol.dropped_from_self);
-  to.dropped("bad_sender", protocol.dropped_bad_sender);
-  to.dropped("not_for_us", protocol.dropped_not_for_us);
-  to.dropped("unknown_sequence", protocol.dropped_unknown_sequence);
-  to.dropped("bad_accuser", protocol.dropped_bad_accuser);
-  to.dropped("accuser_limit", protocol.dropped_accuser_limit);
-  to.dropped("bad_record", protocol.dropped_bad_record);
-  to.dropped("beyond_window", protocol.dropped_beyond_window);
-  to.dropped("member_limit", protocol.dropped_member_limit);
-  to.dropped("unanswered", protocol.dropped_unanswered);
-  to.dropped("stream_limit", protocol.dropped_stream_limit);
-  to.dropped("query_limit", protocol.dropped_query_limit);
-  to.dropped("unexpected_frame", protocol.dropped_unexpected_frame);
+/// Adds the counters of the network layer and of the protocol.
+void add_counters(const measurements& n, metric_table& to) {
+  // The rows of the metric `dropped` come from both layers and must be adjacent, so they come last.
+  for (const bool with_reason : {false, true}) {
+    const auto add = [&](const base::counter& each) {
+      if ((*each.reason != '\0') == with_reason) to.count(each);
+    };
+    std::ranges::for_each(base::counters_in(n.transport), add);
+    std::ranges::for_each(base::counters_in(n.protocol), add);
+  }
 }
 
 void add_facade(const measurements& n, metric_table& to) {
@@ -198,9 +123,7 @@ std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
   add_gauges(from, rows);
   add_ring(ring, agreement, rows);
   add_protocol_gauges(from.protocol_gauges, rows);
-  add_transport(from.transport, rows);
-  add_protocol(from.protocol, rows);
-  add_dropped(from.transport, from.protocol, rows);
+  add_counters(from, rows);
   add_facade(from, rows);
   return rows.result();
 }

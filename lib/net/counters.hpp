@@ -1,46 +1,49 @@
-// What the shell counts, by reason. Counters only grow.
+// The counters and gauges of the network layer. cluster/metrics.cpp turns them into metrics.
 #pragma once
 
 #include <cstdint>
 
+#include "base/counter.hpp"
+
 namespace lifering::net {
 
-/// What the driver counts beside the machine's own counters.
+/// Every field must be a base::counter. The protocol has counters of its own, in swim::stats.
 struct counters {
-  std::uint64_t datagrams_sent = 0;
-  std::uint64_t datagrams_received = 0;
-  std::uint64_t bytes_sent = 0;      ///< Of datagrams and streams.
-  std::uint64_t bytes_received = 0;  ///< Of datagrams and streams.
+  base::counter datagrams_sent{"datagrams_sent", "Datagrams sent."};
+  base::counter datagrams_received{"datagrams_received", "Datagrams received."};
+  base::counter bytes_sent{"bytes_sent", "Bytes sent in datagrams and streams."};
+  base::counter bytes_received{"bytes_received", "Bytes received in datagrams and streams."};
 
-  std::uint64_t streams_opened = 0;
-  std::uint64_t streams_accepted = 0;
-  std::uint64_t streams_failed = 0;
-  std::uint64_t streams_refused_limit = 0;   ///< Over the limit of open streams.
-  std::uint64_t streams_refused_source = 0;  ///< Over the limit for one source.
-  std::uint64_t accept_errors = 0;           ///< Pauses in accepting: no descriptors, no memory.
+  base::counter streams_opened{"streams_opened", "Streams opened to peers."};
+  base::counter streams_accepted{"streams_accepted", "Streams accepted from peers."};
+  base::counter streams_failed{"streams_failed", "Streams that failed or timed out."};
+  base::counter streams_refused_limit{"streams_refused",
+                                      "Streams refused because too many were open."};
+  base::counter streams_refused_source{"streams_refused_source",
+                                       "Streams refused because too many came from one source."};
+  base::counter accept_errors{"accept_errors", "Accepts that lacked descriptors or memory."};
 
-  // Dropped input, datagrams and frames alike.
-  std::uint64_t dropped_not_ours = 0;    ///< No packet of this protocol at all.
-  std::uint64_t dropped_malformed = 0;   ///< Truncated, overlong or with an invalid field.
-  std::uint64_t dropped_over_limit = 0;  ///< A field or count exceeds its limit.
-  std::uint64_t dropped_wrong_cluster = 0;
-  std::uint64_t dropped_wrong_version = 0;
-  std::uint64_t dropped_too_large = 0;       ///< A datagram beyond our limit.
-  std::uint64_t dropped_no_room = 0;         ///< The queue from a transport was full.
-  std::uint64_t dropped_not_allowed = 0;     ///< From or to outside the allowed networks.
-  std::uint64_t dropped_not_encrypted = 0;   ///< Plain, where encrypted is required.
-  std::uint64_t dropped_cannot_decrypt = 0;  ///< Encrypted, and no key of ours opens it.
-  std::uint64_t dropped_repeated = 0;        ///< A replayed encrypted packet.
-  std::uint64_t dropped_unverified = 0;      ///< Encrypted, but before its sender's handshake.
+  // Datagrams and frames that were dropped. <lifering/metrics.hpp> explains the reasons.
+  base::counter dropped_not_ours = base::dropped("not_ours");
+  base::counter dropped_malformed = base::dropped("malformed");
+  base::counter dropped_over_limit = base::dropped("over_limit");
+  base::counter dropped_wrong_cluster = base::dropped("wrong_cluster");
+  base::counter dropped_wrong_version = base::dropped("wrong_version");
+  base::counter dropped_too_large = base::dropped("too_large");
+  base::counter dropped_no_room = base::dropped("no_room");
+  base::counter dropped_not_allowed = base::dropped("not_allowed");
+  base::counter dropped_not_encrypted = base::dropped("not_encrypted");
+  base::counter dropped_cannot_decrypt = base::dropped("cannot_decrypt");
+  base::counter dropped_repeated = base::dropped("repeated");
+  base::counter dropped_unverified = base::dropped("unverified");
 
-  std::uint64_t challenges_sent = 0;   ///< Handshake challenges sent.
-  std::uint64_t replies_withheld = 0;  ///< To non-members: too large, or under congestion.
+  base::counter challenges_sent{"challenges_sent", "Handshake challenges sent."};
+  base::counter replies_withheld{
+      "replies_withheld", "Replies to non-members withheld against amplification or overload."};
 
-  std::uint64_t send_errors = 0;  ///< Datagrams that our own host didn't take.
-  std::uint64_t refused = 0;      ///< ICMP "port unreachable" messages received.
-  std::uint64_t unreachable = 0;  ///< Other ICMP errors received.
-
-  friend bool operator==(const counters&, const counters&) = default;
+  base::counter send_errors{"send_errors", "Datagrams that the system refused to send."};
+  base::counter refused{"refused", "ICMP errors for a closed port."};
+  base::counter unreachable{"unreachable", "ICMP errors for an unreachable host."};
 };
 
 /// Current sizes of the driver's queues.
@@ -49,8 +52,6 @@ struct gauges {
   std::uint64_t stream_bytes_queued = 0;    ///< Of all streams, not yet taken by the system.
   std::uint64_t datagram_bytes_queued = 0;  ///< Of datagrams, not yet taken by the system.
   std::uint64_t lookups_waiting = 0;        ///< Seeds whose names are being looked up.
-
-  friend bool operator==(const gauges&, const gauges&) = default;
 };
 
 }  // namespace lifering::net

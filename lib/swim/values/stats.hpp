@@ -5,73 +5,75 @@
 #include <optional>
 #include <string>
 
+#include "base/counter.hpp"
 #include "base/time.hpp"
 #include "swim/values/record.hpp"
 
 namespace lifering::swim {
 
-/// Counters, which only grow.
+/// Counters, which only grow. Every field must be a base::counter, and becomes a metric by that.
 struct stats {
   // Probes.
-  std::uint64_t probes = 0;
-  std::uint64_t probes_failed = 0;
-  std::uint64_t indirect_probes = 0;
-  std::uint64_t stream_probes = 0;
-  std::uint64_t stream_probes_saved = 0;  ///< Probes that were answered over TCP first.
-  std::uint64_t udp_blocked = 0;          ///< Times that a peer answered over TCP but not over UDP.
-  std::uint64_t tcp_blocked = 0;
-  std::uint64_t presumed_acks = 0;  ///< See admission::presumes_alive().
-  std::uint64_t nacks_missed = 0;
-  std::uint64_t round_trips = 0;              ///< Number of measured round trips.
-  std::uint64_t round_trip_microseconds = 0;  ///< Their sum.
-  std::uint64_t late_wakes = 0;  ///< Calls that came so late that deadlines were extended.
-  std::uint64_t stalls = 0;
+  base::counter probes{"probes", "Probes of members."};
+  base::counter probes_failed{"probes_failed", "Probes without a direct or indirect ack."};
+  base::counter indirect_probes{"indirect_probes", "Indirect probes requested."};
+  base::counter stream_probes{"stream_probes", "Fallback probes over TCP."};
+  base::counter stream_probes_saved{"stream_probes_saved", "Probes answered over TCP only."};
+  base::counter udp_blocked{"udp_blocked", "Times that a peer answered over TCP but not over UDP."};
+  base::counter tcp_blocked{"tcp_blocked", "Times that a peer answered over UDP but not over TCP."};
+  base::counter presumed_acks{"presumed_acks", "Undecryptable packets counted as acks."};
+  base::counter nacks_missed{"nacks_missed", "Indirect probes without an ack or nack."};
+  base::counter round_trips{"round_trips", "Round trips of pings that were measured."};
+  base::counter round_trip_microseconds{"round_trip_sum_microseconds", "Sum of round trips."};
+  base::counter late_wakes{"late_wakes", "Timers that fired too late to blame a peer."};
+  base::counter stalls{"stalls", "Detected pauses of this process."};
 
   // Membership.
-  std::uint64_t suspicions_raised = 0;
-  std::uint64_t suspicions_heard = 0;
-  std::uint64_t suspicions_confirmed = 0;
-  std::uint64_t refutations = 0;
-  std::uint64_t failures_declared = 0;
-  std::uint64_t isolations = 0;
-  std::uint64_t hold_downs = 0;  ///< Times that we stayed out of the ring for flapping.
+  base::counter suspicions_raised{"suspicions_raised", "Suspicions that we raised."};
+  base::counter suspicions_heard{"suspicions_heard", "Suspicions received by gossip."};
+  base::counter suspicions_confirmed{"suspicions_confirmed",
+                                     "Suspicions that another member confirmed."};
+  base::counter refutations{"refutations", "Updates about us that we refuted."};
+  base::counter failures_declared{"failures_declared", "Members that we declared failed."};
+  base::counter isolations{"isolations", "Times that no peer answered any more."};
+  base::counter hold_downs{"hold_downs", "Times that we stayed out of the ring for flapping."};
 
   // Views.
-  std::uint64_t syncs_started = 0;
-  std::uint64_t syncs_served = 0;
-  std::uint64_t digest_mismatches = 0;
-  std::uint64_t compares_started = 0;
-  std::uint64_t delta_rows_sent = 0;
+  base::counter syncs_started{"syncs_started", "Push-pull exchanges that we started."};
+  base::counter syncs_served{"syncs_served", "Push-pull exchanges that peers started."};
+  base::counter digest_mismatches{"digest_mismatches", "Contacts with a peer whose view differed."};
+  base::counter compares_started{"compares_started", "Comparisons of views row by row."};
+  base::counter delta_rows_sent{"delta_rows_sent",
+                                "Rows of our view sent because a peer's differed."};
 
   // Dropped input, by reason.
-  std::uint64_t dropped_wrong_placement = 0;
-  std::uint64_t dropped_from_self = 0;
-  std::uint64_t dropped_bad_sender = 0;
-  std::uint64_t dropped_not_for_us = 0;
-  std::uint64_t dropped_unknown_sequence = 0;
-  std::uint64_t dropped_bad_accuser = 0;
-  std::uint64_t dropped_accuser_limit = 0;
-  std::uint64_t dropped_not_allowed = 0;
-  std::uint64_t dropped_bad_record = 0;
-  std::uint64_t dropped_beyond_window = 0;
-  std::uint64_t dropped_member_limit = 0;
-  std::uint64_t dropped_unanswered = 0;  ///< Candidates that answered no ping.
-  std::uint64_t dropped_stream_limit = 0;
-  std::uint64_t dropped_query_limit = 0;
-  std::uint64_t dropped_unexpected_frame = 0;
+  base::counter dropped_wrong_placement = base::dropped("wrong_placement");
+  base::counter dropped_from_self = base::dropped("from_self");
+  base::counter dropped_bad_sender = base::dropped("bad_sender");
+  base::counter dropped_not_for_us = base::dropped("not_for_us");
+  base::counter dropped_unknown_sequence = base::dropped("unknown_sequence");
+  base::counter dropped_bad_accuser = base::dropped("bad_accuser");
+  base::counter dropped_accuser_limit = base::dropped("accuser_limit");
+  base::counter dropped_not_allowed = base::dropped("member_not_allowed");
+  base::counter dropped_bad_record = base::dropped("bad_record");
+  base::counter dropped_beyond_window = base::dropped("beyond_window");
+  base::counter dropped_member_limit = base::dropped("member_limit");
+  base::counter dropped_unanswered = base::dropped("unanswered");
+  base::counter dropped_stream_limit = base::dropped("stream_limit");
+  base::counter dropped_query_limit = base::dropped("query_limit");
+  base::counter dropped_unexpected_frame = base::dropped("unexpected_frame");
 
   // Gossip.
-  std::uint64_t updates_sent = 0;
-  std::uint64_t updates_received = 0;
-  std::uint64_t updates_new = 0;
-  std::uint64_t tombstones_evicted = 0;
+  base::counter updates_sent{"updates_sent", "Membership updates sent."};
+  base::counter updates_received{"updates_received", "Membership updates received."};
+  base::counter updates_new{"updates_new", "Received updates that changed our view."};
+  base::counter tombstones_evicted{"tombstones_evicted", "Tombstones dropped at their limit."};
 
   // Broadcasts of applications.
-  std::uint64_t broadcasts_delivered = 0;
-  std::uint64_t broadcasts_early = 0;   ///< Arrived before their origin's record.
-  std::uint64_t broadcasts_missed = 0;  ///< Not received after all pulls.
-
-  friend bool operator==(const stats&, const stats&) = default;
+  base::counter broadcasts_delivered{"broadcasts_delivered",
+                                     "Broadcasts of applications that arrived."};
+  base::counter broadcasts_early{"broadcasts_early", "Broadcasts from an instance not known yet."};
+  base::counter broadcasts_missed{"broadcasts_missed", "Broadcasts that could not be recovered."};
 };
 
 /// Current values, computed on request.

@@ -37,9 +37,15 @@ TEST_CASE("no counter of the layers below is left out", "[metrics]") {
       value = next++;
     counters = std::bit_cast<counters_type>(values);
   };
-  fill(all.protocol);
+  const auto fill_counters = [&next](auto& counters) {
+    auto each = lifering::base::counters_in(counters);
+    for (auto& counter : each)
+      counter.value = next++;
+    counters = std::bit_cast<std::remove_reference_t<decltype(counters)>>(each);
+  };
+  fill_counters(all.protocol);
   fill(all.protocol_gauges);
-  fill(all.transport);
+  fill_counters(all.transport);
   fill(all.transport_gauges);
   std::set<std::uint64_t> shown;
   for (const auto& row : to_metrics(all, lifering::ring_snapshot(), {}))
@@ -95,7 +101,7 @@ std::map<std::string, family> scrape(const std::string& text) {
 TEST_CASE("a scraper understands every line, name, type and unit", "[metrics]") {
   measurements some;
   some.protocol_gauges.round_trip = 1'500;
-  some.protocol.round_trip_microseconds = 12'000'007;
+  some.protocol.round_trip_microseconds += 12'000'007;
   some.protocol_gauges.queued_failures = 4;
   some.view_digest = ~std::uint64_t{0};
   const auto rows = to_metrics(some, lifering::ring_snapshot(), {});
