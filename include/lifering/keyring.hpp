@@ -1,14 +1,15 @@
-// The keys of a cluster, and whether its packets are encrypted with them.
+// The secret keys of a cluster, and whether its packets are encrypted with them.
 //
-//     auto keys = std::make_shared<lifering::keyring>();
-//     throw_if(keys->add_file("/etc/shop/lifering.keys"));
-//     throw_if(keys->set_mode(lifering::encryption_mode::require));
-//     options.keys = keys;
+//     options.keys = std::make_shared<lifering::keyring>();
+//     options.keys->add_file("/etc/shop/lifering.keys").or_throw();
+//     options.keys->set_mode(lifering::encryption_mode::require);
 //
-// Everything that a member sends is then encrypted by XChaCha20-Poly1305 with one shared key:
-// nobody without a key can read it, forge it, change it or send it again. What encryption doesn't
-// promise: which of the key's holders made a packet; that lengths, times, addresses and the cluster
-// id are secret; that yesterday's packets stay so once a key is known.
+// Everything that a member sends is then encrypted with XChaCha20-Poly1305, under a key that all
+// members share. Without that key nobody can read, forge, change or replay a packet.
+//
+// Encryption has these limits. Any holder of the key can pose as any member. The sizes, times and
+// addresses of packets stay visible, and so does the cluster id. Whoever learns a key can read all
+// recorded packets that were encrypted with it.
 #pragma once
 
 #include <cstddef>
@@ -16,6 +17,7 @@
 #include <lifering/config.hpp>
 #include <lifering/error.hpp>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <span>
 #include <string>
@@ -25,106 +27,120 @@
 namespace lifering {
 
 namespace wire {
-class keyring;
-}
+class codec;
+struct key_set;
+}  // namespace wire
 
-/// Whether packets are encrypted, and whether plain ones are accepted. Adjacent modes understand
-/// each other, so a running cluster can move through them member by member once all have the key.
+/// Whether a member encrypts the packets that it sends, and whether it accepts unencrypted ones.
+/// Members in neighbouring modes understand each other. So a running cluster can turn encryption on
+/// without losing a packet: give all members the key in mode `off`, then set `accept` on all, then
+/// `require`.
 enum class encryption_mode : std::uint8_t {
-  off,      ///< Sends plain; takes plain, and encrypted if a key opens it.
-  accept,   ///< Sends encrypted; takes both. A step of a rollout, which protects nothing yet.
-  require,  ///< Sends encrypted; takes encrypted only.
+  off,      ///< Sends unencrypted. Accepts unencrypted packets, and those that it can decrypt.
+  accept,   ///< Sends encrypted, but accepts unencrypted packets too, so anybody can still forge.
+  require,  ///< Sends encrypted, and accepts only encrypted packets.
 };
 
+/// "off", "accept" or "require".
 LIFERING_API std::string_view to_string(encryption_mode mode) noexcept;
 
-/// Reads `off`, `accept` or `require`.
+/// Reads `off`, `accept` or `require`. Returns nothing for any other text.
 LIFERING_API std::optional<encryption_mode> parse_encryption_mode(std::string_view text) noexcept;
 
-/// The keys that a member holds and how it uses them. Given to `options::keys`, and changed at any
-/// time, before the start and while the member runs: a change holds from the next packet on, and no
-/// packet meets half of one. Safe from any thread; changes take a mutex for as long as they last,
-/// which is microseconds, but for add_file() and reload(), which read files.
+/// The keys that a member holds, and its encryption mode. Give it to `options::keys`. The first key
+/// is the primary key, which encrypts; a packet that arrives may be encrypted with any of the keys.
 ///
-/// To rotate a key, so that no packet is lost: add() the new one on every node, then use() it on
-/// every node, then remove() the old one on every node.
+/// The keyring may be changed at any time and from any thread, also while the member runs. A change
+/// applies, as a whole, from the next packet on. Calls take microseconds, except those that read or
+/// write files.
 ///
-/// Keys live in memory that is kept out of core dumps and, where the system allows it, out of swap,
-/// and are wiped when the last holder goes. Nothing prints them. People, logs and problems speak of
-/// a key by its id, 16 hexadecimal digits that tell nothing of the key.
+/// To rotate a key without losing a packet: add() the new key on every member, then use() it on
+/// every member, then remove() the old key on every member.
+///
+/// Keys are kept out of core dumps and, where the system allows it, out of swap, and their memory
+/// is overwritten when they are no longer used. No log line or error message shows a key. They show
+/// its id instead: 16 hexadecimal digits of a hash of the key.
+///
+/// Errors: functions that use files return a result; the others throw std::system_error if you give
+/// them a wrong argument. The code is errc::invalid_option, and the keyring stays as it was.
 class LIFERING_API keyring {
  public:
-  /// Keys held at once. An encrypted packet is tried with each of them, so their number bounds what
-  /// a unknown sender's packet costs.
+  /// The most keys that a keyring holds. Each key is tried on an encrypted packet, so this number
+  /// bounds the work that a forged packet causes.
   static constexpr std::size_t keys_max = 8;
 
-  /// No keys, mode `off`.
+  /// A keyring without keys, in mode `off`.
   keyring();
-  ~keyring();
-  keyring(const keyring&) = delete;
-  keyring& operator=(const keyring&) = delete;
 
-  // Each function below returns nothing on success; otherwise nothing has changed, and the problem
-  // says why in one message. throw_if() turns it into an exception.
+  /// Adds a key, given as 64 hexadecimal digits or 44 characters of base64. Throws if the text is
+  /// not a key, the key is held already, or the keyring is full.
+  void add(std::string_view key);
 
-  /// Adds a key, given as 64 hexadecimal digits or 44 characters of base64. Every key opens
-  /// packets; only the first encrypts them. A problem never repeats the text.
-  [[nodiscard]] std::optional<problem> add(std::string_view key);
+  /// Makes the key with this id the primary key. Throws if there is no such key.
+  void use(std::string_view id);
 
-  /// The keys of a file that aren't held yet, all or none: one a line, in hexadecimal or base64;
-  /// empty lines and lines that begin with `#` don't count. The file must belong to this user or to
-  /// root, and be closed to all others. Its group may read it only if root owns it (Kubernetes
-  /// secrets with `fsGroup`, systemd credentials).
-  [[nodiscard]] std::optional<problem> add_file(const std::string& path);
+  /// Removes the key with this id. Throws if there is no such key, or if it is the primary key and
+  /// the mode is not `off`.
+  void remove(std::string_view id);
 
-  /// Reads the files of add_file() again, and holds exactly their keys; the first one encrypts.
-  /// Files after the first may have been deleted. Fails if a file still has a key that remove()
-  /// took.
-  [[nodiscard]] std::optional<problem> reload();
-
-  /// The path of the first file that add_file() has read, or empty.
-  std::string file() const;
-
-  /// Replaces file() atomically by the keys that are held, and waits for the disk. The file keeps
-  /// its owner and mode, but not its comments. It must be the only key file. Needs write
-  /// permission for the file and its folder, which a mounted secret lacks.
-  [[nodiscard]] std::optional<problem> save();
-
-  /// Whether save() would succeed now. Leaves the file as it is.
-  [[nodiscard]] std::optional<problem> check_save() const;
-
-  /// Encrypts with the key of this id from now on.
-  [[nodiscard]] std::optional<problem> use(std::string_view id);
-
-  /// Forgets a key that doesn't encryption, or the last one in mode `off`.
-  [[nodiscard]] std::optional<problem> remove(std::string_view id);
-
-  /// Changes the mode. `accept` and `require` need at least one key.
-  [[nodiscard]] std::optional<problem> set_mode(encryption_mode mode);
+  /// Changes the mode. Throws for `accept` and `require` if the keyring has no key.
+  void set_mode(encryption_mode mode);
 
   encryption_mode mode() const;
 
-  /// The ids of the keys that are held; the first one's key encrypts.
+  /// The ids of all keys, beginning with that of the primary key.
   std::vector<std::string> ids() const;
 
-  /// Derives a key for another protocol from the key of this id, by keyed BLAKE2b. Equal keys and
-  /// purposes give equal results, which reveal nothing about the key or about other purposes.
-  [[nodiscard]] std::optional<problem> derive(std::string_view id, std::string_view purpose,
-                                              std::span<std::uint8_t, 32> derived) const;
+  /// Adds the keys of a file, except those that are held already. The file has one key on each
+  /// line, in hexadecimal or base64; empty lines and lines that begin with `#` are ignored.
+  ///
+  /// The file must belong to our user or to root, and give no permission to anybody else. As an
+  /// exception its group may read it if root owns it, because Kubernetes (with `fsGroup`) and
+  /// systemd hand out secrets in that way.
+  result<> add_file(const std::string& path);
+
+  /// Reads all files that were given to add_file() again, and replaces the keys by theirs. The
+  /// first key of the first file becomes the primary key. The other files are skipped if they no
+  /// longer exist. Fails if a file still contains a key that was removed with remove().
+  result<> reload();
+
+  /// The path of the first file that add_file() has read. Empty if there is none.
+  std::string file() const;
+
+  /// Writes the keys to file(), atomically, and waits until they are on the disk. The file keeps
+  /// its owner and mode, but loses its comments. Fails if add_file() has read several files, or
+  /// without write permission for the file and its folder, as with a mounted secret.
+  result<> save();
+
+  /// Tells whether save() would succeed now, without changing the file.
+  result<> check_save() const;
+
+  /// Derives a key for another protocol from the key with this id, by keyed BLAKE2b. Members that
+  /// pass the same id and purpose get the same bytes, which reveal nothing about the key or about
+  /// the bytes for other purposes. Fails if there is no such key; that error is returned, because
+  /// the id usually comes from a peer.
+  result<> derive(std::string_view id, std::string_view purpose,
+                  std::span<std::uint8_t, 32> derived) const;
 
  private:
-  friend struct keyring_access;
-  const std::shared_ptr<wire::keyring> inside_;
+  friend class wire::codec;
+
+  std::shared_ptr<const wire::key_set> snapshot() const;
+  template <class Change>
+  void change(Change apply);
+
+  mutable std::mutex mutex_;
+  std::shared_ptr<const wire::key_set> current_;
 };
 
-/// Characters of a key in base64.
+/// The number of characters of a key in base64.
 inline constexpr std::size_t key_text_size = 44;
 
-/// Writes a new key, drawn from the system's generator, in base64. wipe() the text when it has been
-/// stored.
+/// Makes a new key with the system's random generator, and writes it in base64. Call wipe() on the
+/// text when you have stored it.
 LIFERING_API void generate_key(std::span<char, key_text_size> text);
 
-/// Overwrites a secret with zeros; the compiler can't optimise that away.
+/// Overwrites a secret with zeros, in a way that the compiler can't optimise away.
 LIFERING_API void wipe(std::span<char> secret) noexcept;
 
 }  // namespace lifering

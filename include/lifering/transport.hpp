@@ -1,26 +1,26 @@
-// Carrying gossip over something else than the UDP and TCP sockets that the library opens itself:
-// an in-process bus, QUIC, a service mesh, sockets of the application's own.
+// Carries a member's traffic over something other than the library's own UDP and TCP sockets, such
+// as an in-process bus, QUIC, a service mesh, or sockets that the application has opened.
 //
 //     class my_transport : public lifering::transport { ... };
 //     options.transport = std::make_shared<my_transport>();
 //
-// tests/cluster/memory_network.cpp is one, for members in one process.
+// The in-memory network of <lifering/testing.hpp> is an example.
 //
-// A transport carries bytes and knows nothing of what is in them. Envelopes, encrypts, frames,
-// limits, deadlines and the allow list stay above it and are the same as over sockets; so a
-// transport needn't authenticate, order datagrams or deliver them at all, and may deliver one
-// twice. It must not change them: what is damaged is dropped.
+// A transport only moves bytes. The library still does the framing and encryption, and applies its
+// limits, deadlines and allow list, just as it does with sockets. So a transport need not
+// authenticate anybody, and it may lose, reorder or duplicate datagrams. It must not change them.
 //
-// Addresses are endpoints: sixteen bytes and a port, which need mean nothing to IP. Each member of
-// a cluster has one of its own, the same for all senders. They are what seeds, `advertise`,
-// `allow` and `member::address` speak of; unspecified and multicast ones are nobody's.
+// Addresses. An address is an `endpoint`: sixteen bytes and a port, which need not be an IP
+// address. Each member has one address, at which all other members reach it. Seeds,
+// `options::advertise`, `options::allow` and `member::address` all refer to these addresses. A
+// member can't have an address that would be an unspecified or a multicast address in IP.
 //
-// Threads. The library calls a transport from one thread at a time: from start() for open(), and
-// afterwards from where its protocol runs, so a function that blocks holds up the whole member. A
-// transport may call the library (its listener, and completions) from any thread, several at once,
-// also from within a function that the library is calling. Such calls copy what they are given,
-// post, and return: they take a mutex for the time of the copy, never wait, and call nothing back.
-// Nothing here may throw.
+// Threads. The library calls a transport from one thread at a time. It calls open() from
+// cluster::start(), and the other functions from the thread that runs the protocol, so none of
+// those may block. The transport may call the listener and the completion functions from any
+// thread, also from several at once or from within a call of the library. Such a call only copies
+// its arguments into a queue, under a mutex; it never waits for anything else, and never calls the
+// transport. No function of a transport may throw.
 #pragma once
 
 #include <cstddef>
@@ -30,90 +30,95 @@
 #include <lifering/endpoint.hpp>
 #include <lifering/error.hpp>
 #include <memory>
-#include <optional>
 #include <span>
 #include <system_error>
 
 namespace lifering {
 
-/// One connection: bytes both ways, reliably and in order. Over sockets this is TCP.
+/// One connection, which carries bytes in both directions, reliably and in order, as TCP does.
 ///
-/// The library releases its pointer after close(). At most one read and one write are pending. The
-/// library closes each stream at a deadline of its own, so a transport needs no timers.
+/// At most one read and one write are pending at a time. The library closes every stream at a
+/// deadline, so a transport needs no timers. After close() the library releases its pointer.
 class LIFERING_API transport_stream {
  public:
-  /// The end of a read or write: what went wrong, and how many bytes went. To be called once; later
-  /// calls do nothing. After close() it needn't be called any more. A function object that can be
-  /// copied, moved and destroyed anywhere.
+  /// Reports the end of a read or write, with its error and the number of bytes transferred. Call
+  /// it once; further calls are ignored. After close() you need not call it at all. It may be
+  /// copied, moved and destroyed on any thread.
   using completion = std::function<void(std::error_code, std::size_t)>;
 
   virtual ~transport_stream() = default;
 
-  /// Reads what there is, at least one byte, or waits for it. No error and no bytes is the peer's
-  /// orderly end. `into` stays valid until the completion was called or destroyed, whatever happens
-  /// meanwhile.
+  /// Waits until at least one byte has arrived, and reads as many as have arrived and fit. To
+  /// report that the peer has finished sending, complete with no error and 0 bytes. `into` stays
+  /// valid until `done` is called or destroyed, even if the member stops.
   virtual void async_read_some(std::span<std::uint8_t> into, completion done) = 0;
 
-  /// Writes all the bytes; completing late applies backpressure. `bytes` stays valid until the
-  /// completion was called or destroyed.
+  /// Writes all the bytes. The library starts no further write until `done` is called, which gives
+  /// you backpressure. `bytes` stays valid until `done` is called or destroyed.
   virtual void async_write(std::span<const std::uint8_t> bytes, completion done) = 0;
 
-  /// Nothing more will be written: the peer reads an orderly end after the bytes that were.
+  /// The library has finished writing. The peer should read the bytes that were written, and then
+  /// the end of the stream.
   virtual void shutdown_send() = 0;
 
-  /// Ends both directions at once. What was written before shutdown_send() should still arrive.
+  /// Ends both directions at once. Bytes that were written before shutdown_send() should still
+  /// reach the peer.
   virtual void close() = 0;
 };
 
-/// Carries a member's datagrams and streams. One transport serves one cluster object.
+/// Carries the datagrams and streams of one member. Each cluster object needs a transport of its
+/// own.
 class LIFERING_API transport {
  public:
-  /// The callbacks by which a transport reports to the library. Calls after close() do nothing.
+  /// The callbacks by which a transport reports to the library. Calls after close() are ignored.
   class LIFERING_API listener {
    public:
     virtual ~listener() = default;
 
-    /// A datagram has arrived; replies go to `from`. Beyond a backlog of 4 MiB datagrams are
-    /// dropped and counted.
+    /// A datagram has arrived; the library will send replies to `from`. If 4 MiB of datagrams are
+    /// waiting for the library already, this one is dropped and counted.
     virtual void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) = 0;
 
-    /// No process listens at `peer`, as ICMP's "port unreachable" reports. It speeds up failure
-    /// detection; a transport that can't know this never calls it.
+    /// No process listens at `peer`; with sockets, ICMP's "port unreachable" says so. This makes
+    /// the library detect a crash sooner. A transport that can't know it need not call this.
     virtual void peer_refused(const endpoint& peer) = 0;
 
-    /// A peer has opened a stream. `from` is counted against `limits.streams_per_source`; its port
-    /// needn't be the peer's own.
+    /// A peer has opened a stream to us. `from` is used for `options::allow` and for
+    /// `limits.streams_per_source`; its port is ignored.
     virtual void stream_accepted(const endpoint& from, std::shared_ptr<transport_stream> made) = 0;
   };
 
-  /// A stream that is open, or why there is none. To be called once; later calls do nothing, and a
-  /// stream that comes too late is closed.
+  /// Reports the end of async_connect(), with the open stream or an error. Call it once; further
+  /// calls are ignored. If the library has stopped waiting by then, it closes the stream.
   using connected = std::function<void(std::error_code, std::shared_ptr<transport_stream>)>;
 
   virtual ~transport() = default;
 
-  /// Begins to listen. `bind` is what options::bind says, to be used or not. `local` becomes the
-  /// address of this end, which is what others are told unless options::advertise is set. After a
-  /// problem, whose message start() reports, it may be tried again. Nothing that is told before
-  /// start() returns is lost.
-  virtual std::optional<problem> open(const endpoint& bind, std::shared_ptr<listener> told,
-                                      endpoint& local) = 0;
+  /// Begins to listen, and returns this member's address, as in `return {{}, address};`. The member
+  /// advertises that address unless `options::advertise` is set. `bind` is the value of
+  /// `options::bind`, which the transport may ignore. The transport may call `told` at once.
+  ///
+  /// If this returns an error, cluster::start() throws it. A later start() calls open() again.
+  virtual result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> told) = 0;
 
-  /// Sends a datagram of at most `limits.datagram` bytes, or drops it: nothing waits. The bytes are
-  /// valid during the call only. An error that speaks of this host (no_buffer_space, network_down,
-  /// network_unreachable, host_unreachable, permission_denied, operation_not_permitted) counts as
-  /// evidence that we, not the peer, are unwell; every error is counted.
+  /// Sends a datagram of at most `limits.datagram` bytes, or drops it if it can't do so without
+  /// waiting. The bytes are valid only during the call.
+  ///
+  /// Every error is counted. The following ones also tell the library that the fault lies with our
+  /// own host, so that it is slower to suspect the peer: no_buffer_space, network_down,
+  /// network_unreachable, host_unreachable, permission_denied and operation_not_permitted.
   virtual std::error_code send(const endpoint& to, std::span<const std::uint8_t> bytes) = 0;
 
-  /// Called after the last send() of a batch, for transports that buffer.
+  /// Called after the last send() of a batch. A transport that collects datagrams sends them now.
   virtual void flush() {}
 
-  /// Opens a stream to the member at `to`. connection_refused, host_unreachable and the like are
-  /// reported as errc::unreachable. The transport isn't told when the library stops waiting.
+  /// Opens a stream to the member at `to`. The application sees errors such as connection_refused
+  /// and host_unreachable as errc::unreachable. The transport is not told when the library gives
+  /// up.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
-  /// The member stops: the last call. Called once for each open() without a problem, after every
-  /// stream was closed.
+  /// The member stops. This is the last call, made once after a successful open(), when all streams
+  /// have been closed.
   virtual void close() = 0;
 };
 

@@ -15,7 +15,6 @@
 #include "net/asio_threads.hpp"
 #include "net/dns/seed.hpp"
 #include "swim/values/record.hpp"
-#include "wire/encryption/public_keyring.hpp"
 
 namespace lifering::cluster_detail {
 namespace {
@@ -149,7 +148,7 @@ net::driver_options engine::driver_options(std::string_view towards) const {
   }
   result.carried_by = options_.transport;
   result.seed_hint = towards.empty() && !options_.seeds.empty() ? options_.seeds.front() : towards;
-  if (options_.keys) result.keys = keyring_access::inside(*options_.keys);
+  result.keys = options_.keys;
   result.allow = base::allow_list(options_.allow);
   result.protocol.timing = options_.protocol;
   result.protocol.limits = options_.limits;

@@ -9,8 +9,6 @@ namespace lifering::compat {
 
 namespace {
 
-constexpr std::string_view digits = "0123456789abcdef";
-
 /// Also escapes the blank, the backslash, and the characters that separate the parts of a
 /// placement.
 std::string escape(std::string_view bytes) {

@@ -34,7 +34,7 @@ namespace {
 
 std::string id_of(std::string_view key) {
   keyring scratch;
-  throw_if(scratch.add(key));
+  scratch.add(key);
   return scratch.ids().front();
 }
 
@@ -51,13 +51,13 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
     if (keys.ids().size() == keyring::keys_max)
       throw std::runtime_error(
           "the keyring is full; delete unused keys from the file and reload it");
-    return throw_if(keys.check_save());
+    return keys.check_save().or_throw();
   }
   if (step == "install") {
-    throw_if(keys.add(argument));
+    keys.add(argument);
     rotating_to = id_of(argument);
   } else if (step == "discard") {
-    throw_if(keys.remove(argument));
+    keys.remove(argument);
   } else if (argument != rotating_to) {
     throw std::runtime_error(rotating_to.empty() ? "started during the rotation"
                                                  : "another rotation is under way");
@@ -66,20 +66,20 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
       throw std::runtime_error("has lost the new key");
     return;
   } else if (step == "use") {
-    throw_if(keys.use(argument));
+    keys.use(argument);
   } else if (keys.ids().front() != argument) {
     throw std::runtime_error("does not encrypt with the new key");
   } else if (step == "confirm") {
     return;
   } else if (step == "revert") {
-    if (const auto ids = keys.ids(); ids.size() > 1) throw_if(keys.use(ids[1]));
+    if (const auto ids = keys.ids(); ids.size() > 1) keys.use(ids[1]);
   } else if (step == "retire") {
     for (const auto& id : keys.ids())
-      if (id != argument) throw_if(keys.remove(id));
+      if (id != argument) keys.remove(id);
   } else {
     throw std::runtime_error("does not know the step " + base::quoted(step));
   }
-  throw_if(keys.save());
+  keys.save().or_throw();
 }
 
 struct key_report {

@@ -48,10 +48,10 @@ struct driver_options {
   /// The driver fills in `datagram_budget`, `vouching_room` and `allows`.
   swim::config protocol;
 
-  std::shared_ptr<const wire::keyring> keys;  ///< Null: nothing is encrypted or opened.
-  base::allow_list allow;                     ///< Traffic from and to other networks is dropped.
-  swim::record_fields self;                   ///< The driver fills in the address.
-  std::uint64_t seed = 0;                     ///< For the machine's random generator.
+  std::shared_ptr<const keyring> keys;  ///< Null: nothing is encrypted or decrypted.
+  base::allow_list allow;               ///< Traffic from and to other networks is dropped.
+  swim::record_fields self;             ///< The driver fills in the address.
+  std::uint64_t seed = 0;               ///< For the machine's random generator.
   base::logger log;
 };
 

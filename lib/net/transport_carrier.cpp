@@ -207,7 +207,7 @@ class transport_carrier final : public carrier, private datagram_port {
   ~transport_carrier() override { close(); }
 
   std::optional<problem> open(const endpoint& bind) {
-    if (auto found = transport_->open(bind, inbox_, local_)) return found;
+    local_ = transport_->open(bind, inbox_).or_throw();
     is_open_ = true;
     if (local_.port != 0 && !check_advertised(local_)) return std::nullopt;
     return problem{errc::invalid_address,

@@ -87,7 +87,7 @@ void framing::on_greeting(std::string_view theirs) {
   const auto derive = [&](std::string_view sender, std::string_view receiver, bool from_dialer,
                           direction& into) {
     const auto purpose = std::string(sender).append(receiver).append(from_dialer ? ">" : "<");
-    return !ours_.keys->derive(key_id_, purpose, into.key);
+    return static_cast<bool>(ours_.keys->derive(key_id_, purpose, into.key));
   };
   encrypted_ = !key_id_.empty();
   if (!key_is_current() || (encrypted_ && !(derive(greeting_, theirs, dials_, sending_) &&

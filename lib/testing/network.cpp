@@ -125,14 +125,12 @@ class memory_transport final : public transport {
   memory_transport(std::shared_ptr<network::state> shared, const endpoint& address)
       : network_(std::move(shared)), address_(address) {}
 
-  std::optional<problem> open(const endpoint&, std::shared_ptr<listener> ours,
-                              endpoint& local) override {
+  result<endpoint> open(const endpoint&, std::shared_ptr<listener> ours) override {
     const std::lock_guard lock(network_->mutex);
     auto& listening = network_->hosts[address_].listener;
-    if (listening) return problem{errc::address_in_use, address_.to_string() + " is taken"};
+    if (listening) return {{errc::address_in_use, address_.to_string() + " is taken"}};
     listening = listener_ = std::move(ours);
-    local = address_;
-    return std::nullopt;
+    return {{}, address_};
   }
 
   std::error_code send(const endpoint& to, std::span<const std::uint8_t> bytes) override {

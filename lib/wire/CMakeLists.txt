@@ -19,7 +19,7 @@ lifering_layer(wire
   SOURCES
     codec.cpp envelope.cpp frame_reader.cpp read_body.cpp record.cpp write_body.cpp
     encryption/challenger.cpp encryption/cipher.cpp encryption/handshake.cpp encryption/key_file.cpp
-    encryption/keyring.cpp encryption/public_keyring.cpp encryption/replay_guard.cpp encryption/secret_key.cpp
+    encryption/keyring.cpp encryption/replay_guard.cpp encryption/secret_key.cpp
     encryption/vouchers.cpp
     ${messages}
   USES base swim

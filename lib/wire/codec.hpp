@@ -12,7 +12,7 @@
 
 #include "swim/values/message.hpp"
 #include "wire/decode_error.hpp"
-#include "wire/encryption/keyring.hpp"
+#include "wire/encryption/key_set.hpp"
 #include "wire/encryption/replay_guard.hpp"
 #include "wire/envelope.hpp"
 #include "wire/limits.hpp"

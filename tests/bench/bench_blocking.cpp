@@ -220,8 +220,8 @@ void measure_large(loop& app, std::size_t members, unsigned rounds) {
 /// Times a member in a small cluster of real members.
 void measure_small(loop& app, unsigned rounds) {
   const auto keys = std::make_shared<lifering::keyring>();
-  lifering::throw_if(keys->add(new_key()));
-  lifering::throw_if(keys->set_mode(lifering::encryption_mode::require));
+  keys->add(new_key());
+  keys->set_mode(lifering::encryption_mode::require);
   const auto encrypted = [&](const std::string& name) {
     auto options = options_of(name);
     options.protocol = lifering::options::local().protocol;
@@ -256,10 +256,10 @@ void measure_small(loop& app, unsigned rounds) {
   app.begin("rotation of keys");
   std::string old = keys->ids().front();
   for (unsigned i = 0; i < rounds; ++i) {
-    app.call([&] { lifering::throw_if(keys->add(new_key())); });
+    app.call([&] { keys->add(new_key()); });
     const auto fresh = keys->ids().back();
-    app.call([&] { lifering::throw_if(keys->use(fresh)); });
-    app.call([&] { lifering::throw_if(keys->remove(old)); });
+    app.call([&] { keys->use(fresh); });
+    app.call([&] { keys->remove(old); });
     old = fresh;
     app.run_for(20ms);
   }

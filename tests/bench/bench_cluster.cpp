@@ -170,8 +170,8 @@ class testbed {
 
 std::shared_ptr<lifering::keyring> keys_with(std::string_view key) {
   auto keys = std::make_shared<lifering::keyring>();
-  lifering::throw_if(keys->add(key));
-  lifering::throw_if(keys->set_mode(lifering::encryption_mode::require));
+  keys->add(key);
+  keys->set_mode(lifering::encryption_mode::require);
   return keys;
 }
 

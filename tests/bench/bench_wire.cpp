@@ -59,10 +59,10 @@ swim::packet full_packet(content kind, std::size_t budget) {
 
 wire::codec make_codec(bool encrypted) {
   if (!encrypted) return wire::codec("production");
-  std::array<std::uint8_t, wire::secret_key::size> bytes{};
-  const std::vector<wire::key_ptr> keys{wire::secret_key::from_bytes(bytes)};
-  return wire::codec("production",
-                     std::make_shared<wire::keyring>(wire::encryption_mode::require, keys));
+  const auto keys = std::make_shared<lifering::keyring>();
+  keys->add(std::string(64, '0'));
+  keys->set_mode(lifering::encryption_mode::require);
+  return wire::codec("production", keys);
 }
 
 void encode(benchmark::State& state, content kind, bool encrypted) {

@@ -110,8 +110,8 @@ using dwellers = std::vector<std::unique_ptr<dweller>>;
 void rotate(lifering::keyring& keys) {
   std::array<char, lifering::key_text_size> text{};
   lifering::generate_key(text);
-  REQUIRE_FALSE(keys.add({text.data(), text.size()}));
-  REQUIRE_FALSE(keys.use(keys.ids().back()));
+  keys.add({text.data(), text.size()});
+  keys.use(keys.ids().back());
 }
 
 void talk(dwellers& all, int round) {

@@ -30,8 +30,8 @@ std::shared_ptr<lifering::keyring> one_key() {
   auto keys = std::make_shared<lifering::keyring>();
   std::array<char, lifering::key_text_size> text{};
   lifering::generate_key(text);
-  lifering::throw_if(keys->add({text.data(), text.size()}));
-  lifering::throw_if(keys->set_mode(lifering::encryption_mode::require));
+  keys->add({text.data(), text.size()});
+  keys->set_mode(lifering::encryption_mode::require);
   return keys;
 }
 

@@ -27,8 +27,8 @@ inline std::shared_ptr<lifering::keyring> one_key() {
   auto keys = std::make_shared<lifering::keyring>();
   std::array<char, lifering::key_text_size> text{};
   lifering::generate_key(text);
-  REQUIRE_FALSE(keys->add({text.data(), text.size()}));
-  REQUIRE_FALSE(keys->set_mode(lifering::encryption_mode::require));
+  keys->add({text.data(), text.size()});
+  keys->set_mode(lifering::encryption_mode::require);
   return keys;
 }
 

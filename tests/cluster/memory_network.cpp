@@ -41,14 +41,12 @@ class tapped_transport final : public lifering::transport {
   tapped_transport(std::shared_ptr<memory_network> network, const lifering::endpoint& at)
       : network_(std::move(network)), at_(at), inner_(network_->untapped_transport(at)) {}
 
-  std::optional<lifering::problem> open(const lifering::endpoint& bind,
-                                        std::shared_ptr<listener> told,
-                                        lifering::endpoint& local) override {
-    if (auto found = inner_->open(bind, told, local)) return found;
-    local = at_;  // Even if no member can have that address.
+  lifering::result<lifering::endpoint> open(const lifering::endpoint& bind,
+                                            std::shared_ptr<listener> told) override {
+    if (auto opened = inner_->open(bind, told); !opened) return opened;
     const std::lock_guard lock(network_->mutex_);
     network_->listeners_[at_] = told;
-    return std::nullopt;
+    return {{}, at_};  // Even if no member can have that address.
   }
 
   std::error_code send(const lifering::endpoint& to, std::span<const std::uint8_t> bytes) override {

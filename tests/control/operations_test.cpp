@@ -23,8 +23,8 @@ struct operated_member {
         member((options.keys = keys, options)) {
     std::ofstream(file) << std::string(64, key_digit);
     std::filesystem::permissions(file, std::filesystem::perms{0600});
-    throw_if(keys->add_file(file));
-    throw_if(keys->set_mode(lifering::encryption_mode::require));
+    keys->add_file(file).or_throw();
+    keys->set_mode(lifering::encryption_mode::require);
     member.start();
   }
   ~operated_member() { std::filesystem::remove(file); }
@@ -37,7 +37,7 @@ struct operated_member {
 
   std::vector<std::string> ids_in_file() const {
     lifering::keyring read;
-    throw_if(read.add_file(file));
+    read.add_file(file).or_throw();
     return read.ids();
   }
 
@@ -131,16 +131,16 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
     after_step("check", make_read_only);
   }
   SECTION("plain packets are accepted") {
-    throw_if(c.keys->set_mode(lifering::encryption_mode::accept));
+    c.keys->set_mode(lifering::encryption_mode::accept);
   }
   SECTION("the key is taken away again") {
     after_step("install", [this] {
       std::ofstream(c.file) << std::string(64, 'a');
-      throw_if(c.keys->reload());
+      c.keys->reload().or_throw();
     });
   }
   SECTION("a second key file") {
-    throw_if(c.keys->add_file(b.file));
+    c.keys->add_file(b.file).or_throw();
   }
   SECTION("no control library") {
     c.routes.reset();
@@ -154,7 +154,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated",
              [this] { std::filesystem::permissions(c.file, std::filesystem::perms{0400}); });
   CHECK_THAT(a.rotate().body, Contains("go back to the old key"));
   CHECK(b.keys->ids().front() == first_key.front());
-  throw_if(c.keys->reload());  // As a restart would.
+  c.keys->reload().or_throw();  // As a restart would.
   std::filesystem::permissions(c.file, std::filesystem::perms{0600});
   REQUIRE(a.rotate().status == 200);
   check_keys({a.keys->ids().front()});

@@ -36,8 +36,12 @@ void encrypt(bytes_view body, std::vector<std::uint8_t>& out) {
 }  // namespace
 
 void run(bytes_view input) {
-  static const auto keys =
-      std::make_shared<wire::keyring>(wire::encryption_mode::require, std::vector{known_key()});
+  static const auto keys = [] {
+    auto made = std::make_shared<keyring>();
+    made->add(known_key()->to_text().view());
+    made->set_mode(encryption_mode::require);
+    return made;
+  }();
   static wire::codec with("golden", keys);
   static wire::codec plain("golden");
   static swim::packet packet;

@@ -8,16 +8,15 @@
 namespace lifering::fuzz {
 
 void run(bytes_view input) {
-  std::vector<wire::key_ptr> keys;
-  const auto found = wire::parse_keys("f", as_text(input), keys);
-  LIFERING_CHECK(found.has_value() == keys.empty());
-  LIFERING_CHECK(keys.size() <= wire::keys_max);
-  if (found) LIFERING_CHECK(found->text.starts_with("the key file \"f\" "));
+  const auto parsed = wire::parse_keys("f", as_text(input));
+  const auto& keys = parsed.value;
+  LIFERING_CHECK(!parsed == keys.empty());
+  LIFERING_CHECK(keys.size() <= keyring::keys_max);
+  if (!parsed) LIFERING_CHECK(parsed.message.starts_with("the key file \"f\" "));
   std::string again;
   for (const auto& key : keys)
     again += std::string(key->to_text().view()) + "\n";
-  std::vector<wire::key_ptr> same;
-  if (!keys.empty()) LIFERING_CHECK(!wire::parse_keys("f", again, same));
+  const auto same = wire::parse_keys("f", again).value;
   LIFERING_CHECK(same.size() == keys.size());
   for (std::size_t i = 0; i < same.size(); ++i)
     LIFERING_CHECK(same[i]->id() == keys[i]->id());

@@ -31,7 +31,7 @@ TEST_CASE("A seed and an own address outside of the allowed networks are named i
   asio::io_context context;
   log_memory log;
   auto options = quick_options("logged", "127.0.0.1:0");
-  REQUIRE_FALSE(allow_list::read({"10.0.0.0/8"}, options.allow));
+  options.allow = base::allow_list({"10.0.0.0/8"});
   options.log = base::logger(log.sink(), log_level::warning);
   peer logged(context, std::move(options));
   REQUIRE_FALSE(logged.driver().open());

@@ -23,12 +23,12 @@ inline wire::key_ptr key_of(std::uint8_t byte) {
   return wire::secret_key::from_bytes(bytes);
 }
 
-inline std::shared_ptr<wire::keyring> ring_of(encryption_mode mode,
-                                              std::vector<std::uint8_t> bytes) {
-  std::vector<wire::key_ptr> keys;
+inline std::shared_ptr<keyring> ring_of(encryption_mode mode, std::vector<std::uint8_t> bytes) {
+  auto keys = std::make_shared<keyring>();
   for (const auto byte : bytes)
-    keys.push_back(key_of(byte));
-  return std::make_shared<wire::keyring>(mode, std::move(keys));
+    keys->add(key_of(byte)->to_text().view());
+  keys->set_mode(mode);
+  return keys;
 }
 
 /// Members, each with a keyring of its own.
@@ -84,14 +84,14 @@ class encrypted_group {
 
   asio::io_context context;
   std::uint64_t placement = 0;  ///< Of members that are added from now on.
-  std::vector<std::shared_ptr<wire::keyring>> rings;
+  std::vector<std::shared_ptr<keyring>> rings;
   std::vector<std::unique_ptr<peer>> members;
 };
 
 /// Datagrams of our own making, from a socket of our own.
 class forger {
  public:
-  forger(asio::io_context& context, std::shared_ptr<const wire::keyring> keys)
+  forger(asio::io_context& context, std::shared_ptr<const keyring> keys)
       : context_(context),
         socket_(context, asio::ip::udp::endpoint(asio::ip::address_v4::loopback(), 0)),
         codec_("test", std::move(keys)) {

@@ -54,7 +54,7 @@ TEST_CASE("From off through accept to require and back, member by member, nobody
   for (const auto mode : {encryption_mode::accept, encryption_mode::require,
                           encryption_mode::accept, encryption_mode::off}) {
     for (const auto& ring : all.rings) {
-      REQUIRE_FALSE(ring->set_mode(mode));
+      ring->set_mode(mode);
       REQUIRE(all.live_for(2));
     }
     REQUIRE(all.all_see(4));
@@ -118,15 +118,15 @@ TEST_CASE("Keys are rotated again and again while members talk, and nothing is d
   for (std::uint8_t next = 2; next < 8; ++next) {
     const auto old_id = key_of(static_cast<std::uint8_t>(next - 1))->id();
     for (const auto& ring : all.rings)
-      REQUIRE_FALSE(ring->add(key_of(next)));
+      ring->add(key_of(next)->to_text().view());
     for (const auto& ring : all.rings) {
-      REQUIRE_FALSE(ring->use(key_of(next)->id()));
+      ring->use(key_of(next)->id());
       REQUIRE(all.live_for(1));
     }
     // What the old key encrypted must have arrived.
     REQUIRE(all.live_for(1));
     for (const auto& ring : all.rings)
-      REQUIRE_FALSE(ring->remove(old_id));
+      ring->remove(old_id);
   }
   CHECK(all.count_events(event_kind::suspected) == 0);
   for (const auto& each : all.members)
@@ -156,9 +156,9 @@ TEST_CASE("A member whose packets can't be opened any more stays for a while", "
   // The mistake: each goes to a key that the other doesn't have.
   for (std::size_t i = 0; i < 2; ++i) {
     const auto next = static_cast<std::uint8_t>(10 + i);
-    REQUIRE_FALSE(all.rings[i]->add(key_of(next)));
-    REQUIRE_FALSE(all.rings[i]->use(key_of(next)->id()));
-    REQUIRE_FALSE(all.rings[i]->remove(key_of(1)->id()));
+    all.rings[i]->add(key_of(next)->to_text().view());
+    all.rings[i]->use(key_of(next)->id());
+    all.rings[i]->remove(key_of(1)->id());
   }
   REQUIRE(all.live_for(20));
   CHECK(a.driver().count().dropped_cannot_decrypt > 0);
@@ -166,8 +166,8 @@ TEST_CASE("A member whose packets can't be opened any more stays for a while", "
   CHECK_FALSE(a.heard(event_kind::failed, "member-1"));
   CHECK_FALSE(b.heard(event_kind::failed, "member-0"));
   // Mended in time: nothing has happened.
-  REQUIRE_FALSE(all.rings[0]->add(key_of(11)));
-  REQUIRE_FALSE(all.rings[1]->add(key_of(10)));
+  all.rings[0]->add(key_of(11)->to_text().view());
+  all.rings[1]->add(key_of(10)->to_text().view());
   REQUIRE(all.live_for(5));
   CHECK(all.count_events(event_kind::failed) == 0);
   CHECK(a.present() == 2);

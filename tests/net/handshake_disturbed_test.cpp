@@ -26,7 +26,7 @@ TEST_CASE("An instance that is challenged in one mode is verified by its echo in
   REQUIRE(got);
   const auto challenge = got->receipt.handshake.challenge;
   REQUIRE(challenge != 0);
-  REQUIRE_FALSE(all.rings[0]->set_mode(after));
+  all.rings[0]->set_mode(after);
   outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}));
   got = outsider.await(has_ack);
   REQUIRE(got);
@@ -34,7 +34,7 @@ TEST_CASE("An instance that is challenged in one mode is verified by its echo in
   CHECK(ours.driver().count().challenges_sent == 1);
 
   // The instance stays verified, in whichever mode its echo came.
-  REQUIRE_FALSE(all.rings[0]->set_mode(encryption_mode::require));
+  all.rings[0]->set_mode(encryption_mode::require);
   outsider.send(ours, outsider.ping_of("outsider", 9, ours));
   REQUIRE(outsider.await(has_ack));
   CHECK(ours.driver().count().challenges_sent == 1);
@@ -48,7 +48,7 @@ TEST_CASE(
   forger outsider(all.context, ring_of(encryption_mode::accept, {1}));
   outsider.send(ours, outsider.ping_of("outsider", 9, ours));
   REQUIRE(outsider.await(has_ack));
-  REQUIRE_FALSE(all.rings[0]->set_mode(encryption_mode::require));
+  all.rings[0]->set_mode(encryption_mode::require);
   outsider.send(ours, outsider.ping_of("outsider", 9, ours));
   const auto got = outsider.await([](const auto& each) { return each.receipt.encrypted; });
   REQUIRE(got);
@@ -84,7 +84,7 @@ TEST_CASE("A member that joins while a mode changes to the next one comes in all
     const auto asked = joiner.join({seed.address()});
     for (int turn = 0; turn < turns && !joiner.is_completed(asked); ++turn)
       all.context.run_one_for(std::chrono::milliseconds(10));
-    REQUIRE_FALSE(all.rings[change.index]->set_mode(change.then));
+    all.rings[change.index]->set_mode(change.then);
     const auto* done = joiner.completion(asked);
     REQUIRE(done);
     INFO(done->error.message() << ": " << done->detail);

@@ -40,11 +40,9 @@ class fake_stream final : public transport_stream {
 /// Keeps what it is given, for the test to do with.
 class fake_transport final : public transport {
  public:
-  std::optional<problem> open(const endpoint&, std::shared_ptr<listener> told,
-                              endpoint& local) override {
+  result<endpoint> open(const endpoint&, std::shared_ptr<listener> told) override {
     listening = std::move(told);
-    local = *endpoint::parse("10.0.0.1:7946");
-    return std::nullopt;
+    return {{}, *endpoint::parse("10.0.0.1:7946")};
   }
   std::error_code send(const endpoint&, std::span<const std::uint8_t>) override {
     ++sent;

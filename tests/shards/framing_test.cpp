@@ -12,8 +12,8 @@ namespace {
 
 std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryption_mode::require) {
   auto keys = std::make_shared<keyring>();
-  throw_if(keys->add(std::string(64, digit)));
-  throw_if(keys->set_mode(mode));
+  keys->add(std::string(64, digit));
+  keys->set_mode(mode);
   return keys;
 }
 
@@ -81,12 +81,12 @@ TEST_CASE("a connection needs matching keys and settings") {
 TEST_CASE("a connection doesn't outlive its key") {
   const auto keys = keyring_of('a');
   const two_ends ends(keys, keys);
-  throw_if(keys->add(std::string(64, 'b')));
+  keys->add(std::string(64, 'b'));
   CHECK(ends.dialer.key_is_current());
-  throw_if(keys->use(keys->ids()[1]));
+  keys->use(keys->ids()[1]);
   CHECK(!ends.dialer.key_is_current());
   CHECK(ends.acceptor.key_is_current());
-  throw_if(keys->remove(keys->ids()[1]));
+  keys->remove(keys->ids()[1]);
   CHECK(!ends.acceptor.key_is_current());
 }
 

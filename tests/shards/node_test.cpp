@@ -61,9 +61,9 @@ struct recorder {
 TEST_CASE("requests are linearizable while members join, drain, leave and rotate their key") {
   const auto settings = patient(GENERATE(1U, 2U));
   const auto keys = std::make_shared<lifering::keyring>();
-  throw_if(keys->add(std::string(64, 'a')));
-  throw_if(keys->add(std::string(64, 'b')));
-  throw_if(keys->set_mode(lifering::encryption_mode::require));
+  keys->add(std::string(64, 'a'));
+  keys->add(std::string(64, 'b'));
+  keys->set_mode(lifering::encryption_mode::require);
   service a("a", nullptr, settings, keys);
   service b("b", &a, settings, keys);
   recorder record;
@@ -72,8 +72,8 @@ TEST_CASE("requests are linearizable while members join, drain, leave and rotate
   REQUIRE(eventually([&] { return record.clock > 4096; }));
 
   service c("c", &a, settings, keys);
-  throw_if(keys->use(keys->ids()[1]));
-  throw_if(keys->remove(keys->ids()[1]));
+  keys->use(keys->ids()[1]);
+  keys->remove(keys->ids()[1]);
   a.member.drain();
   REQUIRE(a.node.wait_balanced(patience));
   CHECK(a.entries.used().entries == 0);
@@ -124,21 +124,48 @@ TEST_CASE("when two groups meet, the smaller drops its entries") {
   CHECK(alone.node.read("key", "").or_throw() == "larger");
 }
 
-TEST_CASE("a node closes connections from networks that the cluster doesn't allow") {
-  service a("a", nullptr);
-  const auto port = lifering::endpoint::parse(a.member.self().services["shards"]).value().port;
-  const auto is_greeted = [port](const char* source) {
-    asio::io_context io;
-    asio::ip::tcp::socket socket(io, {asio::ip::make_address(source), 0});
-    socket.connect({asio::ip::address_v4::loopback(), port});
-    std::string greeting =
-        '\x21' + std::string(7, '\0') + "lifering shards 1" + std::string(16, 'n');
-    std::error_code ignored;
-    socket.write_some(asio::buffer(greeting), ignored);
-    return socket.read_some(asio::buffer(greeting), ignored) > 0;
+/// Connects from a loopback address, sends the request, and returns whether any byte comes back.
+bool is_answered(const char* source, std::uint16_t port, std::string request) {
+  const auto from = asio::ip::make_address(source);
+  asio::io_context io;
+  asio::ip::tcp::socket socket(io, {from, 0});
+  socket.connect({asio::ip::make_address(from.is_v4() ? "127.0.0.1" : "::1"), port});
+  std::error_code ignored;
+  socket.write_some(asio::buffer(request), ignored);
+  return socket.read_some(asio::buffer(request), ignored) > 0;
+}
+
+TEST_CASE("the allow list means the same on the port of gossip and on that of shards") {
+  const auto [network, allowed] = GENERATE(table<std::string, std::string>({
+      {"::/0", " ::1"},
+      {"0.0.0.0/0", " 127.0.0.1 127.0.0.2"},
+      {"127.0.0.0/31", " 127.0.0.1"},
+      {"::ffff:127.0.0.2", " 127.0.0.2"},
+  }));
+  CAPTURE(network);
+  lifering::cluster member({.name = "a",
+                            .cluster = "c",
+                            .bind = "[::]:0",
+                            .allow = {network},
+                            .level = lifering::log_level::off});
+  member.start();
+  register_store entries;
+  auto settings = patient();
+  settings.bind = "[::]:0";
+  const shards::node node(member, entries, settings);
+  const auto answered_by = [](std::uint16_t port, const std::string& request) {
+    std::string sources;
+    for (const char* source : {"127.0.0.1", "127.0.0.2", "::1"})
+      if (is_answered(source, port, request)) sources += std::string(" ") + source;
+    return sources;
   };
-  CHECK(is_greeted("127.0.0.1"));
-  CHECK(!is_greeted("127.0.0.2"));
+  // Gossip answers a frame that it can't decrypt by saying that it lacks the key.
+  const std::string frame = "lr\1\1\1\1" + std::string(4, '\0') + "c";
+  const std::string greeting =
+      '\x21' + std::string(7, '\0') + "lifering shards 1" + std::string(16, 'n');
+  const auto shards_at = lifering::endpoint::parse(member.self().services["shards"]).value();
+  CHECK(answered_by(member.self().address.port, frame) == allowed);
+  CHECK(answered_by(shards_at.port, greeting) == allowed);
 }
 
 TEST_CASE("a node reports what is wrong with options and requests") {

@@ -15,14 +15,14 @@
 #include "wire/keys.hpp"
 #include "wire/random_packet.hpp"
 
+using lifering::encryption_mode;
 using lifering::endpoint;
+using lifering::keyring;
 using lifering::base::rng;
 using lifering::wire::bytes_view;
 using lifering::wire::challenger;
 using lifering::wire::codec;
 using lifering::wire::decode_error;
-using lifering::wire::encryption_mode;
-using lifering::wire::keyring;
 using lifering::wire::testing::as_received;
 using lifering::wire::testing::extent;
 using lifering::wire::testing::random_packet;
@@ -54,15 +54,7 @@ struct node {
   codec with;
 
   explicit node(encryption_mode mode, const std::vector<std::uint8_t>& key_bytes)
-      : keys(make(mode, key_bytes)), with("cluster", keys) {}
-
-  static std::shared_ptr<keyring> make(encryption_mode mode,
-                                       const std::vector<std::uint8_t>& key_bytes) {
-    std::vector<wire::key_ptr> held;
-    for (const auto byte : key_bytes)
-      held.push_back(test_key(byte));
-    return std::make_shared<keyring>(mode, held);
-  }
+      : keys(lifering::wire::testing::test_keyring(mode, key_bytes)), with("cluster", keys) {}
 
   decode_error takes_from(node& sender) {
     swim::packet received;
@@ -101,7 +93,7 @@ TEST_CASE("With a keyring the overhead leaves room for encryption and for vouche
   const std::size_t header = 10 + std::string("cluster").size();
   CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::vouchers_size_max);
   CHECK_FALSE(one.with.encrypts());
-  REQUIRE_FALSE(one.keys->set_mode(encryption_mode::accept));
+  one.keys->set_mode(encryption_mode::accept);
   CHECK(one.with.overhead() == header + 24 + 16 + 9 + wire::vouchers_size_max);
   CHECK(one.with.encrypts());
   CHECK(codec("cluster").overhead() == header);
@@ -170,15 +162,15 @@ TEST_CASE("A key is rotated without a packet lost: everywhere, then encrypting, 
   const auto old_id = test_key(1)->id();
   const auto new_id = test_key(2)->id();
   for (node* each : {&a, &b}) {
-    REQUIRE_FALSE(each->keys->add(test_key(2)));
+    each->keys->add(lifering::wire::testing::test_key_text(2));
     both_ways();
   }
   for (node* each : {&a, &b}) {
-    REQUIRE_FALSE(each->keys->use(new_id));
+    each->keys->use(new_id);
     both_ways();
   }
   for (node* each : {&a, &b}) {
-    REQUIRE_FALSE(each->keys->remove(old_id));
+    each->keys->remove(old_id);
     both_ways();
   }
 }
@@ -218,7 +210,7 @@ TEST_CASE("A packet that no key opens uses up no number", "[wire][encryption]") 
   swim::packet received;
   const auto out = encoded(sender.with, ping_from("a"));
   CHECK(receiver.with.decode(out, received) == decode_error::cannot_decrypt);
-  REQUIRE_FALSE(receiver.keys->add(test_key(1)));
+  receiver.keys->add(lifering::wire::testing::test_key_text(1));
   CHECK(receiver.with.decode(out, received) == decode_error::none);
 }
 

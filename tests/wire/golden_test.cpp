@@ -228,9 +228,8 @@ bytes encrypted_ping() {
   return made;
 }
 
-std::shared_ptr<const wire::keyring> one_key() {
-  return std::make_shared<wire::keyring>(wire::encryption_mode::require,
-                                         std::vector<wire::key_ptr>{test_key(0x2a)});
+std::shared_ptr<const lifering::keyring> one_key() {
+  return wire::testing::test_keyring(lifering::encryption_mode::require, {0x2a});
 }
 
 /// An encrypted stream with every packet of the list, as frames one after the other.

@@ -69,8 +69,7 @@ struct party {
   }
 
   swim::protocol machine;
-  codec with{
-      "c", std::make_shared<keyring>(encryption_mode::require, std::vector{testing::test_key(1)})};
+  codec with{"c", testing::test_keyring(encryption_mode::require, {1})};
   datagram_handshake datagrams{with, 1400};
   swim::packet last;
 };

@@ -1,12 +1,13 @@
 // Keys: how they are changed, read from files and kept to themselves.
-#include "wire/encryption/keyring.hpp"
-
 #include <unistd.h>
 
+#include <array>
 #include <atomic>
 #include <filesystem>
 #include <fstream>
+#include <lifering/keyring.hpp>
 #include <string>
+#include <system_error>
 #include <thread>
 #include <type_traits>
 #include <utility>
@@ -16,24 +17,24 @@
 #include "wire/encryption/key_file.hpp"
 #include "wire/keys.hpp"
 
+using lifering::encryption_mode;
+using lifering::keyring;
 using lifering::base::secret_text;
-using lifering::wire::encryption_mode;
-using lifering::wire::key_ptr;
-using lifering::wire::keyring;
 using lifering::wire::load_keys;
 using lifering::wire::parse_keys;
 using lifering::wire::secret_key;
 using lifering::wire::testing::test_key;
+using lifering::wire::testing::test_key_text;
+using lifering::wire::testing::test_keyring;
 namespace wire = lifering::wire;
 namespace fs = std::filesystem;
 
 namespace {
 
-std::vector<std::string> ids_of(const keyring& ring) {
-  std::vector<std::string> ids;
-  for (const auto& key : ring.snapshot()->keys)
-    ids.push_back(key->id());
-  return ids;
+std::string new_key() {
+  std::array<char, lifering::key_text_size> text{};
+  lifering::generate_key(text);
+  return {text.begin(), text.end()};
 }
 
 std::string text_of(const secret_key& key) {
@@ -65,57 +66,54 @@ class key_file {
 
 }  // namespace
 
-TEST_CASE("A key is added to open, used to encrypt, and removed when it no longer encrypts",
+TEST_CASE("A key is added to decrypt, used to encrypt, and removed when it no longer encrypts",
           "[wire][encryption]") {
-  keyring ring(encryption_mode::require, {test_key(1)});
+  const auto ring = test_keyring(encryption_mode::require, {1});
   const auto first = test_key(1)->id();
   const auto second = test_key(2)->id();
 
-  CHECK(ring.use(second));  // A problem: not held.
-  REQUIRE_FALSE(ring.add(test_key(2)));
-  CHECK(ring.add(test_key(2)));
-  CHECK(ids_of(ring) == std::vector{first, second});
-  CHECK(ring.remove(first));  // It encrypts.
-  REQUIRE_FALSE(ring.use(second));
-  CHECK(ids_of(ring) == std::vector{second, first});
-  REQUIRE_FALSE(ring.remove(first));
-  CHECK(ring.remove(first));
-  CHECK(ids_of(ring) == std::vector{second});
+  CHECK_THROWS_WITH(ring->use(second), "no key with the id \"" + second + "\" is held");
+  ring->add(test_key_text(2));
+  CHECK_THROWS_WITH(ring->add(test_key_text(2)), "the key " + second + " is held already");
+  CHECK(ring->ids() == std::vector{first, second});
+  CHECK_THROWS_WITH(ring->remove(first), "the key " + first + " encrypts; use another one first");
+  ring->use(second);
+  CHECK(ring->ids() == std::vector{second, first});
+  ring->remove(first);
+  CHECK_THROWS_AS(ring->remove(first), std::system_error);
+  CHECK(ring->ids() == std::vector{second});
 }
 
-TEST_CASE("A keyring without keys can't encryption, and the primary key can't go",
+TEST_CASE("A keyring without keys can't encrypt, and the primary key can't go",
           "[wire][encryption]") {
   keyring ring;
-  CHECK(ring.set_mode(encryption_mode::accept)->text == "encryption needs a key, and none is held");
-  CHECK(ring.snapshot()->mode == encryption_mode::off);
-  REQUIRE_FALSE(ring.add(test_key(1)));
-  REQUIRE_FALSE(ring.set_mode(encryption_mode::require));
-  CHECK(ring.remove(test_key(1)->id()));
-  REQUIRE_FALSE(ring.set_mode(encryption_mode::off));
-  REQUIRE_FALSE(ring.remove(test_key(1)->id()));
-  CHECK(ring.snapshot()->keys.empty());
+  CHECK_THROWS_WITH(ring.set_mode(encryption_mode::accept),
+                    "encryption needs a key, and none is held");
+  CHECK(ring.mode() == encryption_mode::off);
+  ring.add(test_key_text(1));
+  ring.set_mode(encryption_mode::require);
+  CHECK(ring.mode() == encryption_mode::require);
+  CHECK_THROWS_AS(ring.remove(test_key(1)->id()), std::system_error);
+  ring.set_mode(encryption_mode::off);
+  ring.remove(test_key(1)->id());
+  CHECK(ring.ids().empty());
 }
 
 TEST_CASE("A keyring holds at most eight keys", "[wire][encryption]") {
   keyring ring;
-  for (std::uint8_t i = 0; i < wire::keys_max; ++i)
-    REQUIRE_FALSE(ring.add(test_key(i)));
-  CHECK(ring.add(test_key(100)));
-  CHECK(ring.snapshot()->keys.size() == wire::keys_max);
+  for (std::size_t i = 0; i < keyring::keys_max; ++i)
+    ring.add(new_key());
+  CHECK_THROWS_AS(ring.add(new_key()), std::system_error);
+  CHECK(ring.ids().size() == keyring::keys_max);
 }
 
-TEST_CASE("A snapshot stays as it was while the keyring changes", "[wire][encryption]") {
-  keyring ring(encryption_mode::accept, {test_key(1)});
-  const auto before = ring.snapshot();
-  REQUIRE_FALSE(ring.add(test_key(2)));
-  REQUIRE_FALSE(ring.use(test_key(2)->id()));
-  REQUIRE_FALSE(ring.remove(test_key(1)->id()));
-  CHECK(before->keys.size() == 1);
-  CHECK(before->keys.front()->id() == test_key(1)->id());
+TEST_CASE("What is no key is refused without being repeated", "[wire][encryption]") {
+  const std::string almost = new_key().substr(0, 43);
+  CHECK_THROWS_WITH(keyring().add(almost), !Catch::Matchers::ContainsSubstring(almost));
 }
 
 TEST_CASE("Readers never see half of a change", "[wire][encryption][threads]") {
-  keyring ring(encryption_mode::require, {test_key(1)});
+  const auto ring = test_keyring(encryption_mode::require, {1});
   const auto first = test_key(1);
   const auto second = test_key(2);
   std::atomic<bool> done = false;
@@ -124,25 +122,77 @@ TEST_CASE("Readers never see half of a change", "[wire][encryption][threads]") {
   for (int i = 0; i < 2; ++i) {
     readers.emplace_back([&] {
       while (!done) {
-        const auto now = ring.snapshot();
-        const bool is_whole = now->mode == encryption_mode::require &&
-                              (now->keys.size() == 1 || now->keys.size() == 2) &&
-                              now->keys.front()->id().size() == 16;
-        if (!is_whole) ++torn;
+        const auto ids = ring->ids();
+        const bool is_whole = ids.size() == 1 || (ids.size() == 2 && ids[0] != ids[1]);
+        if (!is_whole || ids.front().size() != 16) ++torn;
       }
     });
   }
   for (int i = 0; i < 500; ++i) {
     const auto& next = i % 2 == 0 ? second : first;
     const auto& last = i % 2 == 0 ? first : second;
-    CHECK_FALSE(ring.add(next));
-    CHECK_FALSE(ring.use(next->id()));
-    CHECK_FALSE(ring.remove(last->id()));
+    CHECK_NOTHROW(ring->add(text_of(*next)));
+    CHECK_NOTHROW(ring->use(next->id()));
+    CHECK_NOTHROW(ring->remove(last->id()));
   }
   done = true;
   for (auto& reader : readers)
     reader.join();
   CHECK(torn == 0);
+}
+
+TEST_CASE("A key file adds what isn't held, all of it or nothing", "[wire][encryption]") {
+  const auto first = new_key();
+  const auto with_new_keys = [&](int count) {
+    std::string text = "# keys\n" + first + '\n';
+    for (int i = 0; i < count; ++i)
+      text += new_key() + '\n';
+    return text;
+  };
+  keyring keys;
+  keys.add(first);
+  key_file file(with_new_keys(1));
+  REQUIRE(keys.add_file(file.path()));
+  CHECK(keys.ids().size() == 2);
+  CHECK_FALSE(keys.add_file(key_file(with_new_keys(7)).path()));  // That would be nine keys.
+  CHECK(keys.ids().size() == 2);
+  file.set_mode(0640);
+  const auto added = keys.add_file(file.path());
+  CHECK(added.error == lifering::errc::invalid_option);
+  CHECK(added.message.find(file.path()) != std::string::npos);
+  CHECK(added.message.find(first) == std::string::npos);
+  const auto mistaken = keys.add_file(first);
+  CHECK_FALSE(mistaken);
+  CHECK(mistaken.message.find(first) == std::string::npos);
+}
+
+TEST_CASE("Saved keys are read back, and a removed key doesn't return from its file",
+          "[wire][encryption]") {
+  const key_file file(test_key_text(1) + '\n' + test_key_text(2));
+  keyring keys;
+  CHECK_FALSE(keys.reload());
+  CHECK_FALSE(keys.save());
+  REQUIRE(keys.add_file(file.path()));
+  keys.use(test_key(2)->id());
+  keys.remove(test_key(1)->id());
+  CHECK(keys.check_save());
+  CHECK(keys.reload().message.find("was removed") != std::string::npos);
+  CHECK(keys.save());
+  CHECK(keys.reload());
+  CHECK(keys.ids() == std::vector{test_key(2)->id()});
+  CHECK(std::distance(fs::directory_iterator(file.folder()), {}) == 1);
+}
+
+TEST_CASE("Modes have their names as words", "[wire][encryption]") {
+  for (const auto mode : {encryption_mode::off, encryption_mode::accept, encryption_mode::require})
+    CHECK(lifering::parse_encryption_mode(to_string(mode)) == mode);
+  CHECK_FALSE(lifering::parse_encryption_mode("on"));
+}
+
+TEST_CASE("A secret that was wiped is gone", "[wire][encryption]") {
+  auto key = new_key();
+  lifering::wipe(key);
+  CHECK(key == std::string(lifering::key_text_size, '\0'));
 }
 
 TEST_CASE("Made keys differ, and their ids tell nothing of them", "[wire][encryption]") {
@@ -173,9 +223,8 @@ TEST_CASE("Texts that are no keys are refused", "[wire][encryption]") {
 TEST_CASE("A key file has a key a line, with comments and blanks", "[wire][encryption]") {
   const auto first = text_of(*test_key(1));
   const auto second = std::string(64, '2');
-  std::vector<key_ptr> keys;
   const auto text = "\xef\xbb\xbf# made in May\r\n\n  " + first + " \t\r\n# older\n" + second;
-  REQUIRE_FALSE(parse_keys("f", text, keys));
+  const auto keys = parse_keys("f", text).or_throw();
   REQUIRE(keys.size() == 2);
   CHECK(keys[0]->id() == test_key(1)->id());
   CHECK(keys[1]->id() == test_key(0x22)->id());
@@ -183,62 +232,56 @@ TEST_CASE("A key file has a key a line, with comments and blanks", "[wire][encry
 
 TEST_CASE("What is wrong in a key file is said by line, and never quoted", "[wire][encryption]") {
   const auto good = text_of(*test_key(1));
-  std::vector<key_ptr> keys{test_key(9)};
   const auto said = [&](const std::string& text) {
-    const auto found = parse_keys("/etc/keys", text, keys);
-    REQUIRE(found);
-    CHECK(found->text.find("\"/etc/keys\"") != std::string::npos);
-    CHECK(found->text.find(good.substr(0, 10)) == std::string::npos);
-    return found->text;
+    const auto found = parse_keys("/etc/keys", text);
+    REQUIRE_FALSE(found);
+    CHECK(found.message.find("\"/etc/keys\"") != std::string::npos);
+    CHECK(found.message.find(good.substr(0, 10)) == std::string::npos);
+    return found.message;
   };
   CHECK(said("") == "the key file \"/etc/keys\" holds no key");
   CHECK(said("# nothing\n") == "the key file \"/etc/keys\" holds no key");
   CHECK(said(good + "\n\n" + good.substr(0, 40) + "\n").find("in line 3") != std::string::npos);
   CHECK(said(good + "\n" + good + "\n").find("repeats the key") != std::string::npos);
   std::string many;
-  for (std::uint8_t i = 0; i <= wire::keys_max; ++i)
+  for (std::uint8_t i = 0; i <= keyring::keys_max; ++i)
     many += text_of(*test_key(i)) + "\n";
   CHECK(said(many) == "the key file \"/etc/keys\" has more than 8 keys");
-  CHECK(keys.size() == 1);  // Unchanged throughout.
 }
 
 TEST_CASE("A key file that others may read or write is refused", "[wire][encryption]") {
   key_file file(text_of(*test_key(1)) + "\n");
-  std::vector<key_ptr> keys;
-  CHECK_FALSE(load_keys(file.path(), keys));
+  const auto keys = load_keys(file.path()).or_throw();
   REQUIRE(keys.size() == 1);
   CHECK(keys[0]->id() == test_key(1)->id());
   for (const unsigned mode : {0640U, 0604U, 0620U, 0602U, 0610U, 0601U, 0644U, 0666U}) {
     file.set_mode(mode);
-    const auto found = load_keys(file.path(), keys);
-    REQUIRE(found);
-    CHECK(found->text.find("chmod 600") != std::string::npos);
+    const auto found = load_keys(file.path());
+    REQUIRE_FALSE(found);
+    CHECK(found.message.find("chmod 600") != std::string::npos);
   }
   file.set_mode(0400);
-  CHECK_FALSE(load_keys(file.path(), keys));
+  CHECK(load_keys(file.path()));
   // As Kubernetes and systemd hand secrets out: root's, and readable by our group but by no other.
   file.set_mode(0440);
-  CHECK(load_keys(file.path(), keys).has_value() == (::geteuid() != 0));
-  if (::chown(file.path().c_str(), 0, 65534) == 0) CHECK(load_keys(file.path(), keys));
+  CHECK(!load_keys(file.path()) == (::geteuid() != 0));
+  if (::chown(file.path().c_str(), 0, 65534) == 0) CHECK_FALSE(load_keys(file.path()));
   file.set_mode(0400);
   // Only root can give a file away.
   if (::chown(file.path().c_str(), 65534, 65534) == 0) {
-    const auto found = load_keys(file.path(), keys);
-    REQUIRE(found);
-    CHECK(found->text.find("belongs to user 65534") != std::string::npos);
+    const auto found = load_keys(file.path());
+    REQUIRE_FALSE(found);
+    CHECK(found.message.find("belongs to user 65534") != std::string::npos);
   }
 }
 
 TEST_CASE("A key file that can't be read, is a folder or has no end is refused",
           "[wire][encryption]") {
   const key_file file(std::string(wire::key_file_max + 1, '#'));
-  std::vector<key_ptr> keys;
-  CHECK(load_keys(file.path(), keys)->text.find("has more than the 4096 bytes") !=
-        std::string::npos);
-  CHECK(load_keys(file.folder(), keys)->text.find("is no regular file") != std::string::npos);
-  CHECK(load_keys(file.folder() + "/none", keys)->text.find("can't be read: ") !=
-        std::string::npos);
-  CHECK(load_keys("/dev/zero", keys)->text.find("is no regular file") != std::string::npos);
+  CHECK(load_keys(file.path()).message.find("has more than the 4096 bytes") != std::string::npos);
+  CHECK(load_keys(file.folder()).message.find("is no regular file") != std::string::npos);
+  CHECK(load_keys(file.folder() + "/none").message.find("can't be read: ") != std::string::npos);
+  CHECK(load_keys("/dev/zero").message.find("is no regular file") != std::string::npos);
 }
 
 TEST_CASE("Secret text is wiped where it is cut and when it moves", "[wire][encryption]") {

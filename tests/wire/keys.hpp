@@ -3,6 +3,10 @@
 
 #include <array>
 #include <cstdint>
+#include <lifering/keyring.hpp>
+#include <memory>
+#include <string>
+#include <vector>
 
 #include "wire/encryption/secret_key.hpp"
 
@@ -13,6 +17,21 @@ inline key_ptr test_key(std::uint8_t byte) {
   std::array<std::uint8_t, secret_key::size> bytes{};
   bytes.fill(byte);
   return secret_key::from_bytes(bytes);
+}
+
+/// The same key as text, for keyring::add().
+inline std::string test_key_text(std::uint8_t byte) {
+  return std::string(test_key(byte)->to_text().view());
+}
+
+/// A keyring with the test keys of these bytes, the first of which is the primary key.
+inline std::shared_ptr<keyring> test_keyring(encryption_mode mode,
+                                             const std::vector<std::uint8_t>& bytes) {
+  auto keys = std::make_shared<keyring>();
+  for (const auto byte : bytes)
+    keys->add(test_key_text(byte));
+  keys->set_mode(mode);
+  return keys;
 }
 
 }  // namespace lifering::wire::testing

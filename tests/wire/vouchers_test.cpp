@@ -12,13 +12,12 @@
 #include "wire/encryption/cipher.hpp"
 #include "wire/keys.hpp"
 
+using lifering::encryption_mode;
 using lifering::endpoint;
 using lifering::member_state;
 using lifering::wire::codec;
 using lifering::wire::decode_error;
-using lifering::wire::encryption_mode;
-using lifering::wire::keyring;
-using lifering::wire::testing::test_key;
+using lifering::wire::testing::test_keyring;
 namespace swim = lifering::swim;
 namespace wire = lifering::wire;
 
@@ -48,8 +47,7 @@ struct node {
   codec with;
 
   explicit node(std::string called, encryption_mode mode = encryption_mode::require)
-      : name(std::move(called)),
-        with("cluster", std::make_shared<keyring>(mode, std::vector{test_key(1)})) {}
+      : name(std::move(called)), with("cluster", test_keyring(mode, {1})) {}
 
   swim::packet says(swim::body content = {}) const {
     swim::packet made;

@@ -4,13 +4,18 @@
 
 #include <array>
 #include <span>
+#include <system_error>
 
 namespace {
 
 using lifering::keyring;
 
-json outcome_answer(const std::optional<lifering::problem>& found) {
-  return found ? error_answer(found->text) : ok_answer();
+/// Changes the keyring, and answers with the error if that fails.
+json outcome_answer(auto change) try {
+  change();
+  return ok_answer();
+} catch (const std::system_error& error) {
+  return error_answer(error.what());
 }
 
 /// The argument is a key or the path of a key file. A mistyped key looks like the path of a missing
@@ -21,15 +26,13 @@ json add_answer(keyring& keys, std::string_view what) {
   }
   std::string path(what);
   const bool is_file = ::access(path.c_str(), F_OK) == 0;
-  if (is_file) return outcome_answer(keys.add_file(path));
+  if (is_file) return outcome_answer([&] { keys.add_file(path).or_throw(); });
   lifering::wipe(path);  // It may be the key.
-  auto found = keys.add(what);
-  if (found && found->text.starts_with("this is no key")) {
-    found->text =
-        "this is neither a key, which is 64 hexadecimal digits or 44 characters of "
-        "base64, nor a file that is there";
-  }
-  return outcome_answer(found);
+  const json answer = outcome_answer([&] { keys.add(what); });
+  if (!answer.value("error", "").starts_with("this is no key")) return answer;
+  return error_answer(
+      "this is neither a key, which is 64 hexadecimal digits or 44 characters of "
+      "base64, nor a file that is there");
 }
 
 json keys_answer(const keyring& keys) {
@@ -51,7 +54,7 @@ json key_answer(keyring& keys, std::string_view rest) {
   const bool is_id = value.size() <= 16;
   if (what == "use" || what == "remove") {
     if (!is_id) return error_answer("a key's id has 16 digits; see keys");
-    return outcome_answer(what == "use" ? keys.use(value) : keys.remove(value));
+    return outcome_answer([&] { what == "use" ? keys.use(value) : keys.remove(value); });
   }
   return error_answer("key takes add, use or remove, and what" + not_word(what));
 }
@@ -61,7 +64,7 @@ json encryption_answer(keyring& keys, std::string_view command, std::string_view
   if (!mode) {
     return error_answer(std::string(command) + " takes off, accept or require" + not_word(text));
   }
-  return outcome_answer(keys.set_mode(*mode));
+  return outcome_answer([&] { keys.set_mode(*mode); });
 }
 
 }  // namespace

@@ -228,8 +228,8 @@ void agent::serve(console& input) {
 }
 
 void agent::reload_keys() {
-  if (const auto wrong = keys_->reload())
-    return log_(log_level::warning, "the keys stay as they were: " + wrong->text);
+  if (const auto reloaded = keys_->reload(); !reloaded)
+    return log_(log_level::warning, "the keys stay as they were: " + reloaded.message);
   if (lifering::monitor(cluster_).settings().level <= log_level::info)
     log_(log_level::info, "read the keys again: " + json_text(keys_->ids()));
 }

@@ -35,7 +35,7 @@ bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
   const timespec timeout{0, static_cast<long>(wait.count())};
   const int signal = sigtimedwait(&signals, nullptr, &timeout);
   if (const auto& keys = lifering::monitor(cluster).settings().keys; keys && signal == SIGHUP) {
-    if (const auto problem = keys->reload()) std::cerr << problem->text << '\n';
+    if (const auto reloaded = keys->reload(); !reloaded) std::cerr << reloaded.message << '\n';
   }
   if (!lifering::monitor(cluster).running()) throw std::system_error(lifering::errc::name_in_use);
   return signal != SIGTERM && signal != SIGINT &&

@@ -67,7 +67,8 @@ lifering::keyring& keyring_of(member_settings& settings) {
 
 void read_key_file(const flag_value& given, member_settings& to) {
   if (note_if_missing(given.text, to)) return;
-  if (const auto found = keyring_of(to).add_file(given.text)) throw usage_error(found->text);
+  if (const auto added = keyring_of(to).add_file(given.text); !added)
+    throw usage_error(added.message);
 }
 
 void read_encryption(const flag_value& given, member_settings& to) {
@@ -209,9 +210,11 @@ std::vector<flag> member_flags(member_settings& to) {
 
 void complete(member_settings& settings) {
   if (settings.encryption && settings.missing_secret.empty()) {
-    if (const auto found = keyring_of(settings).set_mode(*settings.encryption)) {
+    try {
+      keyring_of(settings).set_mode(*settings.encryption);
+    } catch (const std::system_error& error) {
       throw usage_error("--encryption " + std::string(to_string(*settings.encryption)) + ": " +
-                        found->text);
+                        error.what());
     }
   }
   if (const auto found = settings.options.validate()) throw usage_error(found->text);

@@ -12,7 +12,7 @@
 #include <span>
 #include <vector>
 
-#include "wire/encryption/keyring.hpp"
+#include "wire/encryption/key_set.hpp"
 #include "wire/envelope.hpp"
 
 namespace lifering::wire {

@@ -16,16 +16,15 @@ std::string_view trimmed(std::string_view line) {
   return line.substr(first, line.find_last_not_of(blanks) - first + 1);
 }
 
-problem wrong(const std::string& path, const std::string& what) {
-  return {errc::invalid_option, "the key file " + base::quoted(path) + " " + what};
+result<std::vector<key_ptr>> wrong(const std::string& path, const std::string& what) {
+  return {{errc::invalid_option, "the key file " + base::quoted(path) + " " + what}};
 }
 
 }  // namespace
 
-std::optional<problem> parse_keys(const std::string& path, std::string_view text,
-                                  std::vector<key_ptr>& out) {
+result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_view text) {
   std::vector<key_ptr> keys;
-  constexpr std::string_view byte_order_mark = "\xef\xbb\xbf";  // Some editors begin with it.
+  constexpr std::string_view byte_order_mark = "\xef\xbb\xbf";  // Some editors write it first.
   if (text.starts_with(byte_order_mark)) text.remove_prefix(byte_order_mark.size());
   for (std::size_t number = 1; !text.empty(); ++number) {
     const auto end = std::min(text.find('\n'), text.size());
@@ -41,41 +40,40 @@ std::optional<problem> parse_keys(const std::string& path, std::string_view text
     const bool is_known = std::any_of(keys.begin(), keys.end(),
                                       [&](const key_ptr& k) { return k->id() == key->id(); });
     if (is_known) return wrong(path, "repeats the key " + key->id() + " " + where);
-    if (keys.size() == keys_max) {
-      return wrong(path, "has more than " + std::to_string(keys_max) + " keys");
+    if (keys.size() == keyring::keys_max) {
+      return wrong(path, "has more than " + std::to_string(keyring::keys_max) + " keys");
     }
     keys.push_back(std::move(key));
   }
   if (keys.empty()) return wrong(path, "holds no key");
-  out = std::move(keys);
-  return std::nullopt;
+  return {{}, std::move(keys)};
 }
 
-std::optional<problem> load_keys(const std::string& path, std::vector<key_ptr>& out) {
-  if (secret_key::from_text(path)) {
-    return problem{errc::invalid_option,
-                   "this is a key; the path of a file that holds it would be right"};
-  }
+result<std::vector<key_ptr>> load_keys(const std::string& path) {
+  if (secret_key::from_text(path))
+    return {
+        {errc::invalid_option, "this is a key; the path of a file that holds it would be right"}};
   base::secret_text text;
-  if (auto found = base::read_secret_file(path, key_file_max, text)) return found;
-  return parse_keys(path, text.view(), out);
+  if (auto found = base::read_secret_file(path, key_file_max, text))
+    return {{found->code, found->text}};
+  return parse_keys(path, text.view());
 }
 
-std::optional<problem> store_keys(const std::vector<std::string>& paths,
-                                  const std::vector<key_ptr>& keys, base::replacement how) {
-  if (paths.empty()) return problem{errc::invalid_option, "no key file has been given"};
-  const auto& path = paths.back();
-  if (paths.size() > 1) return wrong(path, "is one of several, which would keep old keys; use one");
-  if (keys.empty()) return wrong(path, "would hold no key");
+result<> store_keys(const key_set& from, base::replacement how) {
+  if (from.files.empty()) return {errc::invalid_option, "no key file has been given"};
+  const auto& path = from.files.back();
+  if (from.files.size() > 1)
+    return wrong(path, "is one of several, which would keep old keys; use one");
+  if (from.keys.empty()) return wrong(path, "would hold no key");
   base::secret_text text(key_file_max);
   char* end = text.data();
-  for (const auto& key : keys) {
+  for (const auto& key : from.keys) {
     end = std::ranges::copy(key->to_text().view(), end).out;
     *end++ = '\n';
   }
   if (const auto error = base::rewrite_file(path, {text.data(), end}, how))
     return wrong(path, "can't be replaced: " + error.message());
-  return std::nullopt;
+  return {};
 }
 
 }  // namespace lifering::wire

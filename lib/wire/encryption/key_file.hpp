@@ -1,33 +1,28 @@
-// Files of keys: one key a line, the first encrypts.
+// Reading and writing key files. A key file has one key on each line, the primary key first.
 #pragma once
 
+#include <cstddef>
 #include <lifering/error.hpp>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "base/replace_file.hpp"
-#include "wire/encryption/secret_key.hpp"
+#include "wire/encryption/key_set.hpp"
 
 namespace lifering::wire {
 
-/// Keys that a node may hold at once. An encrypted packet is tried with each of them, so their
-/// number bounds what an unknown sender's packet costs.
-inline constexpr std::size_t keys_max = 8;
-
+/// The size limit of a key file, in bytes.
 inline constexpr std::size_t key_file_max = 4096;
 
-/// Parses a key file: one key a line, in base64 or hexadecimal. Blanks, empty lines and lines that
-/// begin with `#` are ignored. A problem names `path` and the line number, never the content.
-std::optional<problem> parse_keys(const std::string& path, std::string_view text,
-                                  std::vector<key_ptr>& out);
+/// Parses the content of a key file; keyring::add_file() describes the format. An error message
+/// names `path` and the line number, but never shows the content.
+result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_view text);
 
-/// Reads and parses a key file that only its owner may read. On a problem `out` is unchanged.
-std::optional<problem> load_keys(const std::string& path, std::vector<key_ptr>& out);
+/// Reads and parses a key file. Refuses a file that other users could read or change.
+result<std::vector<key_ptr>> load_keys(const std::string& path);
 
-/// Replaces the content of an existing key file, which must be the only one of `paths`.
-std::optional<problem> store_keys(const std::vector<std::string>& paths,
-                                  const std::vector<key_ptr>& keys, base::replacement how);
+/// Writes the keys into the file from which they were read. Fails unless there is exactly one.
+result<> store_keys(const key_set& from, base::replacement how);
 
 }  // namespace lifering::wire

@@ -1,124 +1,197 @@
-#include "wire/encryption/keyring.hpp"
+#include <sodium.h>
 
 #include <algorithm>
-#include <string>
+#include <filesystem>
+#include <lifering/keyring.hpp>
+#include <system_error>
 #include <utility>
 
 #include "base/check.hpp"
 #include "base/text.hpp"
+#include "wire/encryption/key_file.hpp"
+#include "wire/encryption/key_set.hpp"
 
-namespace lifering::wire {
+namespace lifering {
 namespace {
 
-using found_problem = std::optional<problem>;
+using wire::key_ptr;
+using wire::key_set;
 
-auto find(std::vector<key_ptr>& keys, std::string_view id) {
-  return std::find_if(keys.begin(), keys.end(),
-                      [&](const key_ptr& key) { return key->id() == id; });
+void refuse(std::string message) {
+  throw_if(problem{errc::invalid_option, std::move(message)});
 }
 
-found_problem wrong(std::string text) {
-  return problem{errc::invalid_option, std::move(text)};
+/// Runs `work`, and returns the error that it throws.
+result<> as_result(auto work) try {
+  work();
+  return {};
+} catch (const std::system_error& error) {
+  return {error.code(), error.what()};
 }
 
-found_problem append(std::vector<key_ptr>& keys, key_ptr key) {
-  if (keys.size() == keys_max) {
-    return wrong(std::to_string(keys_max) + " keys are held, which is the most; remove one first");
-  }
-  keys.push_back(std::move(key));
-  return std::nullopt;
+bool holds(const std::vector<key_ptr>& keys, std::string_view id) {
+  return std::ranges::count(keys, id, &wire::secret_key::id) > 0;
 }
 
-found_problem append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more) {
+/// The position of the key with this id. Throws if there is none.
+auto find_key(auto& keys, std::string_view id) {
+  if (!holds(keys, id)) refuse("no key with the id " + base::quoted(id) + " is held");
+  return std::ranges::find(keys, id, &wire::secret_key::id);
+}
+
+void append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more) {
   for (const auto& key : more) {
-    LIFERING_CHECK(key);
-    if (find(keys, key->id()) != keys.end()) continue;
-    if (auto found = append(keys, key)) return found;
+    if (!holds(keys, key->id())) keys.push_back(key);
   }
-  return std::nullopt;
-}
-
-found_problem unknown(std::string_view id) {
-  return wrong("no key with the id " + base::quoted(id) + " is held");
+  if (keys.size() > keyring::keys_max)
+    refuse(std::to_string(keyring::keys_max) +
+           " keys are held, which is the most; remove one first");
 }
 
 }  // namespace
 
-keyring::keyring(encryption_mode mode, std::vector<key_ptr> keys) {
-  for (auto& key : keys)
-    LIFERING_CHECK(!add(std::move(key)));
-  LIFERING_CHECK(!set_mode(mode));
+std::string_view to_string(encryption_mode mode) noexcept {
+  switch (mode) {
+    case encryption_mode::off:
+      return "off";
+    case encryption_mode::accept:
+      return "accept";
+    case encryption_mode::require:
+      return "require";
+  }
+  return "unknown";
 }
 
+std::optional<encryption_mode> parse_encryption_mode(std::string_view text) noexcept {
+  using enum encryption_mode;
+  for (const auto mode : {off, accept, require}) {
+    if (text == to_string(mode)) return mode;
+  }
+  return std::nullopt;
+}
+
+keyring::keyring() : current_(std::make_shared<key_set>()) {}
+
+std::shared_ptr<const key_set> keyring::snapshot() const {
+  const std::lock_guard lock(mutex_);
+  return current_;
+}
+
+/// Lets `apply` change a copy of the content, which then becomes current, unless `apply` throws.
 template <class Change>
-std::optional<problem> keyring::change(Change change) {
+void keyring::change(Change apply) {
   const std::lock_guard lock(mutex_);
   auto next = std::make_shared<key_set>(*current_);
-  found_problem found = change(*next);
-  if (!found) current_ = std::move(next);
-  return found;
+  apply(*next);
+  current_ = std::move(next);
 }
 
-std::optional<problem> keyring::add(key_ptr key) {
-  LIFERING_CHECK(key);
-  return change([&](key_set& next) -> found_problem {
-    if (find(next.keys, key->id()) != next.keys.end()) {
-      return wrong("the key " + key->id() + " is held already");
-    }
-    return append(next.keys, std::move(key));
+void keyring::add(std::string_view text) {
+  const auto key = wire::secret_key::from_text(text);
+  if (!key) refuse("this is no key; 64 hexadecimal digits or 44 characters of base64 are one");
+  change([&](key_set& next) {
+    if (holds(next.keys, key->id())) refuse("the key " + key->id() + " is held already");
+    append_missing(next.keys, {key});
   });
 }
 
-std::optional<problem> keyring::add_missing(std::vector<key_ptr> keys, const std::string& file) {
-  return change([&](key_set& next) {
-    if (!file.empty() && std::ranges::count(next.files, file) == 0) next.files.push_back(file);
-    return append_missing(next.keys, keys);
-  });
-}
-
-std::optional<problem> keyring::replace(std::vector<key_ptr> keys) {
-  LIFERING_CHECK(!keys.empty());
-  return change([&](key_set& next) {
-    for (const auto& id : next.removed) {
-      if (find(keys, id) != keys.end() && find(next.keys, id) == next.keys.end())
-        return wrong("the key " + id + " was removed, but is still in a key file; delete it there");
-    }
-    next.keys.clear();
-    return append_missing(next.keys, keys);
-  });
-}
-
-std::optional<problem> keyring::use(std::string_view id) {
-  return change([&](key_set& next) -> found_problem {
-    const auto key = find(next.keys, id);
-    if (key == next.keys.end()) return unknown(id);
+void keyring::use(std::string_view id) {
+  change([&](key_set& next) {
+    const auto key = find_key(next.keys, id);
     std::rotate(next.keys.begin(), key, key + 1);
-    return std::nullopt;
   });
 }
 
-std::optional<problem> keyring::remove(std::string_view id) {
-  return change([&](key_set& next) -> found_problem {
-    const auto key = find(next.keys, id);
-    if (key == next.keys.end()) return unknown(id);
-    if (next.encrypts() && key == next.keys.begin()) {
-      return wrong("the key " + (*key)->id() + " encrypts; use another one first");
-    }
+void keyring::remove(std::string_view id) {
+  change([&](key_set& next) {
+    const auto key = find_key(next.keys, id);
+    if (next.encrypts() && key == next.keys.begin())
+      refuse("the key " + (*key)->id() + " encrypts; use another one first");
     if (next.removed.size() == keys_max) next.removed.erase(next.removed.begin());
     next.removed.emplace_back(id);
     next.keys.erase(key);
-    return std::nullopt;
   });
 }
 
-std::optional<problem> keyring::set_mode(encryption_mode mode) {
-  return change([&](key_set& next) -> found_problem {
-    if (mode != encryption_mode::off && next.keys.empty()) {
-      return wrong("encryption needs a key, and none is held");
-    }
+void keyring::set_mode(encryption_mode mode) {
+  change([&](key_set& next) {
     next.mode = mode;
-    return std::nullopt;
+    if (next.encrypts() && next.keys.empty()) refuse("encryption needs a key, and none is held");
   });
 }
 
-}  // namespace lifering::wire
+encryption_mode keyring::mode() const {
+  return snapshot()->mode;
+}
+
+std::vector<std::string> keyring::ids() const {
+  std::vector<std::string> all;
+  for (const auto held = snapshot(); const auto& key : held->keys)
+    all.push_back(key->id());
+  return all;
+}
+
+result<> keyring::add_file(const std::string& path) {
+  return as_result([&] {
+    const auto keys = wire::load_keys(path).or_throw();
+    change([&](key_set& next) {
+      if (std::ranges::count(next.files, path) == 0) next.files.push_back(path);
+      append_missing(next.keys, keys);
+    });
+  });
+}
+
+result<> keyring::reload() {
+  return as_result([&] {
+    std::vector<key_ptr> keys;
+    for (const auto held = snapshot(); const auto& path : held->files) {
+      // An operator who has added a key from a second file may have deleted that file since.
+      std::error_code error;
+      const bool is_gone = !std::filesystem::exists(path, error) && !error;
+      if (keys.empty() || !is_gone) append_missing(keys, wire::load_keys(path).or_throw());
+    }
+    if (keys.empty()) refuse("no key file has been given");
+    change([&](key_set& next) {
+      for (const auto& id : next.removed) {
+        if (holds(keys, id) && !holds(next.keys, id))
+          refuse("the key " + id + " was removed, but is still in a key file; delete it there");
+      }
+      next.keys = keys;
+    });
+  });
+}
+
+std::string keyring::file() const {
+  const auto held = snapshot();
+  return held->files.empty() ? "" : held->files.front();
+}
+
+result<> keyring::save() {
+  return wire::store_keys(*snapshot(), base::replacement::real);
+}
+
+result<> keyring::check_save() const {
+  return wire::store_keys(*snapshot(), base::replacement::dry_run);
+}
+
+result<> keyring::derive(std::string_view id, std::string_view purpose,
+                         std::span<std::uint8_t, 32> derived) const {
+  return as_result([&, held = snapshot()] {
+    const std::string input = std::string("lifering derived key: ").append(purpose);
+    crypto_generichash(derived.data(), derived.size(),
+                       reinterpret_cast<const std::uint8_t*>(input.data()), input.size(),
+                       (*find_key(held->keys, id))->data(), wire::secret_key::size);
+  });
+}
+
+void generate_key(std::span<char, key_text_size> text) {
+  const auto made = wire::secret_key::generate()->to_text();
+  LIFERING_CHECK(made.view().size() == text.size());
+  std::copy(made.view().begin(), made.view().end(), text.begin());
+}
+
+void wipe(std::span<char> secret) noexcept {
+  sodium_memzero(secret.data(), secret.size());
+}
+
+}  // namespace lifering
