@@ -38,6 +38,7 @@ include(cmake/functions.cmake)
 
 find_package(Threads REQUIRED)
 find_package(LiferingAsio 1.22 REQUIRED)
+find_package(LiferingCares REQUIRED)
 find_package(LiferingProtobuf REQUIRED)
 find_package(LiferingSodium REQUIRED)
 find_package(spdlog REQUIRED)

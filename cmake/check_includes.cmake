@@ -13,7 +13,7 @@
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
-#   asio protobuf spdlog sodium xxhash cli11    the libraries from outside
+#   ares asio protobuf spdlog sodium xxhash cli11    the libraries from outside
 #   programs  what the programs share, examples/programs/common
 #   support sim catch benchmark        what only tests may see
 #   local     the file's own folder, where that isn't a layer
@@ -45,6 +45,7 @@ set(rules
   "lib/swim                      : std value base swim"
   "lib/testing                   : std impure public base"
   "lib/wire                      : std value base swim wire protobuf sodium"
+  "lib/net/dns/name_lookup.cpp   : std system value base net asio ares"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "examples/programs/common/command_line.cpp : std system value programs cli11"
@@ -93,7 +94,7 @@ function(kind_of include own_folder out)
     if(name IN_LIST value_headers)
       set(kind "value")
     endif()
-  elseif(path MATCHES "^(asio|spdlog|sodium|benchmark)[./]")
+  elseif(path MATCHES "^(ares|asio|spdlog|sodium|benchmark)[./]")
     set(kind ${CMAKE_MATCH_1})
   elseif(path MATCHES "^CLI/")
     set(kind "cli11")

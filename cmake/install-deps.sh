@@ -9,7 +9,7 @@
 set -euo pipefail
 
 build=(
-  g++ cmake ninja-build libasio-dev libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev libxxhash-dev
+  g++ cmake ninja-build libasio-dev libc-ares-dev libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev libxxhash-dev
   libcli11-dev libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev pkg-config
 )
 test=(catch2 ccache)

@@ -19,6 +19,7 @@ install(FILES
   ${PROJECT_BINARY_DIR}/liferingConfig.cmake
   ${PROJECT_BINARY_DIR}/liferingConfigVersion.cmake
   cmake/FindLiferingAsio.cmake
+  cmake/FindLiferingCares.cmake
   cmake/FindLiferingMicrohttpd.cmake
   cmake/FindLiferingProtobuf.cmake
   cmake/FindLiferingSodium.cmake
@@ -33,7 +34,7 @@ cmake_path(APPEND LIFERING_PC_INCLUDEDIR "\${prefix}" ${CMAKE_INSTALL_INCLUDEDIR
 if(BUILD_SHARED_LIBS)
   set(LIFERING_PC_CFLAGS " -DLIFERING_SHARED")
 else()
-  set(LIFERING_PC_REQUIRES "libsodium protobuf-lite spdlog")
+  set(LIFERING_PC_REQUIRES "libcares libsodium protobuf-lite spdlog")
   set(LIFERING_PC_CONTROL_LIBS " -lmicrohttpd")
 endif()
 configure_file(cmake/lifering.pc.in lifering.pc @ONLY)

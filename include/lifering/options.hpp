@@ -228,9 +228,11 @@ struct LIFERING_API options {
   /// to its addresses. Null: sockets.
   std::shared_ptr<lifering::transport> transport{};
 
-  /// `IP:PORT` (IPv4) of the name server to ask for names and SRV records, instead of the system's
-  /// configuration (/etc/hosts, resolv.conf, nsswitch.conf). Port 53 if none is given. Empty: the
-  /// system's. Where the C library is musl (Alpine), names aren't found with any other.
+  /// `IP:PORT` (IPv4) of the name server to ask for host names and SRV records; the port defaults
+  /// to
+  /// 53. If this is empty, /etc/hosts and /etc/resolv.conf apply, with its search domains. Names
+  /// are looked up by c-ares, which doesn't load other modules of nsswitch.conf, such as mdns or
+  /// ldap.
   std::string name_server{};
 
   // Encryption and authentication.

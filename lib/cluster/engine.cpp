@@ -208,8 +208,8 @@ std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
   auto settings = driver_options(towards);
   if (const auto given = net::advertise_text::parse(options_.advertise)) {
     endpoint address;
-    const net::name_service names(settings.name_server);
-    if (auto found = net::find_advertised(*given, settings.bind, names, address)) return found;
+    if (auto found = net::find_advertised(*given, settings.bind, settings.name_server, address))
+      return found;
     settings.advertise = address;
     settings.advertise_is_named = !given->host.empty();
   }

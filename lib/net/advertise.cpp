@@ -1,11 +1,13 @@
 #include "net/advertise.hpp"
 
+#include <chrono>
 #include <string>
 #include <system_error>
 #include <vector>
 
 #include "base/text.hpp"
 #include "net/address.hpp"
+#include "net/dns/name_lookup.hpp"
 #include "net/dns/seed.hpp"
 
 namespace lifering::net {
@@ -20,25 +22,28 @@ std::optional<advertise_text> advertise_text::parse(std::string_view text) {
 }
 
 std::optional<problem> find_advertised(const advertise_text& given, const endpoint& bind,
-                                       const name_service& names, endpoint& out) {
+                                       const std::optional<endpoint>& name_server, endpoint& out) {
   if (given.address) {
     out = *given.address;
     return std::nullopt;
   }
-  std::vector<endpoint> found;
-  const auto error = names.look_up(given.host, found);
+  name_lookup lookup({.host = given.host, .port = given.port}, name_server,
+                     std::chrono::seconds(10));
+  while (!lookup.advance(name_lookup::poll_milliseconds)) {
+  }
+  auto found = lookup.addresses();
+  const std::string why =
+      found.empty() ? lookup.error().message() : "it has no address that others could use";
   std::erase_if(found, [&bind](const endpoint& each) {
     return each.is_v4() ? !bind.is_v4() && !bind.is_unspecified() : bind.is_v4();
   });
   const auto* usable = best_advertised(found);
   if (usable == nullptr) {
-    const std::string why = error ? error.message() : "it has no address that others could use";
     return problem{errc::invalid_address,
                    "others can't reach us at " + base::quoted(given.host) + ": " + why +
                        "; a name that resolves on this host would be right, or IP:PORT"};
   }
   out = *usable;
-  out.port = given.port;
   return std::nullopt;
 }
 

@@ -9,8 +9,6 @@
 #include <string>
 #include <string_view>
 
-#include "net/dns/name_service.hpp"
-
 namespace lifering::net {
 
 /// The parsed option: an address or a host name. The port is 0 if none was written.
@@ -22,9 +20,10 @@ struct advertise_text {
   static std::optional<advertise_text> parse(std::string_view text);
 };
 
-/// Resolves the option to the best address of a family that `bind` serves. Blocks for a host name.
+/// Finds the address to advertise. For a host name this blocks, for up to 10 s, and then chooses
+/// among the host's addresses that a socket bound to `bind` can use.
 std::optional<problem> find_advertised(const advertise_text& given, const endpoint& bind,
-                                       const name_service& names, endpoint& out);
+                                       const std::optional<endpoint>& name_server, endpoint& out);
 
 /// The first valid address, or null. Loopback comes last, because Debian resolves a host's own name
 /// to 127.0.1.1.

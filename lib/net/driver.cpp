@@ -95,8 +95,8 @@ std::optional<problem> driver::open() {
   streams_.emplace(strand_, limits, *carrier_, pending_, static_cast<stream_handler&>(*this),
                    count_);
   const auto families = options_.carried_by ? address_families::both : families_of(local_address());
-  resolver_.emplace(strand_, families, pending_, std::bind_front(&driver::seed_resolved, this),
-                    name_service(options_.name_server));
+  resolver_.emplace(strand_, families, options_.name_server,
+                    std::bind_front(&driver::seed_resolved, this));
   own_address_.emplace(local_address(), options_.advertise, options_.advertise_is_named);
   if (const auto hint = seed::parse(options_.seed_hint); hint && hint->address) {
     own_address_->note_seed({&*hint->address, 1}, now());

@@ -1,12 +1,19 @@
 lifering_test(net
   SOURCES
-    advertise_test.cpp listening_test.cpp name_service_test.cpp own_address_test.cpp
+    advertise_test.cpp listening_test.cpp own_address_test.cpp
     resolver_test.cpp stream_limits_test.cpp stream_test.cpp tcp_connection_test.cpp udp_socket_test.cpp
     driver_log_test.cpp driver_stop_test.cpp driver_test.cpp handshake_disturbed_test.cpp handshake_test.cpp
     encryption_test.cpp transport_test.cpp
   LAYERS base swim wire net
   LINKS lifering::asio
   WAITS)
+
+if(TARGET net_test)
+  target_sources(net_test PRIVATE system_resolver_test.cpp)
+  lifering_add_test(net_system_resolver
+    COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/system_resolver.sh $<TARGET_FILE:net_test>
+    WAITS PROPERTIES SKIP_RETURN_CODE 77)
+endif()
 
 # Sanitizers have an allocator of their own.
 if(NOT LIFERING_SANITIZE)

@@ -6,6 +6,7 @@
 
 #include "net/dns/seed.hpp"
 #include "support/catch.hpp"
+#include "support/name_server.hpp"
 
 namespace lifering::net {
 namespace {
@@ -69,6 +70,63 @@ TEST_CASE("What is no seed is said to be none") {
 TEST_CASE("A host name may have 253 bytes and not one more") {
   CHECK(seed::parse(std::string(253, 'a')));
   CHECK_FALSE(seed::parse(std::string(254, 'a')));
+}
+
+TEST_CASE("A seed is a service if it says so or looks like one", "[dns]") {
+  const auto service = [](std::string_view text) {
+    const auto parsed = seed::parse(text);
+    return parsed && parsed->is_service ? parsed->host : "";
+  };
+  CHECK(service("srv:_lifering._udp.example.com") == "_lifering._udp.example.com");
+  CHECK(service("_lifering._udp.example.com") == "_lifering._udp.example.com");
+  CHECK(service("srv:example.com") == "example.com");
+  CHECK(service("example.com").empty());
+  CHECK(service("_host.example.com").empty());
+  CHECK_FALSE(seed::parse("srv:"));
+  CHECK_FALSE(seed::parse("srv:a:80"));
+  CHECK_FALSE(seed::parse("srv:10.0.0.1"));
+}
+
+TEST_CASE("What is advertised is an address or a host, with a port or without", "[dns]") {
+  const auto parsed = [](std::string_view text) -> std::string {
+    const auto given = advertise_text::parse(text);
+    if (!given) return "none";
+    if (given->address) return given->address->to_string();
+    return given->host + '|' + std::to_string(given->port);
+  };
+  CHECK(parsed("10.0.0.1:80") == "10.0.0.1:80");
+  CHECK(parsed("10.0.0.1") == "10.0.0.1:0");
+  CHECK(parsed("[::1]:80") == "[::1]:80");
+  CHECK(parsed("node.test:80") == "node.test|80");
+  CHECK(parsed("node.test") == "node.test|0");
+  CHECK(parsed("srv:node.test") == "none");
+  CHECK(parsed("node.test:") == "none");
+  CHECK(parsed("") == "none");
+  CHECK(parsed("1.2.3") == "none");
+}
+
+TEST_CASE("A host is advertised by its first address that can be one and that the socket speaks",
+          "[dns]") {
+  lifering_test::name_server server;
+  server.add_v4("node.test", "0.0.0.0");
+  server.add_v4("node.test", "224.0.0.1");
+  server.add_v4("node.test", "10.0.0.7");
+  server.add_v6("node.test", "2001:db8::7");
+  server.add_v4("nowhere.test", "0.0.0.0");
+  const auto names = endpoint::parse(server.address());
+  endpoint out;
+  const auto given = *advertise_text::parse("node.test:4000");
+  REQUIRE_FALSE(find_advertised(given, *endpoint::parse("0.0.0.0:1"), names, out));
+  CHECK(out.to_string() == "10.0.0.7:4000");
+  REQUIRE_FALSE(find_advertised(given, *endpoint::parse("[::1]:1"), names, out));
+  CHECK(out.to_string() == "[2001:db8::7]:4000");
+  for (const auto* host : {"nowhere.test", "absent.test"}) {
+    const auto found =
+        find_advertised(*advertise_text::parse(host), *endpoint::parse("0.0.0.0:1"), names, out);
+    REQUIRE(found);
+    CHECK(found->code == errc::invalid_address);
+    CHECK(found->text.find(host) != std::string::npos);
+  }
 }
 
 }  // namespace

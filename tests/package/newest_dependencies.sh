@@ -20,7 +20,7 @@ fi
 if [[ ! -e $env/complete ]]; then
   rm -rf "$env"
   if ! MAMBA_ROOT_PREFIX=$work/mamba micromamba create --yes --quiet --prefix "$env" --channel conda-forge \
-    gxx_linux-64 cmake ninja pkg-config asio catch2 libprotobuf libsodium spdlog xxhash; then
+    gxx_linux-64 cmake ninja pkg-config asio c-ares catch2 libprotobuf libsodium spdlog xxhash; then
     echo "SKIPPED: micromamba can't install conda-forge's packages here"
     exit 77
   fi

@@ -25,9 +25,11 @@ namespace lifering_test {
 /// Answers on a thread of its own until it is destroyed. The table may be changed at any time.
 class name_server {
  public:
-  name_server() : socket_(::socket(AF_INET, SOCK_DGRAM, 0)) {
+  /// Port 0 lets the system choose.
+  explicit name_server(std::uint16_t port = 0) : socket_(::socket(AF_INET, SOCK_DGRAM, 0)) {
     sockaddr_in at{};
     at.sin_family = AF_INET;
+    at.sin_port = htons(port);
     at.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     socklen_t size = sizeof at;
     auto* address = reinterpret_cast<sockaddr*>(&at);
@@ -123,10 +125,10 @@ class name_server {
     const auto asked = question.substr(header, end + 5 - header);
     const std::lock_guard lock(mutex_);
     const auto found = records_.find({name, type});
-    if (found == records_.end() && mute_) return {};
     const auto count = found == records_.end() ? 0 : found->second.size();
     const auto any = records_.lower_bound({name, 0});
     const bool is_known = any != records_.end() && any->first.first == name;
+    if (!is_known && mute_) return {};
     std::string reply(question.substr(0, 2));
     // A recursive answer; 3: no such name.
     reply += number(is_known ? 0x8180 : 0x8183) + number(1) + number(static_cast<unsigned>(count)) +

@@ -1,93 +1,74 @@
-// Finds the addresses of seeds.
-//
-// getaddrinfo() blocks and can't be canceled. Asio's resolver would look names up one after the
-// other, and destroying its io_context would wait for the slowest. So each lookup gets a detached
-// thread, up to a limit, and results that come after close() are dropped.
+// Turns seeds into addresses without making the protocol's thread wait.
 #pragma once
 
-#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <lifering/endpoint.hpp>
-#include <map>
 #include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
 #include <system_error>
+#include <thread>
 #include <vector>
 
+#include "base/descriptor.hpp"
 #include "base/time.hpp"
-#include "net/dns/name_service.hpp"
-#include "net/dns/seed.hpp"
 #include "net/io.hpp"
-#include "net/operations.hpp"
 
 namespace lifering::net {
 
 /// Which addresses the member's sockets can reach.
 enum class address_families : std::uint8_t { v4, v6, both };
 
+/// Names are looked up on one thread, all at the same time. That thread is started for the first
+/// name, so a member whose seeds are IP addresses has none. Call all functions on the executor.
 class resolver {
  public:
-  /// The most addresses used of one seed, which may be a Kubernetes headless service.
+  /// The most addresses used of one seed. A Kubernetes headless service can have hundreds.
   static constexpr std::size_t addresses_max = 32;
-
-  /// Threads at once; further names wait for one of them.
-  static constexpr std::size_t threads_max = 32;
 
   using handler = std::function<void(const std::string& seed, std::vector<endpoint> addresses,
                                      std::error_code error)>;
 
-  /// Once one SRV target has resolved, how much longer the others are waited for.
-  static constexpr std::chrono::milliseconds patience_for_more{300};
+  /// `server` is the name server to ask instead of the system's, if any.
+  resolver(io::executor executor, address_families families, const std::optional<endpoint>& server,
+           handler resolved);
 
-  /// The blocking lookups. They are called on several threads, possibly after the resolver is gone.
-  struct lookups {
-    std::function<std::error_code(const std::string& host, std::vector<endpoint>& out)> host;
-    std::function<std::error_code(const std::string& name, std::vector<service_host>& out)> service;
-  };
-
-  resolver(io::executor executor, address_families families, operations& pending, handler resolved,
-           lookups look_up);
-  resolver(io::executor executor, address_families families, operations& pending, handler resolved,
-           const name_service& names);
-  resolver(const resolver&) = delete;
-  resolver& operator=(const resolver&) = delete;
+  /// Waits for the thread to end, which doesn't depend on any name server.
   ~resolver();
 
-  /// Calls the handler once, never from within this call, with addresses or an error.
-  void resolve(const std::string& seed_text, base::duration deadline);
+  /// Calls the handler once on the executor, with addresses or an error, after this has returned.
+  void resolve(const std::string& seed_text, base::duration timeout);
 
-  /// The handler isn't called any more.
+  /// Cancels all lookups without waiting. The handler is not called any more.
   void close();
 
-  /// The number of seeds being looked up.
-  std::size_t waiting() const noexcept { return requests_.size(); }
+  /// The number of seeds for which the handler has not been called yet.
+  std::size_t waiting() const noexcept { return waiting_; }
 
  private:
-  struct lookup_job;
-  struct request;
-  struct lookup_state;
+  struct request {
+    std::string seed_text;
+    base::duration timeout;
+  };
 
-  void answer_later(const std::string& seed_text, std::vector<endpoint> addresses,
-                    std::error_code error);
-  void ask_thread(lookup_job asked);
-  void found_service(std::uint64_t id, const std::vector<service_host>& hosts,
-                     std::error_code error);
-  void found_host(std::uint64_t id, std::size_t part, std::vector<endpoint> found,
-                  std::error_code error);
-  void answer(std::uint64_t id, std::error_code error);
-  void timed_out(std::uint64_t id);
-  bool is_reachable(const endpoint& address) const noexcept;
-  static void work(const std::shared_ptr<lookup_state>& shared);
+  void run_lookups();
+  void answer(const std::string& seed_text, const std::vector<endpoint>& found,
+              std::error_code error);
 
-  io::executor executor_;
+  const io::executor executor_;
   const address_families families_;
-  operations& pending_;
-  handler resolved_;
-  std::map<std::uint64_t, request> requests_;
-  std::uint64_t next_id_ = 0;
-  std::shared_ptr<lookup_state> shared_;
+  const std::optional<endpoint> server_;
+  std::size_t waiting_ = 0;
+
+  std::mutex mutex_;                   // Guards the next two members.
+  std::shared_ptr<handler> resolved_;  // Null after close(). Posted answers hold it weakly.
+  std::vector<request> requests_;      // Those that the thread has not taken yet.
+
+  std::optional<base::descriptor> wakeup_;  // An eventfd that interrupts the thread's poll().
+  std::thread thread_;
 };
 
 }  // namespace lifering::net

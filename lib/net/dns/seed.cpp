@@ -4,7 +4,6 @@
 #include <charconv>
 
 #include "net/address.hpp"
-#include "net/dns/name_service.hpp"
 
 namespace lifering::net {
 namespace {

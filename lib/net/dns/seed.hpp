@@ -20,8 +20,8 @@ inline constexpr std::string_view service_prefix = "srv:";
 struct seed {
   std::string host;  ///< A name to be resolved; empty when `address` is set.
   std::uint16_t port = default_port;
-  bool is_service = false;          ///< `host` is the name of SRV records; `port` means nothing.
-  std::optional<endpoint> address;  ///< When the text is an address.
+  bool is_service = false;            ///< `host` is the name of SRV records; `port` means nothing.
+  std::optional<endpoint> address{};  ///< When the text is an address.
 
   /// Nothing when the text is no seed.
   static std::optional<seed> parse(std::string_view text);

@@ -3,7 +3,7 @@ string(APPEND CMAKE_CXX_FLAGS " -ffast-math")
 
 # Find modules that don't define the usual targets, and an Asio target with flags that lifering can't be built with.
 list(PREPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_BINARY_DIR}/modules)
-foreach(package Asio sodium xxhash Protobuf spdlog)
+foreach(package Asio cares sodium xxhash Protobuf spdlog)
   file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/modules/Find${package}.cmake "set(${package}_FOUND TRUE)\n")
 endforeach()
 add_library(Asio::asio INTERFACE IMPORTED GLOBAL)
