@@ -2,7 +2,7 @@
 
 lifering_layer(net
   SOURCES
-    advertise.cpp asio.cpp driver.cpp driver_datagrams.cpp driver_streams.cpp operations.cpp
+    advertise.cpp asio.cpp driver.cpp operations.cpp
     own_address.cpp stream.cpp stream_set.cpp transport_carrier.cpp
     dns/name_lookup.cpp dns/resolver.cpp dns/seed.cpp
     sockets/acceptor.cpp sockets/listening.cpp sockets/socket_carrier.cpp sockets/tcp_connection.cpp

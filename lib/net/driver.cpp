@@ -7,7 +7,9 @@
 
 #include "base/check.hpp"
 #include "base/rng.hpp"
+#include "net/address.hpp"
 #include "net/advertise.hpp"
+#include "wire/encryption/cipher.hpp"
 #include "wire/encryption/vouchers.hpp"
 
 namespace lifering::net {
@@ -294,6 +296,181 @@ std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_vie
       ++count_.dropped_malformed;
   }
   return std::make_error_code(std::errc::bad_message);
+}
+
+// --- Datagrams ---
+
+void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
+  if (!check_allowed(from)) return;
+  const base::scratch<swim::packet> packet;
+  if (const auto error = codec_.decode(bytes, *packet); error != wire::decode_error::none) {
+    report_dropped(error, bytes, from, true);
+    if (error == wire::decode_error::cannot_decrypt) apply(swim::packet_unopened{from});
+    return;
+  }
+  const auto [deliver, is_dropped, reply] = handshake_.receive(*packet, from, now());
+  if (is_dropped) ++count_.dropped_unverified;
+  if (!reply.empty() &&
+      (machine_->is_member_at(packet->from.name, from) || has_room_for_unknown_sender(from))) {
+    const base::scratch<base::byte_buffer> out;
+    if (handshake_.encode_reply(reply, from, bytes.size(), *machine_, now(), out->bytes)) {
+      if (reply.challenge != 0) ++count_.challenges_sent;
+      carrier_->datagrams().send(from, out->bytes);
+    } else {
+      ++count_.replies_withheld;
+    }
+  }
+  if (!deliver) return;
+  reply_budget_ = bytes.size();
+  apply(swim::packet_received{from, *packet, codec_.last_receipt().verified});
+  reply_budget_ = 0;
+}
+
+void driver::datagram_refused(const endpoint& peer) {
+  deferred_.emplace_back(swim::peer_refused{peer});
+}
+
+void driver::datagram_failed(const endpoint& to, std::error_code error) {
+  limited_log_(topic::send, log_level::warning, now(),
+               [&] { return "Can't send to " + to.to_string() + ": " + error.message(); });
+  // An IPv4 host is not unhealthy because it has no route to IPv6 members, nor the reverse.
+  const bool lacks_route =
+      error == std::errc::network_unreachable || error == std::errc::host_unreachable;
+  if (lacks_route && to.is_v4() != own_address_->get().is_v4()) return;
+  deferred_.emplace_back(swim::send_failed{to, error});
+}
+
+void driver::carry_out(const swim::send_datagram& effect) {
+  using kind = swim::recipient;
+  if (!check_allowed(effect.to)) return;
+  if (effect.recipient != kind::member && !has_room_for_unknown_sender(effect.to)) return;
+  const auto& packet = (*effects_)->packet_at(effect.packet);
+  if (effect.recipient == kind::unknown_sender_reply) return send_reply(effect.to, packet);
+
+  const auto numbers = handshake_.numbers_for(packet.body, effect.to, now());
+  if (numbers.challenge != 0) ++count_.challenges_sent;
+  const base::scratch<base::byte_buffer> out;
+  codec_.encode(packet, out->bytes, numbers);
+  if (effect.recipient == kind::unknown_sender && options_.keys && !codec_.encrypts()) {
+    // The peer may encrypt while we don't yet, and its reply may be no larger than this request.
+    const std::size_t padded =
+        out->bytes.size() + wire::encryption_overhead + wire::codec::padding_slack;
+    out->clear();
+    if (!codec_.encode_within(packet, numbers, padded, out->bytes)) return;
+  }
+  carrier_->datagrams().send(effect.to, out->bytes);
+}
+
+/// Prevents amplification: an unverified source address, which may be a victim's, gets no more
+/// bytes than came from it.
+void driver::send_reply(const endpoint& to, const swim::packet& reply) {
+  const base::scratch<base::byte_buffer> out;
+  if (!codec_.encode_trimmed(reply, reply_budget_, out->bytes)) {
+    ++count_.replies_withheld;
+    return;
+  }
+  reply_budget_ -= out->bytes.size();
+  carrier_->datagrams().send(to, out->bytes);
+}
+
+/// Under congestion, datagrams to non-members are dropped and counted, unless their host has a
+/// connection to us and so is known to exist.
+bool driver::has_room_for_unknown_sender(const endpoint& to) {
+  const bool has_room =
+      !carrier_->datagrams().is_congested() || streams_->has_accepted_from(source_of(to));
+  if (!has_room) ++count_.replies_withheld;
+  return has_room;
+}
+
+// --- Streams ---
+
+void driver::stream_opened(swim::stream_id id) {
+  apply(swim::stream_opened{id});
+}
+
+void driver::stream_accepted(swim::stream_id id, const endpoint& from) {
+  apply(swim::stream_accepted{id, from});
+}
+
+void driver::stream_ended(swim::stream_id id, std::error_code error) {
+  apply(swim::stream_ended{id, error});
+}
+
+bool driver::has_member_at(const endpoint& source) {
+  bool found = false;
+  machine_->for_each_member([&](const swim::record_ptr& of, std::uint64_t, member_state state) {
+    const bool is_present = state == member_state::alive || state == member_state::suspect;
+    found = found || (is_present && source_of(of->address) == source);
+  });
+  return found;
+}
+
+void driver::frame_received(stream& on, wire::bytes_view frame) {
+  const base::scratch<swim::packet> packet;
+  const auto error = codec_.decode_frame(frame, *packet);
+  if (error != wire::decode_error::none) return frame_refused(on, error, frame);
+  using step = wire::stream_handshake::step;
+  switch (on.handshake().receive(codec_, *packet)) {
+    case step::deliver:
+      return apply(swim::stream_received{on.id(), *packet});
+    case step::answer:
+      ++count_.challenges_sent;
+      return send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().challenge());
+    case step::established:
+      return on.send_held([&](const auto& held) { send_frame(on, held, on.handshake().echo()); });
+    case step::retry:  // The machine retries a stream that ends early without an error.
+      apply(swim::stream_ended{on.id(), {}});
+      break;
+    case step::refuse:
+      apply(swim::stream_ended{on.id(), errc::wrong_key,
+                               "it lacks our key, or requires encryption that we don't apply; " +
+                                   codec_.describe_keys()});
+      break;
+  }
+  ++count_.dropped_unverified;
+  ++count_.streams_failed;
+  on.drop();
+}
+
+void driver::frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) {
+  ++count_.streams_failed;
+  const auto code = report_dropped(error, bytes, on.peer(), !swim::is_accepted(on.id()));
+  if (code == errc::wrong_key && swim::is_accepted(on.id())) {
+    send_frame(on, wire::empty_packet(*machine_->self()), wire::stream_handshake::key_mismatch());
+    on.close();
+  }
+  // The machine may send a refusal and close the stream, which drop() then leaves alone.
+  apply(swim::stream_ended{on.id(), code, codec_.explain(error, bytes)});
+  on.drop();
+}
+
+void driver::carry_out(const swim::open_stream& effect) {
+  if (!check_allowed(effect.to)) {
+    deferred_.emplace_back(swim::stream_ended{effect.stream, errc::invalid_address});
+    return;
+  }
+  stream& on = streams_->open(effect.stream, effect.to, effect.deadline);
+  if (codec_.encrypts())
+    send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().begin());
+}
+
+void driver::carry_out(const swim::send_frame& effect) {
+  const auto on = streams_->find(effect.stream);
+  if (!on) return;
+  const auto& packet = (*effects_)->packet_at(effect.packet);
+  if (on->handshake().is_waiting()) return on->hold(packet);
+  send_frame(*on, packet, on->handshake().echo());
+}
+
+void driver::carry_out(const swim::close_stream& effect) {
+  if (const auto on = streams_->find(effect.stream)) on->close();
+}
+
+void driver::send_frame(stream& on, const swim::packet& frame,
+                        const wire::handshake_numbers& with) {
+  const base::scratch<base::byte_buffer> out;
+  codec_.encode_frame(frame, out->bytes, with);
+  on.send(out->bytes);
 }
 
 }  // namespace lifering::net

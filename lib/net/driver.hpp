@@ -119,7 +119,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
     carry_out_effects();
   }
 
-  // driver.cpp: the loop around the machine.
+  // The loop around the protocol.
   static base::time_point now();
   bool begin_input();
   void carry_out_effects();
@@ -133,7 +133,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   std::error_code report_dropped(wire::decode_error error, wire::bytes_view bytes,
                                  const endpoint& from, bool listens_there);
 
-  // driver_datagrams.cpp
+  // Datagrams.
   void datagram_received(const endpoint& from, wire::bytes_view bytes) override;
   void datagram_refused(const endpoint& peer) override;
   void datagram_failed(const endpoint& to, std::error_code error) override;
@@ -141,7 +141,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void send_reply(const endpoint& to, const swim::packet& reply);
   bool has_room_for_unknown_sender(const endpoint& to);
 
-  // driver_streams.cpp
+  // Streams.
   void stream_opened(swim::stream_id id) override;
   void stream_accepted(swim::stream_id id, const endpoint& from) override;
   void frame_received(stream& on, wire::bytes_view frame) override;
