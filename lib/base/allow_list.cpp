@@ -1,7 +1,6 @@
 #include "base/allow_list.hpp"
 
 #include <algorithm>
-#include <charconv>
 #include <cstdint>
 
 #include "base/text.hpp"
@@ -33,9 +32,7 @@ std::optional<allow_list::network> allow_list::network::parse(std::string_view t
 
   const auto digits = text.substr(slash + 1);
   unsigned prefix = 0;
-  const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), prefix);
-  if (error != std::errc{} || end != digits.data() + digits.size() || digits.size() > 3)
-    return std::nullopt;
+  if (digits.size() > 3 || !parse_number(digits, prefix)) return std::nullopt;
   if (!is_written_as_v6) prefix += 96;  // An endpoint keeps IPv4 in the last 32 of its 128 bits.
   if (prefix > 128 || masked(*first, prefix) != first->bytes) return std::nullopt;
   return network{*first, prefix};

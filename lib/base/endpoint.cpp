@@ -1,20 +1,17 @@
 #include <arpa/inet.h>
 
 #include <algorithm>
-#include <charconv>
 #include <cstring>
 #include <lifering/endpoint.hpp>
+
+#include "base/text.hpp"
 
 namespace lifering {
 namespace {
 
 constexpr std::array<std::uint8_t, 12> v4_prefix{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
 
-template <class Number>
-bool parse_number(std::string_view text, Number& value) {
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  return error == std::errc{} && end == text.data() + text.size();
-}
+using base::parse_number;
 
 /// Splits off `:PORT`. An unbracketed text with several colons is an IPv6 address without one.
 bool split_port(std::string_view& host, std::uint16_t& port) {

@@ -5,9 +5,9 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <climits>
 #include <cstdio>
 #include <cstdlib>
-#include <filesystem>
 
 #include "base/descriptor.hpp"
 
@@ -70,9 +70,9 @@ std::error_code replace_file(const std::string& path, std::string_view content) 
 }
 
 std::error_code rewrite_file(const std::string& link, std::string_view content, replacement how) {
-  std::error_code error;
-  const std::string path = std::filesystem::canonical(link, error);
-  if (error) return error;
+  char resolved[PATH_MAX];
+  if (::realpath(link.c_str(), resolved) == nullptr) return {errno, std::generic_category()};
+  const std::string path = resolved;
   struct stat original = {};
   if (::stat(path.c_str(), &original) != 0 || ::access(path.c_str(), W_OK) != 0)
     return {errno, std::generic_category()};

@@ -52,19 +52,9 @@ std::optional<problem> check_access(const std::string& path, const struct stat& 
 
 }  // namespace
 
-secret_text::secret_text(std::size_t size) : data_(std::make_unique<char[]>(size)), size_(size) {}
-
-secret_text::~secret_text() {
-  if (data_) ::explicit_bzero(data_.get(), size_);
-}
-
-secret_text::secret_text(secret_text&& other) noexcept
-    : data_(std::move(other.data_)), size_(std::exchange(other.size_, 0)) {}
-
-secret_text& secret_text::operator=(secret_text&& other) noexcept {
-  std::swap(data_, other.data_);
-  std::swap(size_, other.size_);
-  return *this;
+void secret_text::wiper::operator()(char* data) const noexcept {
+  ::explicit_bzero(data, capacity);
+  delete[] data;
 }
 
 void secret_text::shrink(std::size_t size) noexcept {

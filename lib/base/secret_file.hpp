@@ -10,25 +10,27 @@
 
 namespace lifering::base {
 
-/// Text in memory that is overwritten before it is given back. Movable, not copyable; never
-/// printed.
+/// A buffer for secret text, whose memory is overwritten with zeros before it is freed. It can be
+/// moved but not copied, so that no stray copy of the secret remains.
 class secret_text {
  public:
-  secret_text() = default;
-  explicit secret_text(std::size_t size);
-  ~secret_text();
-  secret_text(secret_text&& other) noexcept;
-  secret_text& operator=(secret_text&& other) noexcept;
+  explicit secret_text(std::size_t size = 0) : data_(new char[size](), wiper{size}), size_(size) {}
 
   char* data() noexcept { return data_.get(); }
-  std::string_view view() const noexcept { return {data_.get(), size_}; }
+  std::string_view view() const noexcept { return {data_.get(), data_ ? size_ : 0}; }
 
-  /// Keeps the first `size` bytes, at most what it has.
+  /// Keeps the first `size` bytes and overwrites the others. `size` must not exceed the current
+  /// size.
   void shrink(std::size_t size) noexcept;
 
  private:
-  std::unique_ptr<char[]> data_;
-  std::size_t size_ = 0;
+  struct wiper {
+    std::size_t capacity;
+    void operator()(char* data) const noexcept;
+  };
+
+  std::unique_ptr<char[], wiper> data_;
+  std::size_t size_;
 };
 
 /// Reads a regular file of at most `size_max` bytes. It must belong to us or to root and be closed

@@ -1,6 +1,7 @@
 // Makes untrusted bytes, such as the names of peers, safe to show in error messages and logs.
 #pragma once
 
+#include <charconv>
 #include <span>
 #include <string>
 #include <string_view>
@@ -22,5 +23,12 @@ std::string in_one_line(std::string_view text);
 
 /// Lists names as in `"a", "b" and "c"`. After ten names it only says how many more there are.
 std::string name_list(std::span<const std::string> names);
+
+/// Reads a decimal number. Fails if the text has anything else, or the number doesn't fit the type.
+template <class Number>
+bool parse_number(std::string_view text, Number& value) {
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
+  return error == std::errc{} && end == text.data() + text.size();
+}
 
 }  // namespace lifering::base

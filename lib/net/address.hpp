@@ -3,17 +3,21 @@
 #pragma once
 
 #include <algorithm>
-#include <array>
 #include <asio/ip/address.hpp>
 #include <asio/ip/basic_endpoint.hpp>
+#include <cstdint>
 #include <lifering/endpoint.hpp>
 
 namespace lifering::net {
 
 /// Whether this is 255.255.255.255.
 inline bool is_broadcast(const endpoint& address) {
-  return address.is_v4() && std::all_of(address.bytes.begin() + 12, address.bytes.end(),
-                                        [](std::uint8_t byte) { return byte == 0xff; });
+  return address.bytes == endpoint::v4({255, 255, 255, 255}, 0).bytes;
+}
+
+/// Whether a member can have this address: it is not unspecified, multicast or broadcast.
+inline bool is_one_host(const endpoint& address) {
+  return !address.is_unspecified() && !address.is_multicast() && !is_broadcast(address);
 }
 
 /// The unit of per-source limits: an IPv4 address, or an IPv6 /64 network, within which one host
@@ -24,36 +28,22 @@ inline endpoint source_of(endpoint address) {
   return address;
 }
 
-/// For an IPv6 socket, an IPv4 address is written v4-mapped.
-inline asio::ip::address to_asio_address(const endpoint& from, bool v6_socket) {
-  if (from.is_v4() && !v6_socket) {
-    asio::ip::address_v4::bytes_type bytes{};
-    std::copy_n(from.bytes.begin() + 12, bytes.size(), bytes.begin());
-    return asio::ip::address_v4(bytes);
-  }
-  asio::ip::address_v6::bytes_type bytes{};
-  std::copy(from.bytes.begin(), from.bytes.end(), bytes.begin());
-  return asio::ip::address_v6(bytes, from.scope);
-}
-
+/// With `v6_socket`, an IPv4 address is written as `::ffff:a.b.c.d`, as a dual-stack socket needs
+/// it.
 template <class Protocol>
 asio::ip::basic_endpoint<Protocol> to_asio(const endpoint& from, bool v6_socket) {
-  return {to_asio_address(from, v6_socket), from.port};
+  const asio::ip::address_v6 address(from.bytes, from.scope);
+  if (v6_socket || !from.is_v4()) return {address, from.port};
+  return {asio::ip::make_address_v4(asio::ip::v4_mapped, address), from.port};
 }
 
 template <class Protocol>
 endpoint from_asio(const asio::ip::basic_endpoint<Protocol>& from) {
-  const asio::ip::address address = from.address();
-  if (address.is_v4()) return endpoint::v4(address.to_v4().to_bytes(), from.port());
-  endpoint result;
-  const auto bytes = address.to_v6().to_bytes();
-  std::copy(bytes.begin(), bytes.end(), result.bytes.begin());
-  result.port = from.port();
-  // Only link-local addresses differ by their scope.
-  if (address.to_v6().is_link_local()) {
-    result.scope = static_cast<std::uint32_t>(address.to_v6().scope_id());
-  }
-  return result;
+  if (from.address().is_v4()) return endpoint::v4(from.address().to_v4().to_bytes(), from.port());
+  const auto address = from.address().to_v6();
+  // Only link-local addresses keep their scope, so that every address has one representation.
+  const auto scope = address.is_link_local() ? address.scope_id() : 0;
+  return {address.to_bytes(), from.port(), static_cast<std::uint32_t>(scope)};
 }
 
 }  // namespace lifering::net

@@ -50,7 +50,7 @@ std::optional<problem> find_advertised(const advertise_text& given, const endpoi
 const endpoint* best_advertised(std::span<const endpoint> of) {
   const endpoint* best = nullptr;
   for (const endpoint& each : of) {
-    if (check_advertised(each)) continue;
+    if (!is_one_host(each)) continue;
     if (!each.is_loopback()) return &each;
     if (best == nullptr) best = &each;
   }
@@ -58,17 +58,10 @@ const endpoint* best_advertised(std::span<const endpoint> of) {
 }
 
 std::optional<problem> check_advertised(const endpoint& address) {
-  const auto refuse = [&](std::string_view why) {
-    return problem{errc::invalid_address, "can't advertise " + address.to_string() + ": " +
-                                              std::string(why) +
-                                              "; give the address that peers reach this member at"};
-  };
-  if (address.is_unspecified()) return refuse("the unspecified address leads nowhere");
-  if (address.is_multicast()) return refuse("a multicast address is no single host's");
-  if (is_broadcast(address)) {
-    return refuse("the broadcast address is no single host's");
-  }
-  return std::nullopt;
+  if (is_one_host(address)) return std::nullopt;
+  return problem{errc::invalid_address, "can't advertise " + address.to_string() +
+                                            ", which is not the address of one host; give the "
+                                            "address that peers reach this member at"};
 }
 
 }  // namespace lifering::net

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "base/check.hpp"
-#include "net/advertise.hpp"
+#include "net/address.hpp"
 #include "net/carrier.hpp"
 
 namespace lifering::net {
@@ -209,7 +209,7 @@ class transport_carrier final : public carrier, private datagram_port {
   std::optional<problem> open(const endpoint& bind) {
     local_ = transport_->open(bind, inbox_).or_throw();
     is_open_ = true;
-    if (local_.port != 0 && !check_advertised(local_)) return std::nullopt;
+    if (local_.port != 0 && is_one_host(local_)) return std::nullopt;
     return problem{errc::invalid_address,
                    "The transport says that its address is " + local_.to_string() +
                        ", at which no peer could reach it; it must have one, with a port."};

@@ -128,15 +128,15 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   if (parts.cluster_id != cluster_id_) return decode_error::wrong_cluster;
   last_ = {};
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
-  const base::scratch<base::byte_buffer> opened;
+  const base::scratch<base::byte_buffer> decrypted;
   if (!parts.encrypted && keys && keys->mode == encryption_mode::require)
     return decode_error::not_encrypted;
   if (parts.encrypted &&
-      !(keys && open_payload(*keys, parts.header, parts.payload, opened->bytes))) {
+      !(keys && decrypt_payload(*keys, parts.header, parts.payload, decrypted->bytes))) {
     return decode_error::cannot_decrypt;
   }
 
-  const bytes_view body = parts.encrypted ? opened->bytes : parts.payload;
+  const bytes_view body = parts.encrypted ? decrypted->bytes : parts.payload;
   const base::scratch<reusable_message> reused;
   reused->encoded_size = body.size();
   auto& message = reused->message;

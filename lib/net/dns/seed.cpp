@@ -1,8 +1,8 @@
 #include "net/dns/seed.hpp"
 
 #include <algorithm>
-#include <charconv>
 
+#include "base/text.hpp"
 #include "net/address.hpp"
 
 namespace lifering::net {
@@ -46,21 +46,14 @@ std::optional<seed> seed::parse(std::string_view text) {
     return result;
   }
   if (const auto address = endpoint::parse(text, default_port)) {
-    if (address->port == 0 || address->is_unspecified() || address->is_multicast() ||
-        is_broadcast(*address)) {
-      return std::nullopt;
-    }
+    if (address->port == 0 || !is_one_host(*address)) return std::nullopt;
     result.address = address;
     result.port = address->port;
     return result;
   }
   if (const auto colon = text.rfind(':'); colon != std::string_view::npos) {
-    const auto digits = text.substr(colon + 1);
-    const auto [end, error] =
-        std::from_chars(digits.data(), digits.data() + digits.size(), result.port);
-    if (error != std::errc{} || end != digits.data() + digits.size() || result.port == 0) {
+    if (!base::parse_number(text.substr(colon + 1), result.port) || result.port == 0)
       return std::nullopt;
-    }
     text = text.substr(0, colon);
   }
   if (!is_host_name(text)) return std::nullopt;

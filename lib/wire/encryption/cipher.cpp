@@ -28,8 +28,8 @@ void encrypt_payload(const secret_key& key, const encryption_nonce& nonce, bytes
       header.size(), nullptr, nonce.data(), key.data());
 }
 
-bool open_payload(const key_set& with, bytes_view header, bytes_view payload,
-                  std::vector<std::uint8_t>& body) {
+bool decrypt_payload(const key_set& with, bytes_view header, bytes_view payload,
+                     std::vector<std::uint8_t>& body) {
   if (payload.size() < encryption_size) return false;
   const auto nonce = payload.first(nonce_size);
   const auto encrypted = payload.subspan(nonce_size, payload.size() - encryption_size);

@@ -36,7 +36,7 @@ void encrypt_payload(const secret_key& key, const encryption_nonce& nonce, bytes
 
 /// Opens with whichever key fits and overwrites `body`; false if none does, which is all that can
 /// be known: a wrong key, a changed bit and a forgery look alike.
-bool open_payload(const key_set& with, bytes_view header, bytes_view payload,
-                  std::vector<std::uint8_t>& body);
+bool decrypt_payload(const key_set& with, bytes_view header, bytes_view payload,
+                     std::vector<std::uint8_t>& body);
 
 }  // namespace lifering::wire
