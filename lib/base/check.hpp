@@ -1,10 +1,10 @@
-// Assertions for programmer errors. They stay on in every build: a member that runs on with a
-// broken invariant harms its peers.
+// Assertions for programmer errors. They stay on in every build, because a member that keeps
+// running with a broken invariant could spread wrong information to its peers.
 #pragma once
 
 namespace lifering::base {
 
-/// Prints where and what on stderr and aborts.
+/// Prints the failed condition and its place in the source to stderr, and aborts.
 [[noreturn]] void check_failed(const char* condition, const char* file, int line) noexcept;
 
 }  // namespace lifering::base

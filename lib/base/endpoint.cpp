@@ -13,14 +13,15 @@ constexpr std::array<std::uint8_t, 12> v4_prefix{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0
 
 using base::parse_number;
 
-/// Splits off `:PORT`. An unbracketed text with several colons is an IPv6 address without one.
+/// Removes `:PORT` and any brackets from `host`, and stores the port. Returns false if the text is
+/// malformed. A text with several colons and no brackets is an IPv6 address without a port.
 bool split_port(std::string_view& host, std::uint16_t& port) {
   if (!host.empty() && host.front() == '[') {
     const auto close = host.find(']');
     if (close == std::string_view::npos) return false;
     const auto rest = host.substr(close + 1);
     host = host.substr(1, close - 1);
-    if (host.find(':') == std::string_view::npos) return false;  // brackets are for IPv6
+    if (host.find(':') == std::string_view::npos) return false;  // Only IPv6 takes brackets.
     return rest.empty() || (rest.front() == ':' && parse_number(rest.substr(1), port));
   }
   const auto colon = host.find(':');
@@ -52,7 +53,8 @@ std::optional<endpoint> endpoint::parse(std::string_view text, std::uint16_t def
     return result;
   }
   if (inet_pton(AF_INET6, buffer, result.bytes.data()) != 1) return std::nullopt;
-  // Elsewhere a scope would make a second identity of one address.
+  // Only a link-local address may have a scope. Otherwise one address could be written in several
+  // ways that compare unequal.
   const bool link_local = result.bytes[0] == 0xfe && (result.bytes[1] & 0xc0) == 0x80;
   if (result.scope != 0 && !link_local) return std::nullopt;
   return result;

@@ -1,4 +1,5 @@
-// Logarithms in integers: results must be the same on every machine, so libm is no choice.
+// Logarithms in integer arithmetic. All members must compute exactly the same results, and the
+// floating-point functions of the C library differ between machines.
 #pragma once
 
 #include <bit>
@@ -8,8 +9,9 @@
 
 namespace lifering::base {
 
-/// log2(value) in units of 2^-32, rounded down, for value >= 1. Digit by digit: squaring the
-/// mantissa doubles its logarithm, so each squaring that passes 2 yields a one bit.
+/// log2(value) as a fixed-point number with 32 fraction bits, rounded down; `value` must be at
+/// least 1. The fraction is found bit by bit: squaring the mantissa doubles its logarithm, so the
+/// next bit is 1 exactly if the square is 2 or more.
 constexpr std::uint64_t log2_q32(std::uint64_t value) noexcept {
   const auto whole = static_cast<unsigned>(std::bit_width(value)) - 1;
   std::uint64_t mantissa = value << (63 - whole);  // 63 fraction bits, in [1, 2)
@@ -23,23 +25,23 @@ constexpr std::uint64_t log2_q32(std::uint64_t value) noexcept {
   return result;
 }
 
-/// The same in units of 2^-16.
+/// log2(value) as a fixed-point number with 16 fraction bits.
 constexpr std::uint32_t log2_q16(std::uint64_t value) noexcept {
   return static_cast<std::uint32_t>(log2_q32(value) >> 16);
 }
 
-/// log10(value) in thousandths, for value >= 1: rounded down, but for values that lie within a
-/// millionth below the next thousandth.
+/// 1000 * log10(value), rounded down; `value` must be at least 1. A result that is extremely close
+/// below a whole number may be rounded up instead.
 constexpr std::uint32_t log10_thousandths(std::uint64_t value) noexcept {
-  // log10(2) in units of 2^-32. Both factors fall short by less than their last place; the nudge
-  // makes up for it, so that powers of ten up to 10^11 come out exact. From 10^12 on the result may
-  // be one too small.
+  // log10(x) is log2(x) * log10(2), and 1292913986 is log10(2) with 32 fraction bits. Both factors
+  // are rounded down, so log10(1000) would come out as 2.999. Adding `nudge` corrects that for the
+  // powers of ten up to 10^11; above, the result may be too small by 1.
   constexpr std::uint64_t nudge = 64;
   return static_cast<std::uint32_t>(
       multiply(log2_q32(value) + nudge, std::uint64_t{1000} * 1292913986u).high);
 }
 
-/// The least d with 10^d >= value, for value >= 1: ceil(log10(value)).
+/// ceil(log10(value)) for value >= 1.
 constexpr unsigned ceil_log10(std::uint64_t value) noexcept {
   unsigned digits = 0;
   for (std::uint64_t power = 1; power < value && digits < 20; power *= 10)

@@ -1,4 +1,6 @@
-// A symbol whose name encodes the standard library's layout, so that a mismatch fails to link.
+// Defines the symbol that every user of <lifering/config.hpp> refers to. Its name says with which
+// settings of the standard library we were compiled, so a program with other settings fails to
+// link.
 #include <lifering/config.hpp>
 
 const char lifering::needs_a_lifering::LIFERING_LAYOUT = 0;

@@ -1,4 +1,5 @@
-// A rate-limited logger, for lines that anybody on the network can provoke.
+// A rate-limited logger. It is for log lines that a packet can cause, so that nobody on the network
+// can flood the log.
 #pragma once
 
 #include <array>
@@ -13,8 +14,9 @@
 
 namespace lifering::base {
 
-/// Writes at most one line of each `Kind` in each `pause`, and says how many were suppressed.
-/// `Kind` is an enumeration that ends with `count_`. Not thread-safe.
+/// Writes at most one line of each `Kind` per `pause`. The next line of that kind says how many
+/// were left out in between. `Kind` is an enumeration whose last value is `count_`. Not
+/// thread-safe.
 template <class Kind>
 class limited_log {
  public:

@@ -8,7 +8,8 @@
 namespace lifering::base {
 
 rng::rng(std::uint64_t seed) noexcept {
-  for (auto& word : state_) {  // splitmix64, as the generator's authors advise
+  // Expands the seed with splitmix64, as the authors of xoshiro advise.
+  for (auto& word : state_) {
     seed += 0x9e3779b97f4a7c15u;
     std::uint64_t z = seed;
     z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9u;

@@ -14,10 +14,11 @@ class rng {
  public:
   explicit rng(std::uint64_t seed) noexcept;
 
-  /// 64 uniform bits.
+  /// Returns 64 random bits.
   std::uint64_t next() noexcept;
 
-  /// Uniform in [0, bound). `bound` is not 0. Lemire's multiply-and-reject: no modulo bias.
+  /// Returns a uniformly distributed number from 0 to `bound - 1`; `bound` must not be 0. It uses
+  /// Lemire's method, which unlike `next() % bound` has no bias.
   std::uint64_t below(std::uint64_t bound) noexcept;
 
   /// True with probability numerator / denominator.
@@ -25,7 +26,8 @@ class rng {
     return below(denominator) < numerator;
   }
 
-  /// Fisher-Yates; std::shuffle may differ between standard libraries.
+  /// Shuffles by Fisher-Yates. We don't use std::shuffle, because its result differs between
+  /// standard libraries, and a simulation must replay identically everywhere.
   template <class T>
   void shuffle(std::span<T> values) noexcept {
     for (std::size_t i = values.size(); i > 1; --i) {

@@ -32,8 +32,9 @@ bool is_our_group(gid_t group) {
 std::optional<problem> check_access(const std::string& path, const struct stat& about) {
   if (!S_ISREG(about.st_mode)) return wrong(path, "is no regular file");
   mode_t forbidden = S_IRWXG | S_IRWXO;
-  // Kubernetes hands a secret out as root's with the pod's group. systemd grants a credential by an
-  // ACL on a file of root:root, and the ACL's mask shows as the group's read bit.
+  // There are two cases in which the group may read the file. Kubernetes mounts a secret with the
+  // owner root and the pod's group. systemd passes a credential as a file of root:root with an ACL
+  // for our user, and stat() shows that ACL as read permission for the group.
   const bool read_only = ::geteuid() != 0 || (about.st_mode & S_IWUSR) == 0;
   if (about.st_uid == 0 && read_only && (about.st_gid == 0 || is_our_group(about.st_gid)))
     forbidden &= ~mode_t{S_IRGRP};
@@ -70,7 +71,8 @@ std::optional<problem> read_secret_file(const std::string& path, std::size_t siz
   struct stat about = {};
   checked(::fstat(source.get(), &about));
   if (auto found = check_access(path, about)) return found;
-  secret_text text(size_max + 1);  // One byte more reveals a file that is too long.
+  // Reading one byte more than the limit shows whether the file is too long.
+  secret_text text(size_max + 1);
   std::size_t size = 0;
   while (size <= size_max) {
     const auto got = ::read(source.get(), text.data() + size, size_max + 1 - size);

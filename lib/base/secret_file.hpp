@@ -33,10 +33,10 @@ class secret_text {
   std::size_t size_;
 };
 
-/// Reads a regular file of at most `size_max` bytes. It must belong to us or to root and be closed
-/// to group and others, except that our group or root's may read a file of root. This is checked
-/// after opening, so the file can't be swapped in between. A problem names the path, never the
-/// content.
+/// Reads a regular file of at most `size_max` bytes. The file must belong to our user or to root,
+/// and give no permission to anybody else; only a file of root may also be readable by our group or
+/// root's group. The checks are made on the opened file, so nobody can swap it in between. An error
+/// message names the path, but never shows the content.
 std::optional<problem> read_secret_file(const std::string& path, std::size_t size_max,
                                         secret_text& out);
 

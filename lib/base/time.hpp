@@ -1,4 +1,5 @@
-// Time types without a now(): time is always an argument, so that a simulator can be the clock.
+// The time types of the protocol. The clock has no now(): every function gets the current time as
+// an argument, so that the simulator and the tests can supply it.
 #pragma once
 
 #include <chrono>
@@ -8,7 +9,7 @@ namespace lifering::base {
 
 using duration = std::chrono::nanoseconds;
 
-/// The clock type of time_point. Its epoch means nothing.
+/// The clock type of time_point. Only differences between its time points have a meaning.
 struct monotonic_clock {
   using duration = base::duration;
   using rep = duration::rep;
@@ -19,10 +20,10 @@ struct monotonic_clock {
 
 using time_point = monotonic_clock::time_point;
 
-/// Later than every deadline.
+/// The deadline of something that is not scheduled.
 inline constexpr time_point never = time_point::max();
 
-/// The first multiple of `step` that isn't before `time`.
+/// Rounds `time` up to a multiple of `step`.
 constexpr time_point round_up(time_point time, duration step) noexcept {
   const duration beyond = time.time_since_epoch() % step;
   return beyond == duration::zero() ? time : time + (step - beyond);

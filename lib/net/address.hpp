@@ -1,5 +1,4 @@
-// Conversion between our endpoints and Asio's. An IPv4 peer of a dual-stack socket gets its plain
-// IPv4 address.
+// Helpers for addresses, and conversion between lifering's endpoints and Asio's.
 #pragma once
 
 #include <algorithm>
@@ -20,8 +19,9 @@ inline bool is_one_host(const endpoint& address) {
   return !address.is_unspecified() && !address.is_multicast() && !is_broadcast(address);
 }
 
-/// The unit of per-source limits: an IPv4 address, or an IPv6 /64 network, within which one host
-/// may choose any address (RFC 4291). The port is 0.
+/// The part of an address that identifies a host, for limits that apply per host. That is the whole
+/// of an IPv4 address, but only the /64 network of an IPv6 address, because one host can use any
+/// address in its /64 (RFC 4291). The port is set to 0.
 inline endpoint source_of(endpoint address) {
   address.port = 0;
   if (!address.is_v4()) std::fill(address.bytes.begin() + 8, address.bytes.end(), std::uint8_t{0});

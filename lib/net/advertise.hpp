@@ -1,4 +1,5 @@
-// Parsing, lookup and validation of the `advertise` option.
+// Parses, resolves and checks `options::advertise`, the address at which other members are told to
+// reach us.
 #pragma once
 
 #include <cstdint>
@@ -25,11 +26,11 @@ struct advertise_text {
 std::optional<problem> find_advertised(const advertise_text& given, const endpoint& bind,
                                        const std::optional<endpoint>& name_server, endpoint& out);
 
-/// The first valid address, or null. Loopback comes last, because Debian resolves a host's own name
-/// to 127.0.1.1.
+/// Chooses the first address that a member can have; null if there is none. A loopback address is
+/// chosen only if there is no other, because Debian resolves a host's own name to 127.0.1.1.
 const endpoint* best_advertised(std::span<const endpoint> of);
 
-/// Refuses unspecified, multicast and broadcast addresses.
+/// Returns a problem for an unspecified, multicast or broadcast address.
 std::optional<problem> check_advertised(const endpoint& address);
 
 }  // namespace lifering::net

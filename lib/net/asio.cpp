@@ -1,5 +1,5 @@
-// Asio itself, compiled once for the whole library and private to it: the program may have another
-// copy, and even another version where it gives us no executor.
+// Compiles Asio once for the whole library. This copy is private, so the application can have its
+// own. If the application gives us no executor, its Asio may even be another version.
 #include "net/asio_threads.hpp"
 
 #include <atomic>
@@ -15,8 +15,10 @@ namespace asio::detail {
 
 using thread_stack = call_stack<thread_context, thread_info_base>;
 
-// As Asio's own functions, but they fall back to the program's copy of Asio. Without that a socket
-// of ours on the program's io_context crashes in scheduler::compensating_work_started().
+// Asio keeps a thread-local stack of the io_contexts that a thread is running, and each copy of
+// Asio has its own stack. These two functions replace Asio's accessors: they look in our stack
+// first, and then in the application's. Without that, our sockets would crash in
+// scheduler::compensating_work_started() when the application runs the io_context.
 
 template <>
 thread_info_base* thread_stack::contains(thread_context* key) {
@@ -41,7 +43,8 @@ thread_info_base* thread_stack::top() {
 namespace lifering::net {
 
 void ask_program_threads(const program_threads& program) {
-  // If the linker has merged the two copies, falling back would recurse.
+  // If the linker has merged the two copies of Asio, the application's functions are ours, and
+  // calling them would recurse for ever.
   if (program.contains == &asio::detail::thread_stack::contains) return;
   program_contains = program.contains;
   program_top = program.top;

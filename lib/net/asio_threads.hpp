@@ -5,15 +5,16 @@
 
 namespace lifering::net {
 
-/// Accessors of Asio's per-thread stack of running contexts. When the program runs the io_context,
-/// that stack is in the program's copy of Asio.
+/// Functions that read the application's copy of Asio's thread-local stack of running contexts. We
+/// need them when the application runs the io_context; asio.cpp explains why.
 struct program_threads {
-  /// The thread's entry for a context, or null.
+  /// Returns the entry of that context if this thread is running it, and otherwise null.
   asio::detail::thread_info_base* (*contains)(asio::detail::thread_context* context);
   asio::detail::thread_info_base* (*top)();  ///< The innermost context's entry, or null.
 };
 
-/// Registers the accessors. Call it, from any thread, before using an executor of the program.
+/// Registers these functions. Call it, from any thread, before using an executor of the
+/// application.
 void ask_program_threads(const program_threads& program);
 
 }  // namespace lifering::net

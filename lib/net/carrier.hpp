@@ -1,5 +1,6 @@
-// A carrier moves a member's datagrams and streams: our own sockets, or the application's
-// transport. It knows nothing of their content.
+// The interface between the driver and the network. A carrier sends and receives a member's
+// datagrams and streams, without looking at their content. There are two: one on UDP and TCP
+// sockets, and one on a lifering::transport of the application.
 #pragma once
 
 #include <cstddef>
@@ -21,7 +22,8 @@
 
 namespace lifering::net {
 
-/// The callbacks of a datagram_port, on the strand. They may send, and close the carrier.
+/// The callbacks by which a carrier reports datagrams. They are called on the strand, and may send
+/// datagrams or close the carrier.
 class datagram_handler {
  public:
   virtual void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) = 0;
@@ -29,17 +31,19 @@ class datagram_handler {
   /// The host of `peer` reports that nothing listens on that port.
   virtual void datagram_refused(const endpoint& peer) = 0;
 
-  /// A send failed by is_local_fault(). Called from within send() and flush(), so it must not send.
+  /// A datagram could not be sent, for a reason for which is_local_fault() is true. This is called
+  /// from within send() or flush(), so it must not call them.
   virtual void datagram_failed(const endpoint& to, std::error_code error) = 0;
 
-  /// Follows each run of received or refused datagrams: the moment to flush().
+  /// Called after a batch of the callbacks above. The handler should flush() its replies now.
   virtual void batch_ended() = 0;
 
  protected:
   ~datagram_handler() = default;
 };
 
-/// Whether a send error is our own host's fault rather than the datagram's or its address's.
+/// Whether a send error means that our own host has a problem, such as no route or no buffers.
+/// Other errors concern only that datagram or its destination.
 inline bool is_local_fault(const std::error_code& error) {
   return error == std::errc::no_buffer_space || error == std::errc::not_enough_memory ||
          error == std::errc::network_unreachable || error == std::errc::network_down ||
@@ -47,20 +51,21 @@ inline bool is_local_fault(const std::error_code& error) {
          error == std::errc::permission_denied;
 }
 
-/// The datagram half of a carrier.
+/// The part of a carrier that sends and receives datagrams.
 class datagram_port {
  public:
-  /// Copies the datagram, which may wait for the next flush().
+  /// Queues a copy of the datagram. It is sent by the next flush() at the latest.
   virtual void send(const endpoint& to, std::span<const std::uint8_t> bytes) = 0;
   virtual void flush() = 0;
 
-  /// Delivers the datagrams that have arrived now, without waiting for the event loop.
+  /// Passes the datagrams that have already arrived to the handler now, instead of in a later turn
+  /// of the event loop.
   virtual void receive_pending() = 0;
 
-  /// Whether the send buffer is so full that only datagrams to members should be added.
+  /// Whether the send buffer is filling up. The driver then sends only to members.
   virtual bool is_congested() { return false; }
 
-  /// Bytes that the system has not taken yet.
+  /// The bytes of queued datagrams that the system has not accepted yet.
   virtual std::size_t queued() const noexcept { return 0; }
 
  protected:
@@ -69,14 +74,15 @@ class datagram_port {
 
 class carrier : public connector {
  public:
-  /// Everything referred to here outlives the carrier.
+  /// The objects that these fields refer to must outlive the carrier.
   struct settings {
     io::executor executor;
     operations& pending;
     counters& count;
     datagram_handler& datagrams;
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;
-    std::function<void(std::error_code)> accept_failed;  ///< Accepting resumes after a pause.
+    /// Reports an error of accept(). The carrier tries again after a pause.
+    std::function<void(std::error_code)> accept_failed;
     std::size_t datagram_max;  ///< Larger datagrams are dropped and counted.
   };
 
@@ -90,18 +96,19 @@ class carrier : public connector {
   /// Begins to receive and to accept.
   virtual void start() = 0;
 
-  /// Stops receiving and accepting. All connections have been closed before.
+  /// Stops receiving and accepting. The caller must have closed all connections before.
   virtual void close() = 0;
 
   /// What kind of carrier this is, for the log.
   virtual std::string describe() const = 0;
 };
 
-/// Opens UDP and TCP on one port. On a problem nothing is open.
+/// Creates the carrier that uses UDP and TCP on one port. After a problem nothing is left open.
 std::optional<problem> open_sockets(const endpoint& bind, carrier::settings with,
                                     std::unique_ptr<carrier>& out);
 
-/// Opens a transport of the application.
+/// Creates the carrier that uses the application's transport. Throws the error of
+/// transport::open().
 std::optional<problem> open_transport(std::shared_ptr<transport> given, const endpoint& bind,
                                       carrier::settings with, std::unique_ptr<carrier>& out);
 

@@ -15,7 +15,7 @@ class connection_user {
  public:
   virtual void connected(std::error_code error) = 0;
 
-  /// The peer's end of stream is asio::error::eof.
+  /// A read has ended. If the peer has finished sending, the error is asio::error::eof.
   virtual void arrived(std::error_code error, std::size_t size) = 0;
   virtual void written(std::error_code error, std::size_t size) = 0;
 
@@ -23,27 +23,30 @@ class connection_user {
   ~connection_user() = default;
 };
 
-/// Owned by its connection_user. One read and one write may be pending; after close() they may or
-/// may not complete.
+/// A connection is owned by its connection_user. At most one read and one write may be pending at a
+/// time. After close(), their callbacks may or may not be called.
 class connection {
  public:
   virtual ~connection() = default;
 
-  /// Only for connections that a connector has made.
+  /// Starts to connect. Call it only on a connection that came from a connector, not on an accepted
+  /// one.
   virtual void connect(std::shared_ptr<connection_user> user) = 0;
 
-  /// The user owns the memory of the span.
+  /// The memory of the span must belong to `user`, which is kept alive until the operation has
+  /// ended.
   virtual void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) = 0;
   virtual void write(std::span<const std::uint8_t> bytes,
                      std::shared_ptr<connection_user> user) = 0;
 
-  /// Half-closes: the peer reads an end of stream after the bytes written so far.
+  /// Closes our direction only. The peer reads the bytes written so far, and then the end of the
+  /// stream.
   virtual void end_sending() = 0;
 
   virtual void close() = 0;
 };
 
-/// Makes the connections that a member opens.
+/// Creates outgoing connections.
 class connector {
  public:
   /// Returns a connection that is not connected yet, or null and an error.

@@ -15,20 +15,23 @@
 namespace lifering::net {
 namespace {
 
-/// Datagrams up to a jumbo frame are read whatever our own limit is, so that a cluster's limit can
-/// be changed member by member.
+/// We read datagrams up to the size of a jumbo frame even if `limits.datagram` is lower. So an
+/// operator can raise that limit on one member after the other.
 constexpr std::size_t datagram_read_min = 9216;
 
-/// A timer that fires so much too late shows that the thread was held up.
+/// If the timer fires at least this late, our thread was probably not running for a while.
 constexpr base::duration noticeable_delay = std::chrono::milliseconds(2);
 
-/// The timer is postponed only by this much or more: an early wake costs less than frequent moves.
+/// If the next deadline moves back by less than this, the timer stays as it is. Waking up early
+/// once is cheaper than setting the timer after every packet.
 constexpr base::duration postponement_min = std::chrono::milliseconds(10);
 
-/// Deferred inputs may cause further ones. After so many rounds other handlers get their turn.
+/// A deferred input can cause further ones. After this many rounds we return to the event loop, so
+/// that other handlers get to run.
 constexpr int rounds_per_turn = 8;
 
-/// The seed that stands for `driver_options::peers`. No valid seed text has blanks.
+/// The name of the pseudo-seed that resolves to `driver_options::peers`. It can't collide with a
+/// real seed, because it contains blanks.
 constexpr const char* remembered_peers = "peers of the last run";
 
 address_families families_of(const endpoint& local) {
@@ -186,7 +189,8 @@ void driver::carry_out_effects() {
   effects_.reset();
 }
 
-/// Ends every run of inputs: sends the queued datagrams, applies deferred inputs, sets the timer.
+/// Called after each batch of inputs. Sends the queued datagrams, applies the deferred inputs, and
+/// sets the timer.
 void driver::batch_ended() {
   for (int round = 0; !effects_ && state_ == state::running; ++round) {
     carrier_->datagrams().flush();
@@ -206,7 +210,8 @@ void driver::arm_timer() {
 
 void driver::timer_expired() {
   if (state_ != state::running) return;
-  // After a delay, acks that came in time may wait in the socket. They go before the timeouts.
+  // If we are late, acks that arrived in time may still be waiting in the socket. Read them before
+  // handling timeouts, so that we don't suspect a healthy member.
   if (now() - std::exchange(armed_for_, base::never) >= noticeable_delay) {
     carrier_->datagrams().receive_pending();
   }
@@ -252,7 +257,7 @@ void driver::seed_resolved(const std::string& seed, std::vector<endpoint> found,
   batch_ended();
 }
 
-/// The packet filter of `options::allow`. Counts and logs what it rejects.
+/// Whether `options::allow` permits traffic with this address. If not, that is counted and logged.
 bool driver::check_allowed(const endpoint& peer) {
   if (options_.allow.allows(peer)) return true;
   ++count_.dropped_not_allowed;
@@ -262,8 +267,9 @@ bool driver::check_allowed(const endpoint& peer) {
   return false;
 }
 
-/// Counts bytes that the codec has refused, and logs a difference in configuration. Returns the
-/// error with which a stream ends that brought such bytes.
+/// Counts a packet that the codec has refused. If the reason is that the sender is configured
+/// differently, also logs it. Returns the error to report if the packet came on a stream.
+/// `listens_there` is true if the port of `from` is the one at which the sender listens.
 std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_view bytes,
                                        const endpoint& from, bool listens_there) {
   const auto mismatch = [&](std::uint64_t& counter, topic kind, errc code) {
@@ -333,7 +339,8 @@ void driver::datagram_refused(const endpoint& peer) {
 void driver::datagram_failed(const endpoint& to, std::error_code error) {
   limited_log_(topic::send, log_level::warning, now(),
                [&] { return "Can't send to " + to.to_string() + ": " + error.message(); });
-  // An IPv4 host is not unhealthy because it has no route to IPv6 members, nor the reverse.
+  // A missing route normally shows that our own host has a problem. That is not so if the
+  // destination is of the other IP version, which this host may simply not have.
   const bool lacks_route =
       error == std::errc::network_unreachable || error == std::errc::host_unreachable;
   if (lacks_route && to.is_v4() != own_address_->get().is_v4()) return;
@@ -352,7 +359,8 @@ void driver::carry_out(const swim::send_datagram& effect) {
   const base::scratch<base::byte_buffer> out;
   codec_.encode(packet, out->bytes, numbers);
   if (effect.recipient == kind::unknown_sender && options_.keys && !codec_.encrypts()) {
-    // The peer may encrypt while we don't yet, and its reply may be no larger than this request.
+    // The peer may already encrypt while we don't, which makes its reply larger. It doesn't know
+    // us, so it will send no reply that is larger than our request. Pad the request to make room.
     const std::size_t padded =
         out->bytes.size() + wire::encryption_overhead + wire::codec::padding_slack;
     out->clear();
@@ -361,8 +369,8 @@ void driver::carry_out(const swim::send_datagram& effect) {
   carrier_->datagrams().send(effect.to, out->bytes);
 }
 
-/// Prevents amplification: an unverified source address, which may be a victim's, gets no more
-/// bytes than came from it.
+/// Sends a reply to an unknown sender, using no more bytes than its request had. The source address
+/// of the request may be forged, and larger replies would let an attacker use us to flood a victim.
 void driver::send_reply(const endpoint& to, const swim::packet& reply) {
   const base::scratch<base::byte_buffer> out;
   if (!codec_.encode_trimmed(reply, reply_budget_, out->bytes)) {
@@ -373,8 +381,9 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
   carrier_->datagrams().send(to, out->bytes);
 }
 
-/// Under congestion, datagrams to non-members are dropped and counted, unless their host has a
-/// connection to us and so is known to exist.
+/// Whether we may send a datagram to an address that is not a member's. While the send buffer is
+/// filling up we don't, unless that host has a TCP connection to us, which proves that its address
+/// is not forged.
 bool driver::has_room_for_unknown_sender(const endpoint& to) {
   const bool has_room =
       !carrier_->datagrams().is_congested() || streams_->has_accepted_from(source_of(to));
@@ -418,7 +427,7 @@ void driver::frame_received(stream& on, wire::bytes_view frame) {
       return send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().challenge());
     case step::established:
       return on.send_held([&](const auto& held) { send_frame(on, held, on.handshake().echo()); });
-    case step::retry:  // The machine retries a stream that ends early without an error.
+    case step::retry:  // If a stream ends early without an error, the protocol tries again.
       apply(swim::stream_ended{on.id(), {}});
       break;
     case step::refuse:
@@ -439,7 +448,8 @@ void driver::frame_refused(stream& on, wire::decode_error error, wire::bytes_vie
     send_frame(on, wire::empty_packet(*machine_->self()), wire::stream_handshake::key_mismatch());
     on.close();
   }
-  // The machine may send a refusal and close the stream, which drop() then leaves alone.
+  // The protocol may react by sending a refusal and closing the stream. drop() then does nothing,
+  // so that the refusal is still sent.
   apply(swim::stream_ended{on.id(), code, codec_.explain(error, bytes)});
   on.drop();
 }

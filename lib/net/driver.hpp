@@ -1,6 +1,8 @@
-// The shell around the protocol machine: sockets, the codec and one timer. It turns what arrives
-// into the machine's inputs and carries out its effects. Senders are judged by wire/handshake and
-// swim/admission, never here.
+// Runs the protocol on a real network. swim::protocol only makes decisions: it takes inputs, such
+// as "this packet has arrived", and returns effects, such as "send this packet". The driver owns
+// the sockets, the codec and a timer. It turns what they report into inputs, and carries out the
+// effects. Whether a sender can be trusted is decided by wire's handshake and by swim::admission,
+// not here.
 #pragma once
 
 #include <asio/any_io_executor.hpp>
@@ -36,13 +38,17 @@ struct driver_options {
   std::shared_ptr<transport> carried_by;  ///< If set, it is used instead of sockets.
   std::optional<endpoint> name_server;    ///< If set, it is asked instead of the system's; IPv4.
 
-  std::optional<endpoint> advertise;  ///< If not set, own_address chooses. Port 0: the bound port.
-  bool advertise_is_named = false;    ///< `advertise` was looked up from a host name.
+  /// The address to tell others. If it is not set, own_address chooses one. Port 0 means the bound
+  /// port.
+  std::optional<endpoint> advertise;
+  bool advertise_is_named = false;  ///< `advertise` was looked up from a host name.
 
-  /// The first seed, if it is known at the start. If it is an address, it guides own_address.
+  /// The first seed, if it is known at the start. If it is an IP address, we advertise the address
+  /// from which this host would reach it.
   std::string seed_hint;
 
-  /// Addresses of peers from the last run; every join contacts them beside its seeds.
+  /// The addresses of peers from before the last restart. Every join tries them as well as its
+  /// seeds.
   std::vector<endpoint> peers;
 
   /// The driver fills in `datagram_budget`, `vouching_room` and `allows`.
@@ -51,21 +57,22 @@ struct driver_options {
   std::shared_ptr<const keyring> keys;  ///< Null: nothing is encrypted or decrypted.
   base::allow_list allow;               ///< Traffic from and to other networks is dropped.
   swim::record_fields self;             ///< The driver fills in the address.
-  std::uint64_t seed = 0;               ///< For the machine's random generator.
+  std::uint64_t seed = 0;               ///< The seed of the protocol's random generator.
   base::logger log;
 };
 
 /// One member on a real network.
 ///
-/// Held by shared_ptr. Pending operations keep the driver alive, so stop() must be called to end
-/// it. All functions but the constructor must be called on the strand, or before anything runs
-/// there.
+/// Create it with std::make_shared. Its pending operations keep it alive, so it ends only after
+/// stop(). Except for the constructor, call its functions on the strand, or before anything runs on
+/// the strand.
 class driver final : public std::enable_shared_from_this<driver>, datagram_handler, stream_handler {
  public:
   using strand = io::executor;
 
-  /// Gets all effects of one input if any of them is for the application, after the packets among
-  /// them were sent. Called on the strand; it may call every function of the driver.
+  /// Is called on the strand with all effects of one input, if at least one of them is for the
+  /// application, such as a change of a member. The packets among the effects have been sent by
+  /// then. The handler may call any function of the driver.
   using batch_handler = std::function<void(std::span<const swim::effect>)>;
 
   driver(asio::any_io_executor executor, driver_options options, batch_handler on_batch);
@@ -73,19 +80,20 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   const strand& get_strand() const noexcept { return strand_; }
 
-  /// Opens the sockets or the transport. After a problem nothing is open, and it may be tried
-  /// again.
+  /// Opens the sockets or the transport. After a problem nothing is left open, and open() may be
+  /// called again.
   std::optional<problem> open();
 
-  /// Begins to receive, probe and gossip. After open().
+  /// Begins to receive, probe and gossip. open() must have succeeded.
   void start();
 
-  /// Hands a command to the machine; from within the batch handler, once that has returned.
-  /// Commands that are pending at stop(), or given after it, are never completed.
+  /// Passes a command to the protocol. If this is called from the batch handler, the command waits
+  /// until the handler has returned. A command that is still running at stop(), or is given after
+  /// it, never reports a result.
   void command(swim::any_input input);
 
-  /// Closes everything, in whatever state; no batch follows. Posts `done` to the strand when no
-  /// operation is pending any more. May be called again.
+  /// Closes everything; the batch handler is not called again. Posts `done` to the strand when the
+  /// last pending operation has ended. May be called in any state, and more than once.
   void stop(std::function<void()> done);
 
   // These two are valid after open(), and stay so after stop().
@@ -99,7 +107,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
  private:
   enum class state : std::uint8_t { closed, open, running, stopped };
 
-  /// The kinds of log lines that are rate-limited, each by itself.
+  /// The kinds of rate-limited log lines. Each kind has its own limit.
   enum class topic {
     not_allowed,
     cluster,
@@ -112,7 +120,8 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
     count_
   };
 
-  /// Hands one input to the machine and carries out its effects. Never reentered.
+  /// Passes one input to the protocol and carries out the effects. It must not be called
+  /// recursively; inputs that arise in the meantime go into `deferred_`.
   void apply(const swim::any_input& input) {
     if (!begin_input()) return;
     machine_->handle(now(), input, **effects_);
@@ -164,7 +173,9 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   wire::codec codec_;
   wire::datagram_handshake handshake_;
-  std::size_t reply_budget_ = 0;  // Bytes that replies to the current datagram may still take.
+  // How many more bytes we may send in reply to the datagram that is being handled; see
+  // send_reply().
+  std::size_t reply_budget_ = 0;
 
   std::optional<swim::protocol> machine_;
   std::optional<base::scratch<swim::effects>> effects_;  // Set while an input is being handled.
@@ -177,7 +188,8 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   std::optional<stream_set> streams_;
   std::optional<resolver> resolver_;
   std::optional<own_address> own_address_;
-  std::set<std::string> unresolved_;  // Seeds whose failed lookup is in the log already.
+  // Seeds whose lookup has failed. We log that only once, until the lookup succeeds again.
+  std::set<std::string> unresolved_;
 };
 
 }  // namespace lifering::net

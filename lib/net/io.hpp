@@ -1,5 +1,5 @@
-// Asio's types, bound to the driver's strand. Behind asio::any_io_executor, which has no room for a
-// strand, each operation would cost several allocations.
+// Asio's socket and timer types, with the driver's strand as their executor type. The default type,
+// asio::any_io_executor, is too small to hold a strand, so every operation would allocate memory.
 #pragma once
 
 #include <fcntl.h>
@@ -23,18 +23,18 @@ using tcp_acceptor = asio::basic_socket_acceptor<asio::ip::tcp, executor>;
 using timer = asio::basic_waitable_timer<std::chrono::steady_clock,
                                          asio::wait_traits<std::chrono::steady_clock>, executor>;
 
-/// asio::post(), instantiated once.
+/// The same as asio::post(). As a plain function it is compiled only once.
 void post(const executor& on, std::function<void()> work);
 
-/// Keeps a program that the application executes from inheriting a socket, and with it our port.
-/// Asio can't set the flag atomically, so call this right after opening.
+/// Sets FD_CLOEXEC, so that a child process of the application doesn't inherit the socket and keep
+/// our port open. Asio can't set the flag when it opens a socket, so call this right afterwards.
 template <class Socket>
 void close_on_exec(Socket& socket) noexcept {
   ::fcntl(socket.native_handle(), F_SETFD, FD_CLOEXEC);
 }
 
-/// Moves a system error from Asio's own category to the standard one, which compares with
-/// std::errc.
+/// Converts an error of Asio's system category to std::system_category, so that it can be compared
+/// with std::errc.
 inline std::error_code to_standard(const std::error_code& error) {
   if (error.category() != asio::error::get_system_category()) return error;
   return {error.value(), std::system_category()};

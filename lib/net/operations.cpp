@@ -32,7 +32,9 @@ void operations::when_none(std::function<void()> done) {
 void operations::end() {
   LIFERING_CHECK(count_ > 0);
   if (--count_ != 0) return;
-  const auto kept = std::move(kept_);  // The owner, and this object with it, may end on return.
+  // This may be the last reference to the owner. Then the owner, and this object with it, is
+  // destroyed when the function returns.
+  const auto kept = std::move(kept_);
   for (auto& done : std::exchange(waiting_, {}))
     io::post(executor_, std::move(done));
 }

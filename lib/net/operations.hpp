@@ -12,15 +12,15 @@
 
 namespace lifering::net {
 
-/// A data member of the object whose operations it counts. To be used on that object's strand.
+/// Make this a data member of the owner, and use it only on the owner's strand.
 class operations {
   struct ender {
     void operator()(operations* of) const { of->end(); }
   };
 
  public:
-  /// Stands for one pending operation. It is captured by the operation's handler and ends with it,
-  /// whether the handler runs or is destroyed with its executor.
+  /// Represents one pending operation. Capture it in the operation's handler. The operation counts
+  /// as ended when the handler is destroyed, whether or not the handler has run.
   using token = std::unique_ptr<operations, ender>;
 
   explicit operations(io::executor executor) : executor_(std::move(executor)) {}
@@ -28,16 +28,17 @@ class operations {
   operations& operator=(const operations&) = delete;
   ~operations() { LIFERING_CHECK(count_ == 0); }
 
-  /// Names the object to keep alive while anything is pending.
+  /// Sets the owner, which is kept alive while any operation is pending.
   void keep(std::weak_ptr<void> owner) { owner_ = std::move(owner); }
 
   token begin();
   std::size_t count() const noexcept { return count_; }
 
-  /// Runs `work` on the strand, as a counted operation.
+  /// Posts `work` to the strand, and counts it as a pending operation until it has run.
   void post(std::function<void()> work);
 
-  /// Runs `work` when the timer expires, and not if it is canceled, as a counted operation.
+  /// Runs `work` when the timer expires, unless the timer is canceled. The wait counts as a pending
+  /// operation.
   void wait(io::timer& timer, std::function<void()> work);
 
   /// Posts `done` to the strand as soon as nothing is pending.

@@ -18,10 +18,12 @@ namespace {
 
 constexpr std::chrono::seconds refresh_interval{1};
 
-/// Routes are looked up to so many members; without a network there is none to any of them.
+/// We look for a route to at most this many members. If the network is down, trying all of them
+/// would only waste time.
 constexpr int routes_tried_max = 4;
 
-/// Loopback and link-local addresses mean something else on each host.
+/// Whether other hosts could use this address. Loopback and link-local addresses mean something
+/// different on each host.
 bool is_global(const endpoint& address) {
   return !address.is_unspecified() && !address.is_loopback() && address.scope == 0;
 }
@@ -60,7 +62,8 @@ own_address::own_address(const endpoint& bound, const std::optional<endpoint>& g
   }
 }
 
-/// Connecting a UDP socket looks the route up and sends nothing.
+/// The source address that this host would use to reach `target`. Connecting a UDP socket makes the
+/// system choose it, without sending a packet.
 std::optional<endpoint> own_address::source_towards(const endpoint& target) const {
   if (target.is_loopback() || (is_v4_only_ && !target.is_v4())) return std::nullopt;
   auto end = to_asio<asio::ip::udp>(target, false);
@@ -103,7 +106,9 @@ bool own_address::follow_members(const swim::protocol& machine, member_state in_
   return found;
 }
 
-/// Prefers IPv4, which members of either binding reach. With no address at all, ours stays.
+/// Takes the source address of the default route, or else the address of the first interface. IPv4
+/// is preferred, because members that are bound to 0.0.0.0 can't reach IPv6. If the host has no
+/// address at all, ours stays as it is.
 void own_address::guess() {
   // These addresses are reserved for documentation, so only a default route leads there.
   for (const char* outside : {"203.0.113.1:9", "[2001:db8::1]:9"}) {

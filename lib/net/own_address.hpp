@@ -1,8 +1,11 @@
-// The address that this member advertises.
+// Chooses the address that this member advertises, which is where the other members send their
+// packets.
 //
-// An address given by `advertise` or `bind` is kept for ever. Bound to all addresses, we take the
-// source address of the route to a present member, else to a seed, else to a failed member; without
-// any such route we guess. The choice stays while we are joined and that route has that source.
+// If `advertise` or `bind` names an IP address, we use it and never change it. If we are bound to
+// all interfaces, we ask the routing table which source address it would use to reach a present
+// member. If there is none, we ask the same for a seed, and then for a failed member. If there is
+// no route to any of them, we guess. The choice is checked regularly, because the host's address
+// can change.
 #pragma once
 
 #include <lifering/endpoint.hpp>
@@ -15,11 +18,12 @@
 
 namespace lifering::net {
 
-/// Asks the routing table and sends nothing. Not thread-safe.
+/// It only reads the routing table and sends no packets. Not thread-safe.
 class own_address {
  public:
-  /// `given`: the `advertise` option; port 0 means the bound port. `is_named`: it was looked up
-  /// from a host name, so if it is an address of this host, it holds only until the host loses it.
+  /// `given` is the address from `options::advertise`, where port 0 means the bound port.
+  /// `is_named` says that it was resolved from a host name. Such an address is kept only for as
+  /// long as this host has it, if it is one of this host at all.
   own_address(const endpoint& bound, const std::optional<endpoint>& given, bool is_named);
 
   const endpoint& get() const noexcept { return address_; }
@@ -27,14 +31,16 @@ class own_address {
   /// Where the address comes from, for the log.
   std::string_view origin() const noexcept { return origin_; }
 
-  /// Notes the addresses of a seed that is about to be contacted; the next refresh() considers
-  /// them. Of the seeds that come within a second, the first with a route counts. Remembered
-  /// peers count only until there is a seed.
+  /// Remembers an address of a seed that we are about to contact, for the next refresh(). If
+  /// several seeds come within a second, the first one to which there is a route is used.
+  /// `is_remembered` marks addresses from the peers file; they are used only if no seed has been
+  /// noted.
   void note_seed(std::span<const endpoint> addresses, base::time_point now,
                  bool is_remembered = false);
 
-  /// Reconsiders the address, once a second or after a new seed, and returns whether it has
-  /// changed. `machine` is null before the start.
+  /// Checks whether the address is still the right one, and returns true if it has changed. Does
+  /// nothing if the last check was less than a second ago and no seed was noted since. `machine` is
+  /// null before the protocol has started.
   bool refresh(const swim::protocol* machine, base::time_point now);
 
  private:
@@ -51,7 +57,7 @@ class own_address {
   endpoint address_;
   basis basis_ = basis::fixed;
   std::string_view origin_;
-  endpoint followed_;  // With basis::route, the destination of that route.
+  endpoint followed_;  // The destination whose route gave us the address, if `basis_` is `route`.
   std::optional<endpoint> seed_;
   base::time_point next_seed_{};
   base::time_point next_refresh_{};

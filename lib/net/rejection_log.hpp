@@ -1,4 +1,5 @@
-// The latest senders that were turned away for their configuration; see cluster::rejections().
+// Remembers the latest senders that we turned away because their configuration differs from ours,
+// so that an operator can find out why a process doesn't become a member.
 #pragma once
 
 #include <algorithm>
@@ -13,8 +14,9 @@ class rejection_log {
  public:
   static constexpr std::size_t entries_max = 32;
 
-  /// Replaces an entry about the same sender and reason, or the oldest one if the log is full.
-  /// `listens_there` is false for the source of a connection, whose port means nothing.
+  /// Adds an entry. It replaces an earlier one with the same sender and reason, or the oldest one
+  /// if the log is full. `listens_there` is false if `address` is the source of a TCP connection;
+  /// its port is then arbitrary, and is not kept.
   void add(std::error_code reason, endpoint address, bool listens_there, std::string name = {}) {
     if (!listens_there) address.port = 0;
     rejection latest{reason, address, std::chrono::steady_clock::now(), std::move(name)};

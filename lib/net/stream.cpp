@@ -146,8 +146,9 @@ void stream::written(std::error_code error, std::size_t size) {
 void stream::finish_sending() {
   if (!released_ || finished_) return;
   finished_ = true;
-  // Closing with the peer's bytes unread would reset the connection and could lose it what we just
-  // sent, so the socket stays, and reads into nothing, until the peer has ended its side.
+  // We close only our direction, and discard what arrives until the peer has closed too. Closing a
+  // socket that has unread bytes would reset the connection, and the peer could lose our last
+  // frames.
   connection_->end_sending();
   if (peer_done_) end();
 }
@@ -157,8 +158,8 @@ void stream::fail(std::error_code error) {
   const auto self = shared_from_this();
   end();
   if (released_) return;
-  // A peer at its stream limit closes at once, which our unread bytes turn into a reset. Report it
-  // as a plain close, so that the protocol retries.
+  // A peer that has too many streams closes a new one without reading, which we see as a reset. We
+  // report that as a normal close, so that the protocol tries again instead of blaming the peer.
   const bool is_refusal = error == std::errc::connection_reset || error == std::errc::broken_pipe;
   if (is_refusal && !is_answered_ && !swim::is_accepted(id_)) error = {};
   if (error) ++owner_.count_.streams_failed;

@@ -1,5 +1,5 @@
-// One connection that carries frames: connecting or accepted, reading and writing until either
-// side closes or its one deadline passes.
+// A stream is a connection that carries frames, which are packets in the same format as datagrams.
+// It lives until either side closes it or its deadline passes.
 #pragma once
 
 #include <array>
@@ -23,7 +23,8 @@ namespace lifering::net {
 
 class stream_set;
 
-/// Shared by its stream_set, until it ends, and by its pending handlers. Used on the set's strand.
+/// Owned jointly by its stream_set and by its pending operations. Use it only on the set's strand.
+/// "The handler" below is the set's stream_handler.
 class stream final : public connection_user, public std::enable_shared_from_this<stream> {
  public:
   stream(stream_set& owner, swim::stream_id id, std::unique_ptr<connection> by,
@@ -41,7 +42,8 @@ class stream final : public connection_user, public std::enable_shared_from_this
   /// Begins to read and write on an established connection.
   void start();
 
-  /// Fails the stream from a posted handler, so that the caller isn't reentered.
+  /// Makes the stream fail in a later turn of the event loop, so that the handler is not called
+  /// from within the caller.
   void fail_later(std::error_code error);
 
   /// Queues a frame. The stream fails if all streams together have too much queued.
@@ -49,19 +51,23 @@ class stream final : public connection_user, public std::enable_shared_from_this
 
   wire::stream_handshake& handshake() noexcept { return handshake_; }
 
-  /// Keeps a packet that can't be encoded before the handshake is done. It counts as queued.
+  /// Keeps a packet until the handshake is done, because its frame must contain the peer's
+  /// challenge. The packet counts against the limit of queued bytes.
   void hold(const swim::packet& packet);
 
   /// Passes the held packets to `encode_and_send`, in order.
   void send_held(const std::function<void(const swim::packet&)>& encode_and_send);
 
-  /// Ends gracefully once all queued and held frames are sent; the handler isn't told.
+  /// Closes the stream after all queued and held frames have been sent. The handler is not called
+  /// again.
   void close();
 
-  /// Ends at once, unless close() is already at work; the handler isn't told.
+  /// Closes the stream immediately, unless close() has been called. The handler is not called
+  /// again.
   void drop();
 
-  /// Ends at once in any case; the handler isn't told.
+  /// Closes the stream immediately, even if frames are still queued. The handler is not called
+  /// again.
   void abort();
 
  private:
@@ -84,10 +90,11 @@ class stream final : public connection_user, public std::enable_shared_from_this
   const std::unique_ptr<connection> connection_;  // Null if no socket could be opened.
   io::timer deadline_;
   phase phase_ = phase::connecting;
-  bool released_ = false;     // Closed or aborted: the handler isn't called any more.
-  bool finished_ = false;     // Our end of stream was sent.
-  bool peer_done_ = false;    // The peer's end of stream arrived.
-  bool overflowed_ = false;   // A frame found no room, so no later one may be sent.
+  bool released_ = false;   // Closed or aborted: the handler isn't called any more.
+  bool finished_ = false;   // Our end of stream was sent.
+  bool peer_done_ = false;  // The peer's end of stream arrived.
+  // The queue was full for one frame, so later frames must not be sent either.
+  bool overflowed_ = false;
   bool is_answered_ = false;  // The peer has sent at least one byte.
   std::vector<std::uint8_t> queued_;
   std::vector<std::uint8_t> in_flight_;

@@ -1,5 +1,5 @@
-// The streams of a member: opens and accepts them, finds them by id, and bounds their number and
-// what they may queue.
+// All streams of a member. It opens and accepts them, finds them by id, and limits their number and
+// the bytes that they queue.
 #pragma once
 
 #include <cstddef>
@@ -20,19 +20,20 @@
 
 namespace lifering::net {
 
-/// The callbacks of a stream_set, on its strand. Only accept() calls them synchronously. They may
-/// call any function of the set and its streams.
+/// The callbacks of a stream_set, which are called on its strand. Of the set's functions, only
+/// accept() calls them before it returns. They may call any function of the set and its streams.
 class stream_handler {
  public:
   virtual void stream_opened(swim::stream_id id) = 0;
   virtual void stream_accepted(swim::stream_id id, const endpoint& from) = 0;
   virtual void frame_received(stream& on, wire::bytes_view frame) = 0;
-  /// The bytes are no valid frame. The handler must close or drop the stream.
+  /// The peer has sent bytes that are not a valid frame. The handler must close or drop the stream.
   virtual void frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) = 0;
   virtual void stream_ended(swim::stream_id id, std::error_code error) = 0;
-  /// Whether a member's address has this source_of(). Asked only when streams are scarce.
+  /// Whether any member runs on this host, which is given as the result of source_of(). The set
+  /// asks only when it is nearly full.
   virtual bool has_member_at(const endpoint& source) = 0;
-  /// Follows each run of the callbacks above.
+  /// Called after each batch of the callbacks above.
   virtual void batch_ended() = 0;
 
  protected:
@@ -41,14 +42,14 @@ class stream_handler {
 
 class stream_set {
  public:
-  /// Bytes that all streams together may have queued. A member list can take megabytes, and peers
-  /// could request it and never read.
+  /// The limit for the bytes that all streams together have queued for sending. Without it, peers
+  /// could exhaust our memory by requesting a large member list and never reading it.
   static constexpr std::size_t queued_max = std::size_t{64} << 20;
 
   struct settings {
     std::size_t streams_max = 0;         ///< Streams open at once.
     std::size_t per_source_max = 0;      ///< Accepted streams from one source at once.
-    base::duration accepted_deadline{};  ///< From accepting a stream to its end.
+    base::duration accepted_deadline{};  ///< How long an accepted stream may stay open.
   };
 
   stream_set(io::executor executor, settings with, connector& connections, operations& pending,
@@ -57,9 +58,9 @@ class stream_set {
   /// Opens a stream. Every failure, the stream limit included, is reported by stream_ended().
   stream& open(swim::stream_id id, const endpoint& to, base::duration deadline);
 
-  /// Takes an incoming connection, or closes it if a limit is reached. Incoming streams get 3/4 of
-  /// `streams_max`, and those from hosts without a member 5/8: so during a connection flood we can
-  /// still reach members, and they us.
+  /// Takes an incoming connection, or closes it if a limit is reached. Incoming streams may use
+  /// only 3/4 of `streams_max`, so that we can still open streams during a flood of connections.
+  /// Hosts on which no member runs are refused from 5/8 on, so that members can still reach us.
   void accept(std::unique_ptr<connection> made, const endpoint& from);
 
   /// The stream, or null if it has ended.
@@ -68,13 +69,13 @@ class stream_set {
   /// Aborts all streams.
   void stop();
 
-  /// Whether an accepted stream from this source_of() is open.
+  /// Whether this host, given as the result of source_of(), has an open stream to us.
   bool has_accepted_from(const endpoint& source) const { return accepted_from_.contains(source); }
 
-  /// Open streams, including closed ones that wait for the peer's end of stream.
+  /// The number of streams, including those that we have closed but the peer has not.
   std::size_t size() const noexcept { return streams_.size(); }
 
-  /// Bytes that the system has not taken yet.
+  /// The bytes that the streams have queued and the system has not accepted yet.
   std::size_t queued() const noexcept { return queued_; }
 
  private:

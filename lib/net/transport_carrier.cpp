@@ -1,5 +1,6 @@
-// The carrier over a transport of the application, which may call back from any thread, at any
-// time, and even after close().
+// The carrier that uses a lifering::transport of the application. The transport may call us from
+// any thread and at any time, even after close(), so all its calls go through a queue to the
+// strand.
 #include <algorithm>
 #include <asio/error.hpp>
 #include <atomic>
@@ -16,11 +17,13 @@
 namespace lifering::net {
 namespace {
 
-constexpr std::size_t arrivals_per_turn = 64;  // So that a flood can't starve timers and streams.
+// We handle at most this many arrivals at once, so that a flood can't delay timers and streams.
+constexpr std::size_t arrivals_per_turn = 64;
 constexpr std::size_t inbox_bytes_max = std::size_t{4} << 20;
-constexpr std::size_t inbox_streams_max = 128;  // As the backlog of a listening socket.
+constexpr std::size_t inbox_streams_max = 128;  // Like the backlog of a listening socket.
 
-/// One report of the transport: an accepted stream, a refusal, or else a datagram.
+/// One call of the transport's listener. It is an accepted stream if `stream` is set, a refusal if
+/// `is_refusal` is set, and otherwise a datagram.
 struct arrival {
   endpoint peer;
   std::vector<std::uint8_t> bytes{};
@@ -32,7 +35,8 @@ struct arrival {
 class transport_inbox final : public transport::listener,
                               public std::enable_shared_from_this<transport_inbox> {
  public:
-  /// `drain` is called on the strand after wake(), and when take() has something again.
+  /// `drain` should call take() until that returns nothing. It is called on the strand after
+  /// wake(), and whenever something arrives after take() has returned nothing.
   transport_inbox(io::executor executor, std::function<void()> drain)
       : drain_(std::move(drain)), executor_(std::move(executor)) {}
 
@@ -49,7 +53,8 @@ class transport_inbox final : public transport::listener,
     const std::lock_guard lock(mutex_);
     if (!executor_) return;
     io::post(*executor_, [self = shared_from_this(), work = std::move(work)] {
-      if (self->executor_) work();  // Only the strand changes executor_.
+      // This needs no lock, because only the strand changes `executor_`.
+      if (self->executor_) work();
     });
   }
 
@@ -103,14 +108,15 @@ class transport_inbox final : public transport::listener,
   bool needs_wake_ = false;
 };
 
-/// The buffer of one read or write. The completion owns it, so a late transport touches no freed
-/// memory.
+/// The buffer of one read or write. The completion function owns it, so it stays valid even if the
+/// transport uses it after the stream has been closed.
 struct transfer {
   std::vector<std::uint8_t> bytes;
   std::atomic<bool> is_done = false;
 };
 
-/// Recognises eof of the application's copy of Asio, whose error categories don't equal ours.
+/// Whether the error is asio::error::eof. The application has its own copy of Asio, whose error
+/// categories are other objects than ours, so we compare their names.
 bool is_asio_eof(const std::error_code& error) {
   const std::error_code end = asio::error::eof;
   return error.value() == end.value() &&
@@ -134,7 +140,7 @@ class transport_connection final : public connection {
       if (is_done->exchange(true)) return;
       if (!error && !made) error = asio::error::connection_refused;
       inbox->post([this, weak, error, made = std::move(made)] {
-        const auto held = weak.lock();  // The user owns this connection.
+        const auto held = weak.lock();  // While the user is alive, so is `this`, which it owns.
         if (held && !is_closed_) {
           stream_ = made;
           held->connected(error);

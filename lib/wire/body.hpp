@@ -7,14 +7,15 @@
 
 namespace lifering::wire {
 
-/// Fills a cleared message. A packet beyond the limits of swim/message.hpp fails an assertion.
+/// Writes the packet into an empty message. The packet must keep the limits of
+/// swim/values/message.hpp; an assertion checks that.
 void write_body(const swim::packet& from, pb::Packet& to);
 
-/// Reads a message and enforces every limit. Overwrites `to`, keeping its storage. On an error `to`
-/// is unspecified.
+/// Reads the message into `to` and checks every limit. It reuses the memory that `to` has
+/// allocated. After an error the content of `to` is unspecified.
 decode_error read_body(const pb::Packet& from, swim::packet& to);
 
-/// The parts of records, shared by updates and by rows of a view.
+/// Conversions of addresses and of member records, which occur in several kinds of messages.
 void write_endpoint(const endpoint& from, pb::Endpoint& to);
 void write_record(const swim::record& from, pb::Record& to);
 decode_error read_endpoint(const pb::Endpoint& from, endpoint& to);

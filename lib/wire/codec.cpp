@@ -14,13 +14,15 @@
 namespace lifering::wire {
 namespace {
 
-/// A Protobuf message that keeps its strings between uses, so that a usual packet costs no heap
-/// allocation. An arena would spoil that: since Protobuf 22, parsing makes each string anew there.
+/// A Protobuf message that keeps the memory of its strings between uses, so that a typical packet
+/// needs no heap allocation. We don't use a Protobuf arena, because since version 22 the parser
+/// allocates every string anew in an arena.
 struct reusable_message {
   pb::Packet message;
   std::size_t encoded_size = 0;
 
-  /// Frees the parts of a packet larger than a usual datagram, so that no peer can pin much memory.
+  /// Clears the message. After an unusually large packet it also frees the memory, so that a peer
+  /// can't make us keep a lot of it.
   void clear() {
     constexpr std::size_t kept_size_max = 1500;
     constexpr int kept_items_max = 64;
@@ -31,8 +33,8 @@ struct reusable_message {
   }
 };
 
-/// Whether the handshake numbers are of the kind used on streams, or on datagrams. Every frame of a
-/// encrypted stream has one, so no frame can be replayed as a datagram.
+/// Whether the handshake numbers are of the right kind: odd on a stream, even in a datagram. Every
+/// encrypted frame has such a number, so an attacker can't replay a recorded frame as a datagram.
 bool suits(const handshake_numbers& numbers, bool is_stream) {
   const auto is_right = [is_stream](std::uint64_t number) {
     return number == 0 || challenger::is_for_stream(number) == is_stream;
@@ -150,7 +152,8 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   last_.encrypted = true;
   last_.verified = guard_.is_verified(to.from.name, to.from.epoch);
   last_.number = message.sender().counter();
-  constexpr std::size_t vouchers_kept = 32;  // Enough for datagrams; a frame may have thousands.
+  // A large frame can have thousands of vouchers; we don't keep that much memory.
+  constexpr std::size_t vouchers_kept = 32;
   if (last_vouchers_.capacity() > vouchers_kept) last_vouchers_ = std::vector<std::uint64_t>();
   const int count = std::min(message.heard_size(), static_cast<int>(items_max));
   last_vouchers_.assign(message.heard().begin(), message.heard().begin() + count);

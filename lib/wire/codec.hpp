@@ -1,5 +1,5 @@
-// Packets to bytes and back. Every datagram and every stream frame is an envelope around one
-// Protobuf body, which may be encrypted; README.md has the picture.
+// Encodes packets to bytes and decodes them. A datagram and a frame on a stream have the same
+// format: a short header (envelope.hpp), followed by a Protobuf message, which may be encrypted.
 #pragma once
 
 #include <cstddef>
@@ -19,21 +19,24 @@
 
 namespace lifering::wire {
 
-/// The fields of a packet that belong to the handshake (handshake.hpp). 0 means absent.
+/// The two fields of a packet that belong to the handshake, by which a sender proves that its
+/// packets are not a recording (encryption/handshake.hpp). The value 0 means that the field is
+/// absent.
 struct handshake_numbers {
   std::uint64_t challenge = 0;  ///< An unguessable number that the receiver is to echo.
-  std::uint64_t echo = 0;       ///< The receiver's earlier challenge, sent back.
+  std::uint64_t echo = 0;       ///< A challenge of the receiver that we send back.
 
   bool empty() const noexcept { return challenge == 0 && echo == 0; }
 };
 
-/// Bytes that both handshake numbers add to a packet.
+/// How many bytes the two handshake numbers add to a packet.
 inline constexpr std::size_t handshake_size_max = 18;
 
 /// What decoding has found out about a packet, apart from its content.
 struct receipt {
   bool encrypted = false;
-  bool verified = false;  ///< Encrypted, by an instance that passed a handshake or was vouched for.
+  /// The packet is encrypted, and its sender has passed the handshake or has been vouched for.
+  bool verified = false;
   std::uint64_t number = 0;  ///< The sender's sequence number of an encrypted packet.
   handshake_numbers handshake;
 };
@@ -43,62 +46,70 @@ struct receipt {
 /// change from any thread at any time.
 class codec {
  public:
-  /// `cluster_id`: 1 to `swim::cluster_id_max` bytes. Without keys nothing is encrypted or opened.
+  /// `cluster_id` has 1 to `swim::cluster_id_max` bytes. If `keys` is null, nothing is encrypted,
+  /// and encrypted packets are refused.
   explicit codec(std::string cluster_id, std::shared_ptr<const keyring> keys = nullptr);
 
-  /// Bytes that a datagram may have beyond its packet's size bound and handshake numbers. With a
-  /// keyring that includes encryption and vouchers in every mode, since the mode may change at any
-  /// time.
+  /// How many bytes a datagram may need in addition to swim::size_bound() of its packet and the
+  /// handshake numbers. If there is a keyring, this includes the room for encryption and vouchers
+  /// even in mode `off`, because the mode can change at any time.
   std::size_t overhead() const;
 
   /// Whether packets are encrypted at this moment.
   bool encrypts() const { return keys_ && keys_->snapshot()->encrypts(); }
 
-  /// Appends a datagram to `out`. The packet keeps the limits of swim/message.hpp and limits.hpp.
+  /// Appends a datagram to `out`. The packet must keep the limits of swim/values/message.hpp and
+  /// limits.hpp.
   void encode(const swim::packet& from, std::vector<std::uint8_t>& out,
               const handshake_numbers& with = {});
 
-  /// Appends a stream frame, which has room for the vouchers of a whole member list.
+  /// Appends a frame for a stream. Unlike a datagram, a frame carries vouchers for all its records.
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                     const handshake_numbers& with = {});
 
-  /// Appends a datagram padded to at most `size` and at least `size - padding_slack` bytes (padding
-  /// ends at 16 KiB). If the packet needs more than `size`, appends nothing and returns false.
+  /// Appends a datagram that is padded to between `size - padding_slack` and `size` bytes; at most
+  /// 16 KiB of padding is added. If the packet needs more than `size` bytes, appends nothing and
+  /// returns false.
   bool encode_within(const swim::packet& from, const handshake_numbers& with, std::size_t size,
                      std::vector<std::uint8_t>& out);
-  static constexpr std::size_t padding_slack = 5;  // The padding's own tag and length.
+  static constexpr std::size_t padding_slack = 5;  // Protobuf's tag and length for the padding.
 
-  /// Appends a datagram of at most `size_max` bytes, without its piggybacked gossip if necessary.
-  /// If it is still too large, or has nothing else, appends nothing and returns false.
+  /// Appends a datagram of at most `size_max` bytes. If the packet is too large, its piggybacked
+  /// updates and broadcasts are left out. If it is still too large, or nothing remains of it,
+  /// appends nothing and returns false.
   bool encode_trimmed(const swim::packet& from, std::size_t size_max,
                       std::vector<std::uint8_t>& out);
 
-  /// Reads one datagram into `to`, whose storage is reused. On an error `to` is unspecified. Only
-  /// limits are enforced here; the protocol judges names and addresses, since it can give a reason.
+  /// Decodes one datagram into `to`, reusing the memory that `to` has allocated. After an error the
+  /// content of `to` is unspecified. This checks only the format and the limits. Whether names and
+  /// addresses make sense is checked by the protocol, which can tell the sender what is wrong.
   decode_error decode(bytes_view from, swim::packet& to);
 
-  /// Reads one stream frame. Replayed frames are found by the stream's handshake, not here.
+  /// Decodes one frame of a stream. Unlike decode(), this doesn't detect replays; the stream's
+  /// handshake does that.
   decode_error decode_frame(bytes_view from, swim::packet& to);
 
   /// Describes the packet that was decoded last.
   const receipt& last_receipt() const noexcept { return last_; }
 
-  /// Marks the sender of the packet decoded last as verified; its earlier packets are now replays.
+  /// Records that the sender of the packet that was decoded last has passed the handshake. From now
+  /// on, packets that it sent before that one are refused as replays.
   void mark_verified(const swim::sender& of);
 
-  /// Marks as verified the instances that the packet decoded last vouches for. Its sender must be.
+  /// Treats the members for which the last decoded packet has vouchers as if they had passed the
+  /// handshake (encryption/vouchers.hpp). The sender of that packet must be verified.
   void accept_vouchers(const swim::packet& decoded);
 
   bool is_verified(std::string_view name, std::uint64_t epoch) const {
     return guard_.is_verified(name, epoch);
   }
 
-  /// If `error` means that the sender of `bytes` is configured differently, a clause that names the
-  /// difference with both sides' values; otherwise nothing.
+  /// If `error` means that the sender of `bytes` is configured differently from us, returns text
+  /// for an error message that shows its value and ours. Otherwise returns an empty string.
   std::string explain(decode_error error, bytes_view bytes) const;
 
-  /// A clause with our encryption mode and key ids. A peer's ids can't be known without a common
-  /// key.
+  /// Text for an error message, with our encryption mode and the ids of our keys. It can't show the
+  /// peer's ids, because an encrypted packet doesn't reveal them.
   std::string describe_keys() const;
 
  private:

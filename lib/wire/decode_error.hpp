@@ -1,4 +1,4 @@
-// Why bytes were not accepted: one reason for each counter of dropped input.
+// The reasons for which the codec refuses a packet. The driver counts them in the metric `dropped`.
 #pragma once
 
 #include <cstdint>
@@ -15,9 +15,9 @@ enum class decode_error : std::uint8_t {
   malformed_body,  ///< Protobuf could not parse it.
   over_limit,      ///< A field, a count or the whole exceeds its limit.
   bad_field,       ///< A field has an impossible value (an empty name, an address of 5 bytes).
-  not_encrypted,   ///< Plain, where encrypted packets are required.
-  cannot_decrypt,  ///< Encrypted, and no key that we hold opens it.
-  repeated,        ///< A replay, or too old for the replay window.
+  not_encrypted,   ///< Not encrypted, although we require encryption.
+  cannot_decrypt,  ///< Encrypted, and none of our keys decrypts it.
+  repeated,        ///< Received before, or so old that we can't tell.
 };
 
 }  // namespace lifering::wire

@@ -28,7 +28,7 @@ decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept {
     if (bytes[i] != magic[i]) return decode_error::not_ours;
   }
   if (bytes.size() < envelope_prefix_size) return decode_error::truncated;
-  // The version comes before all else: a later version may have given the rest another meaning.
+  // Check the version first, because a later version may use the other fields differently.
   const std::uint8_t version = bytes[version_at];
   const std::uint8_t reader = bytes[oldest_reader_at];
   const bool is_readable =

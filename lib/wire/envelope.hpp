@@ -10,7 +10,8 @@
 //       10      c  cluster id
 //   10 + c      n  payload: the body, or when encrypted its nonce, its ciphertext and its tag
 //
-// The first ten bytes tell the length of the whole, so an envelope is its own frame on a stream.
+// The first ten bytes give the length of the whole packet, so packets on a stream need no further
+// framing.
 #pragma once
 
 #include <cstddef>
@@ -27,7 +28,7 @@ namespace lifering::wire {
 /// The version that this build speaks, and the oldest that it still reads.
 inline constexpr std::uint8_t protocol_version = 1;
 inline constexpr std::uint8_t oldest_version = 1;
-/// The oldest reader that understands what this build writes.
+/// The oldest protocol version that can read the packets of this build.
 inline constexpr std::uint8_t oldest_reader = 1;
 
 inline constexpr std::size_t envelope_prefix_size = 10;
@@ -42,14 +43,15 @@ struct envelope {
   bytes_view payload;
 };
 
-/// Learns from the first bytes how long the whole packet is. `truncated` says that there are fewer
-/// than `envelope_prefix_size` of them and that those there are could begin a packet.
+/// Reads the total size of a packet from its first bytes. Returns `truncated` if there are fewer
+/// than `envelope_prefix_size` bytes and they could be the beginning of a packet.
 decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept;
 
-/// Takes exactly one packet apart.
+/// Splits `bytes`, which must be exactly one packet, into its parts.
 decode_error read_envelope(bytes_view bytes, envelope& out) noexcept;
 
-/// For bytes that were refused as `wrong_version`: a clause with the sender's versions and ours.
+/// For a packet that was refused as `wrong_version`, returns text for an error message that shows
+/// the sender's protocol versions and ours.
 std::string describe_versions(bytes_view bytes);
 
 /// Appends the header of a payload of that size.

@@ -12,7 +12,8 @@ frame_reader::frame_reader(std::size_t frame_max) : frame_max_(frame_max) {
 
 void frame_reader::feed(bytes_view arrived) {
   if (error_ != decode_error::none) return;
-  // Moving the rest to the front is cheap, since all whole frames have been handed out.
+  // Drop the frames that next() has returned. At most one incomplete frame has to be moved for
+  // that.
   buffer_.erase(buffer_.begin(), buffer_.begin() + static_cast<std::ptrdiff_t>(begin_));
   begin_ = 0;
   buffer_.insert(buffer_.end(), arrived.begin(), arrived.end());

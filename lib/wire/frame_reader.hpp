@@ -12,8 +12,9 @@
 
 namespace lifering::wire {
 
-/// Takes a stream's bytes in pieces of any size and hands out whole frames. It allocates only for
-/// bytes that have arrived, and refuses an oversized frame by its first ten. Not thread-safe.
+/// Takes the bytes of a stream in pieces of any size, and returns complete frames. It allocates
+/// memory only for bytes that have arrived, and refuses a frame that is too large as soon as it has
+/// read the length. Not thread-safe.
 ///
 ///   reader.feed(arrived);
 ///   for (auto frame = reader.next(); !frame.empty(); frame = reader.next()) decode(frame);
@@ -26,17 +27,18 @@ class frame_reader {
   /// Appends bytes that arrived. Invalidates the views that next() returned.
   void feed(bytes_view arrived);
 
-  /// The next whole frame for codec::decode, or nothing while it isn't complete or after an error.
-  /// The view holds until the next feed().
+  /// Returns the next complete frame, for codec::decode_frame(). Returns an empty view if there is
+  /// none yet, or after an error. The view is valid until the next feed().
   bytes_view next();
 
-  /// Why the stream can't go on, if it can't. Final: no later byte is looked at.
+  /// The reason why the stream is invalid, or `none`. After an error, further bytes are ignored.
   decode_error error() const noexcept { return error_; }
 
   /// After an error, the first bytes of the refused frame, for codec::explain().
   bytes_view refused() const noexcept { return refused_; }
 
-  /// Bytes that arrived and were not handed out yet. A stream that ends with some was cut off.
+  /// The number of bytes that have arrived but have not been returned by next(). If it is not 0
+  /// when the stream ends, the last frame was cut off.
   std::size_t buffered() const noexcept { return buffer_.size() - begin_; }
 
  private:

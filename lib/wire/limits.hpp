@@ -1,4 +1,4 @@
-// The limits of the wire beside those of single fields, which are in swim/message.hpp.
+// Limits for whole packets. The limits for single fields are in swim/values/message.hpp.
 #pragma once
 
 #include <cstddef>
@@ -7,14 +7,15 @@
 
 namespace lifering::wire {
 
-/// Updates, broadcasts and rows of a view that one packet may hold together. A row takes 30 bytes
-/// and more, so a frame within swim's default budget holds less than a tenth of them.
+/// The most updates, broadcasts and rows of a member list that one packet may have in total. The
+/// frames that we send have fewer than a tenth of this.
 inline constexpr std::size_t items_max = 8192;
 
 /// The largest packet: a user message of the greatest size, plus envelope, sender and updates.
 inline constexpr std::size_t packet_max = swim::user_payload_max + std::size_t{64} * 1024;
 
-/// Instances that the replay guard tracks: twice the default limit of members.
+/// The most senders for which we remember which packets we have received
+/// (encryption/replay_guard.hpp). It is twice the default of `limits.members`.
 inline constexpr std::size_t instances_max = 32768;
 
 }  // namespace lifering::wire

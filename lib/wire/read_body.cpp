@@ -84,8 +84,9 @@ decode_error read_row(const pb::ViewRow& from, swim::view_row& to) {
   return read_record(from.subject(), to.subject);
 }
 
-/// Reads a list, reusing the elements of `to`. It grows one valid element at a time, since an empty
-/// element takes two bytes on the wire and a hundred in memory.
+/// Reads a list, reusing the elements of `to`. We don't resize `to` in advance, but add one element
+/// at a time after the previous one was found valid. An empty element takes two bytes in a packet
+/// and a hundred in memory, so a small invalid packet could otherwise cause a large allocation.
 template <class From, class To, class ReadOne>
 decode_error read_list(const From& from, To& to, ReadOne read_one) {
   const auto size = static_cast<std::size_t>(from.size());
@@ -215,7 +216,8 @@ decode_error read_ping(const From& from, std::string& target, To& to) {
   return decode_error::none;
 }
 
-/// Reads the body. `spare` keeps the storage of a ping's target name between packets.
+/// Reads the body. `spare` is a string whose memory is reused for the target name of a ping, which
+/// saves an allocation per packet.
 decode_error read_one_of(const pb::Packet& from, std::string& spare, swim::body& to) {
   if (auto* ping = std::get_if<swim::ping>(&to)) spare = std::move(ping->target);
   if (auto* request = std::get_if<swim::ping_request>(&to)) spare = std::move(request->target);

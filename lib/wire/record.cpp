@@ -58,7 +58,7 @@ decode_error read_endpoint(const pb::Endpoint& from, endpoint& to) {
   } else {
     return decode_error::bad_field;
   }
-  // A scope would make a second identity of one IPv4 address.
+  // An IPv4 address has no scope. Allowing one would give the same address several representations.
   if (from.scope() != 0 && to.is_v4()) return decode_error::bad_field;
   to.port = static_cast<std::uint16_t>(from.port());
   to.scope = from.scope();

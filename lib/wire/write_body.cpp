@@ -8,13 +8,15 @@
 namespace lifering::wire {
 namespace {
 
-/// Asserts that an outgoing text keeps its limit; every receiver would drop the packet otherwise.
+/// Asserts that a text that we send is within its limit. Otherwise every receiver would drop the
+/// packet.
 const std::string& checked(const std::string& value, std::size_t limit) {
   LIFERING_CHECK(value.size() <= limit);
   return value;
 }
 
-// One enumeration on the wire serves for the state of a row and the kind of an update.
+// pb::State encodes both the state of a member and the kind of an update, so their values must
+// match.
 static_assert(static_cast<int>(member_state::alive) == pb::STATE_ALIVE);
 static_assert(static_cast<int>(member_state::suspect) == pb::STATE_SUSPECT);
 static_assert(static_cast<int>(member_state::failed) == pb::STATE_FAILED);

@@ -8,8 +8,9 @@
 
 namespace lifering::base {
 
-/// As boost::intrusive_ptr. It calls `add_owner(const T*)` and `remove_owner(const T*)`, found by
-/// argument-dependent lookup; the latter destroys the object with its last owner.
+/// Works like boost::intrusive_ptr. It calls `add_owner(const T*)` and `remove_owner(const T*)`,
+/// which are found by argument-dependent lookup. remove_owner() must destroy the object when the
+/// count reaches zero.
 template <class T>
 class intrusive_ptr {
  public:
@@ -45,7 +46,7 @@ class intrusive_ptr {
 class owner_count {
  public:
   void add() noexcept { owners_.fetch_add(1, std::memory_order_relaxed); }
-  /// Returns whether the last owner has gone.
+  /// Decrements the count, and returns true if it has reached zero.
   bool remove() noexcept { return owners_.fetch_sub(1, std::memory_order_acq_rel) == 1; }
   std::uint32_t value() const noexcept { return owners_.load(std::memory_order_relaxed); }
 

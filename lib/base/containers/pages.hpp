@@ -10,15 +10,18 @@
 
 namespace lifering::base {
 
-/// When the mapped pages are populated.
+/// When the system allocates physical memory for the array.
 enum class page_use {
-  whole,  ///< At once: a page that is read before it is written costs two faults, and the second
-          ///< one interrupts every core that runs a thread of the process.
-  parts,  ///< With the first access to each page: most will never be touched.
+  /// All of it at once, for an array that will be used completely. This avoids page faults, which
+  /// can interrupt every core that runs a thread of the process.
+  whole,
+  /// Each page when it is first used, for an array of which most is never used.
+  parts,
 };
 
-/// A zero-filled array. malloc would keep freed blocks in per-thread arenas, so a process that
-/// rebuilds large tables now and then would hold several of them for ever.
+/// A zero-filled array, whose memory goes back to the system when it is destroyed. malloc would
+/// keep a freed block for reuse by the same thread, so a process that rebuilds large tables on
+/// several threads would keep the memory of several tables for ever.
 template <class T>
 class pages {
   static_assert(std::is_trivial_v<T>, "zeroes are a value, and need no destructor");

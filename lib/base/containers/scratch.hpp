@@ -10,8 +10,9 @@
 
 namespace lifering::base {
 
-/// Borrows a T from the pool, or makes one; the destructor calls its clear(), if it has one, and
-/// returns it. So a process with many members needs only as many buffers as are in use at once.
+/// Borrows a T from the pool, or creates one if the pool is empty. The destructor calls the
+/// object's clear(), if it has one, and returns it to the pool. So the buffers are reused without
+/// allocation, and a process with many members needs only as many as are in use at one moment.
 ///
 /// The pool is thread-safe; a borrowed object is not.
 template <class T>
@@ -35,7 +36,8 @@ class scratch {
     std::vector<std::unique_ptr<T>> idle;
   };
 
-  /// Never destroyed, because a static cluster object of the application may outlive other statics.
+  /// The pool is never destroyed, because the application may have a static cluster object that
+  /// still uses it while the program exits.
   static pool& shared_pool() {
     static auto* const one = new pool;
     return *one;

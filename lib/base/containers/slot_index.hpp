@@ -1,4 +1,5 @@
-// A hash index over the elements of an array that the caller owns. A slot is an array position.
+// A hash index for finding elements in an array that the caller owns. The position of an element in
+// that array is called its slot.
 #pragma once
 
 #include <cstddef>
@@ -10,19 +11,20 @@
 
 namespace lifering::base {
 
-/// Open addressing with linear probing, at most seven eighths full. A bucket holds a slot and 8
-/// bits of its hash: 5 to 9 bytes an element, where std::unordered_map takes 40. The caller
-/// supplies `is(slot)`, whether that element is the one sought, and `hash_of(slot)`.
+/// A hash table with open addressing and linear probing, at most seven eighths full. A bucket holds
+/// only a slot and 8 bits of the element's hash, so the index takes 5 to 9 bytes per element, where
+/// std::unordered_map takes 40. Because it doesn't store keys, the caller passes functions:
+/// `is(slot)` says whether that element is the one sought, and `hash_of(slot)` gives its hash.
 ///
 /// Not thread-safe.
 class slot_index {
  public:
   static constexpr std::uint32_t none = ~std::uint32_t{0};
 
-  /// All slots are below this.
+  /// Every slot must be less than this.
   static constexpr std::uint32_t slots_max = (std::uint32_t{1} << 24) - 1;
 
-  /// The slot, or `none`. O(1).
+  /// Returns the slot of the element with this hash for which `is` is true, or `none`. O(1).
   template <class Is>
   std::uint32_t find(std::uint64_t hash, Is is) const {
     if (buckets_.empty()) return none;
@@ -67,7 +69,7 @@ class slot_index {
   std::size_t home(std::uint64_t hash) const noexcept { return hash & (buckets_.size() - 1); }
   std::size_t next(std::size_t at) const noexcept { return (at + 1) & (buckets_.size() - 1); }
 
-  /// The hash's top 8 bits, which are independent of the home bucket.
+  /// The top 8 bits of the hash. They let find() skip most other elements without calling `is`.
   static std::uint32_t tag_of(std::uint64_t hash) noexcept {
     return static_cast<std::uint32_t>(hash >> 32U) & ~slot_mask;
   }
@@ -88,7 +90,8 @@ class slot_index {
     }
   }
 
-  std::vector<std::uint32_t> buckets_;  // A power of two of them, each `tag | slot`.
+  // Each is `tag | slot`, or `none`. Their number is a power of two.
+  std::vector<std::uint32_t> buckets_;
   std::size_t size_ = 0;
 };
 

@@ -1,4 +1,5 @@
-// An intrusive doubly linked list over array elements, linked by position (slot), not by pointer.
+// A doubly linked list whose elements live in an array that the caller owns. The links are
+// positions in that array (slots), which take less memory than pointers.
 #pragma once
 
 #include <limits>
@@ -14,7 +15,8 @@ struct slot_links {
   Slot after = none;
 };
 
-/// Holds only the two ends; `links_of(slot)` must return a reference to that element's links. O(1).
+/// The list stores only its first and last slot. The caller passes `links_of(slot)`, which returns
+/// a reference to the links inside that element. All operations are O(1).
 ///
 /// Not thread-safe.
 template <class Slot>

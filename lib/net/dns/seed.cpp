@@ -13,10 +13,10 @@ bool is_host_character(char c) {
          c == '.' || c == '_';
 }
 
-/// A name that a resolver may be asked for. Digits and dots alone are a mistyped address, which
-/// some resolvers would read in a way that nobody meant (`1.2.3` as 1.2.0.3).
+/// Whether the text is a valid host name. A text of only digits and dots is refused as a mistyped
+/// IP address, because some resolvers would read `1.2.3` as 1.2.0.3.
 bool is_host_name(std::string_view text) {
-  constexpr std::size_t name_max = 253;  // RFC 1035, as text
+  constexpr std::size_t name_max = 253;  // The limit of RFC 1035.
   if (text.empty() || text.size() > name_max || text.front() == '-' || text.front() == '.') {
     return false;
   }
@@ -26,7 +26,7 @@ bool is_host_name(std::string_view text) {
                      [](char c) { return c != '.' && (c < '0' || c > '9'); });
 }
 
-/// `_service._protocol.name` (RFC 2782), without a port, which the records tell.
+/// Whether the text has the form `_service._protocol.name` (RFC 2782), without a port.
 bool looks_like_service(std::string_view text) {
   const auto dot = text.find('.');
   return text.starts_with('_') && dot != std::string_view::npos &&

@@ -1,6 +1,6 @@
-// Seed texts: `host:port`, `host`, `1.2.3.4:port`, `[v6]:port`, an address alone; and services,
-// whose hosts and ports SRV records tell: `srv:name`, or a name that looks like one,
-// `_lifering._udp.example.com`.
+// Parses a seed, which is a place to ask for the cluster. It is written as `HOST`, `HOST:PORT`,
+// `IP`, `IP:PORT` or `[IPV6]:PORT`. It can also be a name with SRV records, which list hosts and
+// ports; that is written as `srv:NAME`, or in the usual form `_lifering._udp.example.com`.
 #pragma once
 
 #include <cstdint>
@@ -11,19 +11,19 @@
 
 namespace lifering::net {
 
-/// The port of a seed that names none.
+/// The port that is used if a seed has none.
 inline constexpr std::uint16_t default_port = 7946;
 
-/// Marks a seed as the name of SRV records.
+/// The prefix of a seed that is a name with SRV records.
 inline constexpr std::string_view service_prefix = "srv:";
 
 struct seed {
   std::string host;  ///< A name to be resolved; empty when `address` is set.
   std::uint16_t port = default_port;
-  bool is_service = false;            ///< `host` is the name of SRV records; `port` means nothing.
-  std::optional<endpoint> address{};  ///< When the text is an address.
+  bool is_service = false;            ///< `host` has SRV records; `port` is not used.
+  std::optional<endpoint> address{};  ///< Set if the text is an IP address.
 
-  /// Nothing when the text is no seed.
+  /// Returns nothing if the text is not a valid seed.
   static std::optional<seed> parse(std::string_view text);
 };
 

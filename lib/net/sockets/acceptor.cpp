@@ -59,7 +59,7 @@ std::error_code acceptor::accept_one() {
 void acceptor::pause(std::error_code why) {
   ++count_.accept_errors;
   failed_(why);
-  // The connection still waits in the kernel's queue, so trying at once would spin.
+  // The connection is still in the kernel's queue, so retrying at once would be a busy loop.
   pause_.expires_after(std::chrono::milliseconds(100));
   pending_.wait(pause_, [this] {
     if (listening_.is_open()) accept_next();

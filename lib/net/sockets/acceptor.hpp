@@ -1,4 +1,5 @@
-// Accepts TCP connections. Running out of descriptors or memory makes it pause, never stop.
+// Accepts TCP connections. If the process runs out of descriptors or memory, it pauses and tries
+// again.
 #pragma once
 
 #include <functional>
@@ -17,7 +18,8 @@ class acceptor {
  public:
   using handler = std::function<void(std::unique_ptr<connection>, const endpoint& from)>;
 
-  /// Connections accepted in one turn of the event loop; one a turn is too slow on a busy loop.
+  /// The most connections that are accepted in one turn of the event loop. Accepting only one per
+  /// turn would be too slow if the loop is busy.
   static constexpr int per_turn = 16;
 
   /// Takes a socket that listens. `accepted` and `failed` are called on its executor.

@@ -12,7 +12,8 @@
 namespace lifering::net {
 namespace {
 
-/// With port 0, the port chosen for UDP may be taken for TCP; so many ports are tried.
+/// With port 0 the system chooses a free UDP port, but the same TCP port may be in use. We then try
+/// again, up to this many times.
 constexpr int ports_tried_max = 32;
 
 constexpr int backlog = 128;
@@ -28,8 +29,8 @@ void open_bound(Socket& socket, const asio::ip::basic_endpoint<Protocol>& at,
     if (error) return;
   }
   if constexpr (std::is_same_v<Protocol, asio::ip::tcp>) {
-    // A restart must not wait for the old connections' TIME_WAIT. On UDP the same option would let
-    // two members share the port.
+    // SO_REUSEADDR lets a restarted member bind while its old connections are in TIME_WAIT. We
+    // don't set it for UDP, where it would let two processes share the port.
     socket.set_option(typename Socket::reuse_address(true), error);
     if (error) return;
   }
@@ -86,7 +87,8 @@ std::optional<problem> open_listening(const io::executor& executor, const endpoi
     if (error) return explain(bind, "UDP", error);
     opened.local.port = opened.udp.local_endpoint().port();
     open_bound(opened.tcp, to_asio<asio::ip::tcp>(opened.local, false), error);
-    // With SO_REUSEADDR on both, two listeners may pass bind() and only the first listen().
+    // If two processes bind at the same time with SO_REUSEADDR, both succeed, and the second one
+    // gets the error from listen().
     if (!error) opened.tcp.listen(backlog, error);
     if (!error) {
       out.emplace(std::move(opened));

@@ -12,11 +12,11 @@ namespace lifering::net {
 struct listening_sockets {
   io::udp_socket udp;
   io::tcp_acceptor tcp;
-  endpoint local;  ///< With the port that was chosen.
+  endpoint local;  ///< The bound address, with the actual port.
 };
 
-/// Binds both to `bind`. Port 0 takes a port that is free for both. [::] takes IPv4 as well. On a
-/// problem nothing is open, and the message names the address.
+/// Binds both sockets to `bind`. Port 0 chooses a port that is free for both protocols. The address
+/// [::] accepts IPv4 as well. After a problem nothing is left open.
 std::optional<problem> open_listening(const io::executor& executor, const endpoint& bind,
                                       std::optional<listening_sockets>& out);
 

@@ -15,7 +15,8 @@
 namespace lifering::net {
 namespace {
 
-/// Turns Nagle's algorithm off: frames are few, and the peer waits for each.
+/// Turns Nagle's algorithm off. A stream carries few frames and the peer waits for each, so
+/// delaying them gains nothing.
 void send_without_delay(io::tcp_socket& socket) {
   std::error_code ignored;
   socket.set_option(asio::ip::tcp::no_delay(true), ignored);
@@ -32,7 +33,7 @@ struct tcp_connection::race {
   const tcp_connector& maker;
   io::timer next;
   std::array<std::optional<io::tcp_socket>, attempts_max - 1> further;
-  std::size_t begun = 0;  ///< Entries of `further` that were tried.
+  std::size_t begun = 0;  ///< How many entries of `further` have been used.
 };
 
 tcp_connection::tcp_connection(io::tcp_socket socket, operations& pending)
@@ -62,10 +63,11 @@ void tcp_connection::attempt(io::tcp_socket& by, const std::shared_ptr<connectio
 
 void tcp_connection::attempted(io::tcp_socket& by, std::error_code error, connection_user& user) {
   const bool is_first = &by == &socket_;
-  // A further attempt that fails locally (no port, no memory) leaves the others running.
+  // An additional attempt may fail for a local reason, such as a lack of ports. The other attempts
+  // then continue.
   if (error && !is_first && error != asio::error::connection_refused) return;
   if (!is_first) socket_ = std::move(by);
-  race_.reset();  // Closes all others.
+  race_.reset();  // This closes the sockets of the other attempts.
   user.connected(error ? error : finish_connecting());
 }
 
@@ -73,7 +75,8 @@ void tcp_connection::attempt_later(const std::shared_ptr<connection_user>& user)
   race_->next.expires_after(attempt_delay);
   pending_.wait(race_->next, [this, user] {
     if (!race_) return;
-    // If the thread was held up, an attempt may have succeeded and its handler be queued.
+    // If this timer is late, our thread was not running, and an attempt may have succeeded in the
+    // meantime. Wait once more instead of opening a needless connection.
     const bool is_late = io::timer::clock_type::now() - race_->next.expiry() > attempt_delay / 5;
     if (is_late) return attempt_later(user);
     std::error_code failed;
@@ -87,8 +90,8 @@ void tcp_connection::attempt_later(const std::shared_ptr<connection_user>& user)
 
 std::error_code tcp_connection::finish_connecting() {
   std::error_code ignored;
-  // A port of the system's own choosing may happen to be the one that we call: then TCP connects
-  // the socket to itself, though nobody listens there.
+  // When we connect to a closed port on our own host, the system may pick that very port as the
+  // source. TCP then connects the socket to itself, although nobody listens there.
   if (socket_.local_endpoint(ignored) == socket_.remote_endpoint(ignored)) {
     return asio::error::connection_refused;
   }
@@ -141,10 +144,11 @@ void tcp_connector::prepare(io::tcp_socket& socket, const asio::ip::tcp::endpoin
   if (error) return;
   io::close_on_exec(socket);
   if (local_.is_unspecified()) return;
-  // Leaves the choice of a port to connect(), which needs one that is free for that peer only.
+  // With this option, connect() chooses the source port instead of bind(). The port then has to be
+  // unique only per destination, so we don't run out of ports.
   const int on = 1;
   ::setsockopt(socket.native_handle(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
-  // Peers and firewalls should see the address that the member goes by.
+  // Connect from the address that we listen on, since allow lists and firewalls expect that one.
   endpoint from = local_;
   from.port = 0;
   if (from.is_v4() != to.address().is_v4()) {

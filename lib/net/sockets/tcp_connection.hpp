@@ -1,4 +1,4 @@
-// Connections by TCP.
+// The implementation of `connection` on TCP sockets.
 #pragma once
 
 #include <chrono>
@@ -15,14 +15,14 @@ class tcp_connector;
 
 class tcp_connection final : public connection {
  public:
-  /// The system repeats a lost SYN only after 1, 3, 7... seconds, which would dominate a join on a
-  /// lossy network. So further sockets try in parallel, at the interval of RFC 8305, section 5, and
-  /// the first to connect wins.
+  /// If a SYN packet is lost, the system repeats it only after 1, 3 and 7 seconds, which would make
+  /// joins slow on a lossy network. So we start another attempt on a new socket at this interval
+  /// (as in RFC 8305, section 5), and use the first socket that connects.
   static constexpr std::chrono::milliseconds attempt_delay{250};
   static constexpr std::size_t attempts_max = 4;
 
-  /// The first takes an accepted socket. The second takes an open one that connect() will connect
-  /// to `to`; `maker` prepares the sockets of further attempts.
+  /// The first constructor takes an accepted socket. The second takes an open socket, which
+  /// connect() will connect to `to`; `maker` opens the sockets for further attempts.
   tcp_connection(io::tcp_socket socket, operations& pending);
   tcp_connection(io::tcp_socket socket, const asio::ip::tcp::endpoint& to,
                  const tcp_connector& maker, operations& pending);
@@ -50,7 +50,7 @@ class tcp_connection final : public connection {
 
 class tcp_connector final : public connector {
  public:
-  /// `local`: the source address of connections; with a wildcard the system chooses.
+  /// Connections use `local` as their source address. If it is 0.0.0.0 or [::], the system chooses.
   tcp_connector(io::executor executor, const endpoint& local, operations& pending);
 
   std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override;

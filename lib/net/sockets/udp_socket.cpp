@@ -20,7 +20,8 @@
 namespace lifering::net {
 namespace {
 
-constexpr int buffer_wanted = 2 << 20;  // In each direction; the system may grant less.
+// The size that we request for the send and the receive buffer. The system may grant less.
+constexpr int buffer_wanted = 2 << 20;
 constexpr std::size_t sent_at_once = 16;
 constexpr std::size_t received_at_once = 8;
 constexpr std::size_t largest_datagram = std::size_t{1} << 16;
@@ -29,7 +30,8 @@ constexpr std::size_t largest_datagram = std::size_t{1} << 16;
 constexpr int batches_per_turn = 8;
 constexpr int errors_per_turn = 64;
 
-/// A send may fail with the ICMP error of an earlier datagram to another peer, so it is repeated.
+/// Linux reports an ICMP error for an earlier datagram by failing the next send, even if that goes
+/// to another peer. So we try each datagram up to this many times.
 constexpr int send_tries_max = 3;
 
 /// The arguments of one recvmmsg() or sendmmsg().
@@ -63,7 +65,8 @@ int enlarge_buffer(io::udp_socket& socket) {
   return size.value();
 }
 
-/// The errno of the ICMP message in an entry of the error queue; 0 if the error is a local one.
+/// Returns the errno value for the ICMP message in an entry of the error queue, or 0 if the entry
+/// was not caused by an ICMP message.
 std::uint32_t icmp_error_in(msghdr& entry) {
   for (auto* item = CMSG_FIRSTHDR(&entry); item != nullptr; item = CMSG_NXTHDR(&entry, item)) {
     const bool is_error = (item->cmsg_level == IPPROTO_IP && item->cmsg_type == IP_RECVERR) ||
@@ -97,7 +100,8 @@ udp_socket::udp_socket(io::udp_socket bound, std::size_t datagram_max, operation
       count_(count),
       receive_buffer_(enlarge_buffer<io::udp_socket::receive_buffer_size>(socket_)),
       send_buffer_(enlarge_buffer<io::udp_socket::send_buffer_size>(socket_)) {
-  // A dual-stack socket needs both options. If they fail, timeouts still detect every failure.
+  // Ask for ICMP errors, for both IP versions on a dual-stack socket. If this fails, crashes are
+  // still detected, only later, by timeouts.
   const int on = 1;
   ::setsockopt(socket_.native_handle(), IPPROTO_IP, IP_RECVERR, &on, sizeof on);
   if (is_v6_) ::setsockopt(socket_.native_handle(), IPPROTO_IPV6, IPV6_RECVERR, &on, sizeof on);
@@ -134,7 +138,8 @@ void udp_socket::receive_pending() {
     const int count = ::recvmmsg(socket_.native_handle(), batch.headers.data(), received_at_once,
                                  MSG_DONTWAIT, nullptr);
     if (count < 0) {
-      // An error here belongs to a datagram that we sent, and so may a wake with nothing to read.
+      // The error can only be an ICMP error for a datagram that we sent. An ICMP error may also be
+      // why we were woken with nothing to read. So read the error queue in both cases.
       const bool is_empty = errno == EAGAIN;
       read_error_queue();
       if (is_empty) return;
@@ -172,8 +177,9 @@ void udp_socket::read_error_queue() {
   }
 }
 
-/// A datagram to a local address that no host has stays in the send buffer until ARP gives up, for
-/// seconds. So forged source addresses could fill that buffer; they get a quarter of it.
+/// A datagram to an unused address in the local network occupies the send buffer for seconds, until
+/// ARP gives up. Replies to forged source addresses could therefore fill the buffer and block our
+/// probes. To prevent that, we report congestion when a quarter of the buffer is in use.
 bool udp_socket::is_congested() {
   int unsent = 0;
   ::ioctl(socket_.native_handle(), SIOCOUTQ, &unsent);
@@ -191,7 +197,7 @@ void udp_socket::send(const endpoint& to, std::span<const std::uint8_t> bytes) {
 }
 
 void udp_socket::flush() {
-  // The handler may close the socket, which ends the outbox.
+  // `outbox_` is checked in every round, because the handler may close the socket, which resets it.
   for (int tries = 0; outbox_ && !waits_to_write_;) {
     outbox& waiting = **outbox_;
     if (waiting.done == waiting.list.size()) return outbox_.reset();
@@ -208,7 +214,8 @@ void udp_socket::flush() {
   }
 }
 
-/// One system call. An error means that not even the first datagram was taken.
+/// Sends the next few datagrams with one system call. If it returns an error, none of them was
+/// sent.
 std::error_code udp_socket::send_batch(outbox& from) {
   message_batch<sent_at_once> batch;
   const auto size = std::min(from.list.size() - from.done, sent_at_once);

@@ -1,5 +1,6 @@
-// A member's UDP socket: batches by recvmmsg(2) and sendmmsg(2), ICMP errors by the error queue of
-// ip(7). No error ends its receive loop; only close() does.
+// A member's UDP socket. It receives and sends in batches, with recvmmsg(2) and sendmmsg(2), and
+// reads ICMP errors from the socket's error queue (see ip(7)). It keeps receiving after any error,
+// until close() is called.
 #pragma once
 
 #include <cstddef>
@@ -17,7 +18,8 @@ namespace lifering::net {
 
 class udp_socket final : public datagram_port {
  public:
-  /// Bytes that may wait while the system takes no more; further datagrams fail.
+  /// The most bytes that we queue while the system's send buffer is full. Further datagrams are
+  /// dropped.
   static constexpr std::size_t backlog_max = std::size_t{4} << 20;
 
   /// Takes a bound socket. Datagrams larger than `datagram_max` are dropped and counted.
@@ -38,7 +40,7 @@ class udp_socket final : public datagram_port {
   int send_buffer() const noexcept { return send_buffer_; }
 
  private:
-  /// The datagrams that wait for flush(), one after the other in `bytes`.
+  /// The datagrams that wait for flush(). Their content is stored back to back in `bytes`.
   struct outbox {
     struct datagram {
       endpoint to;
@@ -47,7 +49,7 @@ class udp_socket final : public datagram_port {
     };
     std::vector<std::uint8_t> bytes;
     std::vector<datagram> list;
-    std::size_t done = 0;  ///< The first so many were sent or given up.
+    std::size_t done = 0;  ///< How many entries of `list` have been sent or dropped.
 
     void clear();
   };
@@ -65,7 +67,7 @@ class udp_socket final : public datagram_port {
   counters& count_;
   const int receive_buffer_;
   const int send_buffer_;
-  std::optional<base::scratch<outbox>> outbox_;  // Borrowed only while datagrams wait.
+  std::optional<base::scratch<outbox>> outbox_;  // Set only while datagrams are waiting.
   bool waits_to_write_ = false;
 };
 

@@ -1,5 +1,6 @@
-// The challenges of the handshake. Those for streams are odd and those for datagrams even, so that
-// a frame can't be replayed as a datagram, nor a datagram as a frame.
+// Makes the challenges of the handshake (handshake.hpp), which are numbers that a peer must send
+// back. Challenges for streams are odd and those for datagrams are even, so that a recorded frame
+// can't be replayed as a datagram, or the other way round.
 #pragma once
 
 #include <array>
@@ -10,8 +11,9 @@
 
 namespace lifering::wire {
 
-/// Computes the challenge for an instance at an address as a keyed hash, like a SYN cookie: it
-/// can't be guessed, and nothing is stored for unverified peers. Not thread-safe.
+/// The challenge for a datagram is a keyed hash of the peer's name, epoch and address and of the
+/// current time period, like a TCP SYN cookie. So nobody can guess it, and we can check the echo
+/// without storing anything about the peer. Not thread-safe.
 class challenger {
  public:
   challenger();
@@ -19,11 +21,11 @@ class challenger {
   challenger(const challenger&) = delete;
   challenger& operator=(const challenger&) = delete;
 
-  /// The challenge for a datagram in that period of time: even, and never 0.
+  /// The challenge for that peer in that time period. It is even, and never 0.
   std::uint64_t number_for(std::string_view name, std::uint64_t epoch, const endpoint& at,
                            std::uint64_t period) const;
 
-  /// Whether `echo` is the challenge of this period or of the one before.
+  /// Whether `echo` equals the peer's challenge for this time period or for the previous one.
   bool is_echo(std::uint64_t echo, std::string_view name, std::uint64_t epoch, const endpoint& at,
                std::uint64_t period) const;
 

@@ -13,14 +13,16 @@ namespace {
 /// A challenge is valid in the period in which it was made and in the next.
 constexpr std::chrono::seconds period_length{5};
 constexpr std::chrono::seconds echo_time{2};
-constexpr std::chrono::seconds request_time{1};  // By then the protocol retries by itself.
+// After this time the protocol repeats a request by itself.
+constexpr std::chrono::seconds request_time{1};
 constexpr std::size_t recent_max = 32;
 
 std::uint64_t period_of(base::time_point time) {
   return static_cast<std::uint64_t>(time.time_since_epoch() / period_length) + 1;
 }
 
-/// Whether a body awaits an answer and may safely arrive twice, which a user's message may not.
+/// Whether the body is a request, which expects an answer and can safely be sent twice. A message
+/// of the application is not, because it must be delivered only once.
 bool is_request(const swim::body& content) noexcept {
   return !std::holds_alternative<std::monostate>(content) &&
          !std::holds_alternative<swim::ack>(content) &&
@@ -70,8 +72,10 @@ datagram_handshake::verdict datagram_handshake::receive(const swim::packet& deco
   if (about.verified || !codec_.encrypts())
     return {.deliver = has_content, .reply = {0, challenge}};
 
-  // Challenging every wrong echo could go back and forth for ever. A request is sent twice at most,
-  // and its echo may honestly answer an earlier instance of ours at this address.
+  // If we answered every wrong echo with a new challenge, two members could keep exchanging
+  // challenges for ever. So after a wrong echo we challenge only if the packet has a request, which
+  // its sender repeats at most once. Such an echo can be honest: it may answer a challenge that we
+  // sent before a restart.
   const bool may_challenge = echo == 0 || is_request(decoded.body);
   const auto ours =
       may_challenge ? challenger_.number_for(by.name, by.epoch, from, period_of(now)) : 0;
@@ -93,7 +97,8 @@ bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endp
     const auto dropped = std::ranges::find(requests_, to, &recent<swim::body>::peer);
     if (dropped != requests_.end()) {
       made = updates_within(std::min(size, datagram_max_ - swim::size_bound(dropped->value)));
-      if (is_inspection(dropped->value)) made.updates.clear();  // They would merge two clusters.
+      // An inspection may go to another cluster, and updates would merge that cluster with ours.
+      if (is_inspection(dropped->value)) made.updates.clear();
       made.body = std::move(dropped->value);
       requests_.erase(dropped);
       codec_.encode(made, out, reply);
@@ -102,7 +107,8 @@ bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endp
     made = updates_within(size);
   }
   if (made.updates.empty()) made = empty_packet(*machine.self());
-  // Padded, because the peer's answer may be no larger, and its name may be longer than ours.
+  // Pad the packet, because the peer limits its answer to the size of our packet, and needs more
+  // room than we do if its name is longer.
   return codec_.encode_within(made, reply, size, out);
 }
 
@@ -134,7 +140,7 @@ stream_handshake::step stream_handshake::receive(codec& with, const swim::packet
   const step next =
       has_challenged ? after_challenge(frame) : before_challenge(frame, with.encrypts());
   if (next == step::refuse) {
-    // A peer without room for the stream says so before any handshake.
+    // A peer that has too many streams sends its refusal without a handshake.
     const auto* refusal = std::get_if<swim::refusal>(&decoded.body);
     return refusal != nullptr && refusal->reason == swim::refusal_reason::busy ? step::retry : next;
   }
@@ -166,7 +172,7 @@ stream_handshake::step stream_handshake::after_challenge(const receipt& frame) {
     if (echo != ours_ || frame.number <= last_number_) return step::refuse;
     last_number_ = frame.number;
   } else if (is_waiting() && challenge == 0 && echo != 0) {
-    return step::refuse;  // The peer's key_mismatch().
+    return step::refuse;  // The peer has sent key_mismatch().
   }
   if (challenge == 0) return step::deliver;
   if (!is_waiting()) return step::refuse;

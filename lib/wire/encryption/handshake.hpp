@@ -1,7 +1,9 @@
-// The handshake that makes recorded packets worthless. Encryption shows that a key holder made a
-// packet, but not when. So an instance's encrypted packets are dropped until it is *verified*: it
-// has echoed a fresh challenge of ours, or a verified instance has vouched for it (vouchers.hpp).
-// Nothing here touches a socket or a clock, and nothing is thread-safe.
+// The handshake protects against replayed packets. Encryption proves that a holder of the key made
+// a packet, but not when. So we drop the encrypted packets of an instance (one run of a member's
+// process) until that instance is *verified*. It becomes verified by sending back a fresh challenge
+// of ours, which is called an echo, or when a verified instance vouches for it (vouchers.hpp).
+//
+// These classes use no socket and no clock, and are not thread-safe.
 #pragma once
 
 #include <cstddef>
@@ -17,17 +19,17 @@
 
 namespace lifering::wire {
 
-/// A packet that only names its sender, to carry handshake numbers.
+/// A packet with nothing but its sender's name and epoch. It is used to carry handshake numbers.
 swim::packet empty_packet(const swim::record& self);
 
-/// One member's handshakes over datagrams, with all peers:
+/// Runs one member's handshakes by datagram, with all its peers. A handshake has three steps:
 ///
-///   unverified peer    any packet                         dropped
-///   we                 challenge                          no longer than that packet
-///   the peer           echo, dropped request, updates     delivered
+///   1. An unverified peer sends any packet. We drop it.
+///   2. We send a challenge, in a packet that is no larger than the dropped one.
+///   3. The peer sends the echo, with its dropped request and some updates. We deliver that packet.
 ///
-/// A ping to an unverified instance carries a challenge already, so after two packets from each
-/// side both are verified and the ping is answered.
+/// When we ping an unverified instance, the ping already carries our challenge. So after two
+/// packets in each direction, both sides are verified and the ping is answered.
 class datagram_handshake {
  public:
   /// `datagram_max`: the largest datagram that we send.
@@ -35,21 +37,24 @@ class datagram_handshake {
       : codec_(with), datagram_max_(datagram_max) {}
 
   struct verdict {
-    bool deliver = false;       ///< Hand the packet to the protocol.
-    bool is_dropped = false;    ///< The packet had content, but its sender is unverified.
-    handshake_numbers reply{};  ///< For encode_reply(), unless empty.
+    bool deliver = false;     ///< Hand the packet to the protocol.
+    bool is_dropped = false;  ///< The packet had content, but its sender is unverified.
+    /// If this is not empty, pass it to encode_reply() and send the result.
+    handshake_numbers reply{};
   };
 
-  /// Judges the datagram that the codec has just decoded.
+  /// Decides what to do with the datagram that the codec has just decoded.
   verdict receive(const swim::packet& decoded, const endpoint& from, base::time_point now);
 
-  /// Appends the reply to a datagram of `size` bytes; false if none fits. The reply is no larger
-  /// than that datagram, apart from a request that we had sent to this address anyway.
+  /// Appends our reply to a datagram of `size` bytes. The source of that datagram may be forged, so
+  /// the reply is no larger, unless it repeats a request that we had sent to this address anyway.
+  /// Returns false if no reply fits.
   bool encode_reply(const handshake_numbers& reply, const endpoint& to, std::size_t size,
                     const swim::protocol& machine, base::time_point now,
                     std::vector<std::uint8_t>& out);
 
-  /// The numbers that a datagram of the protocol must carry. Call it once for each one sent.
+  /// Returns the handshake numbers to put into a datagram that the protocol sends. Call it once for
+  /// each datagram, because it also remembers requests.
   handshake_numbers numbers_for(const swim::body& content, const endpoint& to,
                                 base::time_point now);
 
@@ -66,13 +71,17 @@ class datagram_handshake {
   codec& codec_;
   const std::size_t datagram_max_;
   challenger challenger_;
-  /// Challenges received, newest last. Later packets echo them too, in case our reply was lost.
+  /// The challenges that we have received recently, oldest first. We echo them in our next packets
+  /// too, in case our first echo was lost.
   std::list<recent<std::uint64_t>> echoes_;
-  /// Requests sent, newest last. A peer that challenges us has dropped one, so it is sent again.
+  /// The requests that we have sent recently, oldest first. If a peer answers with a challenge, it
+  /// has dropped our request, so we repeat the request together with the echo.
   std::list<recent<swim::body>> requests_;
 };
 
-/// One end's handshake on a stream. A frame recorded on another stream echoes the wrong number.
+/// Runs the handshake at one end of a stream. Each end chooses a random challenge, and the other
+/// end echoes it in every frame. So a frame that was recorded on another stream is recognised by
+/// its wrong echo.
 ///
 ///   opener      challenge a
 ///   acceptor    challenge b, echo a
@@ -90,10 +99,11 @@ class stream_handshake {
 
   explicit stream_handshake(bool is_opener) : is_opener_(is_opener) {}
 
-  /// For an opener that encrypts: the numbers of its first frame.
+  /// Starts the handshake, and returns the numbers for the first frame. Only the end that has
+  /// opened the stream calls this, and only if it encrypts.
   handshake_numbers begin();
 
-  /// Judges the frame that the codec has just decoded.
+  /// Decides what to do with the frame that the codec has just decoded.
   step receive(codec& with, const swim::packet& decoded);
 
   /// Whether frames must be held back until the acceptor has answered.
@@ -102,8 +112,9 @@ class stream_handshake {
   handshake_numbers challenge() const noexcept { return {ours_, theirs_}; }
   handshake_numbers echo() const noexcept { return {0, theirs_}; }
 
-  /// The numbers of an acceptor's only frame when it can't open the opener's: an echo of nothing,
-  /// which no stream accepts.
+  /// The numbers for the frame by which an acceptor says that it can't decrypt the opener's frame.
+  /// It echoes a random number, which can't be the opener's challenge, so the opener refuses the
+  /// stream and reports that the keys differ.
   static handshake_numbers key_mismatch() { return {0, challenger::draw()}; }
 
  private:

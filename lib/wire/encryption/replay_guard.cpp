@@ -10,7 +10,8 @@ namespace lifering::wire {
 static_assert(replay_window::width <= UINT16_MAX, "the low bits of a kept number tell which it is");
 static_assert(replay_window::kept_max <= UINT8_MAX);
 
-/// Restores a number from its low bits; kept numbers lie within `width` of the highest.
+/// Restores a sequence number from its low 16 bits. That is possible because all kept numbers are
+/// within `width` of the highest.
 std::uint64_t replay_window::full(std::uint16_t low) const noexcept {
   return highest_ - static_cast<std::uint16_t>(highest_ - low);
 }

@@ -12,11 +12,14 @@
 
 namespace lifering::wire {
 
-/// One sender's anti-replay window (RFC 4303, section 3.4.3): its latest numbers, and a layer up to
-/// which all count as seen. Not a bitmap, since most of a sender's numbers go to other members.
+/// Remembers which sequence numbers we have received from one sender, like the anti-replay window
+/// of IPsec (RFC 4303, section 3.4.3). It stores the latest few numbers, and a floor: all numbers
+/// up to the floor count as received. A bitmap would be mostly empty, because a sender numbers its
+/// packets to all members in one sequence.
 class replay_window {
  public:
-  /// How many later packets may overtake one, and by how much their numbers may be higher.
+  /// A packet that arrives out of order is still accepted if fewer than `kept_max` later packets
+  /// have arrived before it, and its number is less than `width` below the highest one.
   static constexpr std::size_t kept_max = 16;
   static constexpr std::size_t width = 4096;
 
@@ -35,34 +38,42 @@ class replay_window {
   void forget_smallest() noexcept;
 
   std::uint64_t highest_ = 0;
-  std::array<std::uint16_t, kept_max> kept_{};  // The low bits of numbers seen above the layer.
-  std::uint16_t span_ = 0;                      // highest_ minus the layer.
-  std::uint8_t count_ = 0;                      // The entries of kept_ in use.
+  // The low 16 bits of the received numbers that are above the floor.
+  std::array<std::uint16_t, kept_max> kept_{};
+  std::uint16_t span_ = 0;  // `highest_` minus the floor.
+  std::uint8_t count_ = 0;  // How many entries of `kept_` are in use.
 };
 
-/// The replay windows of up to `max` instances, and which of them are verified. When it is full,
-/// the least recently heard is evicted, unverified ones first, so that replaying packets of many
-/// dead instances can't evict live ones. An evicted instance must repeat the handshake.
+/// Keeps a replay window for each of up to `max` instances (runs of a member's process), and
+/// remembers which of them have passed the handshake. When it is full, it evicts the instance that
+/// was heard least recently, taking unverified instances first. So an attacker can't evict live
+/// members by replaying the packets of many dead instances. An evicted instance must repeat the
+/// handshake.
 ///
-/// Instances are keyed by a 64-bit hash; only a key holder could provoke a collision.
+/// Instances are identified by a 64-bit hash of name and epoch. Only a holder of the key could
+/// cause a collision on purpose.
 ///
-/// Not thread-safe. About 65 bytes an instance, half of what standard containers would take.
+/// Not thread-safe. It takes about 65 bytes per instance, half of what standard containers would
+/// take.
 class replay_guard {
  public:
   explicit replay_guard(std::size_t max);
 
-  /// Records the number of an opened packet; false for a replay. Numbers begin at 1.
+  /// Records the sequence number of a decrypted packet. Returns false if the packet is a replay.
+  /// Sequence numbers begin at 1.
   bool accept(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// The instance has echoed our challenge in packet `number`; earlier packets are now replays.
+  /// Records that the instance has echoed our challenge in its packet `number`. Its earlier packets
+  /// count as replays from now on.
   void mark_verified(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// As mark_verified(), on a verified peer's voucher. Never evicts another verified instance.
+  /// Like mark_verified(), but because a verified peer has vouched for the instance. It does
+  /// nothing if that would evict another verified instance.
   void vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
   bool is_verified(std::string_view name, std::uint64_t epoch) const;
 
-  /// The highest packet number known of a verified instance; 0 for any other.
+  /// The highest sequence number that we know of the instance, or 0 if it is not verified.
   std::uint64_t last_verified(std::string_view name, std::uint64_t epoch) const;
 
   std::size_t size() const noexcept { return instances_.size(); }
@@ -95,7 +106,8 @@ class replay_guard {
   void unlink(slot which);
 
   std::size_t instances_max_;
-  std::deque<instance> instances_;  // A vector would be a quarter empty on average.
+  // A deque, because a vector would waste a quarter of its memory on average.
+  std::deque<instance> instances_;
   base::slot_index index_;
   list verified_;
   list unverified_;

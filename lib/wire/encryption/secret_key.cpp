@@ -19,7 +19,7 @@ static_assert(sodium_base64_ENCODED_LEN(secret_key::size, base64_variant) == bas
 
 }  // namespace
 
-// sodium_free() overwrites what it gives back.
+// sodium_free() overwrites the memory before it frees it.
 void secret_key::wipe::operator()(std::uint8_t* bytes) const noexcept {
   sodium_free(bytes);
 }
@@ -33,7 +33,7 @@ secret_key::secret_key() {
 void secret_key::finish() {
   std::array<std::uint8_t, crypto_generichash_BYTES_MIN> hash{};
   constexpr std::string_view purpose = "lifering key id";
-  // The purpose is the key of the hash, so that this hash serves nowhere else.
+  // Keying the hash with this fixed text makes the id differ from any other hash of the same key.
   crypto_generichash(hash.data(), hash.size(), bytes_.get(), size,
                      reinterpret_cast<const std::uint8_t*>(purpose.data()), purpose.size());
   std::array<char, 17> digits{};

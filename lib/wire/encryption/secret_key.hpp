@@ -15,9 +15,9 @@ namespace lifering::wire {
 class secret_key;
 using key_ptr = std::shared_ptr<const secret_key>;
 
-/// 32 bytes in memory that is kept out of core dumps and swap where the system allows it, and that
-/// is wiped at the end. There is one copy of a key, and everybody shares it. Nothing prints a key;
-/// people and logs speak of it by its id.
+/// A key of 32 bytes. Its memory is kept out of core dumps and swap where the system allows it, and
+/// is overwritten when the key is destroyed. A key is never copied, only shared by pointer. Log
+/// lines and error messages show its id, never the key.
 class secret_key {
  public:
   static constexpr std::size_t size = 32;
@@ -33,7 +33,7 @@ class secret_key {
   secret_key(const secret_key&) = delete;
   secret_key& operator=(const secret_key&) = delete;
 
-  /// 16 hexadecimal digits that tell keys apart and tell nothing of the key: a hash.
+  /// The key's id: 16 hexadecimal digits of a hash, which reveal nothing about the key.
   const std::string& id() const noexcept { return id_; }
 
   /// The key in base64, for writing a key file.

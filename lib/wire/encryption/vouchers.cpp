@@ -16,7 +16,8 @@ const std::vector<swim::view_row>* rows_of(const swim::body& body) {
   return nullptr;
 }
 
-/// Calls `visit(record, is_present)` for each record of the packet, in the order of the vouchers.
+/// Calls `visit(record, is_present)` for each member record in the packet. The n-th voucher belongs
+/// to the n-th record that is visited.
 template <class Visit>
 void for_each_record(const swim::packet& in, Visit visit) {
   for (const auto& each : in.updates) {
@@ -28,14 +29,16 @@ void for_each_record(const swim::packet& in, Visit visit) {
   }
 }
 
-constexpr std::size_t head_size = 2 + 3;  // The field's tag, and a length.
+constexpr std::size_t head_size = 2 + 3;  // Protobuf's tag and length for the list of vouchers.
 
 }  // namespace
 
 void write_vouchers(const swim::packet& from, const replay_guard& ours, std::size_t size_max,
                     pb::Packet& to) {
   std::size_t size = head_size;
-  int zeros = 0;  // Placeholders owed before the next voucher; trailing ones aren't written.
+  // A record without a voucher gets a 0, but only if a voucher follows it. This counts the records
+  // since the last voucher.
+  int zeros = 0;
   for_each_record(from, [&](const swim::record& subject, bool is_present) {
     const auto number = is_present ? ours.last_verified(subject.name(), subject.epoch) : 0;
     ++zeros;

@@ -1,5 +1,7 @@
-// Vouchers spare most pairs of members a handshake. A member that gossips about an instance it has
-// verified adds that instance's latest packet number; the receiver accepts later packets at once.
+// Vouchers save most pairs of members the handshake (handshake.hpp). When a member gossips about an
+// instance that it has verified, it adds the latest sequence number that it has seen from that
+// instance. This number is the voucher. The receiver then accepts that instance's packets with
+// higher numbers, without a handshake of its own.
 #pragma once
 
 #include <cstddef>
@@ -15,8 +17,9 @@ namespace pb {
 class Packet;
 }
 
-/// Bytes of a datagram for vouchers: enough for all its updates while packet numbers are small, and
-/// for a third of them after years. An instance without a voucher goes through the handshake.
+/// The bytes of a datagram that are reserved for vouchers. That is enough for all its updates while
+/// sequence numbers are small, and for a third of them once they have grown for years. An instance
+/// whose voucher doesn't fit just goes through the handshake.
 inline constexpr std::size_t vouchers_size_max = 64;
 
 /// Adds up to `size_max` bytes of vouchers for the verified instances among the packet's records.
