@@ -62,7 +62,7 @@ void check_addresses(const options& given, option_checks& check) {
   if (given.advertise.empty()) return;
   const auto advertise = net::advertise_text::parse(given.advertise);
   const bool reachable = advertise && !(advertise->address &&
-                                        (net::check_advertised(*advertise->address) ||
+                                        (!net::is_one_host(*advertise->address) ||
                                          is_unbracketed_v6(given.advertise, *advertise->address)));
   check.require(reachable, errc::invalid_address, [&] {
     return "others can't reach us at " + quoted(given.advertise) + port_fault(given.advertise) +

@@ -57,11 +57,4 @@ const endpoint* best_advertised(std::span<const endpoint> of) {
   return best;
 }
 
-std::optional<problem> check_advertised(const endpoint& address) {
-  if (is_one_host(address)) return std::nullopt;
-  return problem{errc::invalid_address, "can't advertise " + address.to_string() +
-                                            ", which is not the address of one host; give the "
-                                            "address that peers reach this member at"};
-}
-
 }  // namespace lifering::net

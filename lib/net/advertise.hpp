@@ -30,7 +30,4 @@ std::optional<problem> find_advertised(const advertise_text& given, const endpoi
 /// chosen only if there is no other, because Debian resolves a host's own name to 127.0.1.1.
 const endpoint* best_advertised(std::span<const endpoint> of);
 
-/// Returns a problem for an unspecified, multicast or broadcast address.
-std::optional<problem> check_advertised(const endpoint& address);
-
 }  // namespace lifering::net

@@ -8,7 +8,6 @@
 #include "base/check.hpp"
 #include "base/rng.hpp"
 #include "net/address.hpp"
-#include "net/advertise.hpp"
 #include "wire/encryption/cipher.hpp"
 #include "wire/encryption/vouchers.hpp"
 
@@ -74,9 +73,6 @@ driver::~driver() = default;
 
 std::optional<problem> driver::open() {
   LIFERING_CHECK(state_ == state::closed);
-  if (options_.advertise) {
-    if (auto found = check_advertised(*options_.advertise)) return found;
-  }
   const auto& config = options_.protocol;
   const auto accepted = [this](std::unique_ptr<connection> made, const endpoint& from) {
     if (check_allowed(from)) streams_->accept(std::move(made), from);
@@ -272,7 +268,7 @@ bool driver::check_allowed(const endpoint& peer) {
 /// `listens_there` is true if the port of `from` is the one at which the sender listens.
 std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_view bytes,
                                        const endpoint& from, bool listens_there) {
-  const auto mismatch = [&](std::uint64_t& counter, topic kind, errc code) {
+  const auto mismatch = [&](base::counter& counter, topic kind, errc code) {
     ++counter;
     rejections_.add(code, from, listens_there);
     limited_log_(kind, log_level::warning, now(), [&] {

@@ -53,16 +53,12 @@ void stream::connected(std::error_code error) {
 void stream::start() {
   if (phase_ == phase::over) return;
   phase_ = phase::open;
-  read_some();
+  connection_->read_some(chunk_, shared_from_this());
   send_queued();
 }
 
 void stream::fail_later(std::error_code error) {
   owner_.pending_.post([self = shared_from_this(), error] { self->fail(error); });
-}
-
-void stream::read_some() {
-  connection_->read_some(chunk_, shared_from_this());
 }
 
 void stream::arrived(std::error_code error, std::size_t size) {
@@ -71,7 +67,7 @@ void stream::arrived(std::error_code error, std::size_t size) {
   is_answered_ = is_answered_ || size > 0;
   if (!error && !released_) deliver_frames(size);
   if (phase_ == phase::over) return;
-  if (!error) return read_some();
+  if (!error) return connection_->read_some(chunk_, shared_from_this());
   if (error != asio::error::eof) return fail(error);
   peer_done_ = true;
   if (!released_) {

@@ -74,7 +74,6 @@ class stream final : public connection_user, public std::enable_shared_from_this
   enum class phase : std::uint8_t { connecting, open, over };
 
   void connected(std::error_code error) override;
-  void read_some();
   void arrived(std::error_code error, std::size_t size) override;
   void deliver_frames(std::size_t size);
   void written(std::error_code error, std::size_t size) override;

@@ -10,9 +10,10 @@ namespace lifering::fuzz {
 namespace {
 
 wire::key_ptr known_key() {
-  std::array<std::uint8_t, wire::secret_key::size> bytes{};
-  bytes.fill(0x2a);
-  return wire::secret_key::from_bytes(bytes);
+  std::string text;
+  for (std::size_t i = 0; i < wire::secret_key::size; ++i)
+    text += "2a";
+  return wire::secret_key::from_text(text);
 }
 
 /// The payload in an encrypted envelope, as it is.

@@ -11,14 +11,11 @@
 namespace lifering::net {
 namespace {
 
-TEST_CASE("Addresses that no member can be reached at are refused with a reason") {
+TEST_CASE("An address that is not that of one host is never advertised") {
   const auto* given = GENERATE("0.0.0.0:7946", "[::]:7946", "224.0.0.1:7946", "[ff02::1]:7946",
                                "255.255.255.255:7946");
-  const auto found = check_advertised(*endpoint::parse(given));
-  REQUIRE(found);
-  CHECK(found->code == errc::invalid_address);
-  CHECK_THAT(found->text, Catch::Matchers::ContainsSubstring(given) &&
-                              Catch::Matchers::ContainsSubstring("give the address"));
+  const endpoint address = *endpoint::parse(given);
+  CHECK(best_advertised({&address, 1}) == nullptr);
 }
 
 TEST_CASE("Of a host's addresses loopback comes last, as Debian has its own name lead there") {

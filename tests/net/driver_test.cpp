@@ -259,21 +259,13 @@ TEST_CASE("A port in use is a message that names it, and the next try may succee
   CHECK_FALSE(second.driver().open());
 }
 
-TEST_CASE("An advertised address is what the member is known by, and a bad one opens nothing") {
+TEST_CASE("An advertised address is what the member is known by") {
   asio::io_context context;
   auto options = quick_options("natted", "127.0.0.1:0");
   options.advertise = endpoint::parse("198.51.100.7:4000");
   peer natted(context, options);
   REQUIRE_FALSE(natted.driver().open());
   CHECK(natted.driver().protocol().self()->address.to_string() == "198.51.100.7:4000");
-  CHECK(natted.driver().protocol().self()->address.to_string() == "198.51.100.7:4000");
-
-  options.self.name = "bad";
-  options.advertise = endpoint::parse("0.0.0.0:4000");
-  peer bad(context, options);
-  const auto found = bad.driver().open();
-  REQUIRE(found);
-  CHECK(found->code == errc::invalid_address);
 }
 
 TEST_CASE("A family without a route doesn't wear a member down that is heard over the other") {

@@ -18,9 +18,11 @@
 namespace lifering::net::test {
 
 inline wire::key_ptr key_of(std::uint8_t byte) {
-  std::array<std::uint8_t, wire::secret_key::size> bytes{};
-  bytes.fill(byte);
-  return wire::secret_key::from_bytes(bytes);
+  constexpr const char* digits = "0123456789abcdef";
+  std::string text;
+  for (std::size_t i = 0; i < wire::secret_key::size; ++i)
+    text += {digits[byte / 16], digits[byte % 16]};
+  return wire::secret_key::from_text(text);
 }
 
 inline std::shared_ptr<keyring> ring_of(encryption_mode mode, std::vector<std::uint8_t> bytes) {

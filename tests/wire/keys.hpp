@@ -14,9 +14,11 @@ namespace lifering::wire::testing {
 
 /// The key of 32 times this byte.
 inline key_ptr test_key(std::uint8_t byte) {
-  std::array<std::uint8_t, secret_key::size> bytes{};
-  bytes.fill(byte);
-  return secret_key::from_bytes(bytes);
+  constexpr const char* digits = "0123456789abcdef";
+  std::string text;
+  for (std::size_t i = 0; i < wire::secret_key::size; ++i)
+    text += {digits[byte / 16], digits[byte % 16]};
+  return wire::secret_key::from_text(text);
 }
 
 /// The same key as text, for keyring::add().

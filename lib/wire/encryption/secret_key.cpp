@@ -49,13 +49,6 @@ key_ptr secret_key::generate() {
   return made;
 }
 
-key_ptr secret_key::from_bytes(std::span<const std::uint8_t, size> bytes) {
-  std::shared_ptr<secret_key> made(new secret_key);
-  std::copy(bytes.begin(), bytes.end(), made->bytes_.get());
-  made->finish();
-  return made;
-}
-
 key_ptr secret_key::from_text(std::string_view text) {
   std::shared_ptr<secret_key> made(new secret_key);
   std::size_t read = 0;

@@ -4,7 +4,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
-#include <span>
 #include <string>
 #include <string_view>
 
@@ -27,8 +26,6 @@ class secret_key {
 
   /// From 64 hexadecimal digits or 44 characters of base64; null for any other text.
   static key_ptr from_text(std::string_view text);
-
-  static key_ptr from_bytes(std::span<const std::uint8_t, size> bytes);
 
   secret_key(const secret_key&) = delete;
   secret_key& operator=(const secret_key&) = delete;
