@@ -2,92 +2,57 @@
 #include <lifering/weight.hpp>
 #include <memory>
 #include <sstream>
+#include <utility>
 
 namespace lifering {
 namespace {
+
+constexpr std::pair<errc, const char*> descriptions[]{
+    {errc::empty_name, "the name is empty; it takes 1 to 255 bytes"},
+    {errc::name_too_long, "the name is longer than 255 bytes"},
+    {errc::empty_cluster_id, "the cluster id is empty; it takes 1 to 64 bytes"},
+    {errc::cluster_id_too_long, "the cluster id is longer than 64 bytes"},
+    {errc::zone_too_long, "the zone is longer than 64 bytes"},
+    {errc::service_too_long, "the service address is longer than 255 bytes"},
+    {errc::metadata_too_large, "the metadata is larger than the limit"},
+    {errc::message_too_large, "the message is too large to be sent by this function"},
+    {errc::invalid_address, "not an address that a member can have"},
+    {errc::invalid_seed, "not a seed; it takes HOST:PORT, HOST, [IPV6]:PORT or srv:SERVICE"},
+    {errc::invalid_weight, "not a weight; it takes 0 or 0.01 to 1000000"},
+    {errc::invalid_option, "an option is out of its range"},
+    {errc::invalid_placement, "not a placement, or impossible parameters of one"},
+    {errc::too_many_points, "the ring would have more points than the limit"},
+    {errc::duplicate_node, "the ring holds a node of that name already"},
+    {errc::unknown_node, "the ring holds no node of that name"},
+    {errc::empty_key, "an empty key has no owner"},
+    {errc::unknown_member, "no member of that name is known"},
+    {errc::not_started, "the cluster object was not started"},
+    {errc::already_started, "the cluster object was started before"},
+    {errc::stopped, "the cluster object was stopped"},
+    {errc::busy, "a queue or limit is full at the moment; try again later"},
+    {errc::would_deadlock, "the call would block the thread that has to do its work"},
+    {errc::address_in_use, "another process holds the address"},
+    {errc::no_seed_answered, "no seed answered in time"},
+    {errc::timed_out, "the deadline passed"},
+    {errc::canceled, "the operation was canceled"},
+    {errc::unreachable, "nobody is reachable there"},
+    {errc::not_a_member, "the process at that address is no member of a lifering cluster"},
+    {errc::wrong_cluster, "the seed belongs to another cluster"},
+    {errc::wrong_version, "the seed speaks another protocol version"},
+    {errc::wrong_placement, "the seed places keys by another placement"},
+    {errc::name_in_use, "a running member already has this name"},
+    {errc::too_many_members, "the cluster is at its limit of members"},
+    {errc::wrong_key, "the peer holds no key of ours, or only one side encrypts its packets"},
+    {errc::not_listening, "the application of that member takes no messages"},
+};
 
 class category final : public std::error_category {
  public:
   const char* name() const noexcept override { return "lifering"; }
 
-  std::string message(int value) const override { return text(static_cast<errc>(value)); }
-
- private:
-  static const char* text(errc value) {
-    switch (value) {
-      case errc::empty_name:
-        return "the name is empty; it takes 1 to 255 bytes";
-      case errc::name_too_long:
-        return "the name is longer than 255 bytes";
-      case errc::empty_cluster_id:
-        return "the cluster id is empty; it takes 1 to 64 bytes";
-      case errc::cluster_id_too_long:
-        return "the cluster id is longer than 64 bytes";
-      case errc::zone_too_long:
-        return "the zone is longer than 64 bytes";
-      case errc::service_too_long:
-        return "the service address is longer than 255 bytes";
-      case errc::metadata_too_large:
-        return "the metadata is larger than the limit";
-      case errc::message_too_large:
-        return "the message is too large to be sent by this function";
-      case errc::invalid_address:
-        return "not an address that a member can have";
-      case errc::invalid_seed:
-        return "not a seed; it takes HOST:PORT, HOST, [IPV6]:PORT or srv:SERVICE";
-      case errc::invalid_weight:
-        return "not a weight; it takes 0 or 0.01 to 1000000";
-      case errc::invalid_option:
-        return "an option is out of its range";
-      case errc::invalid_placement:
-        return "not a placement, or impossible parameters of one";
-      case errc::too_many_points:
-        return "the ring would have more points than the limit";
-      case errc::duplicate_node:
-        return "the ring holds a node of that name already";
-      case errc::unknown_node:
-        return "the ring holds no node of that name";
-      case errc::empty_key:
-        return "an empty key has no owner";
-      case errc::unknown_member:
-        return "no member of that name is known";
-      case errc::not_started:
-        return "the cluster object was not started";
-      case errc::already_started:
-        return "the cluster object was started before";
-      case errc::stopped:
-        return "the cluster object was stopped";
-      case errc::busy:
-        return "a queue or limit is full at the moment; try again later";
-      case errc::would_deadlock:
-        return "a waiting call on a thread of the executor that has to do the work; use the "
-               "asynchronous one";
-      case errc::address_in_use:
-        return "another process holds the address";
-      case errc::no_seed_answered:
-        return "no seed answered in time";
-      case errc::timed_out:
-        return "the deadline passed";
-      case errc::canceled:
-        return "the operation was canceled";
-      case errc::unreachable:
-        return "nobody is reachable there";
-      case errc::not_a_member:
-        return "the process at that address is no member of a lifering cluster";
-      case errc::wrong_cluster:
-        return "the seed belongs to another cluster";
-      case errc::wrong_version:
-        return "the seed speaks another protocol version";
-      case errc::wrong_placement:
-        return "the seed places keys by another placement";
-      case errc::name_in_use:
-        return "a running member already has this name";
-      case errc::too_many_members:
-        return "the cluster is at its limit of members";
-      case errc::wrong_key:
-        return "the peer holds no key of ours, or only one side encrypts its packets";
-      case errc::not_listening:
-        return "the application of that member takes no messages";
+  std::string message(int value) const override {
+    for (const auto& [code, text] : descriptions) {
+      if (static_cast<int>(code) == value) return text;
     }
     return "unknown error";
   }

@@ -5,97 +5,40 @@
 #include <lifering/options.hpp>
 
 namespace lifering {
+namespace {
+
+/// `names` are in the order of the enumerators, whose values count from 0.
+template <class Enumeration>
+std::string_view name_of(Enumeration value, std::initializer_list<std::string_view> names) {
+  const auto index = static_cast<std::size_t>(value);
+  return index < names.size() ? names.begin()[index] : "unknown";
+}
+
+}  // namespace
 
 std::string_view to_string(member_state state) noexcept {
-  switch (state) {
-    case member_state::alive:
-      return "alive";
-    case member_state::suspect:
-      return "suspect";
-    case member_state::failed:
-      return "failed";
-    case member_state::left:
-      return "left";
-  }
-  return "unknown";
+  return name_of(state, {"alive", "suspect", "failed", "left"});
 }
 
 std::string_view to_string(connectivity value) noexcept {
-  switch (value) {
-    case connectivity::alone:
-      return "alone";
-    case connectivity::joined:
-      return "joined";
-    case connectivity::refused:
-      return "refused";
-    case connectivity::isolated:
-      return "isolated";
-  }
-  return "unknown";
+  return name_of(value, {"alone", "joined", "refused", "isolated"});
 }
 
 std::string_view to_string(member_phase phase) noexcept {
-  switch (phase) {
-    case member_phase::serving:
-      return "serving";
-    case member_phase::joining:
-      return "joining";
-    case member_phase::draining:
-      return "draining";
-  }
-  return "unknown";
+  return name_of(phase, {"serving", "joining", "draining"});
 }
 
 std::string_view to_string(message_kind kind) noexcept {
-  switch (kind) {
-    case message_kind::direct:
-      return "direct";
-    case message_kind::reliable:
-      return "reliable";
-    case message_kind::broadcast:
-      return "broadcast";
-  }
-  return "unknown";
+  return name_of(kind, {"direct", "reliable", "broadcast"});
 }
 
 std::string_view to_string(event_kind kind) noexcept {
-  switch (kind) {
-    case event_kind::joined:
-      return "joined";
-    case event_kind::updated:
-      return "updated";
-    case event_kind::suspected:
-      return "suspected";
-    case event_kind::recovered:
-      return "recovered";
-    case event_kind::failed:
-      return "failed";
-    case event_kind::left:
-      return "left";
-    case event_kind::superseded:
-      return "superseded";
-    case event_kind::isolated:
-      return "isolated";
-    case event_kind::evicted:
-      return "evicted";
-  }
-  return "unknown";
+  return name_of(kind, {"joined", "updated", "suspected", "recovered", "failed", "left",
+                        "superseded", "isolated", "evicted"});
 }
 
 std::string_view to_string(log_level level) noexcept {
-  switch (level) {
-    case log_level::debug:
-      return "debug";
-    case log_level::info:
-      return "info";
-    case log_level::warning:
-      return "warning";
-    case log_level::error:
-      return "error";
-    case log_level::off:
-      return "off";
-  }
-  return "unknown";
+  return name_of(level, {"debug", "info", "warning", "error", "off"});
 }
 
 }  // namespace lifering

@@ -2,6 +2,7 @@
 #include <lifering/error.hpp>
 #include <lifering/event.hpp>
 #include <lifering/member.hpp>
+#include <lifering/message.hpp>
 #include <lifering/options.hpp>
 #include <set>
 #include <string>
@@ -10,22 +11,6 @@
 #include "support/catch.hpp"
 
 using namespace lifering;
-
-namespace {
-
-/// The texts of 0, 1, .. up to the first value that has none, which must be `count`. The next two
-/// must have none either, so a value added without its text shows.
-template <class Enum>
-std::set<std::string> words(int count) {
-  std::set<std::string> found;
-  for (int value = 0; value < count; ++value)
-    found.emplace(to_string(static_cast<Enum>(value)));
-  CHECK(to_string(static_cast<Enum>(count)) == "unknown");
-  CHECK(to_string(static_cast<Enum>(count + 1)) == "unknown");
-  return found;
-}
-
-}  // namespace
 
 TEST_CASE("every error has a message of its own", "[base]") {
   std::set<std::string> messages;
@@ -66,15 +51,18 @@ TEST_CASE("the throwing overload throws the code and the message, and nothing fo
   }
 }
 
-TEST_CASE("states, phases, events and levels have their names as words", "[base]") {
-  CHECK(words<member_state>(4) == std::set<std::string>{"alive", "suspect", "failed", "left"});
-  CHECK(words<member_phase>(3) == std::set<std::string>{"serving", "joining", "draining"});
-  CHECK(words<event_kind>(9) == std::set<std::string>{"joined", "updated", "suspected", "recovered",
-                                                      "failed", "left", "superseded", "isolated",
-                                                      "evicted"});
-  CHECK(words<log_level>(5) == std::set<std::string>{"debug", "info", "warning", "error", "off"});
-  CHECK(to_string(member_state::suspect) == "suspect");
-  CHECK(to_string(member_phase::draining) == "draining");
-  CHECK(to_string(event_kind::superseded) == "superseded");
-  CHECK(to_string(log_level::warning) == "warning");
+TEST_CASE("every enumerator has its own name", "[base]") {
+  const auto names = [](auto last) {
+    std::string all;
+    for (int value = 0; value <= static_cast<int>(last) + 1; ++value)
+      all.append(to_string(static_cast<decltype(last)>(value))).append(" ");
+    return all;
+  };
+  CHECK(names(member_state::left) == "alive suspect failed left unknown ");
+  CHECK(names(member_phase::draining) == "serving joining draining unknown ");
+  CHECK(names(connectivity::isolated) == "alone joined refused isolated unknown ");
+  CHECK(names(message_kind::broadcast) == "direct reliable broadcast unknown ");
+  CHECK(names(log_level::off) == "debug info warning error off unknown ");
+  CHECK(names(event_kind::evicted) ==
+        "joined updated suspected recovered failed left superseded isolated evicted unknown ");
 }
