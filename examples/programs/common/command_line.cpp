@@ -151,15 +151,18 @@ void read_variable(const flag& row, value_map& values) {
   }
 }
 
-/// CLI11 2.1 ends a line at a `#` even between quotes, which would cut `label = "{node}#{i}"`
-/// short. Such a `#` is replaced by this byte while CLI11 reads the file.
+/// CLI11 gives two characters a meaning even between quotes: version 2.1 ends the line at a `#`,
+/// which would cut `label = "{node}#{i}"` short, and version 2.7 alters a value that begins with
+/// `[`. So between quotes they are replaced by these bytes while CLI11 reads the file.
 constexpr char quoted_hash = '\x01';
+constexpr char quoted_bracket = '\x02';
 
-std::string with_quoted_hashes_hidden(std::string line) {
+std::string with_quoted_characters_hidden(std::string line) {
   char open_quote = 0;
   for (char& c : line) {
     if (c == '#' && open_quote == 0) break;
     if (c == '#') c = quoted_hash;
+    if (c == '[' && open_quote != 0) c = quoted_bracket;
     if (c == open_quote) {
       open_quote = 0;
     } else if (open_quote == 0 && (c == '"' || c == '\'')) {
@@ -178,7 +181,7 @@ std::vector<CLI::ConfigItem> read_items(const flag_value& path) {
       throw usage_error("the IPv6 address in " + in_quotes(line) + " in " + path.text +
                         " needs quotes around it");
     }
-    text << with_quoted_hashes_hidden(line) << '\n';
+    text << with_quoted_characters_hidden(line) << '\n';
   }
   if (!file.eof()) path.reject("a file that can be read");
   try {
@@ -202,6 +205,7 @@ void read_file(const syntax& of, const flag_value& path, value_map& values) {
     }
     for (std::string text : item.inputs) {
       std::replace(text.begin(), text.end(), quoted_hash, '#');
+      std::replace(text.begin(), text.end(), quoted_bracket, '[');
       texts[row].push_back(std::move(text));
     }
   }
