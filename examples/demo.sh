@@ -3,15 +3,23 @@
 #
 #   bash examples/demo.sh [--stay]
 #
-# Installs what is missing, builds lifering-agent by the release preset, runs the story in under a minute and checks each step of it
-# against what the processes themselves say. Exits 0 only if all of it held. With --stay, the cluster then runs on until Ctrl-C.
+# Installs what is missing, builds lifering-agent, runs the story in under a minute and checks each step of it against what the
+# processes themselves say. Exits 0 only if all of it held. With --stay, the cluster then runs on until Ctrl-C, with a status page
+# and the `lifering` program to steer it.
+#
+# To be ready sooner, it builds with little optimisation, in build/demo. For real use and for measurements, build the release preset.
 set -euo pipefail
 export LC_ALL=C
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-agent=$root/build/release/bin/lifering-agent
+agent=$root/build/demo/bin/lifering-agent
 names=(cache-1 cache-2 cache-3 cache-4 cache-5)
 keys=100000
+
+# The agents take options from LIFERING_ variables, and those of the user's own cluster must not reach them.
+for variable in "${!LIFERING_@}"; do
+  [[ $variable == LIFERING_DEPS ]] || unset "$variable"
+done
 
 stay=${1:-}
 if (($# > 1)) || [[ -n $stay && $stay != --stay ]]; then
@@ -57,7 +65,7 @@ start() {
   (
     for fd in "${input[@]}"; do exec {fd}>&-; done
     exec "$agent" --name "$name" --bind "${address[$name]}" --cluster demo --profile local --quit-on-eof \
-      --control "${control[$name]}" --join "${address[cache-1]}" --join "${address[cache-2]}"
+      ${stay:+--control "${control[$name]}"} --join "${address[cache-1]}" --join "${address[cache-2]}"
   ) <"$pipe" >"$work/$name.out" 2>"$work/$name.err" &
   pid[$name]=$!
   disown
@@ -206,7 +214,7 @@ five_form_a_cluster() {
   for name in "${names[@]}"; do address[$name]=127.0.0.1:$((port++)); done
   for name in "${names[@]}"; do control[$name]=127.0.0.1:$((port++)); done
   for name in "${names[@]}"; do start "$name"; done
-  echo "  Watch it at http://${control[cache-1]}/"
+  [[ -z $stay ]] || echo "  Watch it at http://${control[cache-1]}/"
   check "every process sees five live members" within 15 every_living sees_alive 5
   check "all fingerprints agree" within 5 fingerprints_agree
   check "all five name the same owner for each of $keys keys" look_up "$work/five"
@@ -258,7 +266,7 @@ the_killed_one_returns() {
 }
 
 stay_up() {
-  local lifering=$root/build/release/bin/lifering
+  local lifering=$root/build/demo/bin/lifering
   trap 'exit 0' INT TERM
   cat <<EOF
 
@@ -275,8 +283,8 @@ EOF
 
 bash "$root/cmake/install-deps.sh" build
 cd "$root"
-cmake --preset release
-cmake --build --preset release --target lifering-agent ${stay:+lifering-cli}
+cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}
+cmake --build --preset demo --target lifering-agent ${stay:+lifering-cli}
 
 minute_is_up=$((SECONDS + 55))
 work=$(mktemp -d "${TMPDIR:-/tmp}/lifering-demo.XXXXXX")
