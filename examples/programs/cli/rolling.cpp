@@ -1,4 +1,5 @@
-// lifering rolling: drains and restarts one member after the other, while the cluster is well.
+// lifering rolling: drains and restarts one member after the other, as long as the cluster is
+// healthy.
 #include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -18,7 +19,7 @@ namespace {
 
 using words = std::vector<std::string>;
 
-/// Null if the member is not present.
+/// The member of that name in an answer of /status, or null if it is not present.
 json member_in(const json& status, const std::string& name) {
   for (const auto& each : status.at("members"))
     if (each.at("name") == name) return each;
@@ -32,7 +33,8 @@ std::string host_of(const json& member) {
   return host;
 }
 
-/// Members choose their own names, and the command may hand its words to a shell, as ssh does.
+/// Whether the text is safe to put into a command. Members choose their own names, and the command
+/// may hand its words to a shell, as ssh does.
 bool is_plain_word(const std::string& text) {
   return !text.starts_with('-') && std::ranges::all_of(text, [](unsigned char c) {
     return std::isalnum(c) != 0 ||
@@ -58,7 +60,8 @@ words command_for(const json& member, words command) {
   return command;
 }
 
-/// The child's wait status. At the deadline it gets SIGTERM, and is not waited for any longer.
+/// Waits for the child, and returns its wait status. After the timeout, it sends the child SIGTERM
+/// and throws.
 int await_exit(pid_t child, std::chrono::milliseconds timeout) {
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   int status = 0;
@@ -115,8 +118,8 @@ class rolling_restart {
   }
 
   const invocation& call_;
-  const json initial_;  ///< An answer of /status, as is the next.
-  json latest_;
+  const json initial_;  ///< The answer of /status before the first restart.
+  json latest_;         ///< The most recent answer of /status.
 };
 
 /// The members to restart, in order. Throws if the restart must not begin.
@@ -132,7 +135,7 @@ words rolling_restart::plan() const {
                                         each.value("phase", "") +
                                         "; make it ready, or name the members to restart");
     }
-    // The member that we ask comes last, so that a bad release can't take our view of the others.
+    // The member that we ask comes last. If the new release is broken, we can still see the others.
     std::stable_partition(names.begin(), names.end(),
                           [&](const auto& name) { return initial_.at("self") != name; });
   }
@@ -149,7 +152,7 @@ words rolling_restart::plan() const {
   return names;
 }
 
-/// What keeps the next step from beginning, or empty.
+/// The reason why the next step can't begin yet. Empty if it can.
 std::string rolling_restart::obstacle(const json& old, bool is_restarted) const {
   if (!latest_.value("well", false)) return problems_of(latest_);
   for (const auto& before : initial_.at("members")) {
@@ -201,7 +204,8 @@ void rolling_restart::restart(const json& old) {
   report(name, "restarted");
 }
 
-/// Gives the old process its keys back if it still runs, and returns a clause about that.
+/// Gives the old process its keys back if it still runs, and returns the part of the error message
+/// that says whether it did.
 std::string rolling_restart::undo_drain(const json& old) const try {
   const auto name = old.value("name", "");
   const auto now = member_in(call_.member.get("/status"), name);

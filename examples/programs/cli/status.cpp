@@ -81,7 +81,8 @@ int run_why(const invocation& call) {
 int run_keys(const invocation& call) {
   if (call.words.empty() || call.words[0] == "list") return list_keys(call);
   if (call.words[0] == "rotate") return rotate_keys(call);
-  throw failure(exit_usage, "keys takes list or rotate");  // The word may be a key.
+  // The message doesn't quote the word, because it may be a secret key.
+  throw failure(exit_usage, "keys takes list or rotate");
 }
 
 }  // namespace cli

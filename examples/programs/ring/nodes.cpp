@@ -15,8 +15,9 @@ namespace ring_tool {
 
 namespace {
 
-/// The bytes of a field. A space where a tab was meant would make one name of a whole line, and one
-/// after a comma a name that no member has.
+/// Unescapes a field, and refuses bytes that should have been escaped. That catches a space instead
+/// of a tab, which would make the whole line one name, and a space after a comma, which would give
+/// a name that no member has.
 std::string unescaped(const std::string& text, const std::string& where) {
   const auto raw =
       std::find_if(text.begin(), text.end(), [](char c) { return c <= ' ' || c > '~'; });

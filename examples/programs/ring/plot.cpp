@@ -67,7 +67,7 @@ void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
     }
     const double from = static_cast<double>(i) / sectors;
     const double to = std::min(static_cast<double>(end) / sectors, from + 0.9999);
-    // Hues a golden section apart: neighbours in the list of nodes differ clearly.
+    // Hues are the golden angle apart, so that neighbours in the list of nodes differ clearly.
     const double hue = std::fmod(static_cast<double>(number[owner->name]) * 222.49, 360.0);
     sector(out, from, to, 130, 190, "hsl(" + std::to_string(hue) + ",45%,68%)");
     if (owner == top) {
