@@ -21,6 +21,7 @@ option(LIFERING_COMPAT "Build the placements of other systems, <lifering/compat.
 option(LIFERING_CONTROL "Build the HTTP interface, if libmicrohttpd and nlohmann-json are found" ON)
 option(LIFERING_SHARDS "Build sharded services and the cache, <lifering/shards.hpp>" ON)
 option(LIFERING_INSTALL "Generate the install rules" ${PROJECT_IS_TOP_LEVEL})
+option(LIFERING_PRECOMPILE_HEADERS "Read the standard headers once: a faster first build, which ccache can't keep" OFF)
 option(LIFERING_WERROR "Turn warnings into errors; for lifering's own developers" OFF)
 set(LIFERING_SANITIZE "" CACHE STRING "Sanitizers for all of lifering, as -fsanitize takes them")
 

@@ -86,27 +86,29 @@ has_gone() {
 
 living() { printf '%s\n' "${!pid[@]}" | sort; }
 
-answer_count() { grep -vc '^{"event"' "$work/$1.out" || true; }
-has_answers() { (($(answer_count "$1") >= $2)); }
+# answers_after NAME LINES: the agent's answers, without events, that follow the first LINES lines of its output.
+answers_after() { tail -n +$(($2 + 1)) "$work/$1.out" | grep -v '^{"event"' || true; }
+has_answers() { (($(answers_after "$1" "$2" | wc -l) >= $3)); }
 
 # ask NAME < commands > answers, of which there is one a command, in order.
 ask() {
   local name=$1 commands=$work/commands before wanted writer
   cat >"$commands"
-  before=$(answer_count "$name")
+  before=$(wc -l <"$work/$name.out")
   wanted=$(wc -l <"$commands")
   cat "$commands" >&"${input[$name]}" &
   writer=$!
-  within 10 has_answers "$name" $((before + wanted)) || kill "$writer" 2>/dev/null || true
+  within 10 has_answers "$name" "$before" "$wanted" || kill "$writer" 2>/dev/null || true
   wait "$writer" || true
-  grep -v '^{"event"' "$work/$name.out" | tail -n +$((before + 1))
+  answers_after "$name" "$before"
 }
 
 fingerprint() { ask "$1" <<<fingerprint | sed -E 's/.*"fingerprint":"([0-9a-f]{16})".*/\1/'; }
 
 # when NAME EVENT MEMBER: how many seconds after $since NAME reported that event of that member, if it has.
 when() {
-  sed -nE "s/^\{\"event\":\"$2\",\"t\":([0-9.]+),\"member\":\{\"name\":\"$3\",.*/\1/p" "$work/$1.out" |
+  { grep -F "{\"event\":\"$2\"" "$work/$1.out" || true; } |
+    sed -nE "s/^[^,]*,\"t\":([0-9.]+),\"member\":\{\"name\":\"$3\",.*/\1/p" |
     awk -v since="$since" '$1 >= since { printf "%.2f", $1 - since; exit }'
 }
 
@@ -150,9 +152,10 @@ fingerprints_agree() {
 # look_up FILE: asks every living process for the owner of each key; `key<TAB>owner` lines go to the file.
 look_up() {
   local name
+  seq "$keys" | sed 's/^/owner key-/' >"$work/questions"
   for name in $(living); do
-    seq -f 'owner key-%.0f' "$keys" | ask "$name" |
-      sed -nE 's/^\{"key":"(.*)","owner":"(.*)"\}$/\1\t\2/p' >"$work/$name.owners"
+    ask "$name" <"$work/questions" | grep '^{"key":".*","owner":"' |
+      cut -d '"' -f 4,8 --output-delimiter=$'\t' >"$work/$name.owners"
     [[ $(wc -l <"$work/$name.owners") == "$keys" ]] || return 1
   done
   cp "$work/$(living | head -n 1).owners" "$1"
