@@ -43,6 +43,15 @@ class option_checks {
     });
   }
 
+  /// For a duration that may also be 0, which turns something off.
+  void zero_or_range(std::string_view what, milliseconds value, milliseconds min,
+                     milliseconds max) {
+    require(value.count() == 0 || (value >= min && value <= max), errc::invalid_option, [&] {
+      return std::string(what) + " is " + to_text(value) + "; it must be 0 (off) or " +
+             to_text(min) + " to " + to_text(max);
+    });
+  }
+
   void range(std::string_view what, std::uint64_t value, std::uint64_t min, std::uint64_t max) {
     require(value >= min && value <= max, errc::invalid_option, [&] {
       return std::string(what) + " is " + std::to_string(value) + "; it must be " +

@@ -88,7 +88,7 @@ class responder {
   void send(std::optional<std::string> payload) const {
     if (const auto owner = engine_.lock())
       owner->post([command = swim::answer_command{ticket_, std::move(payload)}](engine& e) {
-        e.answer(command);
+        e.pass_on(command);
       });
   }
 
@@ -398,7 +398,7 @@ void engine::begin(std::unique_ptr<operation> done, first_step step) {
     if (!self) return;
     self->post([id](engine& e) {
       e.complete(id, {errc::canceled});
-      e.driver_->command(swim::cancel_command{id});
+      e.pass_on(swim::cancel_command{id});
     });
   });
   asio::post(driver_->get_strand(), [self = shared_from_this(), id, done = std::move(done),
@@ -521,10 +521,6 @@ void engine::send(swim::command_id id, std::string to, bool reliable, std::strin
         [this, id](const swim::completed& done) { complete(id, to_outcome(done)); });
 }
 
-void engine::probe(std::string name) {
-  driver_->command(swim::probe_command{std::move(name)});
-}
-
 void engine::update(swim::command_id id, const member_update& change) {
   auto changed = swim::fields_of(*driver_->protocol().self());
   // The caller has checked its own change, but not together with others that were still queued.
@@ -621,7 +617,8 @@ void engine::advance_health() {
 // --- Queries and inspections ---
 
 void engine::on_query(const swim::query_received& query) {
-  if (!dispatcher_->takes_queries()) return answer({query.ticket, std::nullopt});
+  if (!dispatcher_->takes_queries())
+    return pass_on(swim::answer_command{query.ticket, std::nullopt});
   const auto max = state_.query_payload_max;
   const auto respond = [to = std::make_shared<responder>(weak_from_this(), query.ticket),
                         max](std::string payload) {

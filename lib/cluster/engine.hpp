@@ -113,9 +113,8 @@ class engine : public std::enable_shared_from_this<engine> {
   void agree(swim::command_id id, base::duration timeout);
   void forget(swim::command_id id, const std::string& name);
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
-  void probe(std::string name);
-  void ask(swim::query_command command) { driver_->command(std::move(command)); }
-  void answer(swim::answer_command command) { driver_->command(std::move(command)); }
+  /// For commands that need nothing from the engine but to be passed on to the protocol.
+  void pass_on(swim::any_input given) { driver_->command(std::move(given)); }
   void inspect(const endpoint& address, inspection_handler done);
 
   /// Changes our own record, unless the result breaks a limit.

@@ -48,7 +48,7 @@ request query_request(cluster& member, question asked, milliseconds timeout) {
                  on.state().query_payload_max);
   }
   return make_request(on, [asked = std::move(asked), timeout](engine& e, swim::command_id id) {
-    e.ask({id, asked, bounded(timeout)});
+    e.pass_on(swim::query_command{id, asked, bounded(timeout)});
   });
 }
 

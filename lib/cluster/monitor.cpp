@@ -68,7 +68,8 @@ std::optional<member> monitor::previous_owner(std::string_view key) const {
 result<> monitor::suspect(std::string_view name) const {
   auto& on = engine::of(*cluster_);
   auto check = check_peer(on, name);
-  if (!check.error) on.post([name = std::string(name)](engine& e) { e.probe(name); });
+  if (!check.error)
+    on.post([name = std::string(name)](engine& e) { e.pass_on(swim::probe_command{name}); });
   return std::move(check).as<void>();
 }
 

@@ -85,19 +85,10 @@ void check_protocol(const protocol_options& given, option_checks& check) {
   check.range("protocol.gossip_interval", given.gossip_interval, 1ms, 1min);
   check.range("protocol.gossip_peers", given.gossip_peers, 1, 100);
   check.range("protocol.retransmit_multiplier", given.retransmit_multiplier, 1, 100);
-  check.require(given.push_pull_interval == 0ms ||
-                    (given.push_pull_interval >= 100ms && given.push_pull_interval <= 24h),
-                errc::invalid_option, [&] {
-                  return "protocol.push_pull_interval is " + to_text(given.push_pull_interval) +
-                         "; it must be 0 (no timer) or " + to_text(100ms) + " to " + to_text(24h);
-                });
+  check.zero_or_range("protocol.push_pull_interval", given.push_pull_interval, 100ms, 24h);
   check.range("protocol.stream_timeout", given.stream_timeout, 10ms, 10min);
   check.range("protocol.tombstone_time", given.tombstone_time, 10 * given.probe_interval, 168h);
-  check.require(given.hold_down == 0ms || (given.hold_down >= 1s && given.hold_down <= 1h),
-                errc::invalid_option, [&] {
-                  return "protocol.hold_down is " + to_text(given.hold_down) +
-                         "; it must be 0 (off) or " + to_text(1s) + " to " + to_text(1h);
-                });
+  check.zero_or_range("protocol.hold_down", given.hold_down, 1s, 1h);
 }
 
 void check_limits(const options& given, option_checks& check) {
