@@ -2,7 +2,6 @@
 //
 //     options.keys = std::make_shared<lifering::keyring>();
 //     options.keys->add_file("/etc/shop/lifering.keys").or_throw();
-//     options.keys->set_mode(lifering::encryption_mode::require);
 //
 // Everything that a member sends is then encrypted with XChaCha20-Poly1305, under a key that all
 // members share. Without that key nobody can read, forge, change or replay a packet.
@@ -31,10 +30,12 @@ class codec;
 struct key_set;
 }  // namespace wire
 
-/// Whether a member encrypts the packets that it sends, and whether it accepts unencrypted ones.
+/// Whether a member encrypts the packets that it sends, and whether it accepts unencrypted ones. A
+/// keyring that has a key is in mode `require` unless you set another.
+///
 /// Members in neighbouring modes understand each other. So a running cluster can turn encryption on
-/// without losing a packet: give all members the key in mode `off`, then set `accept` on all, then
-/// `require`.
+/// without losing a packet: on all members set `off` and then add the key, then set `accept` on
+/// all, then `require`.
 enum class encryption_mode : std::uint8_t {
   off,      ///< Sends unencrypted. Accepts unencrypted packets, and those that it can decrypt.
   accept,   ///< Sends encrypted, but accepts unencrypted packets too, so anybody can still forge.
@@ -69,7 +70,8 @@ class LIFERING_API keyring {
   /// bounds the work that a forged packet causes.
   static constexpr std::size_t keys_max = 8;
 
-  /// A keyring without keys, in mode `off`.
+  /// A keyring without keys. Its mode is `off` until it gets a key, and `require` from then on,
+  /// unless set_mode() has been called.
   keyring();
 
   /// Adds a key, given as 64 hexadecimal digits or 44 characters of base64. Throws if the text is
@@ -108,8 +110,9 @@ class LIFERING_API keyring {
   std::string file() const;
 
   /// Writes the keys to file(), atomically, and waits until they are on the disk. The file keeps
-  /// its owner and mode, but loses its comments. Fails if add_file() has read several files, or
-  /// without write permission for the file and its folder, as with a mounted secret.
+  /// its owner and mode, but loses its comments. Fails if add_file() has read several files, if the
+  /// path is a symbolic link, or without write permission for the file and its folder, as with a
+  /// mounted secret.
   result<> save();
 
   /// Tells whether save() would succeed now, without changing the file.

@@ -24,6 +24,7 @@ class allow_list {
   /// Throws std::system_error if validate() finds a problem.
   explicit allow_list(const std::vector<std::string>& texts);
 
+  bool empty() const noexcept { return networks_.empty(); }
   bool allows(const endpoint& address) const noexcept;
 
  private:

@@ -114,6 +114,14 @@ std::optional<problem> driver::open() {
                                          "the same list won't hear us; allow it too, or advertise "
                                          "one inside");
   }
+  const bool has_key = options_.keys && !options_.keys->ids().empty();
+  if (!has_key && options_.allow.empty() && !options_.carried_by &&
+      !local_address().is_loopback()) {
+    options_.log(log_level::warning,
+                 "Listening without an encryption key or an allow list: anybody who reaches " +
+                     local_address().to_string() +
+                     " can join the cluster and forge its members. Give all members a key.");
+  }
   options_.log(log_level::info, "listening on " + local_address().to_string() + ", advertised as " +
                                     advertised + " (" + std::string(own_address_->origin()) +
                                     "); by " + carrier_->describe());

@@ -131,7 +131,7 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   last_ = {};
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   const base::scratch<base::byte_buffer> decrypted;
-  if (!parts.encrypted && keys && keys->mode == encryption_mode::require)
+  if (!parts.encrypted && keys && keys->mode() == encryption_mode::require)
     return decode_error::not_encrypted;
   if (parts.encrypted &&
       !(keys && decrypt_payload(*keys, parts.header, parts.payload, decrypted->bytes))) {
@@ -207,7 +207,7 @@ std::string codec::describe_keys() const {
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   if (!keys || keys->keys.empty()) return "we have no key";
   std::string text =
-      "our encryption mode is " + std::string(to_string(keys->mode)) + ", our key ids:";
+      "our encryption mode is " + std::string(to_string(keys->mode())) + ", our key ids:";
   for (const auto& key : keys->keys)
     text += ' ' + key->id();
   return text;

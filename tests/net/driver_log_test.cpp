@@ -16,6 +16,7 @@ TEST_CASE("The start is logged with addresses, the choice of them, and the buffe
   asio::io_context context;
   log_memory log;
   auto options = quick_options("logged", "0.0.0.0:0");
+  options.allow = base::allow_list({"0.0.0.0/0"});
   options.log = base::logger(log.sink(), log_level::info);
   peer logged(context, std::move(options));
   REQUIRE_FALSE(logged.driver().open());
@@ -25,6 +26,28 @@ TEST_CASE("The start is logged with addresses, the choice of them, and the buffe
              Catch::Matchers::ContainsSubstring(logged.address()) &&
                  Catch::Matchers::ContainsSubstring("advertised as " + told + " (") &&
                  Catch::Matchers::ContainsSubstring("UDP buffers"));
+}
+
+TEST_CASE("Listening beyond loopback without a key or an allow list is warned of once") {
+  const std::string bind = GENERATE("0.0.0.0:0", "[::]:0", "127.0.0.1:0", "[::1]:0");
+  const std::string protection = GENERATE("none", "empty keyring", "key", "allow list");
+  CAPTURE(bind, protection);
+  asio::io_context context;
+  log_memory log;
+  auto options = quick_options("logged", bind);
+  options.log = base::logger(log.sink(), log_level::warning);
+  const auto keys = std::make_shared<keyring>();
+  if (protection != "none") options.keys = keys;
+  if (protection == "key") keys->add(std::string(64, 'a'));
+  if (protection == "allow list") options.allow = base::allow_list({"0.0.0.0/0", "::/0"});
+  const bool is_exposed =
+      options.bind.is_unspecified() && (protection == "none" || protection == "empty keyring");
+  peer logged(context, std::move(options));
+  REQUIRE_FALSE(logged.driver().open());
+  REQUIRE(log.lines().size() == (is_exposed ? 1 : 0));
+  if (is_exposed)
+    CHECK_THAT(log.lines()[0], Catch::Matchers::ContainsSubstring("key") &&
+                                   Catch::Matchers::ContainsSubstring(logged.address()));
 }
 
 TEST_CASE("A seed and an own address outside of the allowed networks are named in the log") {

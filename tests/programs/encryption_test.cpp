@@ -234,17 +234,16 @@ TEST_CASE("a key file that others may read is refused, and so is encrypting with
   CHECK(open_to_others.errors().find(file.path()) != std::string::npos);
 }
 
-TEST_CASE("an agent with a key that encrypts nothing says so, unless it was told to",
+TEST_CASE("a key file means encryption, and a key that is added later waits for its mode",
           "[agent][encryption]") {
   const key_file file(new_key());
-  const auto warning_of = [&](std::vector<std::string> more) {
-    more.insert(more.end(), {"--key-file", file.path(), "--log", "warning"});
-    agent one("n0", {}, more);
-    one.own().signal(SIGTERM);
-    REQUIRE(one.own().wait(agent_patience) == 0);
-    return one.own().errors();
+  const auto mode_with = [](const agent::words& more) {
+    return agent("n0", {}, more).ask("keys")["seal"].text();
   };
-  CHECK(warning_of({}).find("nothing is encrypted") != std::string::npos);
-  CHECK(warning_of({"--encryption", "off"}).empty());
-  CHECK(warning_of({"--encryption", "accept"}).empty());
+  CHECK(mode_with({"--key-file", file.path()}) == "require");
+  CHECK(mode_with({"--key-file", file.path(), "--encryption", "off"}) == "off");
+  agent without("n0");
+  without.ask("key add " + file.path());
+  CHECK(without.ask("keys")["keys"].size() == 1);
+  CHECK(without.ask("keys")["seal"].text() == "off");
 }

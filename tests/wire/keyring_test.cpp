@@ -99,6 +99,22 @@ TEST_CASE("A keyring without keys can't encrypt, and the primary key can't go",
   CHECK(ring.ids().empty());
 }
 
+TEST_CASE("A key means encryption, unless another mode was set", "[wire][encryption]") {
+  keyring by_text;
+  CHECK(by_text.mode() == encryption_mode::off);
+  by_text.add(new_key());
+  CHECK(by_text.mode() == encryption_mode::require);
+
+  keyring by_file;
+  REQUIRE(by_file.add_file(key_file(new_key()).path()));
+  CHECK(by_file.mode() == encryption_mode::require);
+
+  keyring rolling_out;
+  rolling_out.set_mode(encryption_mode::off);
+  rolling_out.add(new_key());
+  CHECK(rolling_out.mode() == encryption_mode::off);
+}
+
 TEST_CASE("A keyring holds at most eight keys", "[wire][encryption]") {
   keyring ring;
   for (std::size_t i = 0; i < keyring::keys_max; ++i)

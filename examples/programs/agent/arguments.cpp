@@ -15,7 +15,7 @@ Runs one member of a lifering cluster. Events and answers are JSON objects, one 
 commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave, then exit, within
 5 s; a second one ends at once, as quit does. SIGHUP reads the key files again. Under systemd,
 use Type=notify: the agent is ready when it has joined, or has found that it serves alone.
-Nothing is encrypted unless --encryption says so.
+With --key-file all packets are encrypted, unless --encryption says otherwise.
 
 )";
 
@@ -68,7 +68,12 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
       {"quit-on-eof", "", "quit when stdin ends", programs::store(result.quit_on_eof)});
   syntax.help = help_before_flags + programs::describe(syntax.flags) + help_after_flags;
   if (!programs::parse(syntax, words)) return std::nullopt;
-  if (!result.options.keys) result.options.keys = std::make_shared<lifering::keyring>();
+  if (!result.options.keys) {
+    // "key add" is the first step of turning encryption on in a running cluster. If it switched
+    // this agent to require, the agent would be cut off from those that don't have the key yet.
+    result.options.keys = std::make_shared<lifering::keyring>();
+    result.options.keys->set_mode(lifering::encryption_mode::off);
+  }
   programs::complete(result);
   return result;
 }

@@ -98,13 +98,7 @@ class agent {
         warns_(given.options.level <= lifering::log_level::warning),
         log_(given.options.log ? given.options.log : log_as_text),
         placement_warnings_(given.options.placement),
-        cluster_(given.options) {
-    if (warns_ && !given.encryption && !keys_->ids().empty()) {
-      log_(log_level::warning,
-           "there is a key, and nothing is encrypted with it; --encryption accept does that, "
-           "and --encryption off says that it is meant so");
-    }
-  }
+        cluster_(given.options) {}
 
   int run();
 

@@ -66,9 +66,6 @@ void fill_in_defaults(arguments& given) {
   }
   lifering::options& options = given.member.options;
   if (options.service.empty()) options.service = given.clients.to_string();
-  if (options.keys && !given.member.encryption) {
-    given.member.encryption = lifering::encryption_mode::require;
-  }
   // With one segment for each shard, the ring that operators see names the owners of the shards.
   if (options.placement == lifering::options{}.placement) {
     options.placement.segments = given.node.shard_bits;

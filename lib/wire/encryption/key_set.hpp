@@ -12,12 +12,16 @@ namespace lifering::wire {
 /// A keyring never changes its key_set, but replaces it by a changed copy. So the codec can use one
 /// for a whole packet without holding a lock.
 struct key_set {
-  encryption_mode mode = encryption_mode::off;
+  /// The mode that applies while there is a key.
+  encryption_mode chosen_mode = encryption_mode::require;
   std::vector<key_ptr> keys;         ///< The first one encrypts. All are tried to decrypt.
   std::vector<std::string> files;    ///< The paths that were given to add_file().
   std::vector<std::string> removed;  ///< Ids of recently removed keys, which reload() refuses.
 
-  bool encrypts() const noexcept { return mode != encryption_mode::off; }
+  encryption_mode mode() const noexcept {
+    return keys.empty() ? encryption_mode::off : chosen_mode;
+  }
+  bool encrypts() const noexcept { return mode() != encryption_mode::off; }
 };
 
 }  // namespace lifering::wire

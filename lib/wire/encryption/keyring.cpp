@@ -115,13 +115,14 @@ void keyring::remove(std::string_view id) {
 
 void keyring::set_mode(encryption_mode mode) {
   change([&](key_set& next) {
-    next.mode = mode;
-    if (next.encrypts() && next.keys.empty()) refuse("encryption needs a key, and none is held");
+    next.chosen_mode = mode;
+    if (mode != encryption_mode::off && next.keys.empty())
+      refuse("encryption needs a key, and none is held");
   });
 }
 
 encryption_mode keyring::mode() const {
-  return snapshot()->mode;
+  return snapshot()->mode();
 }
 
 std::vector<std::string> keyring::ids() const {
