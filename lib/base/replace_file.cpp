@@ -5,7 +5,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <climits>
 #include <cstdio>
 #include <cstdlib>
 
@@ -44,7 +43,7 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
       // Only root may set any group. So we set it only where it matters: if it has a permission.
       const bool keeps_group = (original->st_mode & S_IRWXG) != 0;
       checked(::fchown(file.get(), original->st_uid, keeps_group ? original->st_gid : ~gid_t{0}));
-      checked(::fchmod(file.get(), original->st_mode & 0777));
+      checked(::fchmod(file.get(), original->st_mode & 0770));
     }
     while (!content.empty()) {
       const auto written = ::write(file.get(), content.data(), content.size());
@@ -69,13 +68,14 @@ std::error_code replace_file(const std::string& path, std::string_view content) 
   return write_and_rename(path, content, nullptr, replacement::real);
 }
 
-std::error_code rewrite_file(const std::string& link, std::string_view content, replacement how) {
-  char resolved[PATH_MAX];
-  if (::realpath(link.c_str(), resolved) == nullptr) return {errno, std::generic_category()};
-  const std::string path = resolved;
+std::error_code rewrite_file(const std::string& path, std::string_view content, replacement how) {
   struct stat original = {};
-  if (::stat(path.c_str(), &original) != 0 || ::access(path.c_str(), W_OK) != 0)
-    return {errno, std::generic_category()};
+  if (::lstat(path.c_str(), &original) != 0) return {errno, std::generic_category()};
+  if (S_ISLNK(original.st_mode)) return make_error_code(std::errc::too_many_symbolic_link_levels);
+  // If somebody has put their own file in its place, keeping its owner would give them the content.
+  if (original.st_uid != ::geteuid() && original.st_uid != 0)
+    return make_error_code(std::errc::operation_not_permitted);
+  if (::access(path.c_str(), W_OK) != 0) return {errno, std::generic_category()};
   if ((original.st_mode & S_IWUSR) == 0) return make_error_code(std::errc::permission_denied);
   if (is_mount_point(path.c_str())) return make_error_code(std::errc::device_or_resource_busy);
   return write_and_rename(path, content, &original, how);

@@ -8,15 +8,17 @@
 
 namespace lifering::base {
 
-/// Creates the file, or replaces whatever has that name. Only our own user can read the new file.
+/// Creates the file, or replaces whatever has that name. A symbolic link is itself replaced; the
+/// file that it points to stays untouched. Only our own user can read the new file.
 std::error_code replace_file(const std::string& path, std::string_view content);
 
 /// A dry run does everything except the renaming, so it tells whether the real run would succeed.
 enum class replacement : bool { dry_run, real };
 
-/// Replaces the content of an existing file that the operator manages, and keeps its owner and
-/// mode. A symbolic link is followed. Fails for a file that its owner may not write, even if we are
-/// root, and for a mount point.
+/// Replaces the content of an existing file that the operator manages. It keeps its owner, and the
+/// permissions of owner and group. Fails for a symbolic link (with ELOOP), for a mount point, for a
+/// file that belongs neither to our user nor to root, and for one that its owner may not write,
+/// even if we are root.
 std::error_code rewrite_file(const std::string& path, std::string_view content, replacement how);
 
 }  // namespace lifering::base

@@ -8,6 +8,7 @@ lifering_test(base
     integer_log_test.cpp
     intrusive_ptr_test.cpp
     limited_log_test.cpp
+    replace_file_test.cpp
     rng_test.cpp
     scratch_test.cpp
     slot_index_test.cpp

@@ -199,6 +199,19 @@ TEST_CASE("Saved keys are read back, and a removed key doesn't return from its f
   CHECK(std::distance(fs::directory_iterator(file.folder()), {}) == 1);
 }
 
+TEST_CASE("Keys are read through a symbolic link, but never written through one",
+          "[wire][encryption]") {
+  const key_file file(test_key_text(1));
+  const auto link = file.folder() + "/link";
+  fs::create_symlink(file.path(), link);
+  keyring keys;
+  REQUIRE(keys.add_file(link));
+  keys.add(test_key_text(2));
+  CHECK(keys.check_save().message.find("symbolic link") != std::string::npos);
+  CHECK(keys.save().message.find("symbolic link") != std::string::npos);
+  CHECK(load_keys(file.path()).value.size() == 1);
+}
+
 TEST_CASE("Modes have their names as words", "[wire][encryption]") {
   for (const auto mode : {encryption_mode::off, encryption_mode::accept, encryption_mode::require})
     CHECK(lifering::parse_encryption_mode(to_string(mode)) == mode);

@@ -1,12 +1,15 @@
 // Drawing the circle and the shares as SVG.
 #include "plot.hpp"
 
+#include <fcntl.h>
+#include <unistd.h>
+
 #include <algorithm>
 #include <cmath>
-#include <fstream>
 #include <iomanip>
 #include <map>
 #include <numbers>
+#include <sstream>
 
 #include "arguments.hpp"
 #include "text.hpp"
@@ -120,7 +123,7 @@ void draw_shares(std::ostream& out, const summary& report) {
 }  // namespace
 
 void plot(const std::string& file, const summary& report, const lifering::ring_table& ring) {
-  std::ofstream out{file};
+  std::ostringstream out;
   out << std::fixed << std::setprecision(3);
   out << "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 " << width << ' ' << height
       << "' font-family='sans-serif'>\n<rect width='100%' height='100%' fill='white'/>\n"
@@ -129,9 +132,17 @@ void plot(const std::string& file, const summary& report, const lifering::ring_t
   draw_ring(out, ring);
   draw_shares(out, report);
   out << "</svg>\n";
-  out.flush();
-  if (!out) {
-    throw usage_error("file \"" + file + "\" can't be written; give one in a folder that exists");
+
+  // O_NOFOLLOW, because in a shared folder somebody may have planted a link to a file of ours.
+  const std::string text = out.str();
+  const int written = ::open(file.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0666);
+  const bool is_complete =
+      written >= 0 && ::write(written, text.data(), text.size()) == std::ssize(text);
+  if (written >= 0) ::close(written);
+  if (!is_complete) {
+    throw usage_error(
+        "file \"" + file +
+        "\" can't be written; give one in a folder that exists, and no symbolic link");
   }
 }
 

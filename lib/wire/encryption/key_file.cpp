@@ -71,8 +71,11 @@ result<> store_keys(const key_set& from, base::replacement how) {
     end = std::ranges::copy(key->to_text().view(), end).out;
     *end++ = '\n';
   }
-  if (const auto error = base::rewrite_file(path, {text.data(), end}, how))
-    return wrong(path, "can't be replaced: " + error.message());
+  const auto error = base::rewrite_file(path, {text.data(), end}, how);
+  if (error == std::errc::too_many_symbolic_link_levels)
+    return wrong(path,
+                 "can't be replaced: it is a symbolic link; give the path of the file itself");
+  if (error) return wrong(path, "can't be replaced: " + error.message());
   return {};
 }
 
