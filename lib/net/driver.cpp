@@ -418,6 +418,13 @@ bool driver::has_member_at(const endpoint& source) {
   return found;
 }
 
+/// Without this limit, anybody could make us buffer a megabyte per stream by never finishing a
+/// frame.
+std::size_t driver::frame_max(stream& on) {
+  const bool is_trusted = on.handshake().has_proved_key() || !codec_.requires_encryption();
+  return is_trusted ? wire::packet_max : wire::handshake_frame_max;
+}
+
 void driver::frame_received(stream& on, wire::bytes_view frame) {
   const base::scratch<swim::packet> packet;
   const auto error = codec_.decode_frame(frame, *packet);
@@ -426,10 +433,14 @@ void driver::frame_received(stream& on, wire::bytes_view frame) {
   switch (on.handshake().receive(codec_, *packet)) {
     case step::deliver:
       return apply(swim::stream_received{on.id(), *packet});
+    case step::ignore:
+      return;
     case step::answer:
       ++count_.challenges_sent;
       return send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().challenge());
     case step::established:
+      // The acceptor takes large frames only after our echo, so that goes first, in an empty frame.
+      send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().echo());
       return on.send_held([&](const auto& held) { send_frame(on, held, on.handshake().echo()); });
     case step::retry:  // If a stream ends early without an error, the protocol tries again.
       apply(swim::stream_ended{on.id(), {}});

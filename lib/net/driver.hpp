@@ -153,6 +153,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   // Streams.
   void stream_opened(swim::stream_id id) override;
   void stream_accepted(swim::stream_id id, const endpoint& from) override;
+  std::size_t frame_max(stream& on) override;
   void frame_received(stream& on, wire::bytes_view frame) override;
   void frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) override;
   void stream_ended(swim::stream_id id, std::error_code error) override;

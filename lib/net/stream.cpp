@@ -82,7 +82,7 @@ void stream::deliver_frames(std::size_t size) {
   reader_.feed({chunk_.data(), size});
   const auto is_heard = [this] { return phase_ != phase::over && !released_; };
   while (is_heard()) {
-    const auto frame = reader_.next();
+    const auto frame = reader_.next(owner_.handler_.frame_max(*this));
     if (frame.empty()) break;
     owner_.handler_.frame_received(*this, frame);
   }

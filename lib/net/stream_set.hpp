@@ -26,6 +26,8 @@ class stream_handler {
  public:
   virtual void stream_opened(swim::stream_id id) = 0;
   virtual void stream_accepted(swim::stream_id id, const endpoint& from) = 0;
+  /// The size limit for the next frame of this stream.
+  virtual std::size_t frame_max(stream& on) = 0;
   virtual void frame_received(stream& on, wire::bytes_view frame) = 0;
   /// The peer has sent bytes that are not a valid frame. The handler must close or drop the stream.
   virtual void frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) = 0;

@@ -58,6 +58,9 @@ class codec {
   /// Whether packets are encrypted at this moment.
   bool encrypts() const { return keys_ && keys_->snapshot()->encrypts(); }
 
+  /// Whether unencrypted packets are refused at this moment.
+  bool requires_encryption() const { return keys_ && keys_->mode() == encryption_mode::require; }
+
   /// Appends a datagram to `out`. The packet must keep the limits of swim/values/message.hpp and
   /// limits.hpp.
   void encode(const swim::packet& from, std::vector<std::uint8_t>& out,

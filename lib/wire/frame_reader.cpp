@@ -2,13 +2,7 @@
 
 #include <algorithm>
 
-#include "base/check.hpp"
-
 namespace lifering::wire {
-
-frame_reader::frame_reader(std::size_t frame_max) : frame_max_(frame_max) {
-  LIFERING_CHECK(frame_max >= envelope_prefix_size && frame_max <= packet_max);
-}
 
 void frame_reader::feed(bytes_view arrived) {
   if (error_ != decode_error::none) return;
@@ -19,13 +13,13 @@ void frame_reader::feed(bytes_view arrived) {
   buffer_.insert(buffer_.end(), arrived.begin(), arrived.end());
 }
 
-bytes_view frame_reader::next() {
+bytes_view frame_reader::next(std::size_t frame_max) {
   if (error_ != decode_error::none) return {};
   const bytes_view rest = bytes_view(buffer_).subspan(begin_);
   std::size_t size = 0;
   const auto error = read_prefix(rest, size);
   if (error == decode_error::truncated) return {};
-  if (error != decode_error::none || size > frame_max_) {
+  if (error != decode_error::none || size > frame_max) {
     error_ = error != decode_error::none ? error : decode_error::over_limit;
     std::copy_n(rest.begin(), std::min(rest.size(), refused_.size()), refused_.begin());
     buffer_.clear();

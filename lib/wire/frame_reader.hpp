@@ -21,15 +21,13 @@ namespace lifering::wire {
 ///   if (reader.error() != decode_error::none) close();
 class frame_reader {
  public:
-  /// `frame_max`: the largest frame taken, its envelope included; at most `packet_max`.
-  explicit frame_reader(std::size_t frame_max = packet_max);
-
   /// Appends bytes that arrived. Invalidates the views that next() returned.
   void feed(bytes_view arrived);
 
   /// Returns the next complete frame, for codec::decode_frame(). Returns an empty view if there is
-  /// none yet, or after an error. The view is valid until the next feed().
-  bytes_view next();
+  /// none yet, or after an error. The view is valid until the next feed(). A frame of more than
+  /// `frame_max` bytes, including its envelope, is an error.
+  bytes_view next(std::size_t frame_max = packet_max);
 
   /// The reason why the stream is invalid, or `none`. After an error, further bytes are ignored.
   decode_error error() const noexcept { return error_; }
@@ -42,7 +40,6 @@ class frame_reader {
   std::size_t buffered() const noexcept { return buffer_.size() - begin_; }
 
  private:
-  std::size_t frame_max_;
   std::vector<std::uint8_t> buffer_;
   std::size_t begin_ = 0;  // The bytes before this offset were handed out.
   decode_error error_ = decode_error::none;

@@ -18,13 +18,13 @@ struct outcome {
 };
 
 outcome read(bytes_view stream, std::size_t piece) {
-  wire::frame_reader reader(frame_max);
+  wire::frame_reader reader;
   outcome result;
   while (!stream.empty()) {
     const auto size = std::min(piece, stream.size());
     reader.feed(stream.first(size));
     stream = stream.subspan(size);
-    for (auto frame = reader.next(); !frame.empty(); frame = reader.next()) {
+    for (auto frame = reader.next(frame_max); !frame.empty(); frame = reader.next(frame_max)) {
       LIFERING_CHECK(frame.size() <= frame_max);
       result.frames.emplace_back(frame.begin(), frame.end());
     }

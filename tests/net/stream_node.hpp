@@ -73,6 +73,7 @@ class stream_node final : public stream_handler {
     accepted.push_back(id);
     callers.push_back(from);
   }
+  std::size_t frame_max(stream&) override { return wire::packet_max; }
   void frame_received(stream&, std::span<const std::uint8_t> frame) override {
     wire::envelope content;
     REQUIRE(wire::read_envelope(frame, content) == wire::decode_error::none);

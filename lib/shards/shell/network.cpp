@@ -16,6 +16,7 @@ constexpr duration handshake_timeout = std::chrono::seconds{2};
 constexpr std::ptrdiff_t handshakes_max = 128;
 constexpr std::size_t connections_max = 3 * nodes_max;
 constexpr std::size_t read_size = 64 << 10;
+constexpr std::size_t handshake_read_size = 256;  // Until the peer has proved the key.
 constexpr std::size_t idle_buffer_max = 2 << 20;
 
 tcp::endpoint to_asio(const endpoint& at) {
@@ -142,7 +143,8 @@ void network::dial_missing() {
 
 void network::read(const connection_ptr& link) {
   if (link->filled == 0 && link->input.size() > idle_buffer_max) link->input = std::vector<char>();
-  link->input.resize(std::max(link->input.size(), link->filled + read_size));
+  const std::size_t room = link->frames.peer() == 0 ? handshake_read_size : read_size;
+  link->input.resize(std::max(link->input.size(), link->filled + room));
   link->socket.async_read_some(asio::buffer(link->input) + link->filled,
                                [this, link](std::error_code error, std::size_t size) {
                                  if (error || link->closed) return close(link);

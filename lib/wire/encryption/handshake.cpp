@@ -30,6 +30,11 @@ bool is_request(const swim::body& content) noexcept {
          !std::holds_alternative<swim::user_message>(content);
 }
 
+bool is_empty(const swim::packet& packet) noexcept {
+  return packet.updates.empty() && packet.broadcasts.empty() &&
+         std::holds_alternative<std::monostate>(packet.body);
+}
+
 bool is_inspection(const swim::body& content) noexcept {
   return std::holds_alternative<swim::inspect_request>(content) ||
          std::holds_alternative<swim::inspect_reply>(content);
@@ -61,9 +66,7 @@ datagram_handshake::verdict datagram_handshake::receive(const swim::packet& deco
                                                         base::time_point now) {
   const receipt& about = codec_.last_receipt();
   const auto [challenge, echo] = about.handshake;
-  const bool has_content = about.handshake.empty() || !decoded.updates.empty() ||
-                           !decoded.broadcasts.empty() ||
-                           !std::holds_alternative<std::monostate>(decoded.body);
+  const bool has_content = about.handshake.empty() || !is_empty(decoded);
   if (!about.encrypted) return {.deliver = has_content};
 
   const swim::sender& by = decoded.from;
@@ -147,8 +150,9 @@ stream_handshake::step stream_handshake::receive(codec& with, const swim::packet
   if (has_challenged && frame.encrypted) {
     with.mark_verified(decoded.from);
     with.accept_vouchers(decoded);
+    has_proved_key_ = true;
   }
-  return next;
+  return has_challenged && next == step::deliver && is_empty(decoded) ? step::ignore : next;
 }
 
 stream_handshake::step stream_handshake::before_challenge(const receipt& frame, bool we_encrypt) {

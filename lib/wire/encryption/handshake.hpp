@@ -85,14 +85,15 @@ class datagram_handshake {
 ///
 ///   opener      challenge a
 ///   acceptor    challenge b, echo a
-///   opener      echo b, in every further frame
+///   opener      echo b, first in an empty frame and then in every further one
 ///   acceptor    echo a, in every further frame
 class stream_handshake {
  public:
   enum class step : std::uint8_t {
     deliver,      ///< Hand the frame to the protocol.
+    ignore,       ///< The frame only served the handshake.
     answer,       ///< The opener's challenge has come: send challenge().
-    established,  ///< The acceptor has answered: send the frames that were held back.
+    established,  ///< The acceptor has answered: send echo(), then the held frames.
     retry,        ///< End the stream; another one may succeed.
     refuse,       ///< End the stream; the keys differ, or the frame is a replay.
   };
@@ -109,6 +110,10 @@ class stream_handshake {
   /// Whether frames must be held back until the acceptor has answered.
   bool is_waiting() const noexcept { return ours_ != 0 && theirs_ == 0; }
 
+  /// Whether the peer has echoed our challenge in an encrypted frame. Only that proves that it
+  /// holds the key: the opener's first frame could be a recording.
+  bool has_proved_key() const noexcept { return has_proved_key_; }
+
   handshake_numbers challenge() const noexcept { return {ours_, theirs_}; }
   handshake_numbers echo() const noexcept { return {0, theirs_}; }
 
@@ -122,6 +127,7 @@ class stream_handshake {
   step after_challenge(const receipt& frame);
 
   bool is_opener_;
+  bool has_proved_key_ = false;
   std::uint64_t ours_ = 0;         // The number that the peer must echo; 0 until it is drawn.
   std::uint64_t theirs_ = 0;       // The number that we echo.
   std::uint64_t last_number_ = 0;  // The packet number of the peer's latest frame.
