@@ -31,6 +31,7 @@ namespace lifering {
 ///   - unknown senders: `unverified` (an encrypted packet that came before the handshake with its
 ///     sender; a few at each start are normal), `unanswered` (a process that asked to join, and
 ///     then did not answer at the address that it gave);
+///   - `unknown_icmp`: an ICMP error that quotes no recent datagram of ours, and may be forged;
 ///   - invalid content: `from_self`, `bad_sender`, `bad_accuser`, `bad_record`, `beyond_window`,
 ///     `unexpected_frame`;
 ///   - a table or queue was full: `accuser_limit`, `member_limit`, `stream_limit`, `query_limit`,

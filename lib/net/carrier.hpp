@@ -28,8 +28,10 @@ class datagram_handler {
  public:
   virtual void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) = 0;
 
-  /// The host of `peer` reports that nothing listens on that port.
-  virtual void datagram_refused(const endpoint& peer) = 0;
+  /// Somebody reports that nothing listens at `peer`. An ICMP error, which may be forged, comes
+  /// with the start of the datagram that it quotes. The application's transport gives no quote.
+  virtual void datagram_refused(const endpoint& peer,
+                                std::optional<std::span<const std::uint8_t>> quote) = 0;
 
   /// A datagram could not be sent, for a reason for which is_local_fault() is true. This is called
   /// from within send() or flush(), so it must not call them.

@@ -35,6 +35,7 @@ struct counters {
   base::counter dropped_not_encrypted = base::dropped("not_encrypted");
   base::counter dropped_cannot_decrypt = base::dropped("cannot_decrypt");
   base::counter dropped_repeated = base::dropped("repeated");
+  base::counter dropped_unknown_icmp = base::dropped("unknown_icmp");
   base::counter dropped_unverified = base::dropped("unverified");
 
   base::counter challenges_sent{"challenges_sent", "Handshake challenges sent."};

@@ -325,7 +325,7 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
     const base::scratch<base::byte_buffer> out;
     if (handshake_.encode_reply(reply, from, bytes.size(), *machine_, now(), out->bytes)) {
       if (reply.challenge != 0) ++count_.challenges_sent;
-      carrier_->datagrams().send(from, out->bytes);
+      send_datagram(from, out->bytes);
     } else {
       ++count_.replies_withheld;
     }
@@ -336,8 +336,29 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   reply_budget_ = 0;
 }
 
-void driver::datagram_refused(const endpoint& peer) {
-  deferred_.emplace_back(swim::peer_refused{peer});
+void driver::datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) {
+  if (!quote || sent_.contains(peer, *quote)) {
+    deferred_.emplace_back(swim::peer_refused{peer});
+    return;
+  }
+  ++count_.dropped_unknown_icmp;
+  if (!sent_.can_check(*quote)) probe_on_hint(peer);
+}
+
+/// An ICMP error that we can't check only makes us probe the member at that address now. We do so
+/// once per probe interval, so that forged errors can at most double the number of probes.
+void driver::probe_on_hint(const endpoint& peer) {
+  if (now() < next_hint_) return;
+  next_hint_ = now() + options_.protocol.timing.probe_interval;
+  machine_->for_each_member([&](const swim::record_ptr& of, std::uint64_t, member_state state) {
+    if (state == member_state::alive && of->address == peer)
+      deferred_.emplace_back(swim::probe_command{std::string(of->name())});
+  });
+}
+
+void driver::send_datagram(const endpoint& to, wire::bytes_view bytes) {
+  sent_.add(to, bytes);
+  carrier_->datagrams().send(to, bytes);
 }
 
 void driver::datagram_failed(const endpoint& to, std::error_code error) {
@@ -370,7 +391,7 @@ void driver::carry_out(const swim::send_datagram& effect) {
     out->clear();
     if (!codec_.encode_within(packet, numbers, padded, out->bytes)) return;
   }
-  carrier_->datagrams().send(effect.to, out->bytes);
+  send_datagram(effect.to, out->bytes);
 }
 
 /// Sends a reply to an unknown sender, using no more bytes than its request had. The source address
@@ -382,7 +403,7 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
     return;
   }
   reply_budget_ -= out->bytes.size();
-  carrier_->datagrams().send(to, out->bytes);
+  send_datagram(to, out->bytes);
 }
 
 /// Whether we may send a datagram to an address that is not a member's. While the send buffer is

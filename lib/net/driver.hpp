@@ -25,6 +25,7 @@
 #include "net/dns/resolver.hpp"
 #include "net/own_address.hpp"
 #include "net/rejection_log.hpp"
+#include "net/sent_datagrams.hpp"
 #include "net/stream_set.hpp"
 #include "swim/protocol.hpp"
 #include "wire/codec.hpp"
@@ -144,9 +145,11 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   // Datagrams.
   void datagram_received(const endpoint& from, wire::bytes_view bytes) override;
-  void datagram_refused(const endpoint& peer) override;
+  void datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) override;
   void datagram_failed(const endpoint& to, std::error_code error) override;
   void carry_out(const swim::send_datagram& effect);
+  void probe_on_hint(const endpoint& peer);
+  void send_datagram(const endpoint& to, wire::bytes_view bytes);
   void send_reply(const endpoint& to, const swim::packet& reply);
   bool has_room_for_unknown_sender(const endpoint& to);
 
@@ -174,6 +177,8 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   wire::codec codec_;
   wire::datagram_handshake handshake_;
+  sent_datagrams sent_{wire::envelope_prefix_size + options_.cluster.size()};
+  base::time_point next_hint_{};  // Until then, probe_on_hint() does nothing.
   // How many more bytes we may send in reply to the datagram that is being handled; see
   // send_reply().
   std::size_t reply_budget_ = 0;

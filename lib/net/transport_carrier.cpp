@@ -272,7 +272,7 @@ class transport_carrier final : public carrier, private datagram_port {
     }
     if (item.is_refusal) {
       ++with_.count.refused;
-      return with_.datagrams.datagram_refused(item.peer);
+      return with_.datagrams.datagram_refused(item.peer, std::nullopt);
     }
     ++with_.count.datagrams_received;
     with_.count.bytes_received += item.bytes.size();

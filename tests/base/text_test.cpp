@@ -8,11 +8,12 @@ using namespace lifering;
 using namespace lifering::base;
 
 TEST_CASE("a quoted value can't break out of its quotes, and a long one is cut", "[base]") {
-  CHECK(quoted("") == "\"\"");
-  CHECK(quoted("10.0.0.1:80") == "\"10.0.0.1:80\"");
-  CHECK(quoted("a\"b\\c\n\xc3\xa4\x7f") == "\"a\\x22b\\x5cc\\x0a\\xc3\\xa4\\x7f\"");
-  CHECK(quoted(std::string(64, 'x')) == '"' + std::string(64, 'x') + '"');
-  CHECK(quoted(std::string(65, 'x')) == '"' + std::string(64, 'x') + "...\" (65 bytes)");
+  CHECK(lifering::base::quoted("") == "\"\"");
+  CHECK(lifering::base::quoted("10.0.0.1:80") == "\"10.0.0.1:80\"");
+  CHECK(lifering::base::quoted("a\"b\\c\n\xc3\xa4\x7f") == "\"a\\x22b\\x5cc\\x0a\\xc3\\xa4\\x7f\"");
+  CHECK(lifering::base::quoted(std::string(64, 'x')) == '"' + std::string(64, 'x') + '"');
+  CHECK(lifering::base::quoted(std::string(65, 'x')) ==
+        '"' + std::string(64, 'x') + "...\" (65 bytes)");
   CHECK(quoted_start(std::string(65, 'x')) == '"' + std::string(64, 'x') + "...\"");
 }
 

@@ -48,7 +48,10 @@ class listener final : public datagram_handler {
   void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) override {
     arrivals.push_back({from, std::string(bytes.begin(), bytes.end())});
   }
-  void datagram_refused(const endpoint& peer) override { refused.push_back(peer); }
+  void datagram_refused(const endpoint& peer,
+                        std::optional<std::span<const std::uint8_t>>) override {
+    refused.push_back(peer);
+  }
   void datagram_failed(const endpoint& to, std::error_code error) override {
     failed.emplace_back(to, error);
   }

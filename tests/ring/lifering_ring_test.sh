@@ -138,7 +138,9 @@ refuses 'the number of nodes is missing; use --nodes N, 1 to 100000' report --na
 refuses '--nodes takes a whole number from 1 to 100000, not "0"' report --nodes 0
 refuses '--nodes takes a whole number from 1 to 100000, not "100001"' report --nodes 100001
 refuses '--names takes ip, pod, padded or uuid, not "cats"' report --nodes 5 --names cats
-refuses 'file "no/such/folder.svg" can'"'"'t be written; give one in a folder that exists' report --nodes 5 --plot no/such/folder.svg
+refuses 'file "no/such/folder.svg" can'"'"'t be written; give one in a folder that exists, and no symbolic link' report --nodes 5 --plot no/such/folder.svg
+ln -sf victim.svg planted.svg
+refuses 'file "planted.svg" can'"'"'t be written; give one in a folder that exists, and no symbolic link' report --nodes 5 --plot planted.svg
 
 # What the placement doesn't use, whichever flag comes first.
 for other in classic mixed; do

@@ -166,6 +166,10 @@ TEST_CASE("A stream delivers a frame once, and a replay of the whole stream deli
   CHECK_FALSE(peer.with.is_verified("us", 1));
   REQUIRE(us.receive(peer.encode({}, acceptor.challenge()), opener) == step::established);
   CHECK_FALSE(opener.is_waiting());
+  CHECK(opener.has_proved_key());
+  CHECK_FALSE(acceptor.has_proved_key());
+  CHECK(peer.receive(us.encode({}, opener.echo()), acceptor) == step::ignore);
+  CHECK(acceptor.has_proved_key());
   const auto frame = us.encode(ping(1), opener.echo());
   CHECK(peer.receive(frame, acceptor) == step::deliver);
   CHECK(peer.with.is_verified("us", 1));
@@ -176,6 +180,7 @@ TEST_CASE("A stream delivers a frame once, and a replay of the whole stream deli
   REQUIRE(restarted.receive(first, replayed) == step::answer);
   CHECK(restarted.receive(frame, replayed) == step::refuse);
   CHECK_FALSE(restarted.with.is_verified("us", 1));
+  CHECK_FALSE(replayed.has_proved_key());
 }
 
 }  // namespace

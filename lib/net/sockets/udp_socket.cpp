@@ -34,6 +34,10 @@ constexpr int errors_per_turn = 64;
 /// to another peer. So we try each datagram up to this many times.
 constexpr int send_tries_max = 3;
 
+/// Sends keep failing until the error queue is empty, and anybody can fill it with forged errors.
+/// So while it has any, we try often enough to read all that the socket's buffer can hold.
+constexpr int send_tries_with_icmp_max = 256;
+
 /// The arguments of one recvmmsg() or sendmmsg().
 template <std::size_t Size>
 struct message_batch {
@@ -159,22 +163,29 @@ void udp_socket::receive_pending() {
   }
 }
 
-void udp_socket::read_error_queue() {
+/// Returns whether the queue had any ICMP error.
+bool udp_socket::read_error_queue() {
+  bool has_icmp = false;
   for (int i = 0; i < errors_per_turn && socket_.is_open(); ++i) {
     message_batch<1> one;
     alignas(cmsghdr) std::array<std::uint8_t, 512> control;
-    msghdr& entry = one.prepare(0, nullptr, 0);
+    std::array<std::uint8_t, 128> quote;  // More than the longest header and a nonce.
+    msghdr& entry = one.prepare(0, quote.data(), quote.size());
     entry.msg_control = control.data();
     entry.msg_controllen = control.size();
-    if (::recvmsg(socket_.native_handle(), &entry, MSG_ERRQUEUE | MSG_DONTWAIT) < 0) return;
+    const auto quoted = ::recvmsg(socket_.native_handle(), &entry, MSG_ERRQUEUE | MSG_DONTWAIT);
+    if (quoted < 0) break;
     const auto error = icmp_error_in(entry);
+    has_icmp = has_icmp || error != 0;
     if (error == ECONNREFUSED) {
       ++count_.refused;
-      handler_.datagram_refused(from_asio(one.peers[0]));
+      handler_.datagram_refused(from_asio(one.peers[0]),
+                                std::span(quote).first(static_cast<std::size_t>(quoted)));
     } else if (error != 0) {
       ++count_.unreachable;
     }
   }
+  return has_icmp;
 }
 
 /// A datagram to an unused address in the local network occupies the send buffer for seconds, until
@@ -208,8 +219,10 @@ void udp_socket::flush() {
       waits_to_write_ = true;
       wait(io::udp_socket::wait_write);
     } else if (error != std::errc::interrupted) {
-      if (++tries % send_tries_max == 0) fail(endpoint(waiting.list[waiting.done++].to), error);
-      read_error_queue();
+      const int tries_max = read_error_queue() ? send_tries_with_icmp_max : send_tries_max;
+      if (++tries < tries_max) continue;
+      tries = 0;
+      fail(endpoint(waiting.list[waiting.done++].to), error);
     }
   }
 }

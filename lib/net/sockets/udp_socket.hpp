@@ -57,7 +57,7 @@ class udp_socket final : public datagram_port {
   void wait(io::udp_socket::wait_type what);
   std::error_code send_batch(outbox& from);
   void fail(const endpoint& to, std::error_code error);
-  void read_error_queue();
+  bool read_error_queue();
 
   io::udp_socket socket_;
   const bool is_v6_;

@@ -1,0 +1,60 @@
+// Tells real ICMP errors from forged ones, as RFC 5927 does for TCP.
+//
+// An ICMP "port unreachable" is strong evidence that a member has crashed, but anybody can send
+// one. A real one quotes the start of the datagram that caused it. An encrypted datagram has a
+// random nonce there, which a host that hasn't seen the datagram can't guess. Without encryption
+// the same check runs, but those bytes can be guessed.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <lifering/endpoint.hpp>
+#include <span>
+
+namespace lifering::net {
+
+/// Remembers the destination and the first payload bytes of the datagrams that we sent last.
+class sent_datagrams {
+ public:
+  /// How many datagrams are remembered. If an error comes later than that, it is ignored, and the
+  /// crash is noticed by the next probe.
+  static constexpr std::size_t capacity = 128;
+
+  /// `header_size`: the bytes before the payload, which are the same in all our datagrams.
+  explicit sent_datagrams(std::size_t header_size) : header_size_(header_size) {}
+
+  /// Whether the quote is long enough to be checked. RFC 792 allows quoting only the UDP header.
+  bool can_check(std::span<const std::uint8_t> quote) const {
+    return quote.size() >= header_size_ + sizeof(entry::start);
+  }
+
+  void add(const endpoint& to, std::span<const std::uint8_t> datagram) {
+    if (can_check(datagram)) entries_[next_++ % capacity] = entry_for(to, datagram);
+  }
+
+  /// Whether we have recently sent a datagram to `to` that begins like the quote.
+  bool contains(const endpoint& to, std::span<const std::uint8_t> quote) const {
+    return can_check(quote) && std::ranges::count(entries_, entry_for(to, quote)) > 0;
+  }
+
+ private:
+  struct entry {
+    endpoint to;
+    std::array<std::uint8_t, 8> start{};
+    bool operator==(const entry&) const = default;
+  };
+
+  entry entry_for(const endpoint& to, std::span<const std::uint8_t> datagram) const {
+    entry made{to};
+    std::copy_n(datagram.subspan(header_size_).begin(), made.start.size(), made.start.begin());
+    return made;
+  }
+
+  const std::size_t header_size_;
+  std::array<entry, capacity> entries_{};
+  std::size_t next_ = 0;
+};
+
+}  // namespace lifering::net
