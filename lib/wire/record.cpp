@@ -1,4 +1,6 @@
 // Records and addresses to Protobuf messages and back.
+#include <google/protobuf/io/coded_stream.h>
+
 #include <algorithm>
 #include <lifering/weight.hpp>
 
@@ -35,6 +37,20 @@ constexpr text_accessors accessors_of(swim::text_field field) noexcept {
       return {&pb::Record::metadata, &pb::Record::mutable_metadata};
   }
   return {};
+}
+
+/// We pass a record's unknown fields on, possibly inside more messages than they arrived in. Groups
+/// that are nested almost up to Protobuf's limit of 100 would then make our own packets unreadable
+/// for every peer, so they are limited to much less.
+bool may_relay(const std::string& unknown_fields) {
+  constexpr int depth_max = 8;
+  if (unknown_fields.empty()) return true;
+  if (unknown_fields.size() > swim::unknown_fields_max) return false;
+  google::protobuf::io::CodedInputStream bytes(
+      reinterpret_cast<const std::uint8_t*>(unknown_fields.data()),
+      static_cast<int>(unknown_fields.size()));
+  bytes.SetRecursionLimit(depth_max);
+  return pb::Record().ParseFromCodedStream(&bytes);
 }
 
 }  // namespace
@@ -88,7 +104,7 @@ decode_error read_record(const pb::Record& from, swim::record_ptr& to) {
   if (from.name().empty() || !weight || from.phase() > pb::Phase_MAX) {
     return decode_error::bad_field;
   }
-  if (from.unknown_fields().size() > swim::unknown_fields_max) return decode_error::over_limit;
+  if (!may_relay(from.unknown_fields())) return decode_error::over_limit;
   swim::record_fields value;
   auto error = read_endpoint(from.address(), value.address);
   swim::for_each_text<member>(value, [&](const swim::text_description& about, auto& field) {

@@ -118,6 +118,19 @@ TEST_CASE("A record's unknown fields are limited in sum", "[wire]") {
   CHECK(outcome_of_record(record(many)) == decode_error::over_limit);
 }
 
+TEST_CASE("A record's unknown fields are limited in depth, so that they can be relayed", "[wire]") {
+  const auto nested_groups = [](int depth) {
+    std::string groups;
+    for (int i = 0; i < depth; ++i)
+      groups = raw_varint(100 << 3 | 3) + groups + raw_varint(100 << 3 | 4);
+    return groups;
+  };
+  CHECK(outcome_of_record(record(nested_groups(8))) == decode_error::none);
+  CHECK(outcome_of_record(record(nested_groups(9))) == decode_error::over_limit);
+  CHECK(outcome_of_record(record(nested_groups(90))) == decode_error::over_limit);
+  CHECK(outcome_of_record(record(nested_groups(200))) == decode_error::malformed_body);
+}
+
 TEST_CASE("A weight is 0 or from 0.01 to 1000000", "[wire]") {
   const auto outcome_of_weight = [](std::uint64_t thousandths) {
     return outcome_of_record(record(raw_number(5, thousandths)));
