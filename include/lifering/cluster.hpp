@@ -118,8 +118,9 @@ LIFERING_API std::string to_string(const leave_report& report);
 ///
 /// Threads. Every function may be called from any thread, also from a listener. By default the
 /// object starts two threads: "lifering" runs the protocol, and "lifering-events" calls your
-/// listeners. A third, "lifering-ring", builds rings that might take more than a millisecond. These
-/// threads block all signals, and the library handles none.
+/// listeners. "lifering-ring" builds rings that might take more than a millisecond, and
+/// "lifering-log" exists while there are log lines to write (see log_sink). These threads
+/// block all signals, and the library handles none.
 ///
 /// Listeners are called one at a time, never under a lock, and in the order that
 /// <lifering/event.hpp> describes. A slow listener delays later events, but not the protocol. If a
@@ -151,7 +152,8 @@ class LIFERING_API cluster {
   ///
   /// With the library's own threads it waits as stop() does. On your executor it waits only for a
   /// running listener and a running ring build. The ports are then closed when the executor next
-  /// runs, or when its context is destroyed.
+  /// runs, or when its context is destroyed. Either way it waits for the log's sink, but for 4 s at
+  /// most; see log_sink.
   ~cluster();
 
   cluster(const cluster&) = delete;

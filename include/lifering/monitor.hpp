@@ -61,6 +61,13 @@ class LIFERING_API monitor {
   /// number at which its data was stored. Takes no lock.
   std::uint64_t evictions() const noexcept;
 
+  /// How far the protocol is behind its schedule. It has a task that is due once a second, and this
+  /// is how long that task is overdue. So the value is normally 0, and starts to grow within a
+  /// second after the protocol's thread, or your executor, has stopped making progress for any
+  /// reason. Use it for a liveness check; GET /ready fails above 3 s. It is 0 before start() and
+  /// after stop(). Takes no lock.
+  std::chrono::milliseconds protocol_lag() const noexcept;
+
   /// All counters and gauges. Those of the protocol are at most a second old.
   std::vector<metric> stats() const;
 
@@ -123,8 +130,8 @@ class LIFERING_API monitor {
   /// The current reports, by the name of the service.
   std::map<std::string, service_report> service_reports() const;
 
-  /// Writes a line to this member's log. Does nothing unless the member is running.
-  void log(log_level level, std::string line) const;
+  /// Writes a line to this member's log, if its level is enabled. Never waits for the log's sink.
+  void log(log_level level, std::string_view line) const;
 
  private:
   const cluster* cluster_;

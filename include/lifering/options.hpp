@@ -149,9 +149,17 @@ enum class log_level : std::uint8_t { debug, info, warning, error, off };
 
 LIFERING_API std::string_view to_string(log_level level) noexcept;
 
-/// Receives one log line without a newline. Called from the library's threads, one call at a time;
-/// must not call into the cluster object. The protocol waits for the sink, so it should not block.
-/// If it throws, the line is lost.
+/// Receives one log line without a newline. It is called on the thread "lifering-log", one call at
+/// a time, and must not call into the cluster object. If it throws, the line is lost.
+///
+/// The sink may block, and the protocol never waits for it. Up to 256 KiB of lines are queued
+/// meanwhile; further lines are dropped, and counted in the metric `log_lines_dropped`.
+///
+/// stop() and the cluster's destructor wait up to 2 s for the queued lines, and no call begins
+/// after the destructor has returned. The destructor also waits for a call that is running, unless
+/// that call has lasted for 2 s. It then continues on its own, and the sink object lives until it
+/// returns. So a sink that can block for that long must own what it uses, for example by capturing
+/// a std::shared_ptr instead of a reference.
 using log_sink = std::function<void(log_level, std::string_view)>;
 
 /// The type of `options::control`. Assign a string to it. The conversion from a string is defined
@@ -220,7 +228,8 @@ struct LIFERING_API options {
   /// The networks from which we accept packets and connections, such as `10.0.0.0/8`,
   /// `2001:db8::/32` or a single address. Everything else is dropped unread, and counted. We also
   /// ignore gossip about members whose addresses are outside these networks, so give all members
-  /// the same list. Empty: every network.
+  /// the same list. TCP clients of `control` must be in the list too, also those on loopback,
+  /// except for GET /ready. Empty: every network.
   std::vector<std::string> allow{};
 
   /// Carries packets and streams instead of the library's sockets; see lifering/transport.hpp. The
@@ -297,9 +306,15 @@ struct LIFERING_API options {
   /// lifering::control; lifering/control.hpp says who may ask what. Empty: nowhere.
   control_address control{};
 
-  /// The secret that opens all of `control` to other hosts: up to 255 visible ASCII characters, of
-  /// which 20 random ones are enough. It travels unencrypted. Empty: they get /ready and /metrics.
+  /// The secret that a TCP client of `control` needs for everything but GET /ready and GET
+  /// /metrics, also on loopback. It has 16 to 255 visible ASCII characters, which should be random.
+  /// It travels unencrypted. If this and `control_read_token` are empty, clients on loopback may do
+  /// everything, and other hosts get only those two routes.
   std::string control_token{};
+
+  /// A second token, for dashboards and for people who only watch: it opens the GET routes, and
+  /// none that changes anything. It has the form of `control_token`, and must differ from it.
+  std::string control_read_token{};
 
   // Logging.
   log_level level = log_level::info;  ///< Lines below this level are not logged.

@@ -172,9 +172,6 @@ struct LIFERING_API options {
   /// the waiting ones exceed 256 MiB together. 1 to 10,000,000.
   std::size_t requests_max = 65536;
 
-  /// Receives the node's warnings, on the node's thread. By default they go to the cluster's log.
-  log_sink log{};
-
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;
 };

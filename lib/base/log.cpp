@@ -1,12 +1,7 @@
 #include "base/log.hpp"
 
-#include <spdlog/logger.h>
-#include <spdlog/sinks/stdout_sinks.h>
-
-#include <memory>
-#include <mutex>
-#include <optional>
-#include <utility>
+#include <spdlog/pattern_formatter.h>
+#include <unistd.h>
 
 namespace lifering::base {
 namespace {
@@ -29,22 +24,20 @@ spdlog::level::level_enum to_spdlog(log_level level) noexcept {
 
 }  // namespace
 
-log_sink stderr_sink(const std::string& name) {
-  struct lazy {  // The logger is made with the first line; many members never write one.
-    explicit lazy(std::string as) : name(std::move(as)) {}
-    std::string name;
-    std::once_flag once;
-    std::optional<spdlog::logger> out;
-  };
-  const auto held = std::make_shared<lazy>(in_one_line(name));
-  return [held](log_level level, std::string_view line) {
-    std::call_once(held->once, [&] {
-      held->out.emplace(held->name, std::make_shared<spdlog::sinks::stderr_sink_mt>());
-      held->out->set_level(spdlog::level::trace);
-      held->out->set_pattern("%Y-%m-%dT%H:%M:%S.%eZ %^%l%$ %n: %v", spdlog::pattern_time_type::utc);
-    });
-    held->out->log(to_spdlog(level), spdlog::string_view_t(line.data(), line.size()));
-  };
+void write_to_stderr(std::chrono::system_clock::time_point time, log_level level,
+                     std::string_view name, std::string_view line) {
+  spdlog::pattern_formatter format("%Y-%m-%dT%H:%M:%S.%eZ %l %n: %v",
+                                   spdlog::pattern_time_type::utc);
+  spdlog::memory_buf_t text;
+  format.format(
+      {time, {}, {name.data(), name.size()}, to_spdlog(level), {line.data(), line.size()}}, text);
+  // spdlog's own sinks write through stdio. A thread that is blocked there holds the lock of the
+  // stream, and exit() would wait for that lock.
+  for (std::string_view rest(text.data(), text.size()); !rest.empty();) {
+    const auto written = ::write(STDERR_FILENO, rest.data(), rest.size());
+    if (written <= 0) return;
+    rest.remove_prefix(static_cast<std::size_t>(written));
+  }
 }
 
 }  // namespace lifering::base

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <atomic>
+#include <chrono>
 #include <lifering/options.hpp>
 #include <memory>
 #include <string>
@@ -12,12 +13,14 @@
 
 namespace lifering::base {
 
-/// Writes lines to stderr through spdlog, with UTC time, level and `name`. Every call makes a sink
-/// of its own; nothing is registered globally.
-log_sink stderr_sink(const std::string& name);
+/// Writes a line to stderr, with the time in UTC, the level and the member's name in front. Blocks
+/// for as long as stderr does.
+void write_to_stderr(std::chrono::system_clock::time_point time, log_level level,
+                     std::string_view name, std::string_view line);
 
-/// A sink and a threshold. Control bytes are escaped, so each call makes exactly one line. Copies
-/// share both, and calls on one sink must not overlap.
+/// Passes the lines at or above a threshold to a sink. Control bytes are escaped, so each call
+/// makes exactly one line. Copies share the threshold. In a cluster the sink is the input of a
+/// queue (see cluster/log_queue.hpp), so any thread may log, and logging never blocks.
 class logger {
  public:
   logger() = default;
@@ -32,11 +35,7 @@ class logger {
   }
 
   void operator()(log_level level, std::string_view line) const {
-    if (!enabled(level)) return;
-    try {
-      sink_(level, in_one_line(line));
-    } catch (...) {  // The sink has failed, and there is nowhere else to report that.
-    }
+    if (enabled(level)) sink_(level, in_one_line(line));
   }
 
  private:

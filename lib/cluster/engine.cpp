@@ -105,7 +105,8 @@ engine::engine(lifering::options given, std::optional<asio::any_io_executor> exe
       given_executor_(std::move(executor)),
       given_threads_(given_threads),
       publisher_(std::make_shared<cluster_detail::publisher>(options_)),
-      log_(options_.log ? options_.log : base::stderr_sink(options_.name), options_.level),
+      log_queue_(options_.log, options_.name),
+      log_(log_queue_.input(), options_.level),
       status_log_(log_),
       health_(options_.health),
       requested_role_{options_.phase, options_.weight},
@@ -269,6 +270,7 @@ void engine::run(std::shared_ptr<net::driver> driver) {
     self->tick();
     if (!self->options_.seeds.empty()) self->join_in_background();
   });
+  tick_due_ = steady_now();
   lifecycle_ = lifecycle::running;
 }
 
@@ -316,6 +318,7 @@ void engine::stop() {
   if (!may_wait()) return;
   await_stopped();
   if (has_own_threads() && !event_thread_->is_this_thread()) dispatcher_->await_idle();
+  if (!abandoned_) log_queue_.flush();  // abandon() closes the queue, which flushes it too.
 }
 
 void engine::abandon() {
@@ -325,10 +328,12 @@ void engine::abandon() {
   if (!has_own_threads()) {
     begin_stop();  // Can't wait: the application may never run its executor again.
     close_control();
-    return publisher_->disconnect();
+    publisher_->disconnect();
+    return log_queue_.close();
   }
   stop();
   close_control();
+  log_queue_.close();
   if (event_thread_->is_this_thread()) return;  // The engine's last owner ends the threads.
   protocol_thread_->finish();
   event_thread_->finish();
@@ -372,6 +377,7 @@ void engine::await_stopped() {
 
 /// Runs on the strand once the driver has closed its sockets.
 void engine::close() {
+  tick_due_ = base::never;
   publisher_->close();
   inspections_.clear();
   for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health})
@@ -595,10 +601,6 @@ std::map<std::string, service_report> engine::service_reports() const {
   return service_reports_;
 }
 
-void engine::log(log_level level, std::string line) {
-  post([level, line = std::move(line)](engine& e) { e.log_(level, line); });
-}
-
 // --- Health ---
 
 void engine::report_health(bool good) {
@@ -769,7 +771,13 @@ void engine::tick() {
   if (peers_file_)
     peers_file_->save(peers_file::choose(*state_.members, options_.name, tombstones_));
   // Once a second, on a multiple of 100 ms, so that members on one machine wake it together.
-  schedule(timers_->tick, base::round_up(now + 950ms, 100ms), [](engine& e) { e.tick(); });
+  tick_due_ = base::round_up(now + 950ms, 100ms);
+  schedule(timers_->tick, tick_due_, [](engine& e) { e.tick(); });
+}
+
+std::chrono::milliseconds engine::protocol_lag() const noexcept {
+  const auto now = steady_now();
+  return std::chrono::floor<std::chrono::milliseconds>(now - std::min(now, tick_due_.load()));
 }
 
 void engine::refresh_measurements() {
@@ -870,6 +878,7 @@ measurements engine::measure() const {
   result.publications = publisher_->count();
   result.connectivity = publisher_->connectivity();
   result.evictions = evictions_;
+  result.log_lines_dropped = log_queue_.dropped();
   return result;
 }
 

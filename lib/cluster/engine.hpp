@@ -26,6 +26,7 @@
 #include "cluster/events/roster.hpp"
 #include "cluster/forked.hpp"
 #include "cluster/health.hpp"
+#include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
 #include "cluster/measurements.hpp"
 #include "cluster/peers_file.hpp"
@@ -98,12 +99,12 @@ class engine : public std::enable_shared_from_this<engine> {
   published_state state() const;
 
   std::uint64_t evictions() const noexcept { return evictions_; }
+  std::chrono::milliseconds protocol_lag() const noexcept;
   std::vector<member> tombstones() const;
   ring_agreement agreement() const;
   measurements measure() const;
   void report_service(const std::string& name, std::optional<service_report> report);
   std::map<std::string, service_report> service_reports() const;
-  void log(log_level level, std::string line);
   std::vector<rejection> rejections() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
@@ -199,6 +200,8 @@ class engine : public std::enable_shared_from_this<engine> {
   std::atomic<std::uint64_t> next_id_{1};
   std::atomic<std::uint64_t> evictions_{0};
   std::atomic<bool> abandoned_{false};
+  std::atomic<base::time_point> tick_due_{base::never};  ///< When tick() should run next.
+  log_queue log_queue_;
 
   mutable std::mutex mutex_;  ///< Held to write this group, and to read it off the strand.
   std::condition_variable lifecycle_changed_;

@@ -109,6 +109,8 @@ void add_facade(const measurements& n, metric_table& to) {
   to.count("messages_refused", "Reliable messages refused: full queue or no listener.",
            n.events.messages_refused);
   to.count("callbacks_thrown", "Exceptions thrown by callbacks.", n.events.thrown);
+  to.count("log_lines_dropped", "Log lines dropped because the log was too slow.",
+           n.log_lines_dropped);
   to.count("evictions", "Times that peers had declared us failed.", n.evictions);
   to.count("publications", "Views published.", n.publications.publications);
   to.count("long_builds", "Rings built on the builder thread.", n.publications.long_builds);

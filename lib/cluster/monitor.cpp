@@ -22,6 +22,10 @@ lifering::connectivity monitor::connectivity() const noexcept {
   return engine::of(*cluster_).publisher().connectivity();
 }
 
+std::chrono::milliseconds monitor::protocol_lag() const noexcept {
+  return engine::of(*cluster_).protocol_lag();
+}
+
 std::uint64_t monitor::evictions() const noexcept {
   return engine::of(*cluster_).evictions();
 }
@@ -102,8 +106,8 @@ std::map<std::string, service_report> monitor::service_reports() const {
   return engine::of(*cluster_).service_reports();
 }
 
-void monitor::log(log_level level, std::string line) const {
-  engine::of(*cluster_).log(level, std::move(line));
+void monitor::log(log_level level, std::string_view line) const {
+  engine::of(*cluster_).log()(level, line);
 }
 
 }  // namespace lifering

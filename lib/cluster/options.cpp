@@ -1,5 +1,6 @@
 // The presets and the checks of `options`. Every check answers with one message that names the
 // option and its value, and says what would be right.
+#include <algorithm>
 #include <lifering/options.hpp>
 
 #include "base/allow_list.hpp"
@@ -112,6 +113,25 @@ void check_limits(const options& given, option_checks& check) {
               std::size_t{1} << 30);
 }
 
+void check_tokens(const options& given, option_checks& check) {
+  const auto check_token = [&](const std::string& what, const std::string& token) {
+    const auto is_visible = [](char c) { return c > ' ' && c <= '~'; };
+    const bool has_right_size = token.empty() || (token.size() >= 16 && token.size() <= 255);
+    // Unlike the other messages, this one must not show the value.
+    check.require(has_right_size && std::ranges::all_of(token, is_visible), errc::invalid_option,
+                  [&] {
+                    return "the " + what + " has " + std::to_string(token.size()) +
+                           " bytes; 16 to 255 random, visible ASCII characters without a space "
+                           "would be right";
+                  });
+  };
+  check_token("control token", given.control_token);
+  check_token("control read token", given.control_read_token);
+  check.require(given.control_token.empty() || given.control_token != given.control_read_token,
+                errc::invalid_option,
+                [] { return "the control token and the control read token must differ"; });
+}
+
 void check_delays(const options& given, option_checks& check) {
   check.range("ring_gather", given.ring_gather, 0ms, 10s);
   check.range("previous_owner_time", given.previous_owner_time, 0ms, 1h);
@@ -176,6 +196,7 @@ std::optional<problem> options::validate() const {
   check_protocol(protocol, check);
   check_limits(*this, check);
   check_delays(*this, check);
+  check_tokens(*this, check);
   // The last check builds a record, which is possible only if the texts are within their limits.
   if (auto found = check.result()) return found;
   return cluster_detail::check_record(*this, cluster_detail::initial_record(*this),

@@ -403,7 +403,26 @@ TEST_CASE("a log sink that throws loses its lines and nothing else", "[cluster]"
   member.start();
   CHECK(member.join(seeds_of(first)).or_throw() == 1);
   CHECK(member.leave().or_throw().acknowledged == 1);
+  member.stop();
   CHECK(lines > 1);
+}
+
+TEST_CASE("a blocked log sink holds up neither the protocol nor the destructor",
+          "[cluster][long]") {
+  std::promise<void> unblock;
+  auto options = member_options("a");
+  options.level = lifering::log_level::debug;
+  options.log = [until = unblock.get_future().share()](auto, auto) { until.wait(); };
+  cluster blocked(options);
+  cluster other(member_options("b"));
+  blocked.start();
+  other.start();
+  for (int i = 0; i < 1000; ++i)
+    lifering::monitor(blocked).log(lifering::log_level::info, std::string(1000, 'x'));
+  CHECK(other.join(seeds_of(blocked)).or_throw() == 1);
+  CHECK(eventually([&] { return blocked.members().size() == 2; }));
+  CHECK(stat(blocked, "log_lines_dropped") > 700);
+  CHECK(blocked.leave().or_throw().acknowledged == 1);
 }
 
 TEST_CASE("readers on other threads see whole views while members come and go", "[cluster]") {

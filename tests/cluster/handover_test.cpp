@@ -78,7 +78,7 @@ TEST_CASE("peers learn of our drain only after our own ring has it", "[handover]
   options.placement.segments = 20;  // A build that takes longer than gossip does.
   options.protocol.gossip_interval = 1ms;
   cluster second(options);
-  // The log sink runs when the update arrives, before the receiver builds its own ring.
+  // The line is logged when the update arrives, before the receiver builds its own ring.
   options.name = "a";
   options.level = lifering::log_level::debug;
   options.log = [&](lifering::log_level, std::string_view line) {
@@ -92,7 +92,7 @@ TEST_CASE("peers learn of our drain only after our own ring has it", "[handover]
   drainer = &second;
   second.drain();
   REQUIRE(second.agreed(patience));
-  REQUIRE(drainer == nullptr);
+  REQUIRE(eventually([&] { return drainer == nullptr; }));
   CHECK(was_out.get_future().get());
 }
 

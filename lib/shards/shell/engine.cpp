@@ -4,7 +4,6 @@
 #include <asio/post.hpp>
 #include <lifering/monitor.hpp>
 
-#include "base/text.hpp"
 #include "shards/shell/threads.hpp"
 
 namespace lifering::shards::detail {
@@ -222,16 +221,9 @@ void engine::on_fault(const std::string& explanation) {
   warn(explanation);
 }
 
-void engine::warn(const std::string& explanation) const try {
-  const std::string line = base::in_one_line(settings().name + ": " + explanation);
+void engine::warn(const std::string& explanation) const {
   // Runbook: closed a connection with, behind a firewall, other nodes have served without us
-  constexpr log_level level = log_level::warning;
-  if (settings().log) {
-    settings().log(level, line);
-  } else {
-    monitor(cluster_).log(level, line);
-  }
-} catch (...) {  // A sink that throws loses its line.
+  monitor(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
 // All inputs that arrive before the turn runs share it, and so share packets.

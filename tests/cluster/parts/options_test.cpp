@@ -223,3 +223,17 @@ TEST_CASE("the placement is checked with the rest", "[options]") {
   REQUIRE(found.has_value());
   CHECK(found->code == errc::invalid_placement);
 }
+
+TEST_CASE("a control token is long and printable, and no message shows it", "[options]") {
+  const auto field = GENERATE(&options::control_token, &options::control_read_token);
+  auto given = valid();
+  for (const auto& token :
+       {std::string(15, 'x'), std::string(256, 'x'), std::string(20, 'x') + ' '}) {
+    given.*field = token;
+    CHECK(given.validate().value().text.find("xxx") == std::string::npos);
+  }
+  given.*field = std::string(16, 'x');
+  CHECK_FALSE(given.validate());
+  given.control_token = given.control_read_token = std::string(16, 'x');
+  CHECK(given.validate());
+}

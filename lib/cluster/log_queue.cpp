@@ -1,0 +1,146 @@
+#include "cluster/log_queue.hpp"
+
+#include <pthread.h>
+
+#include <atomic>
+#include <condition_variable>
+#include <list>
+#include <mutex>
+#include <optional>
+#include <system_error>
+#include <thread>
+#include <utility>
+
+#include "base/log.hpp"
+#include "base/signals_blocked.hpp"
+#include "cluster/forked.hpp"
+
+namespace lifering::cluster_detail {
+
+struct log_queue::state : std::enable_shared_from_this<state> {
+  using unique_lock = std::unique_lock<std::mutex>;
+
+  struct line {
+    log_level level;
+    std::string text;
+    std::chrono::system_clock::time_point time = std::chrono::system_clock::now();
+
+    std::size_t bytes() const { return sizeof(line) + text.size(); }
+  };
+
+  void add(line next);
+  void run();
+  void deliver(unique_lock& lock, const line& first);
+  bool await_idle(unique_lock& lock);
+
+  const fork_detector process;
+  log_sink sink;
+  std::string name;
+  std::atomic<std::uint64_t> dropped = 0;
+
+  std::mutex mutex;  ///< Guards all that follows. Never held while the sink runs.
+  std::condition_variable changed;
+  std::list<line> lines;
+  std::size_t bytes = 0;
+  std::uint64_t dropped_and_reported = 0;
+  std::optional<std::chrono::steady_clock::time_point> call_began;  ///< Set while the sink runs.
+  bool has_thread = false;
+  bool closed = false;
+};
+
+void log_queue::state::add(line next) {
+  if (process.is_forked_child()) return;
+  const std::lock_guard lock(mutex);
+  if (closed) return;
+  if (bytes + next.bytes() > bytes_max) {
+    ++dropped;
+    return;
+  }
+  bytes += next.bytes();
+  lines.push_back(std::move(next));
+  if (has_thread) return changed.notify_all();
+  try {
+    const base::signals_blocked blocked;
+    std::thread([self = shared_from_this()] { self->run(); }).detach();
+    has_thread = true;
+  } catch (const std::system_error&) {
+    // No thread can be started now. The line stays in the queue, and the next one tries again.
+  }
+}
+
+void log_queue::state::run() {
+  constexpr std::chrono::seconds idle_max{1};  // Saves starting a thread for each line of a burst.
+  pthread_setname_np(pthread_self(), "lifering-log");
+  unique_lock lock(mutex);
+  while (changed.wait_for(lock, idle_max, [this] { return closed || !lines.empty(); }) && !closed) {
+    const line first = std::move(lines.front());
+    lines.pop_front();
+    bytes -= first.bytes();
+    deliver(lock, first);
+    if (lines.empty() && dropped > dropped_and_reported && !closed) {
+      const std::uint64_t lost = dropped - dropped_and_reported;
+      dropped_and_reported += lost;
+      deliver(lock, {log_level::warning,
+                     std::to_string(lost) + " log lines were dropped, as the log was too slow."});
+    }
+    changed.notify_all();
+  }
+  has_thread = false;
+}
+
+void log_queue::state::deliver(unique_lock& lock, const line& first) {
+  call_began = std::chrono::steady_clock::now();
+  lock.unlock();
+  try {
+    sink ? sink(first.level, first.text)
+         : base::write_to_stderr(first.time, first.level, name, first.text);
+  } catch (...) {  // The sink has failed, and there is nowhere else to report that.
+  }
+  lock.lock();
+  call_began.reset();
+}
+
+/// Waits until no line is queued or being written, and returns whether that came about. The time
+/// that the current call of the sink has already taken counts towards `patience`.
+bool log_queue::state::await_idle(unique_lock& lock) {
+  const auto deadline = call_began.value_or(std::chrono::steady_clock::now()) + patience;
+  return changed.wait_until(lock, deadline, [this] { return lines.empty() && !call_began; });
+}
+
+log_queue::log_queue(log_sink sink, const std::string& name) : state_(std::make_shared<state>()) {
+  state_->sink = std::move(sink);
+  state_->name = base::in_one_line(name);
+}
+
+log_queue::~log_queue() {
+  close();
+}
+
+log_sink log_queue::input() const {
+  return [to = state_](log_level level, std::string_view text) {
+    to->add({level, std::string(text)});
+  };
+}
+
+void log_queue::flush() const {
+  if (state_->process.is_forked_child()) return;
+  std::unique_lock lock(state_->mutex);
+  state_->await_idle(lock);
+}
+
+void log_queue::close() {
+  if (state_->process.is_forked_child()) return leak_on_purpose(state_);
+  log_sink released;  // Destroying it runs code of the application, so not under the lock.
+  std::unique_lock lock(state_->mutex);
+  state_->await_idle(lock);
+  state_->closed = true;
+  state_->lines.clear();
+  state_->changed.notify_all();
+  if (state_->await_idle(lock)) released.swap(state_->sink);
+}
+
+std::uint64_t log_queue::dropped() const {
+  return state_->dropped;
+}
+
+}  // namespace lifering::cluster_detail
