@@ -64,6 +64,7 @@ set(rules
   "tests/net                     : std impure system value base swim wire net local support catch asio"
   "tests/shards                  : std impure public base shards local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
+  "tests/fuzz/control.cpp        : std impure system public base local"
   "tests/fuzz                    : std impure system value base ring swim wire net sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
   "tests/programs                : std impure system public local support catch"

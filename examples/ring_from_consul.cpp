@@ -19,7 +19,11 @@ namespace {
 std::vector<lifering::ring_node> read_nodes(const std::string& answer) {
   std::vector<lifering::ring_node> nodes;
   std::set<std::string> names;
-  for (const auto& entry : nlohmann::json::parse(answer)) {
+  // dump() is recursive, so a deeply nested answer would overflow the stack.
+  const auto limit_depth = [](int depth, auto, auto&) {
+    return depth <= 64 ? true : throw std::length_error("the answer is nested too deeply");
+  };
+  for (const auto& entry : nlohmann::json::parse(answer, limit_depth)) {
     const auto& service = entry.at("Service");
     std::string address = service.at("Address");
     if (address.empty()) address = entry.at("Node").at("Address");
@@ -35,12 +39,16 @@ void follow(const std::string& service, const std::string& consul, lifering::has
   httplib::Client client(consul);
   client.set_read_timeout(std::chrono::minutes(6));
   for (unsigned long long index = 0;;) {
-    const auto answer = client.Get("/v1/health/service/" + service +
-                                   "?passing&wait=5m&index=" + std::to_string(index));
+    std::string body;
+    const auto answer = client.Get(
+        "/v1/health/service/" + service + "?passing&wait=5m&index=" + std::to_string(index),
+        [&](const char* data, std::size_t size) {
+          return body.append(data, size).size() < 64 << 20;
+        });
     try {
-      if (!answer) throw std::runtime_error("no answer");
+      if (!answer) throw std::runtime_error("no answer, or one above 64 MiB");
       if (answer->status != 200) throw std::runtime_error("HTTP " + std::to_string(answer->status));
-      const auto change = ring.assign(read_nodes(answer->body));
+      const auto change = ring.assign(read_nodes(body));
       const auto next = std::stoull(answer->get_header_value("X-Consul-Index"));
       index = next < index ? 0 : next;  // Consul may have started anew.
       if (change.changed) std::cerr << change.nodes << " instances\n";

@@ -13,8 +13,10 @@
 //
 // Who may use the built-in server:
 //   - A Unix socket has mode 0660 less the umask. Whoever can connect may do everything.
-//   - On TCP, GET /ready and GET /metrics answer anybody. The rest needs `options::control_token`,
-//     or a connection from loopback, which every user of the host can make.
+//   - On TCP, GET /ready answers anybody. For all else the client must be in `options::allow`.
+//   - GET /metrics needs no token. The other routes need `options::control_token`, or for GET
+//     `options::control_read_token`, on loopback too. While neither is set, they answer loopback
+//     only, which includes every user of the host and whatever a sidecar proxy lets in.
 //   - Pages of other sites in a browser can neither read nor change anything.
 //
 // Members also pass commands to each other, so whoever controls one member can drain any other, and
@@ -29,6 +31,7 @@
 #include <chrono>
 #include <functional>
 #include <lifering/config.hpp>
+#include <lifering/error.hpp>
 #include <lifering/event.hpp>
 #include <lifering/member.hpp>
 #include <map>
@@ -62,6 +65,9 @@ struct request {
   /// The parameters of the query, already percent-decoded.
   std::map<std::string, std::string, std::less<>> query{};
   std::string body{};
+
+  /// Who is asking, such as the client's address or user name. Every POST is logged with it.
+  std::string caller{};
 };
 
 struct response {
@@ -98,6 +104,11 @@ class LIFERING_API handler {
  private:
   const std::unique_ptr<context> context_;
 };
+
+/// Reads a value for `options::control_token` or `control_read_token` from a file that holds one
+/// word. Like a key file, it must belong to this user or to root, and be closed to other users.
+/// Errors: invalid_option, with a message that names the file and never its content.
+LIFERING_API result<std::string> read_token_file(const std::string& path);
 
 }  // namespace control
 }  // namespace lifering

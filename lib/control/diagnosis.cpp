@@ -188,8 +188,10 @@ std::optional<finding> check_membership(const case_file& evidence) {
   const bool is_self = found.name == evidence.self.name;
   if (is_self ? evidence.is_joined : evidence.name_holder.has_value()) return std::nullopt;
   const auto* side = is_self ? "here" : "there";
-  const auto remedy =
-      is_self ? "lifering why SEED" : "lifering join " + evidence.address.to_string();
+  // A shell would take the brackets of an IPv6 address for a pattern.
+  const auto address = evidence.address.to_string();
+  const auto seed = evidence.address.is_v4() ? address : '\'' + address + '\'';
+  const auto remedy = is_self ? "lifering why SEED" : "lifering join " + seed;
   if (!found.join_problem.empty())
     return finding{"not_joined", side,
                    who + " runs, but can't join (" + base::in_one_line(found.join_problem) +

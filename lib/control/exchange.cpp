@@ -4,6 +4,7 @@
 
 #include <memory>
 
+#include "base/text.hpp"
 #include "control/server/listener.hpp"
 
 namespace lifering::control {
@@ -24,10 +25,23 @@ std::string token_of(MHD_Connection* from) {
   return owned ? owned.get() : "";
 }
 
+/// Names the client for the log: by its address, or on a Unix socket by its user and process.
+std::string name_of(MHD_Connection* from, const caller& client) {
+  const int socket = MHD_get_connection_info(from, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+  std::string name = client.address ? client.address->to_string() : "the Unix socket";
+  ucred peer{};
+  socklen_t size = sizeof peer;
+  if (!client.address && ::getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0)
+    name = "user " + std::to_string(peer.uid) + ", process " + std::to_string(peer.pid);
+  if (!client.forwarded.empty()) name += ", forwarded for " + base::quoted(client.forwarded);
+  return name;
+}
+
 }  // namespace
 
-request read_request(MHD_Connection* from, const char* method, const char* path) {
-  request result{method, path};
+request read_request(MHD_Connection* from, const char* method, const char* path,
+                     const caller& client) {
+  request result{.method = method, .path = path, .caller = name_of(from, client)};
   const auto add = [](void* to, MHD_ValueKind, const char* name, std::size_t name_size,
                       const char* value, std::size_t value_size) {
     static_cast<request*>(to)->query.emplace(std::string_view(name, name_size),
@@ -39,11 +53,12 @@ request read_request(MHD_Connection* from, const char* method, const char* path)
 }
 
 caller read_caller(MHD_Connection* from) {
-  const auto has = [from](const char* name) { return *header_of(from, name) != '\0'; };
+  std::string_view forwarded;
+  for (const char* name : {"X-Forwarded-For", "X-Real-IP", "Forwarded"})
+    if (forwarded.empty()) forwarded = header_of(from, name);
   const auto* peer = MHD_get_connection_info(from, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-  return {.loopback = is_loopback(*peer->client_addr),
-          .unix_socket = peer->client_addr->sa_family == AF_UNIX,
-          .forwarded = has("Forwarded") || has("X-Forwarded-For") || has("X-Real-IP"),
+  return {.address = address_of(*peer->client_addr),
+          .forwarded = forwarded,
           .host = header_of(from, "Host"),
           .origin = header_of(from, "Origin"),
           .fetch_site = header_of(from, "Sec-Fetch-Site"),

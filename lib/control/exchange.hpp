@@ -10,7 +10,8 @@
 namespace lifering::control {
 
 /// Reads the method, path and query. The body arrives later.
-request read_request(MHD_Connection* from, const char* method, const char* path);
+request read_request(MHD_Connection* from, const char* method, const char* path,
+                     const caller& client);
 
 /// Reads who is asking. The strings in the result point into the buffer of the connection, and are
 /// valid until the request ends.

@@ -1,6 +1,7 @@
 // The table of routes, their parameters, and the translation of errors into statuses.
 #include <algorithm>
 #include <charconv>
+#include <utility>
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
@@ -53,6 +54,16 @@ const route& find_route(const request& asked) {
   throw http_error(404, "there is no " + base::quoted(asked.path) + "; there are " + all);
 }
 
+std::string describe_change(const request& asked) {
+  constexpr std::size_t length_max = 512;
+  auto target = asked.path;
+  for (char separator = '?'; const auto& [name, value] : asked.query)
+    target += std::exchange(separator, '&') + name + (value.empty() ? "" : '=' + value);
+  if (target.size() > length_max) target = target.substr(0, length_max) + "...";
+  return "Control request from " + (asked.caller.empty() ? "the application" : asked.caller) +
+         ": POST " + target;
+}
+
 int status_of(const std::error_code& error) {
   if (error.category() != error_category()) return 500;
   switch (static_cast<errc>(error.value())) {
@@ -79,7 +90,11 @@ handler::~handler() = default;
 
 response handler::operator()(const request& asked) const {
   try {
-    return find_route(asked).answer(*context_, asked);
+    const route& found = find_route(asked);
+    // Logged first, since the request may end the process or turn the log off.
+    if (found.method == "POST")
+      monitor(context_->cluster).log(log_level::info, describe_change(asked));
+    return found.answer(*context_, asked);
   } catch (const http_error& error) {
     return error_reply(error.status, error.what());
   } catch (const std::system_error& error) {

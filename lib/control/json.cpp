@@ -2,6 +2,7 @@
 
 #include <cinttypes>
 #include <cstdio>
+#include <stdexcept>
 
 namespace lifering {
 namespace control {
@@ -34,6 +35,14 @@ void add_fields(json& to, const connectivity_event& change) {
 }
 
 }  // namespace
+
+json parse_answer(const std::string& text) {
+  return json::parse(text, [](int depth, json::parse_event_t, json&) {
+    constexpr int depth_max = 16;
+    if (depth > depth_max) throw std::length_error("the JSON is nested too deeply");
+    return true;
+  });
+}
 
 double unix_seconds(std::chrono::system_clock::time_point time) {
   using namespace std::chrono;

@@ -12,6 +12,10 @@ namespace lifering::control {
 
 using json = nlohmann::ordered_json;
 
+/// Parses a peer's answer. Throws a std::exception if it is malformed or nested too deeply: copying
+/// a JSON value is recursive, so a deep one would overflow the stack.
+json parse_answer(const std::string& text);
+
 /// Seconds since 1970, to the millisecond.
 double unix_seconds(std::chrono::system_clock::time_point time);
 

@@ -90,10 +90,10 @@ struct key_report {
 using key_reports = std::map<std::string, key_report>;
 
 key_report read_report(const std::string& answer) try {
-  const auto fields = json::parse(answer);
+  const auto fields = parse_answer(answer);
   return {fields.at("ids").get<std::vector<std::string>>(), fields.at("mode").get<std::string>(),
           base::in_one_line(fields.at("problem").get<std::string>())};
-} catch (const json::exception&) {
+} catch (const std::exception&) {
   return {.problem = "the answer is malformed"};
 }
 
@@ -161,6 +161,8 @@ void peer_service::answer_keys(const incoming_query& query) {
   auto& keys = monitor(cluster_).settings().keys ? *monitor(cluster_).settings().keys : none;
   const std::string_view words = query.payload;
   const auto step = words.substr(0, words.find(' '));
+  constexpr std::string_view changes[] = {"install", "discard", "use", "revert", "retire"};
+  if (std::ranges::count(changes, step) > 0) log_change(query, "keys " + std::string(step));
   std::string problem;
   try {
     if (step != "list")

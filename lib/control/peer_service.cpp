@@ -23,6 +23,11 @@ peer_service::~peer_service() {
     each.remove();
 }
 
+void peer_service::log_change(const incoming_query& query, const std::string& what) const {
+  monitor(cluster_).log(
+      log_level::info, "Control request from the member " + base::quoted(query.from) + ": " + what);
+}
+
 std::chrono::milliseconds query_timeout(const cluster& asker) {
   // A query is sent to at most 512 members in each probe timeout, so a large cluster needs more
   // time.

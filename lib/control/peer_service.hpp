@@ -34,6 +34,7 @@ class peer_service {
   void answer_keys(const incoming_query& query);
   void answer_reach(const incoming_query& query);
   void answer_rejections(const incoming_query& query);
+  void log_change(const incoming_query& query, const std::string& what) const;
 
   cluster& cluster_;
   /// The id of the key that the most recent rotation has installed on this member.

@@ -128,8 +128,10 @@ void peer_service::answer_phase(const incoming_query& query) {
   // drain the new instance after a restart.
   const auto epoch = std::to_string(cluster_.self().epoch);
   if (query.payload == "draining " + epoch) {
+    log_change(query, "drain");
     cluster_.drain();
   } else if (query.payload == "serving " + epoch) {
+    log_change(query, "ready");
     cluster_.ready();
   } else {
     return query.respond("restarted");

@@ -10,6 +10,9 @@ namespace {
 constexpr std::chrono::minutes failed_shown{60};
 constexpr std::chrono::minutes left_shown{1};
 
+/// A protocol that is further behind its schedule than this counts as stuck.
+constexpr std::chrono::seconds protocol_lag_max{3};
+
 /// Present members, ourselves, and recent or all tombstones, sorted by name.
 std::vector<member> listed_members(const context& on, bool all) {
   const auto present = on.cluster.members();
@@ -59,6 +62,8 @@ ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_nod
 /// The reason why a load balancer should send no requests to this member, or an empty string if it
 /// is ready.
 std::string_view reason_not_ready(const cluster& of) {
+  // This check comes first because it takes no lock, which a stuck thread might be holding.
+  if (monitor(of).protocol_lag() > protocol_lag_max) return "stuck: its protocol makes no progress";
   if (!monitor(of).running()) return "not running";
   const auto self = of.self();
   if (!self.present()) return "out of the cluster";

@@ -47,7 +47,7 @@ std::vector<reported_rejection> collect_rejections(cluster& asker, const std::st
       messenger(asker).query({topic::rejections, target}, query_timeout(asker) / 2).or_throw();
   for (const auto& [by, answer] : replies.answers) {
     try {
-      for (const auto& row : json::parse(answer)) {
+      for (const auto& row : parse_answer(answer)) {
         const auto address = endpoint::parse(row.at(1).get<std::string>());
         if (!address) continue;
         all.push_back(
@@ -55,7 +55,7 @@ std::vector<reported_rejection> collect_rejections(cluster& asker, const std::st
              by,
              std::chrono::seconds(row.at(3).get<int>())});
       }
-    } catch (const json::exception&) {
+    } catch (const std::exception&) {
       continue;  // One malformed answer must not hide the others.
     }
   }

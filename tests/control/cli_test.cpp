@@ -1,7 +1,13 @@
 // The `lifering` program against agents.
+#include <unistd.h>
+
 #include <csignal>
 
+#include "base/descriptor.hpp"
+#include "control/json.hpp"
+#include "control/server/listener.hpp"
 #include "support.hpp"
+#include "support/key_file.hpp"
 
 using namespace lifering_test;
 
@@ -26,6 +32,7 @@ TEST_CASE("lifering steers an agent from its join to its leave") {
   for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "8"})
     CHECK(second.owner(key) == second.name());
   CHECK(eventually_logs(first, ": draining."));
+  CHECK(eventually_logs(first, "Control request from user " + std::to_string(::getuid())));
 
   second.own().signal(SIGSTOP);
   const auto unconfirmed = ask_at(at, {"ready", "--wait", "--timeout=0.1", "--json"});
@@ -77,4 +84,60 @@ TEST_CASE("the agent and its control address print a member in the same form") {
 TEST_CASE("lifering ring diff needs no member") {
   CHECK(run_to_end({LIFERING_CLI, "ring", "diff", "--from", "a,b", "--to", "a,b,c"}).out ==
         "0.166512\ta\tc\n0.166969\tb\tc\n0.333481\ttotal\n");
+}
+
+TEST_CASE("with the read token lifering asks, and with the control token it also steers") {
+  const key_file control_token(new_key());
+  const key_file read_token(new_key());
+  const auto at = any_port().substr(0, any_port().find(':')) + ":17947";
+  agent first("a", {},
+              {"--control", at, "--control-token-file", control_token.path(),
+               "--control-read-token-file", read_token.path()});
+  CHECK_THAT(ask_at(at, {"members"}).err, Contains("wants a token"));
+  CHECK(ask_at(at, {"owner", "key", "--control-token-file", read_token.path()}).out == "a\n");
+  CHECK_THAT(ask_at(at, {"drain", "--control-token-file", read_token.path()}).err,
+             Contains("may only read"));
+  CHECK(ask_at(at, {"drain", "--control-token-file", control_token.path()}).code == 0);
+}
+
+TEST_CASE("a shell makes the member's name, and nothing else, of a command that we suggest") {
+  const std::string name = GENERATE("-a b;echo $(echo x)'*", "a'\\\n\x1b`echo x`");
+  const scratch_folder folder;
+  agent first("a", {}, {"--control", folder / "a.sock"});
+  agent second("b", {first.address()}, {"--name=" + name});
+  first.wait_for_event("joined", name);
+  second.kill();
+  first.wait_for_event("failed", name);
+  const auto said = ask_at(folder / "a.sock", {"status"}).out;
+  REQUIRE_THAT(said, Contains("Try: "));
+  const std::string show_words = R"(lifering() { printf '<%s>' "$@"; echo; }; )";
+  CHECK(run_to_end({"/bin/bash", "-c", show_words + said.substr(said.find("Try: ") + 5)}).out ==
+        (name.starts_with('-') ? "<why><--><" : "<why><") + name + ">\n");
+}
+
+TEST_CASE("JSON that is nested deeply is an error, whoever reads it") {
+  const auto nested = [](std::size_t depth) {
+    return R"({"a":)" + std::string(depth, '[') + std::string(depth, ']') + R"(,"b":1,"c":2})";
+  };
+  CHECK(lifering::control::parse_answer(nested(4)).size() == 3);
+  CHECK_THROWS(lifering::control::parse_answer(nested(30'000)));
+
+  const auto at = any_port().substr(0, any_port().find(':')) + ":17947";
+  std::vector<agent::words> readers{{LIFERING_CLI, "--at", at, "--json", "members"}};
+#if defined(LIFERING_RING_FROM_CONSUL)
+  readers.push_back({LIFERING_RING_FROM_CONSUL, "cache", "http://" + at});
+#endif
+  for (const auto& words : readers) {
+    const lifering::control::listener server(at);
+    process reader(words);
+    int accepted = -1;
+    REQUIRE(
+        eventually([&] { return (accepted = ::accept(server.socket(), nullptr, nullptr)) >= 0; }));
+    const lifering::base::descriptor connection(accepted);
+    const auto body = nested(500'000);
+    const auto answer =
+        "HTTP/1.1 200 OK\r\nContent-Length: " + std::to_string(body.size()) + "\r\n\r\n" + body;
+    ::send(connection.get(), answer.data(), answer.size(), MSG_NOSIGNAL);
+    CHECK(eventually([&] { return reader.errors().find("nested too deeply") != answer.npos; }));
+  }
 }

@@ -2,6 +2,7 @@
 import json
 import shutil
 import sys
+import tempfile
 import time
 import urllib.request
 
@@ -60,3 +61,12 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     first.kill()
     browser.await_text("h1", "first does not answer")
     assert not browser.exceptions, browser.exceptions
+
+# The read token, as the browser's password, opens the page and its stream of events.
+with Browser() as browser, Cluster(sys.argv[1]) as cluster, tempfile.NamedTemporaryFile("w") as token:
+    print("token-for-reading", file=token, flush=True)
+    cluster.start("first", "--control-read-token-file", token.name)
+    browser.open(cluster.url.replace("//", "//reader:token-for-reading@"))
+    browser.await_text("h1", "This member is alone")
+    cluster.start("second")
+    browser.await_text("#events", "second joined")

@@ -11,6 +11,7 @@
 #include "control/server/access.hpp"
 #include "control/server/listener.hpp"
 #include "support.hpp"
+#include "support/log_memory.hpp"
 
 namespace {
 
@@ -66,6 +67,13 @@ std::string http(const std::string& line, const std::string& headers = "Host: lo
   return line + " HTTP/1.1\r\n" + headers + "\r\n\r\n";
 }
 
+void raise_file_limit() {
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  files.rlim_cur = files.rlim_max;
+  ::setrlimit(RLIMIT_NOFILE, &files);
+}
+
 int status_for(const std::string& bytes) {
   http_client client(bytes);
   return client.receives("\r\n") ? std::stoi(client.received.substr(9)) : 0;
@@ -84,10 +92,7 @@ TEST_CASE("a hundred clients at once each get their own answer") {
 }
 
 TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer") {
-  rlimit files{};
-  ::getrlimit(RLIMIT_NOFILE, &files);
-  files.rlim_cur = files.rlim_max;
-  ::setrlimit(RLIMIT_NOFILE, &files);
+  raise_file_limit();
   lifering::cluster member(controlled());
   member.start();
   std::list<http_client> streams;
@@ -108,26 +113,21 @@ TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer")
   CHECK(eventually([] { return status_for(http("GET /events")) == 200; }));
 }
 
-TEST_CASE("web pages and proxied unknown senders can't use a loopback address") {
-  auto options = controlled();
-  options.control_token = "secret";
-  lifering::cluster member(options);
+TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
+  lifering::cluster member(controlled());
   member.start();
   const std::string local = "Host: localhost:80\r\n";
   const std::string proxied = local + "X-Forwarded-For: 192.0.2.1";
-  const std::string password = "\r\nAuthorization: Basic OnNlY3JldA==";
   const std::pair<std::string, int> rows[] = {
       {http("GET /members", "Host: [::1]:80"), 200},
-      {http("GET /members", "Host: localhost.example.com"), 401},
-      {http("GET /members", "Host: 127.0.0.1.example.com"), 401},
+      {http("GET /members", "Host: localhost.example.com"), 403},
+      {http("GET /members", "Host: 127.0.0.1.example.com"), 403},
       {http("GET /members", local + "Sec-Fetch-Site: cross-site"), 403},
       {http("GET /", local + "Sec-Fetch-Site: cross-site"), 200},
-      {http("POST /drain", local + "Origin: null" + password), 403},
+      {http("POST /drain", local + "Origin: null"), 403},
       {http("GET /metrics", proxied), 200},
-      {http("POST /ready", proxied), 401},
-      {http("GET /ring", proxied + "\r\nAuthorization: Bearer secreT"), 401},
-      {http("GET /ring", proxied + "\r\nAuthorization: bearer secret"), 200},
-      {http("GET /ring", proxied + password), 200},
+      {http("POST /ready", proxied), 403},
+      {http("GET /ring", local + "Forwarded: for=192.0.2.1"), 403},
       {http("GET /drain"), 405},
       {http("POST /leave?name=b"), 400},
       {http("POST /drain?wait&timeout_ms=-1"), 400},
@@ -140,19 +140,72 @@ TEST_CASE("web pages and proxied unknown senders can't use a loopback address") 
   }
 }
 
-TEST_CASE("without a token, other hosts get only the probes") {
-  const auto remote = v4_address("192.0.2.1");
-  const control::caller from{control::is_loopback(*reinterpret_cast<const sockaddr*>(&remote))};
-  CHECK_FALSE(control::check_access({"GET", "/ready"}, from, ""));
-  CHECK(control::check_access({"GET", "/members"}, from, "").value().status == 403);
-  CHECK(control::check_access({"POST", "/ready"}, from, "").value().status == 403);
+TEST_CASE("with a token, loopback needs it too, and every change is logged with its caller") {
+  log_memory log;
+  auto options = controlled();
+  options.control_token = "token-for-changes";
+  options.control_read_token = "token-for-reading";
+  options.level = lifering::log_level::info;
+  options.log = log.sink();
+  lifering::cluster member(options);
+  member.start();
+  const std::string with = "Host: example.com\r\nAuthorization: ";
+  const std::pair<std::string, int> rows[] = {
+      {http("GET /members"), 401},
+      {http("POST /leave"), 401},
+      {http("GET /metrics"), 200},
+      {http("GET /", with + "Basic OnRva2VuLWZvci1yZWFkaW5n"), 200},  // ":token-for-reading"
+      {http("POST /leave", with + "Bearer token-for-reading"), 403},
+      {http("POST /ready", with + "Bearer token-for-changes\r\nOrigin: null"), 403},
+      {http("GET /ring", with + "bearer token-for-changes"), 200},
+      {http("POST /log?level=off", with + "Bearer token-for-changes\r\nX-Real-IP: 192.0.2.1"), 200},
+  };
+  for (const auto& [bytes, status] : rows) {
+    INFO(bytes);
+    CHECK(status_for(bytes) == status);
+  }
+  member.stop();
+  CHECK(log.says("Control request from 127."));
+  CHECK(log.says(R"(, forwarded for "192.0.2.1": POST /log?level=off)"));
+  CHECK_FALSE(log.says("/leave"));
+  CHECK_FALSE(log.says("token-for"));
 }
 
-TEST_CASE("web pages can't use a Unix socket through a tunnel") {
-  const control::request leave{"POST", "/leave"};
-  CHECK_FALSE(control::check_access(leave, {.unix_socket = true, .host = "x"}, ""));
-  CHECK(control::check_access(leave, {.unix_socket = true, .host = "example.com"}, ""));
-  CHECK(control::check_access(leave, {.unix_socket = true, .origin = "null"}, ""));
+TEST_CASE("more guessers than there are connections lock out neither the token nor the probes",
+          "[long]") {
+  raise_file_limit();
+  auto options = controlled();
+  options.control_token = "token-for-changes";
+  std::optional<lifering::cluster> member(options);
+  member->start();
+  const std::string with = "Host: localhost\r\nAuthorization: Bearer ";
+  CHECK(http_client(http("GET /metrics")).receives("\nlifering_control_wrong_tokens_total 0\n"));
+  const auto began = std::chrono::steady_clock::now();
+  CHECK(status_for(http("GET /ring", with + "token-for-changeS")) == 401);
+  CHECK(std::chrono::steady_clock::now() - began >= control::access_control::token_delay);
+  CHECK(http_client(http("GET /metrics")).receives("\nlifering_control_wrong_tokens_total 1\n"));
+  std::list<http_client> guessers;
+  for (int i = 0; i < 500; ++i)
+    guessers.emplace_back(http("GET /ring", with + std::to_string(i)));
+  CHECK(status_for(http("GET /ready")) == 200);
+  CHECK(status_for(http("POST /drain", with + "token-for-changes")) == 200);
+  member.reset();  // With refusals that are not yet due.
+}
+
+TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
+  asio::io_context context;
+  lifering::cluster member(context, controlled());
+  member.start();
+  const auto runs_and_is_ready = [&] {
+    context.poll();
+    return status_for(http("GET /ready")) == 200;
+  };
+  REQUIRE(eventually(runs_and_is_ready));
+  // Nobody runs the executor now. Asking after the promised time can't be spoilt by a busy machine.
+  std::this_thread::sleep_for(4200ms);
+  CHECK(status_for(http("GET /ready")) == 503);
+  CHECK(http_client(http("GET /ready")).receives("stuck"));
+  CHECK(eventually(runs_and_is_ready));
 }
 
 TEST_CASE("a mounted handler says when the member is ready") {
@@ -194,7 +247,7 @@ TEST_CASE("on the application's executor, a change is answered when it is made")
   lifering::cluster member(context, controlled());
   member.start();
   http_client drain(http("POST /drain"));
-  REQUIRE(status_for(http("GET /ready")) == 200);  // Needs no executor.
+  REQUIRE(status_for(http("GET /metrics")) == 200);  // Needs no executor.
   const std::jthread loop([&] { context.run(); });
   CHECK(drain.receives(R"("phase":"draining")"));
   member.stop();

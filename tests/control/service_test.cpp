@@ -1,7 +1,13 @@
 // lifering-agent as a service manager sees it.
+#include <fcntl.h>
+#include <sys/ptrace.h>
+#include <sys/stat.h>
 #include <sys/un.h>
+#include <sys/wait.h>
 
 #include <csignal>
+#include <fstream>
+#include <thread>
 
 #include "base/descriptor.hpp"
 #include "control/server/listener.hpp"
@@ -9,6 +15,50 @@
 #include "support/key_file.hpp"
 
 using namespace lifering_test;
+
+namespace {
+
+/// The socket on which systemd hears the states of a service.
+class service_manager {
+ public:
+  service_manager() {
+    sockaddr_un address{AF_UNIX, {}};
+    (folder_ / "notify").copy(address.sun_path, sizeof address.sun_path - 1);
+    REQUIRE(::bind(socket_.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) == 0);
+  }
+
+  std::string variable() const { return "NOTIFY_SOCKET=" + folder_ / "notify"; }
+
+  /// The oldest state that has not been read yet, or an empty string.
+  std::string take_state() const {
+    char text[64] = {};
+    ::recv(socket_.get(), text, sizeof text - 1, 0);
+    return text;
+  }
+
+  std::string next_state() const {
+    std::string state;
+    eventually([&] { return !(state = take_state()).empty(); });
+    return state;
+  }
+
+ private:
+  const scratch_folder folder_;
+  const lifering::base::descriptor socket_{::socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0)};
+};
+
+/// The id of the thread of that name, or 0.
+pid_t thread_of(pid_t process, const std::string& name) {
+  const auto threads = "/proc/" + std::to_string(process) + "/task";
+  for (const auto& each : std::filesystem::directory_iterator(threads)) {
+    std::string found;
+    std::ifstream(each.path() / "comm") >> found;
+    if (found == name) return std::stoi(each.path().filename());
+  }
+  return 0;
+}
+
+}  // namespace
 
 TEST_CASE("SIGHUP replaces the keys by those of the file, unless that is broken") {
   const key_file file;
@@ -60,21 +110,12 @@ TEST_CASE("SIGTERM doesn't wait for a command that waits for the network", "[lon
 }
 
 TEST_CASE("the service manager hears READY when the agent has joined, and not before") {
-  const scratch_folder folder;
-  const lifering::base::descriptor manager(::socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0));
-  sockaddr_un address{AF_UNIX, {}};
-  (folder / "notify").copy(address.sun_path, sizeof address.sun_path - 1);
-  REQUIRE(::bind(manager.get(), reinterpret_cast<sockaddr*>(&address), sizeof address) == 0);
-  const auto next_state = [&] {
-    char text[64] = {};
-    eventually([&] { return ::recv(manager.get(), text, sizeof text - 1, 0) > 0; });
-    return std::string(text);
-  };
+  const service_manager manager;
   agent first("a", {"127.0.0.1:1"}, {"--no-serve-alone"}, any_port(),
-              {"/usr/bin/env", "NOTIFY_SOCKET=" + folder / "notify"});
-  CHECK(next_state() == "STATUS=alone");
+              {"/usr/bin/env", manager.variable()});
+  CHECK(manager.next_state() == "STATUS=alone");
   agent second("b", {first.address()});
-  CHECK(next_state() == "READY=1\nSTATUS=joined");
+  CHECK(manager.next_state() == "READY=1\nSTATUS=joined");
 }
 
 TEST_CASE("a peer's drain, restart and crash each leave a line of JSON in the log") {
@@ -91,4 +132,66 @@ TEST_CASE("a peer's drain, restart and crash each leave a line of JSON in the lo
   CHECK(eventually_logs(first, successor.address() + ": failed."));
   const auto& log = first.own().errors();
   CHECK(json::parse(log.substr(0, log.find('\n')))["time"].text().ends_with('Z'));
+}
+
+TEST_CASE("the watchdog hears nothing from an agent whose protocol is stuck, and SIGTERM ends it",
+          "[long]") {
+  const service_manager manager;
+  agent member("a", {}, {}, any_port(),
+               {"/usr/bin/env", manager.variable(), "WATCHDOG_USEC=400000"});
+  const auto hears_watchdog = [&] { return manager.take_state() == "WATCHDOG=1"; };
+  for (int i = 0; i < 3; ++i)
+    REQUIRE(eventually(hears_watchdog));
+  const pid_t protocol = thread_of(member.own().pid(), "lifering");
+  REQUIRE(protocol != 0);
+  if (::ptrace(PTRACE_SEIZE, protocol, nullptr, nullptr) != 0) {
+    WARN("skipped: this process may not use ptrace");
+    return;
+  }
+  ::ptrace(PTRACE_INTERRUPT, protocol, nullptr, nullptr);
+  int status = 0;
+  REQUIRE(::waitpid(protocol, &status, __WALL) == protocol);
+  CHECK(eventually([&] {
+    while (!manager.take_state().empty()) {
+    }
+    std::this_thread::sleep_for(std::chrono::seconds(1));
+    return manager.take_state().empty();
+  }));
+  member.own().signal(SIGTERM);
+  REQUIRE(eventually([&] { return ::waitpid(protocol, &status, __WALL | WNOHANG) == protocol; }));
+  CHECK(member.own().wait(agent_patience) == 1);
+}
+
+TEST_CASE("an agent whose stderr is full stays a member, and leaves on SIGTERM", "[long]") {
+  const scratch_folder folder;
+  const auto path = folder / "log";
+  REQUIRE(::mkfifo(path.c_str(), 0600) == 0);
+  const lifering::base::descriptor pipe(::open(path.c_str(), O_RDWR | O_NONBLOCK | O_CLOEXEC));
+  while (::write(pipe.get(), "x", 1) == 1) {
+  }
+  agent stalled("a", {}, {"--log", "debug", "--log-format", GENERATE("text", "json")}, any_port(),
+                {"/bin/sh", "-c", R"(exec "$@" 2>"$0")", path});
+  stalled.own().signal(SIGHUP);  // The main thread logs too.
+  agent other("b", {stalled.address()});
+  stalled.wait_for_event("joined", "b");
+  other.wait_for_event("joined", "a");
+  stalled.own().signal(SIGTERM);
+  other.wait_for_event("left", "a");
+  CHECK(stalled.exit_code() == 0);
+}
+
+TEST_CASE("a token that is short, or that others can read, is refused") {
+  const std::string flag = GENERATE("--control-token-file=", "--control-read-token-file=");
+  const auto start_with = [&](const std::string& token, mode_t mode) {
+    const key_file file(token);
+    REQUIRE(::chmod(file.path().c_str(), mode) == 0);
+    const auto ended = run_to_end(
+        {LIFERING_AGENT, "--name=a", "--cluster=c", "--bind=127.0.0.1:0", flag + file.path()});
+    CHECK(ended.code == 2);
+    CHECK_THAT(ended.err, !Contains(token));
+    return ended.err;
+  };
+  CHECK_THAT(start_with("short-secret", 0600), Contains("16 to 255"));
+  CHECK_THAT(start_with(new_key(), 0644), Contains("mode 0644"));
+  CHECK_THAT(start_with("two words, which are long enough", 0600), Contains("one word"));
 }

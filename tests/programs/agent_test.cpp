@@ -391,7 +391,7 @@ TEST_CASE("members that the placement can't tell apart are warned of, once each 
     words.push_back("--log=error");
     agent duplicate(second, {one.address()}, words);
     CHECK(await_times(one, explanation, 1) == 1);
-    CHECK(one.own().errors().find("lifering-agent: warning: ") != std::string::npos);
+    CHECK(one.own().errors().find("Z warning ") != std::string::npos);
 
     // Later rings don't repeat the warning; a ring without the duplicate resets it.
     const auto since = one.line_count();

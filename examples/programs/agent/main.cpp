@@ -23,13 +23,15 @@
 #include <vector>
 
 #include "arguments.hpp"
+#include "common/escape.hpp"
 #include "common/exit_codes.hpp"
+#include "common/log.hpp"
+#include "common/service.hpp"
 #include "console.hpp"
 #include "json.hpp"
 #include "keys.hpp"
 #include "output.hpp"
 #include "placement_warnings.hpp"
-#include "service.hpp"
 
 namespace {
 
@@ -39,6 +41,9 @@ using namespace std::chrono_literals;
 
 /// The process ends within 5 s; container runtimes usually wait 10 s between SIGTERM and SIGKILL.
 constexpr auto leave_timeout = 4500ms;
+
+/// Bounds the time from SIGTERM to the exit even if a thread or a disk is stuck.
+constexpr auto exit_timeout = 8s;
 
 /// How often the main loop looks whether the member has left by a request to its control address.
 constexpr auto left_poll_interval = 250ms;
@@ -63,6 +68,7 @@ wakeup await_wakeup(std::chrono::milliseconds timeout) {
 extern "C" void on_signal(int signal) {
   if (signal == SIGHUP) return wake(wakeup::reload);
   std::signal(signal, SIG_DFL);  // A second one ends the process at once.
+  exit_at_the_latest_in(exit_timeout);
   output::abandon();
   wake(wakeup::terminate);
 }
@@ -82,8 +88,10 @@ bool prepare_process() {
   return true;
 }
 
-int fail(int exit_code, std::string_view explanation) {
-  log_as_text(log_level::error, explanation);
+/// Prints the reason for an exit, through `sink` if the user has chosen a format for the log.
+int fail(int exit_code, std::string_view explanation, const lifering::log_sink& sink = {}) {
+  sink ? sink(log_level::error, explanation)
+       : write_line(STDERR_FILENO, "lifering-agent: " + escape(explanation));
   return exit_code;
 }
 
@@ -95,8 +103,6 @@ class agent {
         joins_(given.joins()),
         quit_on_eof_(given.quit_on_eof),
         keys_(given.options.keys),
-        warns_(given.options.level <= lifering::log_level::warning),
-        log_(given.options.log ? given.options.log : log_as_text),
         placement_warnings_(given.options.placement),
         cluster_(given.options) {}
 
@@ -111,14 +117,15 @@ class agent {
   void serve(console& input);
   void reload_keys();
   void leave(std::string_view id);
+  void log(log_level level, std::string_view line) const {
+    lifering::monitor(cluster_).log(level, line);
+  }
   bool has_left() const { return cluster_.self().state == lifering::member_state::left; }
 
   const std::vector<std::string> seeds_;
   const bool joins_;
   const bool quit_on_eof_;
   const std::shared_ptr<lifering::keyring> keys_;
-  const bool warns_;
-  const lifering::log_sink log_;
   placement_warnings placement_warnings_;  ///< Used by event handlers alone.
   output out_;
   std::atomic<bool> name_taken_ = false;
@@ -134,19 +141,19 @@ void agent::on_event(const lifering::event& event) {
   }
   ready_.wait();
   out_.write(event_line(event));
-  if (warns_ && std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
+  if (std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
   const auto* change = std::get_if<lifering::member_event>(&event);
   if (change == nullptr || change->kind != lifering::event_kind::superseded) return;
-  log_(log_level::error, "the member at " + change->subject.address.to_string() +
-                             " already has the name " + json_text(change->subject.name) +
-                             "; stop that process first, or choose another --name");
+  log(log_level::error, "the member at " + change->subject.address.to_string() +
+                            " already has the name " + json_text(change->subject.name) +
+                            "; stop that process first, or choose another --name");
   name_taken_ = true;
   wake(wakeup::quit);
 }
 
 void agent::print_placement_warnings() {
   for (const auto& explanation : placement_warnings_.new_for(cluster_.ring()))
-    log_(log_level::warning, explanation);
+    log(log_level::warning, explanation);
 }
 
 void agent::on_message(const lifering::message& message) {
@@ -186,10 +193,11 @@ int agent::run() {
     cluster_.start(seeds_.empty() ? "" : seeds_.front());
   } catch (const std::system_error& wrong) {
     ready_.count_down();
-    log_(log_level::error, wrong.what());
     // The options are valid, so an address that doesn't work may do so once the network is up.
-    return wrong.code() == lifering::errc::invalid_option ? exit_usage : exit_try_again;
+    return fail(wrong.code() == lifering::errc::invalid_option ? exit_usage : exit_try_again,
+                wrong.what(), lifering::monitor(cluster_).settings().log);
   }
+  const watchdog liveness(cluster_);
   print_ready();
   join();
   console input(cluster_, out_, quit_on_eof_, [](next_step step) {
@@ -223,9 +231,8 @@ void agent::serve(console& input) {
 
 void agent::reload_keys() {
   if (const auto reloaded = keys_->reload(); !reloaded)
-    return log_(log_level::warning, "the keys stay as they were: " + reloaded.message);
-  if (lifering::monitor(cluster_).settings().level <= log_level::info)
-    log_(log_level::info, "read the keys again: " + json_text(keys_->ids()));
+    return log(log_level::warning, "the keys stay as they were: " + reloaded.message);
+  log(log_level::info, "read the keys again: " + json_text(keys_->ids()));
 }
 
 void agent::leave(std::string_view id) {
@@ -258,10 +265,10 @@ int main(int argc, char** argv) {
     const auto given = read_arguments(words.subspan(is_keygen ? 2 : words.empty() ? 0 : 1));
     if (!given) return exit_ok;
     if (given->missing_secret.empty()) return agent(*given).run();
-    const lifering::log_sink log = given->options.log ? given->options.log : log_as_text;
-    log(log_level::error, "the file \"" + given->missing_secret +
-                              "\" is missing or empty; try again when it is there");
-    return exit_try_again;
+    return fail(exit_try_again,
+                "the file \"" + given->missing_secret +
+                    "\" is missing or empty; try again when it is there",
+                given->options.log);
   } catch (const usage_error& error) {
     return fail(exit_usage, error.what());
   } catch (const std::exception& error) {

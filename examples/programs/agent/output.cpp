@@ -6,10 +6,11 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
-#include <cstdio>
 #include <string>
 #include <system_error>
 #include <utility>
+
+#include "common/log.hpp"
 
 namespace {
 
@@ -53,8 +54,8 @@ bool output::write_all(std::string_view text) {
     } else if (errno != EINTR && errno != EAGAIN) {
       const std::string why = std::generic_category().message(errno);
       if (!std::exchange(losing_, true)) {
-        std::fprintf(stderr, "lifering-agent: lines are lost, as stdout can't be written: %s\n",
-                     why.c_str());
+        programs::write_line(STDERR_FILENO,
+                             "lifering-agent: lines are lost, as stdout can't be written: " + why);
       }
       return false;
     }

@@ -1,7 +1,7 @@
 // lifering-cache: any number of instances act as one memcached. See README.md.
 #include <signal.h>
+#include <unistd.h>
 
-#include <iostream>
 #include <lifering/keyring.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
@@ -9,6 +9,8 @@
 #include "arguments.hpp"
 #include "common/escape.hpp"
 #include "common/exit_codes.hpp"
+#include "common/log.hpp"
+#include "common/service.hpp"
 #include "items.hpp"
 #include "server.hpp"
 
@@ -35,7 +37,9 @@ bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
   const timespec timeout{0, static_cast<long>(wait.count())};
   const int signal = sigtimedwait(&signals, nullptr, &timeout);
   if (const auto& keys = lifering::monitor(cluster).settings().keys; keys && signal == SIGHUP) {
-    if (const auto reloaded = keys->reload(); !reloaded) std::cerr << reloaded.message << '\n';
+    if (const auto reloaded = keys->reload(); !reloaded)
+      lifering::monitor(cluster).log(lifering::log_level::warning,
+                                     "the keys stay as they were: " + reloaded.message);
   }
   if (!lifering::monitor(cluster).running()) throw std::system_error(lifering::errc::name_in_use);
   return signal != SIGTERM && signal != SIGINT &&
@@ -57,6 +61,7 @@ int run(const memcache::arguments& given) {
   lifering::monitor(cluster).report_service("clients",
                                             lifering::service_report{.available = false});
   cluster.start();
+  const programs::watchdog liveness(cluster);
   memcache::item_store items(given.memory);
   lifering::shards::node node(cluster, items, given.node);
   {
@@ -66,12 +71,16 @@ int run(const memcache::arguments& given) {
       if (ready || !node.wait_balanced(200ms)) continue;
       clients.start();
       lifering::monitor(cluster).report_service("clients", std::nullopt);
-      std::cout << "ready" << std::endl;
+      programs::notify_service_manager("READY=1");
+      programs::write_line(STDOUT_FILENO, "ready");
       ready = true;
     }
+    programs::notify_service_manager("STOPPING=1");
+    programs::exit_at_the_latest_in(hand_over_timeout + 10s);
   }
   const auto handed_over = node.leave(hand_over_timeout);
-  if (!handed_over) std::cerr << "lifering-cache: not all entries were handed over\n";
+  if (!handed_over)
+    programs::write_line(STDERR_FILENO, "lifering-cache: not all entries were handed over");
   static_cast<void>(cluster.leave(2s));  // Peers that miss the leave find the port closed.
   return handed_over ? programs::exit_ok : programs::exit_failed;
 }
@@ -86,7 +95,7 @@ int exit_code_for(const std::error_code& error) {
 }
 
 int fail(int exit_code, std::string_view message) {
-  std::cerr << "lifering-cache: " << programs::escape(message) << '\n';
+  programs::write_line(STDERR_FILENO, "lifering-cache: " + programs::escape(message));
   return exit_code;
 }
 

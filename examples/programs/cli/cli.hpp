@@ -86,6 +86,9 @@ int print(const invocation& call, const json& answer, const std::string& explana
 /// The strings of an array, with commas between.
 std::string joined(const json& names);
 
+/// The command `lifering why TARGET`, in a form that is safe to paste into a shell.
+std::string why_command(const std::string& target);
+
 /// The problems in an answer of /status, as one text.
 std::string problems_of(const json& status);
 

@@ -12,6 +12,9 @@
 namespace cli {
 namespace {
 
+constexpr std::size_t answer_bytes_max = 64 << 20;
+constexpr int answer_depth_max = 16;
+
 httplib::Client connect_to(std::string address) {
   if (constexpr std::string_view scheme = "http://"; address.starts_with(scheme)) {
     address.erase(0, scheme.size());
@@ -47,7 +50,12 @@ bool is_stale(const std::string& path) {
 }
 
 json parse_answer(const std::string& body, const std::string& address) {
-  auto answer = json::parse(body, nullptr, false);
+  // Copying or printing a JSON value is recursive, so a deep one would overflow the stack.
+  const auto limit_depth = [&](int depth, json::parse_event_t, json&) {
+    if (depth <= answer_depth_max) return true;
+    throw failure(exit_failed, "the answer from " + address + " is nested too deeply");
+  };
+  auto answer = json::parse(body, limit_depth, false);
   if (answer.is_object()) return answer;
   throw failure(exit_failed, "what answers at " + address + " is no control address of a member");
 }
@@ -85,16 +93,21 @@ std::string client::send(const char* method, const std::string& target,
   request.path = target;
   request.content_receiver = [&](const char* data, std::size_t size, auto, auto) {
     consume(body.append(data, size));
-    return true;
+    return body.size() <= answer_bytes_max;
   };
   const auto result = http.send(request);
+  if (body.size() > answer_bytes_max)
+    throw failure(exit_failed, "the answer from " + address_ + " is too long");
   if (!result && result.error() == httplib::Error::Read)
     throw failure(exit_try_again, "the process at " + address_ + " is silent or has hung up");
   if (!result)
     throw failure(exit_try_again, "nothing listens at " + address_ + "; is the member running?");
   if (result->status == 200) return body;
-  if (result->status == 401)
-    throw failure(exit_failed, address_ + " wants its control token in LIFERING_CONTROL_TOKEN");
+  if (result->status == 401) {
+    throw failure(exit_failed, address_ +
+                                   (token_.empty() ? " wants a token" : " has another token") +
+                                   "; give it by --control-token-file or LIFERING_CONTROL_TOKEN");
+  }
   const auto answer = parse_answer(body, address_);
   throw failure(result->status == 503   ? exit_try_again
                 : result->status == 400 ? exit_usage

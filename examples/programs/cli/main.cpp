@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <csignal>
 #include <cstdlib>
+#include <fstream>
 #include <iomanip>
 #include <iostream>
 #include <optional>
@@ -47,8 +48,8 @@ constexpr command commands[] = {
 };
 
 constexpr const char* help_after_flags = R"(
-Another host than the member's needs $LIFERING_CONTROL_TOKEN. $LIFERING_CONFIG is not read, because
-it names the member's file.
+$LIFERING_CONTROL_TOKEN may hold the token itself. $LIFERING_CONFIG is not read, because it names
+the member's file.
 
 Exit code: 0 done; 75 try again (no answer, or not yet); 1 give up (refused); 2 wrong use.
 )";
@@ -80,6 +81,7 @@ std::chrono::milliseconds parse_timeout(const programs::flag_value& given) {
 /// The flags that `invocation` has no field for.
 struct other_flags {
   std::optional<std::string> address;
+  std::string token;
 
   /// The switches on the command line, which must suit the command. Those from the environment or
   /// a file apply to many commands, and are ignored by a command that doesn't have them.
@@ -96,6 +98,11 @@ programs::syntax syntax_for(invocation& call, other_flags& other) {
        "the member's control address: a socket's path or HOST:PORT. The default is "
        "$LIFERING_CONTROL, or the only socket in /run/lifering and $XDG_RUNTIME_DIR/lifering",
        [&other](const flag_value& given) { other.address = given.text; }},
+      {"control-token-file", "F", "the member's control token, or for questions its read token",
+       [&other](const flag_value& given) {
+         if (!(std::ifstream(given.text) >> std::setw(4096) >> other.token))
+           given.reject("a readable file with a token");
+       }},
       {"timeout", "S",
        "seconds to wait for the cluster (default 10; why, keys, a step of rolling: 60)",
        [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
@@ -146,11 +153,12 @@ int run(std::span<const char* const> arguments, invocation& call) {
   }
   const auto& chosen = take_command(call, other.typed_switches);
   if (call.timeout.count() == 0) call.timeout = std::chrono::seconds(chosen.default_timeout);
-  const char* token = std::getenv("LIFERING_CONTROL_TOKEN");
+  const char* variable = std::getenv("LIFERING_CONTROL_TOKEN");
+  if (other.token.empty() && variable != nullptr) other.token = variable;
   // We wait longer than the member does, so that we get its explanation of a timeout.
   constexpr std::chrono::seconds grace{5};
-  call.member = client(other.address ? *other.address : default_address(), token ? token : "",
-                       call.timeout + grace);
+  call.member =
+      client(other.address ? *other.address : default_address(), other.token, call.timeout + grace);
   const int exit_code = chosen.run(call);
   if (!std::cout.flush()) throw failure(exit_failed, "stdout can't be written");
   return exit_code;

@@ -209,7 +209,7 @@ void rolling_restart::restart(const json& old) {
 std::string rolling_restart::undo_drain(const json& old) const try {
   const auto name = old.value("name", "");
   const auto now = member_in(call_.member.get("/status"), name);
-  if (now.is_null() || now.at("epoch") != old.at("epoch")) return "; see lifering why " + name;
+  if (now.is_null() || now.at("epoch") != old.at("epoch")) return "; see " + why_command(name);
   if (old.at("phase") != "serving") return "";
   call_.member.post("/phase", {{"name", name}, {"phase", "serving"}});
   return "; it serves again";

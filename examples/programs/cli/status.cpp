@@ -62,7 +62,7 @@ int run_status(const invocation& call) {
   std::string suspect = status.at("members").size() < 2 ? "SEED:PORT" : status.value("self", "");
   for (const char* list : {"differing", "silent", "failed"})
     if (!status.at(list).empty()) suspect = status.at(list).front();
-  if (!well) explanation += " Try: lifering why " + suspect;
+  if (!well) explanation += " Try: " + why_command(suspect);
   print(call, status, explanation);
   return well ? 0 : exit_try_again;
 }

@@ -35,6 +35,11 @@ int print(const invocation& call, const json& answer, const std::string& explana
   return 0;
 }
 
+std::string why_command(const std::string& target) {
+  return (target.starts_with('-') ? "lifering why -- " : "lifering why ") +
+         programs::shell_word(target);
+}
+
 std::string joined(const json& names) {
   std::string text;
   for (const auto& name : names)

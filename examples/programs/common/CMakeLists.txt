@@ -15,7 +15,7 @@ if(NOT LIFERING_BUILD_PROGRAMS)
   return()
 endif()
 
-add_library(lifering_programs_common STATIC escape.cpp log.cpp member_flags.cpp)
+add_library(lifering_programs_common STATIC escape.cpp log.cpp member_flags.cpp service.cpp)
 target_link_libraries(lifering_programs_common
   PUBLIC
     lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat> $<TARGET_NAME_IF_EXISTS:lifering::control>

@@ -18,4 +18,8 @@ enum class escaping {
 /// Replaces bytes by \xHH.
 std::string escape(std::string_view bytes, escaping which = escaping::control_characters);
 
+/// The text as one word of a shell command, for commands that we suggest to the user. Members
+/// choose their own names, so a name must not be able to add a command of its own.
+std::string shell_word(std::string_view text);
+
 }  // namespace programs

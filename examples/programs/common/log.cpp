@@ -1,7 +1,9 @@
 #include "common/log.hpp"
 
+#include <poll.h>
+#include <unistd.h>
+
 #include <array>
-#include <cstdio>
 #include <ctime>
 #include <utility>
 
@@ -18,11 +20,19 @@ std::string utc_now() {
   return text.data() + std::to_string(1000 + now.tv_nsec / 1'000'000).substr(1) + 'Z';
 }
 
+void write_line(int descriptor, std::string_view line, std::chrono::milliseconds patience) {
+  const std::string text = std::string(line) + '\n';
+  pollfd room{descriptor, POLLOUT, 0};
+  if (::poll(&room, 1, static_cast<int>(patience.count())) <= 0) return;
+  [[maybe_unused]] const auto written = ::write(descriptor, text.data(), text.size());
+}
+
 lifering::log_sink json_log(std::string member_name) {
   return [name = std::move(member_name)](lifering::log_level level, std::string_view message) {
     const json entry{
         {"time", utc_now()}, {"level", to_string(level)}, {"member", name}, {"message", message}};
-    std::fputs(json_line(entry).c_str(), stderr);
+    // A sink may block: the library queues the lines meanwhile, and counts those that it drops.
+    write_line(STDERR_FILENO, json_text(entry), std::chrono::milliseconds(-1));
   };
 }
 

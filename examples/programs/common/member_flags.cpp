@@ -2,7 +2,6 @@
 
 #include <chrono>
 #include <filesystem>
-#include <fstream>
 #include <lifering/cluster.hpp>
 #include <memory>
 #include <system_error>
@@ -11,6 +10,9 @@
 
 #if defined(LIFERING_COMPAT)
 #include <lifering/compat.hpp>
+#endif
+#if defined(LIFERING_CONTROL)
+#include <lifering/control.hpp>
 #endif
 
 namespace programs {
@@ -52,12 +54,16 @@ bool note_if_missing(const std::string& path, member_settings& to) {
   return true;
 }
 
-void read_token_file(const flag_value& given, member_settings& to) {
+template <std::string lifering::options::*Token>
+void read_token_file(const flag_value& given, [[maybe_unused]] member_settings& to) {
+#if defined(LIFERING_CONTROL)
   if (note_if_missing(given.text, to)) return;
-  std::ifstream file(given.text);
-  file.width(4096);  // Bounds what is read. The library refuses a token that is too long.
-  if (char more = 0; !(file >> to.options.control_token) || file >> more)
-    given.reject("a readable file with one word");
+  const auto token = lifering::control::read_token_file(given.text);
+  if (!token) throw usage_error(given.source + ": " + token.message);
+  to.options.*Token = token.value;
+#else
+  read_control(given, to);  // Throws.
+#endif
 }
 
 lifering::keyring& keyring_of(member_settings& settings) {
@@ -180,8 +186,12 @@ std::vector<flag> member_flags(member_settings& to) {
        "answer the lifering program, curl and browsers there: IP:PORT, or a socket such as "
        "/run/lifering/NAME.sock",
        with(read_control)},
-      {"control-token-file", "F", "a token that lets other hosts use more than /ready and /metrics",
-       with(read_token_file)},
+      {"control-token-file", "F",
+       "a token of 16 or more characters, which TCP clients of --control then need for all but "
+       "/ready and /metrics, on loopback too; file modes as for --key-file",
+       with(read_token_file<&lifering::options::control_token>)},
+      {"control-read-token-file", "F", "a second token, which may read but change nothing",
+       with(read_token_file<&lifering::options::control_read_token>)},
       {"key-file", "F", "keys to encrypt with, one a line; mode 0600, or root's with mode 0440",
        with(read_key_file), list},
       {"encryption", "MODE",

@@ -7,7 +7,6 @@
 
 #include <cerrno>
 #include <cstring>
-#include <lifering/endpoint.hpp>
 #include <system_error>
 
 namespace lifering::control {
@@ -98,14 +97,21 @@ listener::~listener() {
   if (is_unix() && inode_of(path_) == inode_) ::unlink(path_.c_str());
 }
 
-bool is_loopback(const sockaddr& peer) {
+std::optional<endpoint> address_of(const sockaddr& peer) {
   const void* address = &peer;
   auto at = endpoint::v4({}, 0);
-  if (peer.sa_family == AF_INET)
-    std::memcpy(&at.bytes[v4_offset], &static_cast<const sockaddr_in*>(address)->sin_addr, 4);
-  if (peer.sa_family == AF_INET6)
-    std::memcpy(at.bytes.data(), &static_cast<const sockaddr_in6*>(address)->sin6_addr, 16);
-  return at.is_loopback();
+  if (peer.sa_family == AF_INET) {
+    const auto* v4 = static_cast<const sockaddr_in*>(address);
+    std::memcpy(&at.bytes[v4_offset], &v4->sin_addr, sizeof v4->sin_addr);
+    at.port = ntohs(v4->sin_port);
+  } else if (peer.sa_family == AF_INET6) {
+    const auto* v6 = static_cast<const sockaddr_in6*>(address);
+    std::memcpy(at.bytes.data(), &v6->sin6_addr, sizeof v6->sin6_addr);
+    at.port = ntohs(v6->sin6_port);
+  } else {
+    return std::nullopt;
+  }
+  return at;
 }
 
 }  // namespace lifering::control

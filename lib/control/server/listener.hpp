@@ -4,6 +4,8 @@
 #include <sys/socket.h>
 #include <sys/types.h>
 
+#include <lifering/endpoint.hpp>
+#include <optional>
 #include <string>
 
 #include "base/descriptor.hpp"
@@ -29,6 +31,7 @@ class listener {
   ino_t inode_ = 0;
 };
 
-bool is_loopback(const sockaddr& peer);
+/// The IP address and port of a client, or nothing for a client of a Unix socket.
+std::optional<endpoint> address_of(const sockaddr& peer);
 
 }  // namespace lifering::control

@@ -12,6 +12,7 @@
 #include <atomic>
 #include <cerrno>
 #include <csignal>
+#include <functional>
 #include <list>
 #include <thread>
 
@@ -39,7 +40,6 @@ static_assert(workers_max + streams_max + closing_max < connections_max, "probes
 
 constexpr std::size_t header_bytes_max = 32 << 10;
 constexpr std::size_t body_bytes_max = 16 << 10;
-constexpr std::size_t token_bytes_max = 255;
 constexpr unsigned idle_seconds_max = 30;
 
 /// An idle stream of /events is sent an empty comment this often. That keeps proxies from closing
@@ -49,7 +49,7 @@ constexpr std::chrono::milliseconds heartbeat_interval{2000};
 /// A connection and its current request. The worker thread writes `answer` and then sets
 /// `answered`; all other fields belong to the event loop.
 struct connection {
-  enum class stage { idle, receiving, working, sending, streaming, evicted };
+  enum class stage { idle, delayed, receiving, working, sending, streaming, evicted };
 
   explicit connection(MHD_Connection* of) : handle(of) {}
 
@@ -66,6 +66,7 @@ struct connection {
   bool suspended = false;
   std::chrono::steady_clock::time_point used = std::chrono::steady_clock::now();
   request asked;
+  access_control::decision access;  ///< Stage `delayed` lasts until its `not_before`.
   response answer;
   std::atomic<bool> answered = false;
   std::jthread worker;
@@ -90,14 +91,16 @@ class server {
   void on_connection(MHD_Connection* handle, void*& slot, bool opened);
   void evict_one();
   MHD_Result on_headers(connection& client, const char* method, const char* path);
+  MHD_Result apply_decision(connection& client);
   MHD_Result on_request(connection& client);
+  response answer_probe(const request& asked);
   MHD_Result on_answer(connection& client);
   MHD_Result advance(connection& client, std::string_view body);
   std::size_t count(stage at) const {
     return static_cast<std::size_t>(std::ranges::count(connections_, at, &connection::at));
   }
 
-  const std::string token_;
+  access_control access_;
   const listener listener_;
   const base::descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
   const handler handler_;
@@ -106,9 +109,14 @@ class server {
   const subscription wake_on_event_;
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
+  std::optional<response> metrics_;  ///< The answer to /metrics in this turn of the event loop.
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
   std::thread thread_;
 };
+
+base::time_point to_base_time(std::chrono::steady_clock::time_point time) {
+  return base::time_point(time.time_since_epoch());
+}
 
 connection& connection_of(MHD_Connection* handle) {
   return *static_cast<connection*>(
@@ -130,7 +138,8 @@ ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) no
 }
 
 server::server(cluster& member)
-    : token_(monitor(member).settings().control_token),
+    : access_(monitor(member).settings(),
+              {std::bind_front(&monitor::log, monitor(member)), log_level::debug}),
       listener_(monitor(member).settings().control.text()),
       handler_(member),
       wake_on_event_(member, [this](const event&) { wake(); }),
@@ -190,6 +199,7 @@ void server::run() {
   while (!stopping_) {
     const bool accepting = accept_waiting();
     resume_ready();
+    metrics_.reset();
     MHD_run(daemon_.get());
     wait_for_work(accepting);
   }
@@ -217,9 +227,11 @@ bool server::accept_waiting() {
 }
 
 void server::wait_for_work(bool accepting) {
-  constexpr std::chrono::milliseconds accept_retry{50};
+  constexpr std::chrono::milliseconds short_wait{50};
+  // A delayed request is resumed by the first turn after its time.
+  const bool is_patient = accepting && count(stage::delayed) == 0;
   auto timeout =
-      static_cast<MHD_UNSIGNED_LONG_LONG>((accepting ? heartbeat_interval : accept_retry).count());
+      static_cast<MHD_UNSIGNED_LONG_LONG>((is_patient ? heartbeat_interval : short_wait).count());
   if (auto due = timeout; MHD_get_timeout(daemon_.get(), &due) == MHD_YES)
     timeout = std::min(timeout, due);
   const int sockets = MHD_get_daemon_info(daemon_.get(), MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
@@ -236,6 +248,8 @@ void server::resume_ready() {
   const auto now = std::chrono::steady_clock::now();
   for (auto& client : connections_) {
     if (client.at == stage::working && client.answered) client.resume();
+    if (client.at == stage::delayed && to_base_time(now) >= client.access.not_before)
+      client.resume();
     if (client.at != stage::streaming || !client.suspended) continue;
     auto& pending = client.answer.body;
     pending = client.answer.more({});
@@ -279,19 +293,32 @@ void server::evict_one() {
   auto& oldest = *std::ranges::min_element(connections_, {}, rank);
   LIFERING_CHECK(!rank(oldest).first);
   oldest.at = stage::evicted;
+  oldest.resume();
   ::shutdown(MHD_get_connection_info(oldest.handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
              SHUT_RDWR);
 }
 
 MHD_Result server::on_headers(connection& client, const char* method, const char* path) {
-  client.asked = read_request(client.handle, method, path);
+  const caller from = read_caller(client.handle);
+  client.asked = read_request(client.handle, method, path, from);
   client.used = std::chrono::steady_clock::now();
-  auto refusal = check_access(client.asked, read_caller(client.handle), token_);
+  const auto now = to_base_time(client.used);
+  client.access = access_.decide(client.asked, from, now);
+  if (now >= client.access.not_before) return apply_decision(client);
+  if (stopping_) return MHD_NO;
+  client.at = stage::delayed;
+  client.suspend();
+  return MHD_YES;
+}
+
+MHD_Result server::apply_decision(connection& client) {
+  auto& refusal = client.access.refusal;
   client.at = refusal ? stage::sending : stage::receiving;
   return refusal ? send_response(client.handle, std::move(*refusal)) : MHD_YES;
 }
 
 MHD_Result server::advance(connection& client, std::string_view body) {
+  if (client.at == stage::delayed) return apply_decision(client);
   if (client.at == stage::working) return on_answer(client);
   if (client.at != stage::receiving) return MHD_NO;
   if (body.empty()) return on_request(client);
@@ -306,7 +333,7 @@ MHD_Result server::on_request(connection& client) {
   };
   if (client.asked.body.size() > body_bytes_max)
     return refuse(413, "a body may have at most " + std::to_string(body_bytes_max) + " bytes");
-  if (is_probe(client.asked)) return send_response(client.handle, handler_(client.asked));
+  if (is_probe(client.asked)) return send_response(client.handle, answer_probe(client.asked));
   if (stopping_) return refuse(503, "this member is stopping");
   if (count(stage::working) >= workers_max)
     return refuse(503, std::to_string(workers_max) + " requests are under way; try again");
@@ -319,6 +346,21 @@ MHD_Result server::on_request(connection& client) {
   client.at = stage::working;
   client.suspend();
   return MHD_YES;
+}
+
+/// All requests for /metrics in one turn share one answer. So however many clients ask for it, a
+/// request for /ready waits for one computation in each turn, and not for hundreds.
+response server::answer_probe(const request& asked) {
+  if (asked.path != "/metrics") return handler_(asked);
+  if (!metrics_) {
+    metrics_ = handler_(asked);
+    metrics_->body +=
+        "# HELP lifering_control_wrong_tokens_total Control requests with a wrong token.\n"
+        "# TYPE lifering_control_wrong_tokens_total counter\n"
+        "lifering_control_wrong_tokens_total " +
+        std::to_string(access_.wrong_tokens()) + '\n';
+  }
+  return *metrics_;
 }
 
 MHD_Result server::on_answer(connection& client) {
@@ -339,12 +381,6 @@ MHD_Result server::on_answer(connection& client) {
 }
 
 std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opened) {
-  const auto& token = monitor(member).settings().control_token;
-  if (token.size() > token_bytes_max ||
-      !std::ranges::all_of(token, [](char c) { return c > ' ' && c <= '~'; })) {
-    return problem{errc::invalid_option,
-                   "the control token may have up to 255 visible ASCII characters, and no space"};
-  }
   const auto failed = [&](errc code, const char* why) {
     return problem{code, "the control address " +
                              base::quoted(monitor(member).settings().control.text()) +

@@ -1,0 +1,107 @@
+// The rules of who may ask what, without sockets and with the time as an argument.
+#include "control/server/access.hpp"
+
+#include <chrono>
+#include <lifering/options.hpp>
+#include <string>
+
+#include "support/catch.hpp"
+#include "support/log_memory.hpp"
+
+namespace {
+
+using namespace std::chrono_literals;
+using lifering::control::access_control;
+using lifering::control::caller;
+
+constexpr lifering::base::time_point some_time{1h};
+const lifering::control::request read_members{"GET", "/members"};
+const lifering::control::request make_leave{"POST", "/leave"};
+
+caller client_at(const char* ip, std::string token = "") {
+  return {.address = lifering::endpoint::parse(ip, 50000).value(), .token = std::move(token)};
+}
+
+int status_under(const lifering::options& settings, const lifering::control::request& asked,
+                 const caller& from) {
+  const auto refusal = access_control(settings, {}).decide(asked, from, some_time).refusal;
+  return refusal ? refusal->status : 200;
+}
+
+}  // namespace
+
+TEST_CASE("without a token, other hosts get only the probes") {
+  CHECK(status_under({}, {"GET", "/ready"}, client_at("192.0.2.1")) == 200);
+  CHECK(status_under({}, {"GET", "/metrics"}, client_at("192.0.2.1")) == 200);
+  CHECK(status_under({}, read_members, client_at("192.0.2.1")) == 403);
+  CHECK(status_under({}, {"POST", "/ready"}, client_at("192.0.2.1")) == 403);
+  CHECK(status_under({}, make_leave, client_at("127.0.0.1")) == 200);
+}
+
+TEST_CASE("web pages can't use a Unix socket through a tunnel") {
+  CHECK(status_under({}, make_leave, {.host = "x"}) == 200);
+  CHECK(status_under({}, make_leave, {.host = "example.com"}) == 403);
+  CHECK(status_under({}, make_leave, {.origin = "null"}) == 403);
+}
+
+TEST_CASE("either token closes loopback, and leaves the Unix socket open") {
+  lifering::options settings;
+  (GENERATE(true, false) ? settings.control_token : settings.control_read_token) = "secret";
+  for (const char* ip : {"127.0.0.1", "127.0.0.6", "[::1]"}) {
+    CHECK(status_under(settings, read_members, client_at(ip)) == 401);
+    CHECK(status_under(settings, make_leave, client_at(ip)) == 401);
+    CHECK(status_under(settings, read_members, client_at(ip, "secret")) == 200);
+    CHECK(status_under(settings, make_leave, client_at(ip, "secret")) ==
+          (settings.control_token.empty() ? 403 : 200));
+  }
+  CHECK(status_under(settings, make_leave, {}) == 200);
+  CHECK(status_under(settings, make_leave, {.forwarded = "192.0.2.1"}) == 401);
+}
+
+TEST_CASE("the allow list covers every route but GET /ready, whatever the token") {
+  const lifering::options settings{.allow = {"10.0.0.0/8"}, .control_token = "secret"};
+  for (const char* ip : {"192.0.2.1", "127.0.0.6"}) {
+    CHECK(status_under(settings, {"GET", "/ready"}, client_at(ip)) == 200);
+    CHECK(status_under(settings, {"GET", "/metrics"}, client_at(ip)) == 403);
+    CHECK(status_under(settings, {"POST", "/ready"}, client_at(ip, "secret")) == 403);
+    CHECK(status_under(settings, read_members, client_at(ip, "guess")) == 403);
+  }
+  CHECK(status_under(settings, make_leave, client_at("10.1.2.3", "secret")) == 200);
+  CHECK(status_under(settings, make_leave, {}) == 200);
+}
+
+TEST_CASE("wrong tokens are counted, logged once, and refused one at a time") {
+  const lifering::options settings{.control_token = "secret"};
+  lifering_test::log_memory log;
+  access_control rules(settings, {log.sink(), lifering::log_level::info});
+  const auto guess = [&] {
+    const lifering::control::request asked{.method = "GET", .path = "/", .caller = "somebody"};
+    return rules.decide(asked, client_at("192.0.2.1", "guess"), some_time).not_before - some_time;
+  };
+  CHECK(guess() == 500ms);
+  CHECK(guess() == 600ms);
+  CHECK(guess() == 700ms);
+  for (int i = 0; i < 996; ++i)
+    guess();
+  CHECK(guess() == 10s);
+  CHECK(rules.wrong_tokens() == 1000);
+  CHECK(log.lines() == std::vector<std::string>{"A wrong control token came from somebody."});
+}
+
+TEST_CASE("a guesser can't tell the right token by a quick answer, and nobody else waits") {
+  const lifering::options settings{.control_token = "secret", .control_read_token = "reader"};
+  access_control rules(settings, {});
+  const auto delay = [&](const auto& asked, const caller& from, std::chrono::milliseconds later) {
+    const auto now = some_time + later;
+    return std::max(now, rules.decide(asked, from, now).not_before) - now;
+  };
+  CHECK(delay(make_leave, client_at("192.0.2.1", "secret"), 0ms) == 0ms);
+  for (int i = 0; i < 1000; ++i)
+    delay(make_leave, client_at("192.0.2.1", "guess"), 0ms);
+  CHECK(delay(make_leave, client_at("192.0.2.1", "secret"), 0ms) == 500ms);
+  CHECK(delay(make_leave, client_at("192.0.2.1", "reader"), 0ms) == 500ms);
+  CHECK(delay(make_leave, client_at("192.0.2.2", "secret"), 0ms) == 0ms);
+  CHECK(delay(lifering::control::request{"GET", "/ready"}, client_at("192.0.2.1"), 0ms) == 0ms);
+  CHECK(delay(make_leave, client_at("192.0.2.1", "secret"), 4999ms) == 500ms);
+  CHECK(delay(make_leave, client_at("192.0.2.1", "secret"), 5000ms) == 0ms);
+}
