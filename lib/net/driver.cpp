@@ -114,6 +114,14 @@ std::optional<problem> driver::open() {
                                          "the same list won't hear us; allow it too, or advertise "
                                          "one inside");
   }
+  const bool has_key = options_.keys && !options_.keys->ids().empty();
+  if (!has_key && options_.allow.empty() && !options_.carried_by &&
+      !local_address().is_loopback()) {
+    options_.log(log_level::warning,
+                 "Listening without an encryption key or an allow list: anybody who reaches " +
+                     local_address().to_string() +
+                     " can join the cluster and forge its members. Give all members a key.");
+  }
   options_.log(log_level::info, "listening on " + local_address().to_string() + ", advertised as " +
                                     advertised + " (" + std::string(own_address_->origin()) +
                                     "); by " + carrier_->describe());
@@ -317,7 +325,7 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
     const base::scratch<base::byte_buffer> out;
     if (handshake_.encode_reply(reply, from, bytes.size(), *machine_, now(), out->bytes)) {
       if (reply.challenge != 0) ++count_.challenges_sent;
-      carrier_->datagrams().send(from, out->bytes);
+      send_datagram(from, out->bytes);
     } else {
       ++count_.replies_withheld;
     }
@@ -328,8 +336,29 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   reply_budget_ = 0;
 }
 
-void driver::datagram_refused(const endpoint& peer) {
-  deferred_.emplace_back(swim::peer_refused{peer});
+void driver::datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) {
+  if (!quote || sent_.contains(peer, *quote)) {
+    deferred_.emplace_back(swim::peer_refused{peer});
+    return;
+  }
+  ++count_.dropped_unknown_icmp;
+  if (!sent_.can_check(*quote)) probe_on_hint(peer);
+}
+
+/// An ICMP error that we can't check only makes us probe the member at that address now. We do so
+/// once per probe interval, so that forged errors can at most double the number of probes.
+void driver::probe_on_hint(const endpoint& peer) {
+  if (now() < next_hint_) return;
+  next_hint_ = now() + options_.protocol.timing.probe_interval;
+  machine_->for_each_member([&](const swim::record_ptr& of, std::uint64_t, member_state state) {
+    if (state == member_state::alive && of->address == peer)
+      deferred_.emplace_back(swim::probe_command{std::string(of->name())});
+  });
+}
+
+void driver::send_datagram(const endpoint& to, wire::bytes_view bytes) {
+  sent_.add(to, bytes);
+  carrier_->datagrams().send(to, bytes);
 }
 
 void driver::datagram_failed(const endpoint& to, std::error_code error) {
@@ -362,7 +391,7 @@ void driver::carry_out(const swim::send_datagram& effect) {
     out->clear();
     if (!codec_.encode_within(packet, numbers, padded, out->bytes)) return;
   }
-  carrier_->datagrams().send(effect.to, out->bytes);
+  send_datagram(effect.to, out->bytes);
 }
 
 /// Sends a reply to an unknown sender, using no more bytes than its request had. The source address
@@ -374,7 +403,7 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
     return;
   }
   reply_budget_ -= out->bytes.size();
-  carrier_->datagrams().send(to, out->bytes);
+  send_datagram(to, out->bytes);
 }
 
 /// Whether we may send a datagram to an address that is not a member's. While the send buffer is
@@ -410,6 +439,13 @@ bool driver::has_member_at(const endpoint& source) {
   return found;
 }
 
+/// Without this limit, anybody could make us buffer a megabyte per stream by never finishing a
+/// frame.
+std::size_t driver::frame_max(stream& on) {
+  const bool is_trusted = on.handshake().has_proved_key() || !codec_.requires_encryption();
+  return is_trusted ? wire::packet_max : wire::handshake_frame_max;
+}
+
 void driver::frame_received(stream& on, wire::bytes_view frame) {
   const base::scratch<swim::packet> packet;
   const auto error = codec_.decode_frame(frame, *packet);
@@ -418,10 +454,14 @@ void driver::frame_received(stream& on, wire::bytes_view frame) {
   switch (on.handshake().receive(codec_, *packet)) {
     case step::deliver:
       return apply(swim::stream_received{on.id(), *packet});
+    case step::ignore:
+      return;
     case step::answer:
       ++count_.challenges_sent;
       return send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().challenge());
     case step::established:
+      // The acceptor takes large frames only after our echo, so that goes first, in an empty frame.
+      send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().echo());
       return on.send_held([&](const auto& held) { send_frame(on, held, on.handshake().echo()); });
     case step::retry:  // If a stream ends early without an error, the protocol tries again.
       apply(swim::stream_ended{on.id(), {}});

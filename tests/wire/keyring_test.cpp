@@ -99,6 +99,22 @@ TEST_CASE("A keyring without keys can't encrypt, and the primary key can't go",
   CHECK(ring.ids().empty());
 }
 
+TEST_CASE("A key means encryption, unless another mode was set", "[wire][encryption]") {
+  keyring by_text;
+  CHECK(by_text.mode() == encryption_mode::off);
+  by_text.add(new_key());
+  CHECK(by_text.mode() == encryption_mode::require);
+
+  keyring by_file;
+  REQUIRE(by_file.add_file(key_file(new_key()).path()));
+  CHECK(by_file.mode() == encryption_mode::require);
+
+  keyring rolling_out;
+  rolling_out.set_mode(encryption_mode::off);
+  rolling_out.add(new_key());
+  CHECK(rolling_out.mode() == encryption_mode::off);
+}
+
 TEST_CASE("A keyring holds at most eight keys", "[wire][encryption]") {
   keyring ring;
   for (std::size_t i = 0; i < keyring::keys_max; ++i)
@@ -181,6 +197,19 @@ TEST_CASE("Saved keys are read back, and a removed key doesn't return from its f
   CHECK(keys.reload());
   CHECK(keys.ids() == std::vector{test_key(2)->id()});
   CHECK(std::distance(fs::directory_iterator(file.folder()), {}) == 1);
+}
+
+TEST_CASE("Keys are read through a symbolic link, but never written through one",
+          "[wire][encryption]") {
+  const key_file file(test_key_text(1));
+  const auto link = file.folder() + "/link";
+  fs::create_symlink(file.path(), link);
+  keyring keys;
+  REQUIRE(keys.add_file(link));
+  keys.add(test_key_text(2));
+  CHECK(keys.check_save().message.find("symbolic link") != std::string::npos);
+  CHECK(keys.save().message.find("symbolic link") != std::string::npos);
+  CHECK(load_keys(file.path()).value.size() == 1);
 }
 
 TEST_CASE("Modes have their names as words", "[wire][encryption]") {
