@@ -6,10 +6,14 @@ if(LIFERING_COMPAT)
   lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat)
 endif()
 
-if(lifering_httplib_FOUND)
-  lifering_program(tenant_router SOURCES tenant_router.cpp LINKS PkgConfig::lifering_httplib)
+# Boost.Beast consists of headers only.
+find_package(Boost 1.74 CONFIG QUIET)
+if(Boost_FOUND)
+  lifering_program(tenant_router SOURCES tenant_router.cpp LINKS Boost::headers)
+  # Boost 1.74 doesn't know that clang has standard coroutines.
+  target_compile_definitions(tenant_router PRIVATE BOOST_ASIO_HAS_CO_AWAIT BOOST_ASIO_HAS_STD_COROUTINE)
 else()
-  message(STATUS "tenant_router left out: it needs pkg-config and cpp-httplib")
+  message(STATUS "tenant_router left out: it needs Boost 1.74 or later")
 endif()
 
 find_package(nlohmann_json QUIET)

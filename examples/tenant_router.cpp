@@ -14,29 +14,31 @@
 // id go to the same instance even after the tenant has moved, until a DELETE or ten idle seconds.
 // Restarts: on SIGTERM an instance gives its tenants away, waits until all routers know that and
 // its sessions have ended, and only then stops listening. No request fails.
-#include <httplib.h>
+//
+// This file has the routing. The handling of HTTP, with its limits, is in http_proxy.hpp.
 #include <signal.h>
 
 #include <algorithm>
 #include <charconv>
 #include <condition_variable>
-#include <functional>
 #include <iostream>
-#include <lifering/lifering.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/monitor.hpp>
 #include <map>
-#include <memory>
 #include <mutex>
 #include <set>
-#include <thread>
 
+#include "http_proxy.hpp"
 #include "join.hpp"
 
 namespace {
 
 using namespace std::chrono_literals;
-using httplib::Request;
-using httplib::Response;
 using std::chrono::steady_clock;
+using web::awaitable;
+using web::text_response;
+using web::http::status;
+using web::http::verb;
 
 constexpr const char* usage =
     R"(usage: tenant_router instance|router NAME GOSSIP_IP:PORT HTTP_IP:PORT [SEED...] [OPTION...]
@@ -47,7 +49,6 @@ constexpr const char* usage =
 constexpr auto agreement_timeout = 5s;
 constexpr auto session_idle_time = 10s;
 constexpr auto drain_timeout = 20s;  ///< Sessions that last longer after a SIGTERM are cut off.
-constexpr auto keep_alive_time = 3s;
 
 struct settings {
   lifering::options member;
@@ -57,65 +58,32 @@ struct settings {
   unsigned timeout_ms = 1000;
 };
 
-void reply(Response& response, int status, const std::string& text) {
-  response.status = status;
-  response.set_content(text + '\n', "text/plain");
+web::tcp::endpoint to_asio(const lifering::endpoint& address) {
+  namespace ip = boost::asio::ip;
+  const ip::address_v6 v6(address.bytes, address.scope);
+  if (address.is_v4()) return {ip::make_address_v4(ip::v4_mapped, v6), address.port};
+  return {v6, address.port};
 }
 
-/// Serves from construction on. The destructor waits for the requests in flight.
-class http_server : httplib::Server {
- public:
-  http_server(const lifering::endpoint& address, const Handler& handler) {
-    Get(".*", handler).Put(".*", handler).Post(".*", handler).Patch(".*", handler);
-    Delete(".*", handler).Options(".*", handler);
-    new_task_queue = [] { return new httplib::ThreadPool(256); };  // One for each open connection.
-    set_tcp_nodelay(true).set_payload_max_length(1 << 20);
-    set_keep_alive_max_count(SIZE_MAX).set_keep_alive_timeout(keep_alive_time.count());
-    set_socket_options([](int socket) {  // The default would let two processes share the port.
-      const int yes = 1;
-      ::setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
-    });
-    std::string host = address.to_string();
-    host.erase(host.rfind(':'));
-    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
-    // The second listen() lengthens cpp-httplib's backlog of 5, which a burst would overflow.
-    if (!bind_to_port(host, address.port) || ::listen(svr_sock_, SOMAXCONN) != 0) {
-      throw std::runtime_error("can't listen on " + address.to_string());
-    }
-    thread_ = std::jthread([this] { listen_after_bind(); });
-    while (!is_running()) {  // Until then, stop() would do nothing.
-      std::this_thread::yield();
-    }
+/// Serves HTTP by calling `service.serve()`, until the result is destroyed.
+web::server serve_http(boost::asio::io_context& io, const lifering::endpoint& address,
+                       auto& service) {
+  try {
+    return {io, to_asio(address),
+            [&service](auto& client, auto& request) { return service.serve(client, request); }};
+  } catch (const boost::system::system_error& error) {
+    throw std::runtime_error("can't listen on " + address.to_string() + ": " +
+                             error.code().message());
   }
-  ~http_server() override { stop(); }
-
- private:
-  std::jthread thread_;
-};
+}
 
 /// The service: answers with its name and the tenant's, and keeps sessions in memory.
 class instance {
  public:
   explicit instance(const lifering::cluster& cluster) : cluster_(cluster) {}
 
-  void serve(const Request& request, Response& response) {
-    const lifering::member self = cluster_.self();
-    if (std::string id = request.get_header_value("X-Session"); !id.empty()) {
-      const std::lock_guard lock(mutex_);
-      expire_sessions();
-      if (id == "new") {
-        if (last_used_.size() == sessions_max) return reply(response, 503, "too many sessions");
-        // Routers read the name; the epoch keeps the ids of a restarted instance apart.
-        id = std::to_string(self.epoch) + '-' + std::to_string(++opened_) + '@' + self.name;
-      } else if (last_used_.erase(id) == 0) {
-        return reply(response, 410, "the session has ended");
-      }
-      if (request.method != "DELETE") last_used_[id] = steady_clock::now();
-      if (last_used_.empty()) no_sessions_.notify_all();
-      response.set_header("X-Session", id);
-    }
-    response.set_header("X-Instance", self.name);
-    reply(response, 200, self.name + ' ' + request.get_header_value("X-Tenant"));
+  awaitable<void> serve(web::client& client, const web::request& request) {
+    return client.reply(answer(request));
   }
 
   void wait_for_sessions(steady_clock::time_point deadline) {
@@ -129,6 +97,30 @@ class instance {
  private:
   static constexpr std::size_t sessions_max = 10'000;
 
+  web::response answer(const web::request& request) {
+    const lifering::member self = cluster_.self();
+    auto response = text_response(status::ok, self.name + ' ' + std::string(request["X-Tenant"]));
+    response.set("X-Instance", self.name);
+    std::string id(request["X-Session"]);
+    if (id.empty()) return response;
+
+    const std::lock_guard lock(mutex_);
+    expire_sessions();
+    if (id == "new") {
+      if (last_used_.size() == sessions_max) {
+        return text_response(status::service_unavailable, "too many sessions");
+      }
+      // Routers read the name; the epoch keeps the ids of a restarted instance apart.
+      id = std::to_string(self.epoch) + '-' + std::to_string(++opened_) + '@' + self.name;
+    } else if (last_used_.erase(id) == 0) {
+      return text_response(status::gone, "the session has ended");
+    }
+    if (request.method() != verb::delete_) last_used_[id] = steady_clock::now();
+    if (last_used_.empty()) no_sessions_.notify_all();
+    response.set("X-Session", id);
+    return response;
+  }
+
   void expire_sessions() {
     const auto oldest = steady_clock::now() - session_idle_time;
     std::erase_if(last_used_, [oldest](const auto& session) { return session.second < oldest; });
@@ -141,94 +133,44 @@ class instance {
   std::uint64_t opened_ = 0;
 };
 
-/// Idle keep-alive connections to the instances.
-class connection_pool {
- public:
-  using connection = std::unique_ptr<httplib::Client>;
-
-  connection take(const std::string& address, std::chrono::milliseconds timeout) {
-    const std::lock_guard lock(mutex_);
-    // Close well before the instance does, so that no request meets a closing connection.
-    const auto oldest = steady_clock::now() - keep_alive_time / 3;
-    std::erase_if(idle_, [oldest](const auto& each) { return each.second.since < oldest; });
-    if (auto found = idle_.extract(address)) return std::move(found.mapped().client);
-    auto client = std::make_unique<httplib::Client>("http://" + address);
-    client->set_keep_alive(true);
-    client->set_tcp_nodelay(true);
-    client->set_url_encode(false);
-    client->set_connection_timeout(timeout);
-    client->set_write_timeout(timeout);
-    client->set_read_timeout(timeout);
-    return client;
-  }
-
-  void give_back(const std::string& address, connection client) {
-    const std::lock_guard lock(mutex_);
-    // In front of the others: the newest is reused first, so that a surplus expires.
-    idle_.emplace_hint(idle_.lower_bound(address), address,
-                       idle{std::move(client), steady_clock::now()});
-  }
-
- private:
-  struct idle {
-    connection client;
-    steady_clock::time_point since;
-  };
-
-  std::mutex mutex_;
-  std::multimap<std::string, idle> idle_;
-};
-
-/// Removes the headers that concern one connection only, or that cpp-httplib handles itself.
-httplib::Headers end_to_end(httplib::Headers headers) {
-  for (const char* name : {"Connection", "Keep-Alive", "Transfer-Encoding", "Content-Length",
-                           "Content-Encoding", "Accept-Encoding", "Expect", "Range", "TE",
-                           "Upgrade", "REMOTE_ADDR", "REMOTE_PORT", "LOCAL_ADDR", "LOCAL_PORT"}) {
-    headers.erase(name);
-  }
-  return headers;
-}
-
+/// Chooses an instance for each request. It needs no lock, since one thread serves all clients.
 class router {
  public:
-  router(lifering::cluster& cluster, const settings& given)
-      : cluster_(cluster), busy_(given.busy), timeout_(given.timeout_ms) {}
+  router(boost::asio::io_context& io, lifering::cluster& cluster, const settings& given)
+      : cluster_(cluster), busy_(given.busy), timeout_(given.timeout_ms), pool_(io) {}
 
-  void serve(const Request& request, Response& response) {
-    const std::string tenant = request.get_header_value("X-Tenant");
-    const std::string session = request.get_header_value("X-Session");
-    if (tenant.empty()) return reply(response, 400, "the header X-Tenant is missing");
-    if (request.is_multipart_form_data()) return reply(response, 415, "multipart isn't forwarded");
-
-    // Choosing and counting happen under one lock, or a burst would overshoot the bound.
-    std::unique_lock lock(mutex_);
-    const bool has_session = !session.empty() && session != "new";
-    const auto targets = has_session ? home_of(session) : candidates(tenant);
-    if (targets.empty() && has_session) return reply(response, 410, "the session has ended");
-    if (targets.empty()) return reply(response, 503, "no instance is serving");
-    for (const lifering::member& target : targets) {
-      const auto counted = in_flight_.insert(target.name);
-      lock.unlock();
-      const outcome result = forward(target, request, response);
-      lock.lock();
-      in_flight_.erase(counted);
-      if (result == outcome::done) return;
+  awaitable<void> serve(web::client& client, web::request& request) {
+    const auto refuse = [&client](status code, const char* text) {
+      return client.reply(text_response(code, text));
+    };
+    // With two values in a header, we and the instance might each believe another one.
+    if (request["X-Tenant"].empty() || request.count("X-Tenant") > 1 ||
+        request.count("X-Session") > 1 || request.count("Host") > 1) {
+      return refuse(status::bad_request, "give one X-Tenant, and at most one X-Session and Host");
     }
+    if (request.method() == verb::connect) return refuse(status::not_implemented, "no tunnels");
+    if (!web::count_hop(request)) return refuse(status::loop_detected, "too many hops");
+
+    const std::string session(request["X-Session"]);
+    const bool has_session = !session.empty() && session != "new";
+    auto targets = has_session ? home_of(session) : candidates(std::string(request["X-Tenant"]));
+    if (targets.empty() && has_session) return refuse(status::gone, "the session has ended");
+    if (targets.empty()) return refuse(status::service_unavailable, "no instance is serving");
+    return forward(client, request, std::move(targets));
   }
 
  private:
-  enum class outcome { done, try_next };
-
   /// The instance that a session's id names. While it drains it owns no tenant, but is a member.
   std::vector<lifering::member> home_of(const std::string& session) const {
-    const auto home = cluster_.find(session.substr(session.find('@') + 1));
-    if (!home || home->service.empty()) return {};
+    const auto members = cluster_.members();
+    const auto* home = members.find(session.substr(session.find('@') + 1));
+    if (home == nullptr || home->service.empty()) return {};
     return {*home};
   }
 
   /// The instances to try, in order: the first one with room, then the tenant's first three.
   std::vector<lifering::member> candidates(const std::string& tenant) const {
-    auto members = cluster_.owners(tenant, 3);
+    auto targets = cluster_.owners(tenant, 3);
     const auto ring = cluster_.ring();
     // With few requests in flight, chance alone would exceed a share and move tenants about.
     const auto load = [this](const lifering::ring_node& node) -> std::uint64_t {
@@ -236,46 +178,42 @@ class router {
       return count < busy_ ? 0 : count;
     };
     const lifering::ring_node* picked = ring.pick(tenant, load, in_flight_.size(), 1250);
-    if (picked == ring.owner(tenant)) return members;
-    if (auto spill = cluster_.find(picked->name)) {
-      std::erase_if(members, [&](const auto& each) { return each.name == spill->name; });
-      members.insert(members.begin(), *std::move(spill));
+    if (picked == ring.owner(tenant)) return targets;
+    const auto members = cluster_.members();
+    if (const auto* spill = members.find(picked->name)) {
+      std::erase_if(targets, [&](const auto& each) { return each.name == spill->name; });
+      targets.insert(targets.begin(), *spill);
     }
-    return members;
+    return targets;
   }
 
-  /// Sets the response to the instance's answer, or to 502.
-  outcome forward(const lifering::member& target, const Request& request, Response& response) {
-    Request copy;
-    copy.method = request.method;
-    copy.path = request.target;
-    copy.headers = end_to_end(request.headers);
-    copy.body = request.body;
-    auto connection = pool_.take(target.service, timeout_);
-    auto answer = connection->send(copy);
-    if (answer) {
-      pool_.give_back(target.service, std::move(connection));
-      response.status = answer->status;
-      response.headers = end_to_end(answer->headers);
-      if (request.method == "HEAD") {  // There is no body to take the length from.
-        response.set_header("Content-Length", answer->get_header_value("Content-Length"));
-      }
-      response.body = std::move(answer->body);
-      return outcome::done;
+  /// Tries the targets in turn, and passes the first answer on.
+  awaitable<void> forward(web::client& client, const web::request& request,
+                          std::vector<lifering::member> targets) {
+    const verb method = request.method();
+    const bool is_repeatable = method == verb::get || method == verb::head || method == verb::put ||
+                               method == verb::delete_ || method == verb::options;
+    for (const lifering::member& target : targets) {
+      const auto address = lifering::endpoint::parse(target.service);
+      if (!address) continue;
+      // Tenants share no connection. So even an instance that loses track of where a request ends
+      // can't give one tenant's answer to another.
+      web::exchange exchange(pool_, target.service + ' ' + std::string(request["X-Tenant"]),
+                             timeout_);
+      const auto counted = in_flight_.insert(target.name);
+      const bool answered = co_await exchange.ask(to_asio(*address), request);
+      in_flight_.erase(counted);
+      if (answered) co_return co_await exchange.relay_to(client);
+      static_cast<void>(lifering::monitor(cluster_).suspect(target.name));  // It may be gone.
+      if (exchange.was_sent() && !is_repeatable) break;
     }
-    static_cast<void>(lifering::monitor(cluster_).suspect(target.name));
-    reply(response, 502, "instance " + target.name + " doesn't answer");
-    const bool is_unsent = answer.error() == httplib::Error::Connection ||
-                           answer.error() == httplib::Error::ConnectionTimeout;
-    const bool is_idempotent = request.method != "POST" && request.method != "PATCH";
-    return is_unsent || is_idempotent ? outcome::try_next : outcome::done;
+    co_await client.reply(text_response(status::bad_gateway, "the instance doesn't answer"));
   }
 
   lifering::cluster& cluster_;
   unsigned busy_;
   std::chrono::milliseconds timeout_;
-  connection_pool pool_;
-  std::mutex mutex_;
+  web::connection_pool pool_;
   std::multiset<std::string> in_flight_;  ///< The instance's name, for each request in flight.
 };
 
@@ -297,10 +235,9 @@ class stop_signals {
   sigset_t signals_;
 };
 
-void report_lagging(const std::vector<std::string>& names) {
-  for (const std::string& name : names) {
-    std::cerr << name << " has not confirmed the new ring\n";
-  }
+/// The errors of agreed() and leave() are no reason to stop: the others catch up by gossip.
+void warn_if_failed(const lifering::result<>& outcome) {
+  if (!outcome) std::cerr << outcome.message << '\n';
 }
 
 void run_instance(settings given) {
@@ -310,18 +247,19 @@ void run_instance(settings given) {
   lifering::cluster cluster(given.member);
   cluster.start();
   instance service(cluster);
-  const http_server server(given.http, std::bind_front(&instance::serve, &service));
+  boost::asio::io_context io;
+  const web::server server = serve_http(io, given.http, service);
   join_or_try_on(cluster, given.seeds);
   cluster.ready();
-  report_lagging(cluster.agreed(agreement_timeout).value);
+  warn_if_failed(cluster.agreed(agreement_timeout));
   std::cout << "ready" << std::endl;
 
   stop.wait();
   cluster.drain();
-  report_lagging(cluster.agreed(agreement_timeout).value);
+  warn_if_failed(cluster.agreed(agreement_timeout));
   std::cout << "drained" << std::endl;
   service.wait_for_sessions(steady_clock::now() + drain_timeout);
-  static_cast<void>(cluster.leave());
+  warn_if_failed(cluster.leave());
 }
 
 void run_router(settings given) {
@@ -331,12 +269,13 @@ void run_router(settings given) {
   cluster.start();
   join_or_try_on(cluster, given.seeds);
   {
-    router routes(cluster, given);
-    const http_server server(given.http, std::bind_front(&router::serve, &routes));
+    boost::asio::io_context io;
+    router routes(io, cluster, given);
+    const web::server server = serve_http(io, given.http, routes);
     std::cout << "ready" << std::endl;
     stop.wait();
   }
-  static_cast<void>(cluster.leave());
+  warn_if_failed(cluster.leave());
 }
 
 settings read_settings(const std::vector<std::string>& words) {

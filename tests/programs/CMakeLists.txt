@@ -35,9 +35,20 @@ lifering_test(process
   WAITS)
 runs_programs(process_test hello_cluster)
 
-if(TARGET tenant_router)
+# Boost.Beast takes long to compile, so the trees with sanitizers leave the router out.
+if(TARGET tenant_router AND TARGET PkgConfig::lifering_httplib AND NOT LIFERING_SANITIZE)
   lifering_test(tenant_router SOURCES tenant_router_test.cpp LINKS lifering_agents PkgConfig::lifering_httplib LABELS process long WAITS)
   runs_programs(tenant_router_test tenant_router)
+  find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
+  if(LIFERING_PYTHON)
+    foreach(case Forwarding Limits)
+      string(TOLOWER ${case} name)
+      lifering_add_test(tenant_router.${name}
+        COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/http_proxy_test.py
+          $<TARGET_FILE:tenant_router> $<TARGET_FILE:lifering-agent> ${case}
+        LABELS process long WAITS)
+    endforeach()
+  endif()
 endif()
 
 # These cases start up to fifty agents, so the trees take turns with them.

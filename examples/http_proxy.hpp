@@ -1,0 +1,466 @@
+// The HTTP half of tenant_router.cpp: a server, and a way to forward its requests. It is written on
+// Boost.Beast and knows nothing of lifering. Everything runs on one thread, and nothing blocks it.
+//
+// Header values are never decoded, and bodies are never unpacked. The length of each message is
+// written anew, so both neighbours agree with us on where it ends. A request is read whole before
+// it is forwarded: it can then be repeated, and a slow client occupies no server behind us. A
+// response is passed on piece by piece, and may have any size.
+#pragma once
+
+#include <sys/resource.h>
+#include <sys/socket.h>
+
+#include <algorithm>
+#include <chrono>
+#include <functional>
+#include <future>
+#include <list>
+#include <memory>
+#include <optional>
+#include <set>
+#include <sstream>
+#include <string>
+#include <utility>  // Boost 1.74 uses std::exchange without including it.
+// Boost comes second for that reason.
+#include <boost/asio.hpp>
+#include <boost/beast/core.hpp>
+#include <boost/beast/http.hpp>
+
+namespace web {
+
+namespace asio = boost::asio;
+namespace beast = boost::beast;
+namespace http = beast::http;
+using asio::awaitable;
+using asio::use_awaitable;
+using asio::ip::tcp;
+using boost::system::system_error;
+using std::chrono::steady_clock;
+using namespace std::chrono_literals;
+
+using body = http::basic_dynamic_body<beast::flat_buffer>;
+using request = http::request<body>;
+using response = http::response<http::string_body>;
+
+inline constexpr std::size_t buffer_size = 16 << 10;  ///< Also the limit for a message's header.
+inline constexpr std::ptrdiff_t header_lines_max = 128;
+inline constexpr std::size_t body_max = 1 << 20;  ///< Of a request.
+inline constexpr std::size_t uploads_max = 16;    ///< Requests with bodies over `buffer_size`.
+inline constexpr std::ptrdiff_t hops_max = 8;     ///< Proxies that a request may pass.
+
+inline constexpr auto header_timeout = 5s;     ///< Includes the idle time before a request.
+inline constexpr auto transfer_timeout = 30s;  ///< For a request's body, or a piece of a response.
+inline constexpr auto stop_timeout = 20s;      ///< For the requests that are under way at the end.
+
+/// A client needs up to two descriptors, and idle connections to servers a quarter of one. So a
+/// quarter of the process's descriptors is always left for other purposes, such as gossip.
+inline std::size_t clients_max() {
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  return static_cast<std::size_t>(std::min<rlim_t>(files.rlim_cur / 3, 1024));
+}
+
+inline awaitable<void> sleep_for(steady_clock::duration time) {
+  asio::steady_timer timer(co_await asio::this_coro::executor, time);
+  co_await timer.async_wait(use_awaitable);
+}
+
+inline response text_response(http::status status, const std::string& text) {
+  response result(status, 11, text + '\n');
+  result.set(http::field::content_type, "text/plain");
+  return result;
+}
+
+/// Thrown for a message that breaks a rule or a limit. Its connection can't be used any further.
+struct bad_message : std::runtime_error {
+  bad_message(http::status code, const std::string& text) : runtime_error(text), status(code) {}
+  http::status status;
+};
+
+/// Removes the fields that concern one connection only (RFC 9110, section 7.6.1).
+inline void remove_hop_by_hop(http::fields& fields) {
+  std::string names = "Connection,Keep-Alive,Proxy-Connection,TE,Trailer,Transfer-Encoding,Upgrade";
+  for (const auto& field : fields) {
+    if (field.name() == http::field::connection) names += ',' + std::string(field.value());
+  }
+  for (const auto name : http::token_list(names))
+    fields.erase(name);
+}
+
+/// Reads messages from either side. The caller sets the deadlines on `stream`.
+struct connection {
+  explicit connection(tcp::socket socket) : stream(std::move(socket)) {}
+
+  template <bool IsRequest>
+  awaitable<void> read_header(http::parser<IsRequest, body>& parser) {
+    // Beast's own limit misses a header that arrives line by line, so we wait for all of it.
+    boost::system::error_code error;
+    const std::size_t size = co_await asio::async_read_until(
+        stream, input, "\r\n\r\n", asio::redirect_error(use_awaitable, error));
+    const auto* text = static_cast<const char*>(input.data().data());
+    if (error == asio::error::not_found || std::count(text, text + size, '\n') > header_lines_max) {
+      throw bad_message(http::status::request_header_fields_too_large, "the header is too large");
+    }
+    if (error) throw system_error(error);
+    parser.header_limit(buffer_size);
+    input.consume(parser.put(input.data(), error));
+    if (error) throw system_error(error);
+
+    // Beast rejects contradictory lengths, but ignores a transfer coding that it doesn't know.
+    const auto& header = parser.get();
+    if (header.count(http::field::transfer_encoding) != 0 &&
+        (header.version() < 11 ||
+         !beast::iequals(header[http::field::transfer_encoding], "chunked"))) {
+      throw bad_message(http::status::bad_request, "Transfer-Encoding must be chunked or absent");
+    }
+  }
+
+  /// Appends up to `buffer_size` bytes to the body of the parser's message; maybe none.
+  template <bool IsRequest>
+  awaitable<void> read_piece(http::parser<IsRequest, body>& parser) {
+    input.prepare(buffer_size - input.size());  // Beast reads only as much as there is room for.
+    co_await http::async_read_some(stream, input, parser, use_awaitable);
+  }
+
+  beast::tcp_stream stream;
+  asio::streambuf input{buffer_size};
+};
+
+/// A client's connection, and what its current request expects of the response.
+struct client : connection {
+  using connection::connection;
+
+  /// From now on it is the client's turn, and it has this long.
+  void start_waiting(steady_clock::duration timeout) {
+    waiting_since = steady_clock::now();
+    stream.expires_after(timeout);
+  }
+  void stop_waiting() { waiting_since = steady_clock::time_point::max(); }
+
+  awaitable<void> send(std::string bytes) {
+    start_waiting(transfer_timeout);
+    co_await asio::async_write(stream, asio::buffer(bytes), use_awaitable);
+    stop_waiting();
+  }
+
+  awaitable<void> reply(response answer) {
+    answer.version(version);
+    answer.keep_alive(keep_alive);
+    answer.prepare_payload();
+    std::ostringstream text;
+    text << answer.base() << (is_head ? "" : answer.body());
+    co_await send(text.str());
+  }
+
+  steady_clock::time_point waiting_since = steady_clock::now();
+  unsigned version = 11;
+  bool is_head = false;
+  bool keep_alive = false;
+};
+
+/// Limits how many clients hold something, such as a connection. A plain limit would let a few slow
+/// clients lock all others out. So when the quota is full, a newcomer displaces the holder that has
+/// kept us waiting for longest, once that wait exceeds `grace`.
+class quota {
+ public:
+  quota(std::size_t size, steady_clock::duration grace) : size_(size), grace_(grace) {}
+
+  /// False if the newcomer was disconnected meanwhile, or has waited in vain.
+  awaitable<bool> enter(client& newcomer) {
+    const auto deadline = steady_clock::now() + transfer_timeout;
+    while (holders_.size() >= size_) {
+      const auto now = steady_clock::now();
+      if (now > deadline || !newcomer.stream.socket().is_open()) co_return false;
+      const auto slowest = std::ranges::min_element(holders_, {}, &client::waiting_since);
+      if ((*slowest)->waiting_since < now - grace_) {
+        (*slowest)->stream.close();
+        holders_.erase(slowest);
+      } else {
+        co_await sleep_for(grace_ / 10);
+      }
+    }
+    holders_.insert(&newcomer);
+    co_return true;
+  }
+
+  void leave(client& holder) { holders_.erase(&holder); }
+
+  void disconnect_all() {
+    for (client* holder : holders_)
+      holder->stream.close();
+  }
+
+ private:
+  std::size_t size_;
+  steady_clock::duration grace_;
+  std::set<client*> holders_;
+};
+
+/// Runs `io` on a thread of its own, and serves from construction on.
+class server {
+ public:
+  /// Must send one response. The request is complete, and has no hop-by-hop fields.
+  using handler = std::function<awaitable<void>(client&, request&)>;
+
+  /// Throws if the address can't be had.
+  server(asio::io_context& io, const tcp::endpoint& address, handler handle)
+      : io_(io), acceptor_(io, address), handle_(std::move(handle)) {
+    acceptor_.set_option(tcp::no_delay(true));  // Accepted sockets inherit it.
+    asio::co_spawn(io_, accept(), asio::detached);
+    running_ = std::async(std::launch::async, [this] { io_.run(); });
+  }
+
+  /// Stops listening, and waits until each connection has had its last response or has timed out.
+  ~server() {
+    asio::post(io_, [this] { acceptor_.close(); });
+    if (running_.wait_for(stop_timeout) == std::future_status::ready) return;
+    asio::post(io_, [this] { connections_.disconnect_all(); });
+    running_.wait();
+  }
+
+ private:
+  awaitable<void> accept() {
+    while (acceptor_.is_open()) {
+      boost::system::error_code error;
+      auto socket = co_await acceptor_.async_accept(asio::redirect_error(use_awaitable, error));
+      if (error) {  // Most likely the system is out of descriptors.
+        co_await sleep_for(50ms);
+        continue;
+      }
+      auto peer = std::make_shared<client>(std::move(socket));
+      const bool admitted = co_await connections_.enter(*peer);
+      if (!admitted) continue;
+      // An exception means that the connection is broken or has timed out. It just ends.
+      asio::co_spawn(io_, converse(*peer), [this, peer](const std::exception_ptr&) {
+        connections_.leave(*peer);
+        uploads_.leave(*peer);
+      });
+    }
+  }
+
+  awaitable<void> converse(client& peer) {
+    do {
+      peer.is_head = peer.keep_alive = false;
+      request asked;
+      std::optional<response> refusal;
+      try {
+        asked = co_await read_request(peer);
+      } catch (const bad_message& error) {
+        refusal = text_response(error.status, error.what());
+      } catch (const system_error& error) {
+        if (error.code().category() != make_error_code(http::error::bad_field).category()) throw;
+        const bool is_large = error.code() == http::error::body_limit;
+        refusal =
+            text_response(is_large ? http::status::payload_too_large : http::status::bad_request,
+                          error.code().message());
+      }
+      if (refusal) {
+        co_await peer.reply(*std::move(refusal));
+      } else {
+        co_await handle_(peer, asked);
+      }
+      uploads_.leave(peer);
+    } while (peer.keep_alive);
+
+    // Closing with unread input would reset the connection, which can destroy the last response.
+    peer.stream.socket().shutdown(tcp::socket::shutdown_send);
+    peer.start_waiting(1s);
+    peer.input.consume(buffer_size);
+    for (;;)
+      co_await peer.stream.async_read_some(peer.input.prepare(buffer_size), use_awaitable);
+  }
+
+  awaitable<request> read_request(client& peer) {
+    http::request_parser<body> parser;
+    parser.body_limit(body_max);
+    peer.start_waiting(header_timeout);
+    co_await peer.read_header(parser);
+    // The header is copied now because Beast adds the fields of a chunked body's trailer to it.
+    request result(parser.get().base());
+    peer.version = result.version();
+    peer.is_head = result.method() == http::verb::head;
+    remove_hop_by_hop(result);
+
+    if (result.version() == 11 && beast::iequals(result[http::field::expect], "100-continue")) {
+      co_await peer.send("HTTP/1.1 100 Continue\r\n\r\n");
+    }
+    result.erase(http::field::expect);
+
+    beast::flat_buffer& content = parser.get().body();
+    content.max_size(body_max);
+    peer.start_waiting(transfer_timeout);
+    for (bool is_upload = false; !parser.is_done();) {
+      if (!is_upload && content.size() > buffer_size) {
+        is_upload = co_await uploads_.enter(peer);
+        if (!is_upload) throw bad_message(http::status::service_unavailable, "too many uploads");
+        peer.start_waiting(transfer_timeout);
+      }
+      co_await peer.read_piece(parser);
+    }
+    peer.stop_waiting();
+    peer.keep_alive = parser.keep_alive() && acceptor_.is_open();
+    if (parser.chunked() || parser.content_length()) result.content_length(content.size());
+    result.body() = std::move(content);
+    co_return result;
+  }
+
+  asio::io_context& io_;
+  tcp::acceptor acceptor_;
+  handler handle_;
+  quota connections_{clients_max(), 50ms};
+  quota uploads_{uploads_max, 500ms};
+  std::future<void> running_;
+};
+
+/// Idle connections to the servers behind us. A connection is used again only under the same key.
+class connection_pool {
+ public:
+  explicit connection_pool(asio::io_context& io) : io_(io) {}
+
+  /// An idle connection, or else a socket that isn't open.
+  tcp::socket take(const std::string& key) {
+    // Servers keep idle connections for longer, so no request meets one that is just being closed.
+    const auto oldest = steady_clock::now() - 1s;
+    idle_.remove_if([oldest](const entry& each) { return each.since < oldest; });
+    const auto found = std::ranges::find(idle_, key, &entry::key);
+    if (found == idle_.end()) return tcp::socket(io_);
+    tcp::socket socket = std::move(found->socket);
+    idle_.erase(found);
+    // If there is anything to read, the server has closed it or has sent what nobody asked for.
+    char byte = 0;
+    const bool is_quiet =
+        ::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT) < 0 && errno == EAGAIN;
+    return is_quiet ? std::move(socket) : tcp::socket(io_);
+  }
+
+  void give_back(const std::string& key, tcp::socket socket) {
+    idle_.push_front({key, std::move(socket), steady_clock::now()});
+    if (idle_.size() > idle_max_) idle_.pop_back();
+  }
+
+ private:
+  struct entry {
+    std::string key;
+    tcp::socket socket;
+    steady_clock::time_point since;
+  };
+
+  asio::io_context& io_;
+  std::size_t idle_max_ = clients_max() / 4;
+  std::list<entry> idle_;  ///< The newest first.
+};
+
+/// Adds our entry to Via. False if the request has passed so many proxies that it must be looping.
+inline bool count_hop(request& asked) {
+  std::ptrdiff_t hops = 0;
+  for (const auto& field : asked) {
+    if (field.name() == http::field::via) hops += 1 + std::ranges::count(field.value(), ',');
+  }
+  asked.insert(http::field::via, asked.version() == 11 ? "1.1 router" : "1.0 router");
+  return hops < hops_max;
+}
+
+/// One request to a server behind us, and its response. Each step may take up to `timeout`.
+class exchange : connection {
+ public:
+  exchange(connection_pool& pool, std::string key, steady_clock::duration timeout)
+      : connection(pool.take(key)), pool_(pool), key_(std::move(key)), timeout_(timeout) {}
+
+  /// Sends the request and reads the beginning of the response. False if that fails.
+  awaitable<bool> ask(tcp::endpoint address, const request& asked) {
+    try {
+      if (!stream.socket().is_open()) {
+        stream.expires_after(timeout_);
+        co_await stream.async_connect(address, use_awaitable);
+        stream.socket().set_option(tcp::no_delay(true));
+      }
+      was_sent_ = true;
+      co_await write_request(address, asked);
+      co_await read_beginning(asked.method() == http::verb::head);
+      co_return true;
+    } catch (const std::runtime_error&) {
+      co_return false;
+    }
+  }
+
+  /// Whether the server may have received the request.
+  bool was_sent() const { return was_sent_; }
+
+  /// Passes the response on. If either side fails, this throws, which disconnects the client.
+  awaitable<void> relay_to(client& peer) {
+    const auto length = parser_->content_length();
+    const bool is_chunked = !length && has_body_ && peer.version == 11;
+    if (!length && has_body_ && !is_chunked) peer.keep_alive = false;  // Closing marks the end.
+    remove_hop_by_hop(header_);
+    header_.version(peer.version);
+    header_.keep_alive(peer.keep_alive);
+    if (length) header_.content_length(length);
+    if (is_chunked) header_.chunked(true);
+
+    std::ostringstream text;
+    text << header_.base();
+    for (beast::flat_buffer& piece = parser_->get().body();;) {
+      if (!is_chunked) {
+        text << beast::make_printable(piece.data());
+      } else if (piece.size() != 0) {
+        text << beast::make_printable(http::make_chunk(piece.data()));
+      }
+      if (parser_->is_done()) break;
+      co_await peer.send(text.str());
+      text.str("");
+      piece.clear();
+      stream.expires_after(timeout_);
+      co_await read_piece(*parser_);
+    }
+    if (is_chunked) text << beast::make_printable(http::make_chunk_last());
+    if (is_reusable_ && parser_->keep_alive() && input.size() == 0) {
+      pool_.give_back(key_, stream.release_socket());
+    }
+    co_await peer.send(text.str());
+  }
+
+ private:
+  awaitable<void> write_request(tcp::endpoint address, const request& asked) {
+    // Some servers don't read the body of a GET or the like, and take it for the next request.
+    const http::verb method = asked.method();
+    is_reusable_ = asked.body().size() == 0 || method == http::verb::post ||
+                   method == http::verb::put || method == http::verb::patch;
+    std::ostringstream text;
+    text << asked.method_string() << ' ' << asked.target() << " HTTP/1.1\r\n";
+    for (const auto& field : asked)
+      text << field.name_string() << ": " << field.value() << "\r\n";
+    if (asked.count(http::field::host) == 0) text << "Host: " << address << "\r\n";
+    text << (is_reusable_ ? "\r\n" : "Connection: close\r\n\r\n");
+    const std::string head = std::move(text).str();
+
+    // A server may answer and close before it has read everything, so we read after an error too.
+    boost::system::error_code ignored;
+    stream.expires_after(timeout_);
+    co_await asio::async_write(stream, beast::buffers_cat(asio::buffer(head), asked.body().data()),
+                               asio::redirect_error(use_awaitable, ignored));
+  }
+
+  awaitable<void> read_beginning(bool is_head) {
+    stream.expires_after(timeout_);
+    do {  // Interim responses, such as 103 Early Hints, are dropped.
+      parser_.emplace();
+      parser_->body_limit(UINT64_MAX);
+      parser_->skip(is_head);
+      co_await read_header(*parser_);
+    } while (parser_->get().result_int() / 100 == 1);
+    header_.base() = parser_->get().base();  // Without the fields that a trailer will add.
+    has_body_ = !parser_->is_done();
+    if (has_body_) co_await read_piece(*parser_);
+  }
+
+  connection_pool& pool_;
+  std::string key_;
+  steady_clock::duration timeout_;
+  std::optional<http::response_parser<body>> parser_;
+  http::response<http::empty_body> header_;
+  bool was_sent_ = false;
+  bool is_reusable_ = false;
+  bool has_body_ = false;
+};
+
+}  // namespace web

@@ -1,0 +1,270 @@
+"""tenant_router byte by byte, with hostile clients and a careless instance.
+
+    http_proxy_test.py TENANT_ROUTER LIFERING_AGENT [CLASS[.CASE]]
+"""
+import gzip
+import http.client
+import os
+import resource
+import select
+import socket
+import socketserver
+import subprocess
+import sys
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+ROUTER, AGENT = sys.argv[1:3]
+PATIENCE = 60
+# A loopback address of this run alone, so that its fixed ports are free.
+HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
+MIB = 1 << 20
+OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+
+
+def crlf(text):
+    return text.replace("|", "\r\n").encode("latin-1")
+
+
+def eventually(holds):
+    deadline = time.monotonic() + PATIENCE
+    while not holds():
+        assert time.monotonic() < deadline, "waited in vain"
+        time.sleep(0.02)
+
+
+class Instance(socketserver.StreamRequestHandler):
+    """Records each request and sends server.answer(request). Like many servers, it ignores the body of a GET."""
+
+    def handle(self):
+        try:
+            while head := b"".join(iter(self.line, b"")):
+                length = int(head.partition(b"\nContent-Length: ")[2].partition(b"\r")[0] or 0)
+                request = head + b"\r\n" + (b"" if head.startswith(b"GET") else self.rfile.read(length))
+                self.server.seen.append(request)
+                self.server.ports.append(self.client_address[1])
+                for part in self.server.answer(request):
+                    if part is None:
+                        return
+                    self.wfile.write(part)
+                if b"\nConnection: close" in head:
+                    return
+        except ConnectionError:
+            pass
+
+    def line(self):
+        line = self.rfile.readline()
+        return b"" if line == b"\r\n" else line
+
+
+class Service(socketserver.ThreadingTCPServer):
+    allow_reuse_address = daemon_threads = True
+    request_queue_size = 1024
+
+
+class Deployment(unittest.TestCase):
+    """A router in front of one Instance, which an agent announces."""
+
+    def start(self, files=4096, service_port=18001):
+        self.service = self.enterContext(Service((HOST, 18001), Instance))
+        self.service.seen, self.service.ports, self.service.answer = [], [], lambda request: [OK]
+        threading.Thread(target=self.service.serve_forever, args=(0.02,), daemon=True).start()
+        self.addCleanup(self.service.shutdown)
+        self.router = self.spawn(f"prlimit --nofile={files} {ROUTER} router r {HOST}:17000 {HOST}:18000 --timeout 60000")
+        self.assertEqual(self.router.stdout.readline(), b"ready\n")
+        self.spawn(f"{AGENT} --name a --cluster tenant_router --bind {HOST}:17001 --join {HOST}:17000"
+                   f" --service {HOST}:{service_port}")
+        eventually(lambda: self.status("GET / HTTP/1.1|X-Tenant: t||") != 503)
+        self.service.seen.clear()
+
+    def spawn(self, command):
+        process = self.enterContext(subprocess.Popen(command.split(), stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        self.addCleanup(process.kill)
+        return process
+
+    def connect(self, text=""):
+        connection = self.enterContext(socket.create_connection((HOST, 18000), PATIENCE))
+        connection.sendall(crlf(text))
+        return connection
+
+    def talk(self, text):
+        """All that the router answers."""
+        with self.connect(text) as connection:
+            connection.shutdown(socket.SHUT_WR)
+            return connection.makefile("rb").read()
+
+    def status(self, text):
+        return int(self.talk(text).split()[1])
+
+
+class Forwarding(Deployment):
+    def test_end_to_end_fields_pass_unchanged_and_hop_by_hop_fields_do_not(self):
+        self.start()
+        kept = "x-TENANT: t|Cookie: a=%3B%20+|X-Z: %0d%0a%0d%0aGET /hidden HTTP/1.1|X-Raw: \xe4\t\xff|X-Empty: |"
+        kept += "Range: bytes=0-0|Accept-Encoding: gzip|Content-Type: multipart/form-data; boundary=x|"
+        dropped = "Connection: X-Private, Upgrade|Connection: X-Other|X-Private: 1|X-Other: 1|Keep-Alive: 5|Upgrade: h2c|"
+        self.service.answer = lambda _: [crlf(f"HTTP/1.1 299 Odd|{dropped}{kept}Content-Length: 2||ok")]
+        answer = self.talk(f"PURGE /a%2Fb/../%0a?q=%20+ HTTP/1.1|Host: h|{dropped}{kept}|")
+        self.assertEqual(self.service.seen, [crlf(f"PURGE /a%2Fb/../%0a?q=%20+ HTTP/1.1|Host: h|{kept}Via: 1.1 router||")])
+        self.assertEqual(answer, crlf(f"HTTP/1.1 299 Odd|{kept}Content-Length: 2||ok"))
+
+    def test_an_ambiguous_request_reaches_no_instance(self):
+        self.start()
+        hidden = "0||GET /hidden HTTP/1.1|X-Tenant: acme||"
+        for fields in ("Content-Length: 3|Transfer-Encoding: chunked", "Transfer-Encoding: chunked|Content-Length: 3",
+                       "Content-Length: 3|Content-Length: 4", "Content-Length: +3", "Content-Length : 3",
+                       "Transfer-Encoding: xchunked|Content-Length: 5", "Transfer-Encoding: gzip, chunked",
+                       "Transfer-Encoding: chunked, identity", "Transfer-Encoding: x|Transfer-Encoding: chunked",
+                       "Transfer-Encoding: chunked|Transfer-Encoding: x", "X: a\nContent-Length: 5", "X: a\rb", "X: a\0b"):
+            with self.subTest(fields):
+                answer = self.talk(f"POST / HTTP/1.1|X-Tenant: t|{fields}||{hidden}")
+                self.assertEqual((answer[:12], answer.count(b"HTTP/1.1")), (b"HTTP/1.1 400", 1))
+        self.assertEqual(self.status(f"POST / HTTP/1.0|X-Tenant: t|Transfer-Encoding: chunked||{hidden}"), 400)
+        self.assertEqual(self.status("POST / HTTP/1.1|X-Tenant: t|Transfer-Encoding: chunked||1;\nx|a|0||"), 400)
+        for fields in ("X-Tenant: acme", "Connection: X-Tenant", "X-Session: new|X-Session: 1@a", "Host: a|Host: b"):
+            self.assertEqual(self.status(f"GET / HTTP/1.1|X-Tenant: t|{fields}||"), 400, fields)
+        self.assertEqual(self.status("CONNECT a:1 HTTP/1.1|X-Tenant: t||"), 501)
+        self.assertEqual(self.service.seen, [])
+
+    def test_a_body_gets_its_length_written_anew(self):
+        self.start()
+        for framing in ("Transfer-Encoding: chunked||2;a=b|he|3|llo|0|X-Tenant: acme||", "Content-Length: 5, 5||hello",
+                        "Connection: Content-Length|Content-Length: 5||hello"):
+            self.assertEqual(self.talk(f"POST / HTTP/1.1|Host: h|X-Tenant: t|{framing}"), OK)
+            self.assertEqual(self.service.seen.pop(),
+                             crlf("POST / HTTP/1.1|Host: h|X-Tenant: t|Content-Length: 5|Via: 1.1 router||hello"))
+
+    def test_a_careless_instance_gives_no_tenant_the_answer_of_another(self):
+        self.start()
+        hidden = "GET /hidden HTTP/1.1|X-Tenant: acme||"
+        self.talk(f"GET / HTTP/1.1|X-Tenant: mallory|Content-Length: {len(crlf(hidden))}||{hidden}")
+        self.service.answer = lambda request: [OK + OK.replace(b"ok", b"no")] if b"/twice" in request else [OK]
+        self.assertEqual(self.talk("GET /twice HTTP/1.1|X-Tenant: t||GET / HTTP/1.1|X-Tenant: t||"), OK * 2)
+        self.assertEqual(len(self.service.seen), 3)
+
+        self.service.ports.clear()
+        self.talk("GET / HTTP/1.1|X-Tenant: a||GET / HTTP/1.1|X-Tenant: b||" * 20)
+        a, b = set(self.service.ports[0::2]), set(self.service.ports[1::2])
+        self.assertFalse(a & b)
+        self.assertLess(len(a), 20, "no connection was used again")
+
+    def test_a_response_is_framed_for_its_client(self):
+        self.start()
+        chunked, until_closed = "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|0|X: y||", "HTTP/1.0 200 OK||ok"
+        for tenant, (asked, sent, expected) in enumerate((
+            ("GET / HTTP/1.1", chunked, "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|0||"),
+            ("GET / HTTP/1.1", until_closed, "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|0||"),
+            ("GET / HTTP/1.0|Connection: keep-alive", chunked, "HTTP/1.0 200 OK||ok"),
+            ("HEAD / HTTP/1.1", "HTTP/1.1 200 OK|Content-Length: 7||", None),
+            ("GET / HTTP/1.1", "HTTP/1.1 304 Not Modified|Content-Length: 7||", None),
+            ("GET / HTTP/1.1", "HTTP/1.1 103 Early Hints||HTTP/1.1 204 No Content||", "HTTP/1.1 204 No Content||"),
+            # A response that breaks off must not look complete.
+            ("GET / HTTP/1.1", "HTTP/1.1 200 OK|Transfer-Encoding: chunked||2|ok|", None),
+        )):
+            self.service.answer = lambda _: [crlf(sent), None]
+            self.assertEqual(self.talk(f"{asked}|X-Tenant: {tenant}||"), crlf(expected or sent))
+        for sent in ("nonsense||", "HTTP/1.1 200 OK|Content-Length: 2|Transfer-Encoding: chunked||0||",
+                     f"HTTP/1.1 200 OK|X: {'x' * 20000}||"):
+            self.service.answer = lambda _: [crlf(sent)]
+            self.assertEqual(self.status("GET / HTTP/1.1|X-Tenant: t||"), 502)
+        self.assertTrue(self.talk("HEAD / HTTP/1.1||").endswith(b"\r\n\r\n"))
+
+    def test_the_router_itself_answers_expect(self):
+        self.start()
+        client = self.connect("PUT / HTTP/1.1|X-Tenant: t|Expect: 100-continue|Content-Length: 1||")
+        self.assertEqual(client.recv(100), crlf("HTTP/1.1 100 Continue||"))
+        client.sendall(b"x")
+        self.assertEqual(client.recv(100), OK)
+        self.assertNotIn(b"Expect", self.service.seen[0])
+        self.assertEqual(self.status(f"PUT / HTTP/1.1|X-Tenant: t|Expect: 100-continue|Content-Length: {MIB + 1}||"), 413)
+
+    def test_a_loop_ends(self):
+        self.start(service_port=18000)
+        self.assertEqual(self.status("GET / HTTP/1.1|X-Tenant: t||"), 508)
+
+    def test_a_router_that_is_told_to_stop_finishes_its_requests(self):
+        self.start()
+        release = threading.Event()
+        self.service.answer = lambda _: release.wait(PATIENCE) and [OK]
+        client = self.connect("POST / HTTP/1.1|X-Tenant: t||")
+        eventually(lambda: self.service.seen)
+        self.router.terminate()
+
+        def refuses():
+            with socket.socket() as probe:
+                return probe.connect_ex((HOST, 18000)) != 0
+
+        eventually(refuses)
+        release.set()
+        self.assertEqual(client.recv(100), OK)
+        client.close()
+        self.assertEqual(self.router.wait(PATIENCE), 0)
+
+
+class Limits(Deployment):
+    def tearDown(self):
+        with open(f"/proc/{self.router.pid}/status") as status:
+            peak = int(status.read().partition("VmHWM:")[2].split()[0]) * 1024
+        self.assertLess(peak, 64 * MIB)
+
+    def test_a_request_has_a_limit_in_whatever_form_it_comes(self):
+        self.start()
+        post = "POST / HTTP/1.1|X-Tenant: t|"
+        chunked, half = post + "Transfer-Encoding: chunked||", f"80000|{'x' * (MIB // 2)}|"
+        for request, status in ((f"{post}Content-Length: {MIB}||{'x' * MIB}", 200), (f"{chunked}{half * 2}0||", 200),
+                                (f"{post}Content-Length: {MIB + 1}||x", 413), (f"{chunked}{half * 2}1|x|0||", 413),
+                                (f"{post}X: {'x' * 20000}||", 431), (f"{post}{'X:|' * 200}|", 431),
+                                (f"{chunked}1;{'x' * 20000}|x|0||", 400), (f"{chunked}0|{'X: y|' * 5000}|", 400)):
+            self.assertEqual(self.status(request), status, request[:100])
+
+        packed = gzip.compress(bytes(100 * MIB), 1)
+        client = self.connect(f"{post}Content-Encoding: gzip|Content-Length: {len(packed)}||")
+        client.sendall(packed)
+        self.assertEqual(client.recv(100), OK)
+        self.assertTrue(self.service.seen[-1].endswith(packed))
+
+        client = self.connect(post + "X")  # A header that comes line by line.
+        for _ in range(20):
+            client.sendall(crlf(f": {'x' * 1000}|X"))
+            select.select([client], [], [], 0.02)
+        self.assertEqual(client.recv(12), b"HTTP/1.1 431")
+
+    def test_slow_clients_are_disconnected(self):
+        self.start()
+        idle, dripping = self.connect(), self.connect("GET /")
+        with self.assertRaises(ConnectionError):
+            for _ in range(PATIENCE * 10):
+                dripping.sendall(b"x")
+                time.sleep(0.1)
+        self.assertEqual(idle.recv(1), b"")
+
+    def test_slow_clients_take_neither_all_descriptors_nor_the_turn_of_others(self):
+        self.start(files=256)
+        # These would have half a minute, so they can only be gone because they were displaced.
+        slow = [self.connect("POST / HTTP/1.1|X-Tenant: t|Content-Length: 9||x") for _ in range(600)]
+        self.assertEqual(self.talk("GET / HTTP/1.1|X-Tenant: acme||"), OK)
+        self.assertLess(len(os.listdir(f"/proc/{self.router.pid}/fd")), 128)
+        slow[-1].sendall(b"x" * 8)
+        self.assertEqual(slow[-1].recv(100), OK)
+
+    def test_unfinished_uploads_take_neither_all_memory_nor_the_turn_of_others(self):
+        self.start()
+        upload = f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {MIB}||{'x' * MIB}"
+        with ThreadPoolExecutor(100) as pool:
+            list(pool.map(self.connect, [upload[:-1]] * 100))
+        self.assertEqual(self.talk(upload), OK)
+
+    def test_a_response_of_any_size_passes_in_bounded_memory(self):
+        self.start()
+        self.service.answer = lambda _: [crlf(f"HTTP/1.1 200 OK|Content-Length: {100 * MIB}||")] + [bytes(MIB)] * 100
+        for _ in range(20):
+            self.connect("GET / HTTP/1.1|X-Tenant: never-reads||")
+        with http.client.HTTPResponse(self.connect("GET / HTTP/1.1|X-Tenant: t||")) as response:
+            response.begin()
+            self.assertEqual(len(response.read()), 100 * MIB)
+
+
+resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+unittest.main(argv=sys.argv[:1] + sys.argv[3:], verbosity=2)
