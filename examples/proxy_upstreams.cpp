@@ -1,5 +1,5 @@
 // Keeps a proxy's list of servers the cluster's: writes nginx's upstream or HAProxy's backend from
-// the members, and has the proxy reload it whenever the ring changes.
+// the members, and has the proxy reload it whenever they change.
 //
 //     proxy_upstreams nginx|haproxy NAME GOSSIP_IP:PORT CLUSTER FILE RELOAD_COMMAND [SEED...]
 //
@@ -8,13 +8,18 @@
 // members themselves say that it belongs, and an instance never forwards. This program is a member
 // without weight, so that it owns nothing. The proxy's own configuration includes FILE (nginx, in
 // its http block) or is given it as one more -f (HAProxy), and sends requests to "lifering"; the
-// key is the header X-Key. Ends with stdin.
+// key is the header X-Key. The program ends with its stdin.
+//
+// A member whose name or weight the proxy can't take is reported and left out. The proxy sends its
+// keys to the other members, whose own keys stay where they are.
 #include <cstdio>
 #include <cstdlib>
-#include <fstream>
 #include <iostream>
 #include <lifering/compat.hpp>
 #include <lifering/lifering.hpp>
+#include <optional>
+#include <string>
+#include <vector>
 
 #include "join.hpp"
 
@@ -22,26 +27,40 @@ namespace {
 
 using nodes = std::vector<lifering::ring_node>;
 
-/// Members that the proxy can send to, in the order of names, which is the order of servers in a
-/// cluster.
-nodes servers_of(const lifering::cluster& cluster) {
-  const auto ring = cluster.ring();
-  nodes servers;
-  for (const auto& member : cluster.members()) {
-    const auto* node = ring.find(member.name);
-    if (node != nullptr && !node->weight.owns_nothing()) servers.push_back(*node);
+/// Why the proxy can't have this server, or nothing. A member chooses its own name, so the name
+/// must be exactly an address. Anything else could add directives to the proxy's configuration, or
+/// make the proxy refuse the whole file.
+std::optional<std::string> fault_of(const lifering::ring_node& server,
+                                    const lifering::placement_options& placement) {
+  const auto address = lifering::endpoint::parse(server.name);
+  if (!address || address->to_string() != server.name || address->port == 0 ||
+      address->scope != 0 || address->is_unspecified()) {
+    return "its name isn't an address such as 10.0.0.1:8080 or [2001:db8::1]:8080";
   }
-  return servers;
+  if (const auto refused = placement.validate({&server, 1})) return refused->text;
+  return std::nullopt;
 }
 
-/// Why the proxy can't have these servers, or nothing. A name is whatever a member calls itself, so
-/// none goes into a configuration that isn't an address and nothing more.
-std::string fault(const nodes& servers, const lifering::placement_options& placement) {
-  for (const auto& server : servers) {
-    if (!lifering::endpoint::parse(server.name)) return "a member isn't named by its address";
+struct selection {
+  nodes servers;         ///< In the order of their names, as the placements count them.
+  std::string left_out;  ///< A line for each member that the proxy can't have.
+};
+
+/// Reads the members and not the ring, which isn't updated while one member's weight is absurd.
+selection select_servers(const lifering::member_list& members,
+                         const lifering::placement_options& placement) {
+  selection result;
+  for (const auto& member : members) {
+    if (member.phase != lifering::member_phase::serving || member.weight.owns_nothing()) continue;
+    const lifering::ring_node server{member.name, member.weight};
+    if (const auto fault = fault_of(server, placement)) {
+      result.left_out += "proxy_upstreams: the member at " + member.address.to_string() +
+                         " is left out: " + *fault + '\n';
+    } else {
+      result.servers.push_back(server);
+    }
   }
-  const auto refused = placement.validate(servers);
-  return refused ? refused->text : "";
+  return result;
 }
 
 std::string nginx_upstream(const nodes& servers) {
@@ -68,10 +87,11 @@ std::string haproxy_backend(const nodes& servers, const lifering::placement_opti
 /// Replaces the file as a whole, so that the proxy never reads a part.
 bool write_whole(const std::string& file, const std::string& text) {
   const std::string next = file + ".next";
-  std::ofstream out(next);
-  out << text;
-  out.close();
-  return out && std::rename(next.c_str(), file.c_str()) == 0;
+  std::remove(next.c_str());
+  std::FILE* out = std::fopen(next.c_str(), "wx");  // With "x" it follows no planted link.
+  if (out == nullptr) return false;
+  const bool is_complete = std::fputs(text.c_str(), out) >= 0;
+  return std::fclose(out) == 0 && is_complete && std::rename(next.c_str(), file.c_str()) == 0;
 }
 
 int run(const std::vector<std::string>& given) {
@@ -85,19 +105,16 @@ int run(const std::vector<std::string>& given) {
   haproxy.number = lifering::compat::haproxy::numbers::name;
   options.placement = is_nginx ? lifering::compat::nginx{}.placement() : haproxy.placement();
 
-  lifering::cluster cluster(options);
   std::string written;
-  cluster.on_event([&](const lifering::event& event) {
-    if (!std::holds_alternative<lifering::ring_event>(event)) return;
-    const nodes servers = servers_of(cluster);
+  std::string reported;
+  lifering::cluster cluster(options);
+  cluster.on_event([&](const lifering::member_event&) {
+    const auto [servers, left_out] = select_servers(cluster.members(), options.placement);
+    if (left_out != reported) std::cerr << (reported = left_out);
     const std::string text =
         is_nginx ? nginx_upstream(servers) : haproxy_backend(servers, options.placement);
     // A proxy can't have a list of no server; it keeps the last one.
     if (servers.empty() || text == written) return;
-    if (const auto reason = fault(servers, options.placement); !reason.empty()) {
-      std::cerr << "proxy_upstreams: " << reason << "; the proxy keeps the servers it has\n";
-      return;
-    }
     if (!write_whole(given[4], text)) {
       std::cerr << "proxy_upstreams: " << given[4] << " can't be written\n";
       return;

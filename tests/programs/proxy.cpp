@@ -202,15 +202,24 @@ void tell(const proxy_story& story) {
     answered.insert(request(port, key));
   CHECK(answered.size() == 5);
 
-  // A member name that would inject configuration is never written to the file.
-  const std::string before = contents(servers);
-  agent outsider("127.0.0.1:1 down; include /etc/passwd", {all[0]->member().address()},
-                 {"--placement", story.placement});
-  CHECK(eventually([&writer] {
-    return writer.errors().find("a member isn't named by its address") != std::string::npos;
-  }));
-  CHECK(contents(servers) == before);
-  outsider.kill();
+  // Odd members are left out, and the change that follows is written in spite of them.
+  const std::vector<std::pair<std::string, std::string>> names_and_weights{
+      {"127.0.0.1:1 down; include /etc/passwd", "1"},
+      {"127.0.0.1", "1"},
+      {"[::ffff:127.0.0.1]:1", "1"},
+      {"127.0.0.1:2", "0.5"},
+      {"127.0.0.1:3", "1000000"}};
+  std::vector<std::unique_ptr<agent>> odd;
+  for (const auto& [name, weight] : names_and_weights) {
+    odd.push_back(
+        std::make_unique<agent>(name, agent::words{all[0]->member().address()},
+                                agent::words{"--placement", story.placement, "--weight", "0"}));
+    odd.back()->ask("set-weight " + weight);
+    const std::string report = "the member at " + odd.back()->address() + " is left out";
+    CHECK(eventually([&] { return writer.errors().find(report) != std::string::npos; }));
+  }
+  // Nor is a link followed that somebody has planted beside the file.
+  std::filesystem::create_symlink(folder.path() + "/victim", servers + ".next");
 
   const std::string gone = all.back()->name();
   CHECK(contents(servers).find(gone) != std::string::npos);
@@ -219,6 +228,8 @@ void tell(const proxy_story& story) {
   all.front()->member().wait_for_event("failed", gone);
   CHECK(writes("4 servers"));
   CHECK(contents(servers).find(gone) == std::string::npos);
+  CHECK(!std::filesystem::exists(folder.path() + "/victim"));
+  odd.clear();
   // The proxy takes a moment to have read it.
   CHECK(eventually([&] { return all_land(port, all); }));
   CHECK(all_land(port, all));
