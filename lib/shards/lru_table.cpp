@@ -7,13 +7,6 @@
 #include "base/check.hpp"
 
 namespace lifering::shards::detail {
-namespace {
-
-std::uint32_t bucket_hash(std::string_view key) noexcept {
-  return static_cast<std::uint32_t>(std::hash<std::string_view>()(key));
-}
-
-}  // namespace
 
 lru_table::~lru_table() {
   while (oldest_ != nullptr)
@@ -62,8 +55,14 @@ void lru_table::make_newest(item& used) noexcept {
   link_as_newest(used);
 }
 
-// Breadth first, so that the processor fetches the items of many buckets at once.
 std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
+  std::vector<item*> all = unsorted_items_of(shard);
+  std::ranges::sort(all, {}, &item::key);
+  return all;
+}
+
+// Breadth first, so that the processor fetches the items of many buckets at once.
+std::vector<lru_table::item*> lru_table::unsorted_items_of(shard_id shard) {
   if (shard >= shards_.size()) return {};
   std::vector<item*> all = shards_[shard].buckets;
   std::erase(all, nullptr);
@@ -74,7 +73,7 @@ std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
 }
 
 void lru_table::grow(shard_id shard) {
-  const std::vector<item*> all = items_of(shard);
+  const std::vector<item*> all = unsorted_items_of(shard);
   index& keys = shards_[shard];
   keys.buckets = std::vector<item*>(std::max<std::size_t>(2 * keys.buckets.size(), 2));
   for (item* each : all)

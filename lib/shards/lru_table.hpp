@@ -1,6 +1,6 @@
 // The container of memory_store: a chained hash table for each shard, and one list of all items by
-// recency. Both are intrusive, so that an item is one allocation. With the standard containers it is
-// three, and shards take about twice as long to move.
+// recency. Both are intrusive, so that an item is one allocation. With the standard containers it
+// is three, and shards take about twice as long to move.
 #pragma once
 
 #include <chrono>
@@ -8,6 +8,8 @@
 #include <lifering/store.hpp>
 #include <string_view>
 #include <vector>
+
+#include "shards/key_hash.hpp"
 
 namespace lifering::shards::detail {
 
@@ -41,6 +43,7 @@ class lru_table {
   void erase(item& erased) noexcept;
   void make_newest(item& used) noexcept;
   item* oldest() noexcept { return oldest_; }
+  /// Sorted by key, so that nothing outside depends on the random hash.
   std::vector<item*> items_of(shard_id shard);
 
  private:
@@ -51,10 +54,15 @@ class lru_table {
     item*& bucket(std::uint32_t hash) noexcept { return buckets[hash & (buckets.size() - 1)]; }
   };
 
+  std::uint32_t bucket_hash(std::string_view key) const noexcept {
+    return static_cast<std::uint32_t>(hash_(key));
+  }
+  std::vector<item*> unsorted_items_of(shard_id shard);
   void grow(shard_id shard);
   void link_as_newest(item& added) noexcept;
   void unlink(item& removed) noexcept;
 
+  key_hash hash_;
   std::vector<index> shards_;
   item* newest_ = nullptr;
   item* oldest_ = nullptr;

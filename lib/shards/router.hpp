@@ -8,6 +8,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "shards/key_hash.hpp"
 #include "shards/server.hpp"
 
 namespace lifering::shards::detail {
@@ -54,7 +55,7 @@ class router {
   server& local_;
   std::map<call_id, call> calls_;
   std::size_t bytes_ = 0;
-  std::unordered_map<std::string_view, call*> leaders_;  ///< Reads under way, by key.
+  std::unordered_map<std::string_view, call*, key_hash> leaders_;  ///< Reads under way, by key.
   std::vector<call_id> unsent_;
   instant supervised_{};
 };

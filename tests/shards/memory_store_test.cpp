@@ -1,7 +1,9 @@
 #include <algorithm>
 #include <list>
 #include <random>
+#include <set>
 #include "register_store.hpp"
+#include "shards/lru_table.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {
@@ -22,6 +24,25 @@ TEST_CASE("a full memory store evicts the least recently used entry") {
   CHECK(entries.used().bytes == 1081);
   entries.clear(2);
   CHECK(entries.used().bytes == 0);
+}
+
+TEST_CASE("keys that share a bucket in one table are spread in the next, and listed alike") {
+  using lifering::shards::detail::lru_table;
+  const auto add = [](lru_table& table, const std::string& key) {
+    table.insert(0, key, "", lru_table::time_point::max());
+    return table.find(0, key)->hash % 256;
+  };
+  lru_table studied;
+  lru_table attacked;
+  std::set<std::uint32_t> buckets;
+  for (int i = 0, chosen = 0; chosen < 64; ++i) {
+    const std::string key = std::to_string(i);
+    if (add(studied, key) != 0) continue;
+    buckets.insert(add(attacked, key));
+    ++chosen;
+  }
+  CHECK(buckets.size() > 24);  // 57 are expected. A hash without a secret gives 1.
+  CHECK(std::ranges::is_sorted(attacked.items_of(0), {}, &lru_table::item::key));
 }
 
 TEST_CASE("an entry moves with its remaining lifetime") {

@@ -16,6 +16,7 @@
 
 #include "base/option_checks.hpp"
 #include "shards/codec.hpp"
+#include "shards/key_hash.hpp"
 #include "shards/shell/engine.hpp"
 #include "shards/shell/threads.hpp"
 
@@ -236,7 +237,7 @@ class cache_engine {
 
   std::mutex mutex_;  ///< Guards the rest of this block.
   lease_store near_{settings_.memory / 8, settings_};
-  std::unordered_map<std::string, std::list<caller>> flights_;
+  std::unordered_map<std::string, std::list<caller>, key_hash> flights_;
   std::size_t callers_ = 0;
   std::size_t leases_ = 0;
   bool leaving_ = false;
