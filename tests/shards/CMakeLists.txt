@@ -15,9 +15,9 @@ lifering_test(shards SOURCES cache_test.cpp node_test.cpp LINKS lifering::shards
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache)
-  set(cases protocol rolling_restart)
+  set(cases binary_protocol protocol rolling_restart statistics web_requests)
   if(NOT LIFERING_SANITIZE)
-    list(APPEND cases failures memcaslap memccapable pymemcache)
+    list(APPEND cases descriptors failures fragmentation memcaslap memccapable memory pymemcache translated_addresses)
   endif()
   if(LIFERING_CONTROL)
     list(APPEND cases drain)

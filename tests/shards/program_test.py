@@ -1,10 +1,13 @@
 """Tests lifering-cache as processes, also with clients that others wrote: program_test.py PROGRAM CASE"""
+import contextlib
 import http.client
+import itertools
 import os
 import random
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import tempfile
@@ -13,6 +16,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 PATIENCE = 60
+MIB = 1 << 20
 # A loopback address of this run alone, so that its fixed ports are free.
 HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
 
@@ -50,20 +54,22 @@ def stat(n, name):
 
 
 class Instances(dict):
-    """Three processes by number. Each must exit with 0 in the end."""
+    """Processes by number. Each must exit with 0 in the end."""
 
-    def __init__(self, *options):
+    def __init__(self, *options, count=3):
+        self.count = count
         self.options = ["--peer-timeout", "60000", "--threads", "2", *options]
 
-    def start(self, n, *more):
+    def start(self, n, *more, files=None):
         command = f"--name {n} --cluster test --clients {HOST}:1130{n} --peers {HOST}:1131{n} --bind {HOST}:1132{n}"
         command += "".join(f" --join {HOST}:1132{other}" for other in self if other != n)
-        self[n] = subprocess.Popen([sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE)
+        limit = ["prlimit", f"--nofile={files}"] if files else []
+        self[n] = subprocess.Popen([*limit, sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE)
         expect(self[n].stdout.readline(), b"ready\n")
 
     def __enter__(self):
         try:
-            for n in range(3):
+            for n in range(self.count):
                 self.start(n)
         except BaseException as error:
             self.__exit__(error)
@@ -108,8 +114,8 @@ def memccapable():
     program = shutil.which("memccapable") or skip("libmemcached-tools")
     with Instances() as instances:
         for n in instances:
-            output = subprocess.getoutput(f"{program} -a -t {PATIENCE} -h {HOST} -p {client_address(n)[1]}")
-            assert output.count("[pass]") == 27, output
+            output = subprocess.getoutput(f"{program} -t {PATIENCE} -h {HOST} -p {client_address(n)[1]}")
+            assert output.count("[pass]") == 54, output
 
 
 def memcaslap():
@@ -141,6 +147,172 @@ def pymemcache():
         clients[2].set("count", 0)
         list(pool.map(count_by_cas, clients))
         expect(clients[0].get("count"), b"150")
+
+
+def binary(opcode, key=b"", extras=b"", value=b"", unique=0):
+    body = extras + key + value
+    return struct.pack(">BBHBxxxIIQ", 0x80, opcode, len(key), len(extras), len(body), opcode, unique) + body
+
+
+def talk_binary(n, *packets):
+    """The opcode, status, extras, key and value of each reply."""
+    with socket.create_connection(client_address(n), PATIENCE) as connection:
+        connection.sendall(b"".join(packets) + binary(0x17))
+        stream, replies = connection.makefile("rb"), []
+        while header := stream.read(24):
+            magic, opcode, key_size, extras_size, status, size, opaque = struct.unpack(">BBHBxHII8x", header)
+            expect((magic, opaque), (0x81, opcode))
+            replies.append((opcode, status, *map(stream.read, (extras_size, key_size, size - extras_size - key_size))))
+        return replies
+
+
+def binary_protocol():
+    """What memccapable doesn't try: both protocols on one entry, large values, gat, and wrong packets."""
+    get, put, incr, noop, getkq, putq, touch, gat, sasl = 0x00, 0x01, 0x05, 0x0A, 0x0D, 0x11, 0x1C, 0x1D, 0x21
+    flags, forever, long_ago, big = struct.pack(">I", 7), bytes(4), struct.pack(">I", 10**9), b"x" * MIB
+    with Instances() as instances:
+        for n in instances:
+            statuses = lambda *packets: [reply[1] for reply in talk_binary(n, *packets)]
+            expect(talk_binary(n, binary(putq, b"a", flags + forever, b"41"), binary(incr, b"a", struct.pack(">QQI", 1, 0, 0))),
+                   [(incr, 0, b"", b"", struct.pack(">Q", 42))])
+            expect(talk(n, "get a\r\n"), "VALUE a 7 2\r\n42\r\nEND\r\n")
+            expect(talk_binary(n, binary(putq, b"a", flags + forever, big), binary(getkq, b"b"), binary(getkq, b"a"),
+                               binary(gat, b"a", long_ago), binary(getkq, b"a"), binary(noop)),
+                   [(getkq, 0, flags, b"a", big), (gat, 0, flags, b"", big), (noop, 0, b"", b"", b"")])
+            expect(statuses(binary(put, b"a", flags + forever), binary(touch, b"a", forever), binary(0x04, b"a", unique=1),
+                            binary(put, b"a", flags + forever, big + b"x"), binary(get, b"a"),
+                            binary(incr, b"a", struct.pack(">QQi", 1, 0, -1)), binary(sasl, b"PLAIN", value=b"x"), binary(noop)),
+                   [0, 0, 2, 3, 1, 1, 0x81, 0])
+            for wrong in (binary(get), binary(get, b"k" * 251), binary(get, b"a", value=b"x"), binary(put, b"a")):
+                expect(statuses(wrong, binary(noop)), [4])
+            expect(statuses(binary(noop), b"flush_all\r\n" * 3), [0])
+
+
+def statistics():
+    """What the Prometheus exporter can't do without, and a version that every client can parse."""
+    with Instances():
+        expect(talk(0, "version\r\nstats slabs\r\nstats items\r\nstats nonsense\r\n"), "VERSION 1.5.3\r\nEND\r\nEND\r\nERROR\r\n")
+        settings = talk(0, "stats settings\r\n")
+        assert f"STAT maxconns {stat(0, 'max_connections')}\r\n" in settings and f"STAT maxbytes {256 * MIB}\r\n" in settings
+        talk(0, "set a 0 0 1|1|get a b c|cas a 0 0 1 0|1|cas b 0 0 1 0|1|incr a 1|delete b|".replace("|", "\r\n"))
+        counts = dict(cmd_get=3, get_hits=1, get_misses=2, cmd_set=3, cas_hits=0, cas_badval=1, cas_misses=1, incr_hits=1,
+                      delete_misses=1)
+        expect({name: stat(0, name) for name in counts}, counts)
+
+
+def web_requests():
+    """A request that a browser or a URL fetcher sends to the clients' port executes nothing."""
+    with Instances():
+        talk(0, "set a 0 0 1\r\nx\r\n")
+        for start in ("POST / HTTP/1.1", "PUT /a b HTTP/1.0", f"POST /{'x' * 3000} HTTP/1.1", "get / HTTP/1.1\r\nHost: h",
+                      "delete / HTTP/1.1\r\nhost: h", "\x16\x03\x01\x02"):
+            with contextlib.suppress(ConnectionResetError):
+                talk(0, f"{start}\r\n\r\nflush_all\r\ndelete a\r\n")
+            expect(talk(1, "get a\r\n"), "VALUE a 0 1\r\nx\r\nEND\r\n")
+
+
+def memory():
+    """Whatever clients do, each process stays within twice --memory, and other clients are served."""
+    value = "x" * 1_000_000
+    get_all = "get" + "".join(f" k{i}" for i in range(48)) + "\r\n"
+
+    def hold(text, count):
+        """Connections that send as much as the instance takes, and never read."""
+        connections = [socket.create_connection(client_address(0)) for _ in range(count)]
+        for connection in connections:
+            connection.setblocking(False)
+            connection.send(text.encode())
+        return connections
+
+    with Instances("--memory", "64") as instances, ThreadPoolExecutor(12) as pool:
+        for i in range(0, 240, 8):  # Fills all three.
+            talk(0, "".join(f"set k{239 - j} 0 0 {len(value)}\r\n{value}\r\n" for j in range(i, i + 8)))
+        talk(0, "set small 0 0 1\r\nx\r\n")
+        # These need more memory than there is at once, but as they do read, none is disconnected.
+        expect(list(pool.map(lambda _: count_values(get_all), range(12))), [48] * 12)
+        for text, count in ((get_all, 30), (get_all.replace("get", "gat 0"), 30), (f"set a 0 0 {MIB}\r\n{value}", 150),
+                            ("get " + "small " * 150_000, 150)):
+            connections = hold(text, count)
+            expect(talk(0, "get small\r\n"), "VALUE small 0 1\r\nx\r\nEND\r\n")
+            if count == 30:
+                expect(count_values("get k0 k1 k2\r\n"), 3)
+            for connection in connections:
+                connection.close()
+            eventually(lambda: stat(0, "curr_connections") == 1)
+        expect_memory_within(128, instances)
+
+
+def fragmentation():
+    """Entries that stay in use leave gaps between them, into which later and larger values don't fit."""
+    def store(count, size):
+        talk(0, "".join(f"set {size}-{next(numbers)} 0 0 {size} noreply\r\n{'x' * size}\r\n" for _ in range(count)))
+
+    numbers = itertools.count()
+    with Instances("--memory", "64", count=1) as instances:
+        store(32000, 2000)
+        for size in (100_000,) * 4 + (1_000_000,) * 4:
+            expect(count_values("get" + "".join(f" 2000-{i}" for i in range(2000, 32000, 20)) + "\r\n"), 1500)
+            store(20_000_000 // size, size)
+        expect_memory_within(128, instances)
+
+
+def expect_memory_within(mib, instances):
+    for process in instances.values():
+        with open(f"/proc/{process.pid}/status") as status:
+            peak = int(status.read().partition("VmHWM:")[2].split()[0]) // 1024
+        assert peak <= mib, f"an instance took {peak} MiB"
+
+
+def count_values(request):
+    with socket.create_connection(client_address(0), PATIENCE) as connection:
+        connection.sendall(request.encode())
+        stream, count = connection.makefile("rb"), 0
+        while (words := stream.readline().split()) != [b"END"]:
+            stream.read(int(words[3]) + 2)
+            count += 1
+        return count
+
+
+def descriptors():
+    """Clients that take all that they can get leave enough for an instance that joins."""
+    with Instances() as instances:
+        instances.start(3, files=256)
+        first = socket.create_connection(client_address(3), PATIENCE)
+        idle = [socket.create_connection(client_address(3), PATIENCE) for _ in range(300)]
+        expect(idle[-1].recv(100), b"ERROR Too many open connections\r\n")
+        instances.start(4)
+        fill("a")
+        expect(hits(4, "a"), 500)
+        first.sendall(b"get k0\r\n")
+        expect(first.makefile("rb").readline(), b"VALUE k0 0 1\r\n")
+        for connection in idle:
+            connection.close()
+
+
+def translated_addresses():
+    """An instance is reached at the addresses that it advertises, as behind NAT. Here a relay translates the port."""
+    def pump(source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                target.sendall(data)
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+    def relay():
+        while True:
+            outside = listener.accept()[0]
+            inside = socket.create_connection((HOST, 11313))
+            relayed.append(outside)
+            for ends in ((outside, inside), (inside, outside)):
+                threading.Thread(target=pump, args=ends, daemon=True).start()
+
+    listener, relayed = socket.create_server((HOST, 11343)), []
+    threading.Thread(target=relay, daemon=True).start()
+    with Instances() as instances:
+        instances.start(3, "--advertise", f"{HOST}:11323", "--advertise-peers", f"{HOST}:11343")
+        fill("a")
+        expect(hits(3, "a"), 500)
+        assert relayed and stat(3, "curr_items") > 0
 
 
 def fill(value):

@@ -35,14 +35,21 @@ lifering::endpoint address_of(const flag_value& given) {
 
 std::vector<programs::flag> cache_flags(arguments& to) {
   return {
-      {"clients", "IP:PORT", "where to speak memcached's text protocol, without authentication",
+      {"clients", "IP:PORT",
+       "where to speak memcached's text and binary protocol, without authentication",
        [&to](const flag_value& given) {
          to.clients = address_of(given);
          if (to.clients.port == 0) given.reject("IP:PORT with a port other than 0");
        }},
       {"peers", "IP:PORT", "for requests and entries from other instances (default: a free port)",
        [&to](const flag_value& given) { to.node.bind = address_of(given).to_string(); }},
-      {"memory", "MIB", "for entries, backups included (default 256)",
+      {"advertise-peers", "IP:PORT",
+       "where others reach --peers, if NAT changes its port (default: the IP of --advertise)",
+       [&to](const flag_value& given) { to.node.advertise = address_of(given).to_string(); }},
+      {"take-all-when-isolated", "",
+       "keep serving after all other instances have vanished, although they may serve too",
+       programs::store(to.member.options.take_all_when_isolated)},
+      {"memory", "MIB", "for entries, backups included; the process takes up to twice that (256)",
        [&to](const flag_value& given) {
          to.memory = std::size_t{given.number(1, sizeof(void*) < 8 ? 2048 : 1 << 24)} << 20;
        }},
@@ -53,7 +60,7 @@ std::vector<programs::flag> cache_flags(arguments& to) {
        [&to](const flag_value& given) {
          to.node.peer_timeout = std::chrono::milliseconds{given.number(1, 3'600'000)};
        }},
-      {"threads", "N", "threads for clients (default: one for each core)",
+      {"threads", "N", "threads for clients (default: one for each core; at most one for 32 MiB)",
        [&to](const flag_value& given) { to.threads = given.number(1, 256); }},
   };
 }

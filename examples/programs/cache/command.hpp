@@ -1,8 +1,10 @@
-// The command lines of memcached's text protocol.
+// memcached's commands and their answers, whichever protocol the client speaks, and the form in
+// which they travel between instances.
 #pragma once
 
 #include <charconv>
 #include <cstdint>
+#include <string>
 #include <string_view>
 
 namespace memcache {
@@ -12,42 +14,105 @@ inline constexpr std::size_t item_max = 1 << 20;
 
 // clang-format off
 enum class verb : std::uint8_t {
-  get, gets, gat, gats,
+  get, gat,
   set, add, replace, append, prepend, cas,
   incr, decr, touch, erase,
-  flush_all, version, verbosity, stats, quit, unknown
+  flush, stats, version, verbosity, noop, quit
 };
 // clang-format on
 
-/// Refers to the line that it was parsed from.
-struct command {
-  verb name = verb::unknown;
-  std::string_view keys;  ///< Separated by spaces; several only for retrievals.
-  std::uint32_t flags = 0;
-  std::int32_t expiry = 0;   ///< Seconds from now up to 30 days, a Unix time beyond; 0 is never.
-  std::uint32_t size = 0;    ///< Of the data block that follows a storage command.
-  std::uint64_t number = 0;  ///< The unique of cas, or the delta of incr and decr.
-  bool noreply = false;
-  std::string_view error;  ///< The reply, if the line is invalid.
+enum class outcome : std::uint8_t {
+  done,
+  not_found,
+  exists,  ///< An add found an entry, or the entry's unique isn't the expected one.
+  not_stored,
+  not_a_number,
+  no_memory,
+  needs_room,  ///< Nothing was done, because the value exceeds `command::room`. No client sees it.
+  failed,      ///< The cluster couldn't execute the command.
 
-  bool only_reads() const { return name <= verb::gets; }
-  bool retrieves() const { return name <= verb::gats; }
+  // The command itself is wrong.
+  too_large,
+  unknown_command,
+  bad_format,
+  bad_expiry,
+  bad_delta,
+  bad_data,
+  line_too_long,
+  last = line_too_long
+};
+
+struct command {
+  verb name = verb::noop;
+  std::string key{};  ///< For `stats`, the group of figures.
+  std::uint32_t flags = 0;
+  std::int64_t expiry = 0;    ///< Seconds from now up to 30 days, a Unix time beyond; 0 is never.
+  std::uint64_t unique = 0;   ///< What the entry's unique must be. Except with `cas`, 0 means any.
+  std::uint64_t delta = 0;    ///< Of incr and decr.
+  bool creates = false;       ///< Whether incr and decr create a missing entry,
+  std::uint64_t initial = 0;  ///< and with which value.
+  std::uint32_t room = 0;     ///< The largest value for which the asking instance has memory.
+
+  // The rest concerns the client's connection only.
+  std::uint64_t data_size = 0;      ///< Bytes that follow the command on the connection.
+  outcome refusal = outcome::done;  ///< Anything else is the answer to a wrong command.
+  bool quiet = false;
+  bool shows_unique = false;  ///< Text protocol: gets and gats.
+  std::uint8_t opcode = 0;    ///< Binary protocol: repeated in the reply.
+  std::uint32_t opaque = 0;   ///< Binary protocol: repeated in the reply.
+
+  bool retrieves() const { return name <= verb::gat; }
   bool stores() const { return name >= verb::set && name <= verb::cas; }
+  bool counts() const { return name == verb::incr || name == verb::decr; }
   bool has_key() const { return name <= verb::erase; }
 };
 
-/// `line` has no line feed.
-command parse(std::string_view line);
+struct answer {
+  outcome result = outcome::done;
+  std::uint32_t flags = 0;
+  std::uint64_t unique = 0;
+  /// The value. For `needs_room` its size in digits, for `failed` the reason, and for `stats` lines
+  /// of a name, a space and a figure.
+  std::string_view data{};
+};
+
+/// The request for the key's owner, to which the data of a storage command is appended.
+std::string encode(const command& asked);
+/// Removes a command from the request, which leaves the data.
+command take_command(std::string_view& request);
+
+std::string encode(const answer& given);
+/// The result refers to `bytes`.
+answer decode_answer(std::string_view bytes);
+
+/// Negative for an expiry in the past.
+std::int64_t seconds_until(std::int64_t expiry);
 
 /// Removes the first word and returns it; empty at the end.
 std::string_view take_word(std::string_view& text);
 
-/// Negative for an expiry in the past.
-std::int64_t seconds_until(std::int32_t expiry);
-
 bool parse_number(std::string_view word, auto& value) {
   const auto [end, error] = std::from_chars(word.data(), word.data() + word.size(), value);
   return error == std::errc() && end == word.data() + word.size();
+}
+
+template <class Number>
+void append_big_endian(std::string& bytes, Number value) {
+  char digits[sizeof value];
+  for (std::size_t i = 0; i < sizeof value; ++i)
+    digits[i] = static_cast<char>(value >> 8 * (sizeof value - 1 - i));
+  bytes.append(digits, sizeof value);
+}
+
+/// Removes a number from the front. Returns 0 if `bytes` is empty.
+template <class Number>
+Number take_big_endian(std::string_view& bytes) {
+  const std::string_view digits = bytes.substr(0, sizeof(Number));
+  bytes.remove_prefix(digits.size());
+  std::uint64_t value = 0;
+  for (const char digit : digits)
+    value = value << 8 | static_cast<std::uint8_t>(digit);
+  return static_cast<Number>(value);
 }
 
 }  // namespace memcache

@@ -1,6 +1,10 @@
 #include "items.hpp"
 
+#include <malloc.h>
+#include <unistd.h>
+
 #include <algorithm>
+#include <fstream>
 #include <random>
 
 namespace memcache {
@@ -11,94 +15,119 @@ item_store::clock::time_point deadline_of(const command& asked) {
   return item_store::clock::now() + std::chrono::seconds{seconds_until(asked.expiry)};
 }
 
+std::string failure(outcome result, std::string_view detail = {}) {
+  return encode(answer{.result = result, .data = detail});
+}
+
+std::size_t resident_bytes() {
+  std::size_t total_pages = 0;
+  std::size_t resident_pages = 0;
+  std::ifstream("/proc/self/statm") >> total_pages >> resident_pages;
+  return resident_pages * static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
+}
+
 }  // namespace
 
 item_store::item_store(std::size_t bytes_max)
-    : memory_store(bytes_max), last_unique_(std::uint64_t{std::random_device()()} << 30) {}
+    : memory_store(bytes_max),
+      bytes_max_(bytes_max),
+      last_unique_(std::uint64_t{std::random_device()()} << 30) {}
 
 std::string item_store::read(shard_id shard, std::string_view key, std::string_view request) {
   const auto found = find(shard, key);
-  if (!found) return {};
-  const std::string_view text = found->value;
-  const std::size_t header_end = text.find('\r');
-  const std::size_t shown = request == "gets" ? header_end : text.rfind(' ', header_end);
-  std::string reply;
-  reply.reserve(key.size() + text.size() + 8);
-  reply.append("VALUE ").append(key).append(" ");
-  reply.append(text.substr(0, shown)).append(text.substr(header_end));
-  return reply;
+  if (!found) return failure(outcome::not_found);
+  const std::size_t size = decode_answer(found->value).data.size();
+  if (size > take_command(request).room) return failure(outcome::needs_room, std::to_string(size));
+  return std::string(found->value);
 }
 
 std::string item_store::write(shard_id shard, std::string_view key, std::string_view request) {
-  const std::size_t line_end = request.find('\n');
-  command asked = parse(request.substr(0, line_end));
-  asked.keys = key;
-  if (asked.stores()) return store_data(shard, asked, request.substr(line_end + 1, asked.size));
-  if (asked.name == verb::incr || asked.name == verb::decr) return count(shard, asked);
-
-  const auto found = find(shard, key);
-  if (!found) return asked.retrieves() ? "" : "NOT_FOUND\r\n";
-  if (asked.name == verb::erase) {
-    erase(shard, key);
-    return "DELETED\r\n";
+  std::string_view data = request;
+  command asked = take_command(data);
+  asked.key = key;
+  if (asked.name == verb::gat) {
+    std::string response = read(shard, key, request);
+    if (decode_answer(response).result == outcome::done) {
+      put(shard, key, response, deadline_of(asked));
+    }
+    return response;
   }
-  const std::string text(found->value);
-  std::string reply = "TOUCHED\r\n";
-  if (asked.retrieves()) reply = read(shard, key, asked.name == verb::gats ? "gets" : "get");
-  put(shard, key, text, deadline_of(asked));
-  return reply;
+  const auto found = find(shard, key);
+  return found ? change(shard, asked, data, *found) : create(shard, asked, data);
 }
 
-std::string item_store::store_data(shard_id shard, const command& asked, std::string_view data) {
-  const auto old = find_item(shard, asked.keys);
-  if (asked.name == verb::cas && !old) return "NOT_FOUND\r\n";
-  if (asked.name == verb::cas && old->unique != asked.number) return "EXISTS\r\n";
-  if (old ? asked.name == verb::add : asked.name != verb::add && asked.name != verb::set) {
-    return "NOT_STORED\r\n";
-  }
-  item next{asked.flags, 0, data, deadline_of(asked)};
-  std::string joined;
+void item_store::restore(shard_id shard, std::string_view key,
+                         std::optional<std::string_view> saved) {
+  if (saved) limit_fragmentation(key.size() + saved->size());
+  memory_store::restore(shard, key, saved);
+}
+
+std::string item_store::create(shard_id shard, const command& asked, std::string_view data) {
   if (asked.name == verb::append || asked.name == verb::prepend) {
-    if (old->data.size() + data.size() > item_max) return "NOT_STORED\r\n";
-    joined = old->data;
-    next = *old;
-    next.data = joined.insert(asked.name == verb::append ? joined.size() : 0, data);
+    return failure(outcome::not_stored);
   }
-  const bool stored = put_item(shard, asked.keys, next);
-  return stored ? "STORED\r\n" : "SERVER_ERROR out of memory storing object\r\n";
-}
-
-std::string item_store::count(shard_id shard, const command& asked) {
-  auto counter = find_item(shard, asked.keys);
-  if (!counter) return "NOT_FOUND\r\n";
-  std::uint64_t value = 0;
-  if (!parse_number(take_word(counter->data), value)) {
-    return "CLIENT_ERROR cannot increment or decrement non-numeric value\r\n";
+  if (asked.name != verb::set && asked.name != verb::add && !asked.creates) {
+    return failure(outcome::not_found);
   }
-  value = asked.name == verb::incr ? value + asked.number : value - std::min(value, asked.number);
-  const std::string digits = std::to_string(value);
-  counter->data = digits;
-  put_item(shard, asked.keys, *counter);
-  return digits + "\r\n";
+  const std::string digits = std::to_string(asked.initial);
+  return put_item(shard, asked, {.flags = asked.flags, .data = asked.creates ? digits : data},
+                  deadline_of(asked));
 }
 
-std::optional<item_store::item> item_store::find_item(shard_id shard, std::string_view key) {
-  const auto found = find(shard, key);
-  if (!found) return std::nullopt;
-  std::string_view header = found->value.substr(0, found->value.find('\r'));
-  item result{.data = found->value.substr(header.size() + 2), .expires = found->expires};
-  std::size_t size = 0;
-  parse_number(take_word(header), result.flags);
-  parse_number(take_word(header), size);
-  parse_number(take_word(header), result.unique);
-  result.data = result.data.substr(0, size);
-  return result;
+std::string item_store::change(shard_id shard, const command& asked, std::string_view data,
+                               entry old) {
+  answer item = decode_answer(old.value);
+  const bool compares = asked.name == verb::cas || asked.unique != 0;
+  if (asked.name == verb::add || (compares && asked.unique != item.unique)) {
+    return failure(outcome::exists);
+  }
+  std::string value;
+  switch (asked.name) {
+    case verb::erase:
+      erase(shard, asked.key);
+      return encode(answer{});
+    case verb::touch:
+      put(shard, asked.key, std::string(old.value), deadline_of(asked));
+      return encode(answer{.flags = item.flags, .unique = item.unique});
+    case verb::append:
+    case verb::prepend:
+      if (item.data.size() + data.size() > item_max) return failure(outcome::not_stored);
+      value = item.data;
+      item.data = value.insert(asked.name == verb::append ? value.size() : 0, data);
+      return put_item(shard, asked, item, old.expires);
+    case verb::incr:
+    case verb::decr: {
+      std::uint64_t count = 0;
+      if (!parse_number(take_word(item.data), count)) return failure(outcome::not_a_number);
+      count = asked.name == verb::incr ? count + asked.delta : count - std::min(count, asked.delta);
+      item.data = value = std::to_string(count);
+      return put_item(shard, asked, item, old.expires);
+    }
+    default:
+      return put_item(shard, asked, {.flags = asked.flags, .data = data}, deadline_of(asked));
+  }
 }
 
-bool item_store::put_item(shard_id shard, std::string_view key, const item& next) {
-  std::string text = std::to_string(next.flags) + ' ' + std::to_string(next.data.size()) + ' ' +
-                     std::to_string(++last_unique_) + "\r\n";
-  return put(shard, key, text.append(next.data).append("\r\n"), next.expires);
+std::string item_store::put_item(shard_id shard, const command& asked, answer item,
+                                 clock::time_point expires) {
+  limit_fragmentation(asked.key.size() + item.data.size());
+  item.unique = ++last_unique_;
+  if (!put(shard, asked.key, encode(item), expires)) return failure(outcome::no_memory);
+  if (!asked.counts()) item.data = {};
+  return encode(item);
+}
+
+// When values become larger, they don't fit into the gaps that evicted ones leave between those
+// that stay. glibc keeps such gaps resident unless it is told to return them to the system.
+void item_store::limit_fragmentation(std::size_t bytes_written) {
+  const std::size_t headroom = std::max<std::size_t>(bytes_max_, 64 << 20);
+  written_since_check_ += bytes_written + 128;  // With about an entry's overhead.
+  if (written_since_check_ < headroom / 16) return;
+  written_since_check_ = 0;
+  if (resident_bytes() <= bytes_max_ + headroom / 2) return;
+#if defined(__GLIBC__)
+  ::malloc_trim(0);
+#endif
 }
 
 }  // namespace memcache

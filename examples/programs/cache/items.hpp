@@ -7,8 +7,8 @@
 
 namespace memcache {
 
-/// A read is "get" or "gets", and a write is a command as the client sent it. The response is what
-/// the client gets, without END. An entry is "FLAGS SIZE UNIQUE\r\nDATA\r\n", the end of a reply.
+/// A request is an encoded `command`, and a response an encoded `answer`. An entry is the answer
+/// to a get, so reading it is one copy.
 class item_store final : public lifering::shards::memory_store {
  public:
   using shard_id = lifering::shards::shard_id;
@@ -16,20 +16,19 @@ class item_store final : public lifering::shards::memory_store {
   explicit item_store(std::size_t bytes_max);
   std::string read(shard_id shard, std::string_view key, std::string_view request) override;
   std::string write(shard_id shard, std::string_view key, std::string_view request) override;
+  void restore(shard_id shard, std::string_view key,
+               std::optional<std::string_view> saved) override;
 
  private:
-  struct item {
-    std::uint32_t flags = 0;
-    std::uint64_t unique = 0;
-    std::string_view data;
-    clock::time_point expires;
-  };
+  std::string create(shard_id shard, const command& asked, std::string_view data);
+  std::string change(shard_id shard, const command& asked, std::string_view data, entry old);
+  /// Stores the item with a new unique, and returns the response.
+  std::string put_item(shard_id shard, const command& asked, answer item,
+                       clock::time_point expires);
+  void limit_fragmentation(std::size_t bytes_written);
 
-  std::optional<item> find_item(shard_id shard, std::string_view key);
-  bool put_item(shard_id shard, std::string_view key, const item& next);
-  std::string store_data(shard_id shard, const command& asked, std::string_view data);
-  std::string count(shard_id shard, const command& asked);
-
+  const std::size_t bytes_max_;
+  std::size_t written_since_check_ = 0;
   std::uint64_t last_unique_;  ///< Starts at random, so that instances don't repeat each other's.
 };
 

@@ -1,7 +1,9 @@
 #include "server.hpp"
 
+#include <sys/resource.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <asio/bind_executor.hpp>
 #include <asio/post.hpp>
 #include <ctime>
@@ -9,13 +11,45 @@
 #include "session.hpp"
 
 namespace memcache {
+namespace {
+
+/// Clients get at least the resources that go with this much memory for entries.
+constexpr std::size_t memory_floor = 8 * worker::memory_min;
+
+/// Raises the process's limit of descriptors as far as it may, and returns the clients' share. The
+/// rest is for other instances, gossip and the control address.
+std::size_t descriptors_for_clients() {
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  const rlimit raised{files.rlim_max, files.rlim_max};
+  if (::setrlimit(RLIMIT_NOFILE, &raised) == 0) files = raised;
+  const auto limit = static_cast<std::size_t>(std::min<rlim_t>(files.rlim_cur, SIZE_MAX));
+  return limit - std::min<std::size_t>(limit / 2, 2048);
+}
+
+std::deque<worker> make_workers(std::size_t threads, std::size_t memory) {
+  threads = std::min(threads, memory / worker::memory_min);
+  std::deque<worker> workers;
+  while (workers.size() < threads)
+    workers.emplace_back(memory / threads);
+  return workers;
+}
+
+void add_figure(std::string& text, std::string_view name, auto value) {
+  text.append(name).append(" ").append(std::to_string(value)).append("\n");
+}
+
+}  // namespace
 
 server::server(const lifering::endpoint& at, unsigned threads, lifering::shards::node& node,
                const lifering::shards::memory_store& items, std::size_t memory)
     : node_(node),
       items_(items),
       memory_(memory),
-      workers_(threads),
+      port_(at.port),
+      clients_max_(std::min(descriptors_for_clients(),
+                            std::max(memory, memory_floor) / 4 / session::own_memory)),
+      workers_(make_workers(threads, std::max(memory, memory_floor) / 8)),
       acceptor_(workers_[0].io),
       accept_timer_(workers_[0].io),
       flush_timer_(workers_[0].io) {
@@ -54,14 +88,21 @@ server::~server() {
 }
 
 void server::accept() {
-  worker& home = workers_[accepted_++ % workers_.size()];
+  worker& home = workers_[accepted_ % workers_.size()];
   acceptor_.async_accept(home.io, [this, &home](std::error_code error, client_socket socket) {
     if (!acceptor_.is_open()) return;
     if (error) {  // Most likely out of descriptors.
       accept_timer_.expires_after(std::chrono::milliseconds{50});
       return accept_timer_.async_wait([this](std::error_code) { accept(); });
     }
-    if (sum(&worker::connections) < clients_max) {
+    if (clients_ >= clients_max_) {
+      ++rejected_;
+      // A new socket has room for this, so the write doesn't block.
+      socket.write_some(asio::buffer(std::string_view("ERROR Too many open connections\r\n")),
+                        error);
+    } else {
+      ++clients_;
+      ++accepted_;
       asio::post(home.io, [this, &home, client = std::move(socket)]() mutable {
         std::make_shared<session>(std::move(client), *this, home)->proceed();
       });
@@ -86,28 +127,54 @@ void server::schedule_flush(std::chrono::seconds delay) {
   });
 }
 
-std::uint64_t server::sum(worker::counter worker::*which) const {
-  std::uint64_t total = 0;
-  for (const worker& each : workers_)
-    total += each.*which;
-  return total;
+std::optional<std::string> server::stats(std::string_view group) const {
+  if (group.empty()) return general_stats();
+  if (group == "items" || group == "slabs") return "";  // There are no slab classes.
+  if (group != "settings") return std::nullopt;
+  std::string text = "evictions on\ncas_enabled yes\nbinding_protocol auto-negotiate\n";
+  add_figure(text, "maxbytes", memory_);
+  add_figure(text, "maxconns", clients_max_);
+  add_figure(text, "tcpport", port_);
+  add_figure(text, "udpport", 0);
+  add_figure(text, "num_threads", workers_.size());
+  add_figure(text, "item_size_max", item_max);
+  return text;
 }
 
-std::string server::stats() const {
-  std::string text = "STAT version " + std::string(protocol_version) + "\r\n";
-  const auto add = [&](const char* name, auto value) {
-    text.append("STAT ").append(name).append(" ").append(std::to_string(value)).append("\r\n");
+std::string server::general_stats() const {
+  std::string text = "version " + std::string(protocol_version) + '\n';
+  const auto add = [&](std::string_view name, auto value) { add_figure(text, name, value); };
+  const auto sum = [this](auto... which) {
+    std::uint64_t total = 0;
+    for (const worker& each : workers_)
+      total += each.counted(which...);
+    return total;
   };
   add("pid", ::getpid());
   add("uptime", (std::chrono::steady_clock::now() - started_) / std::chrono::seconds{1});
   add("time", std::time(nullptr));
   add("threads", workers_.size());
-  add("curr_connections", sum(&worker::connections));
-  add("total_connections", sum(&worker::total_connections));
-  add("cmd_get", sum(&worker::hits) + sum(&worker::misses));
-  add("cmd_set", sum(&worker::sets));
-  add("get_hits", sum(&worker::hits));
-  add("get_misses", sum(&worker::misses));
+  add("max_connections", clients_max_);
+  add("curr_connections", clients_.load());
+  add("total_connections", accepted_.load());
+  add("rejected_connections", rejected_.load());
+
+  add("cmd_get", sum(verb::get) + sum(verb::gat));
+  add("cmd_set", sum(verb::set) + sum(verb::add) + sum(verb::replace) + sum(verb::append) +
+                     sum(verb::prepend) + sum(verb::cas));
+  add("cmd_touch", sum(verb::touch));
+  add("cmd_flush", sum(verb::flush));
+  const auto add_hits_and_misses = [&](const std::string& name, auto... verbs) {
+    add(name + "_hits", (sum(verbs, outcome::done) + ...));
+    add(name + "_misses", (sum(verbs, outcome::not_found) + ...));
+  };
+  add_hits_and_misses("get", verb::get, verb::gat);
+  add_hits_and_misses("delete", verb::erase);
+  add_hits_and_misses("incr", verb::incr);
+  add_hits_and_misses("decr", verb::decr);
+  add_hits_and_misses("touch", verb::touch);
+  add_hits_and_misses("cas", verb::cas);
+  add("cas_badval", sum(verb::cas, outcome::exists));
 
   const auto used = items_.used();
   add("curr_items", used.entries);
@@ -131,7 +198,7 @@ std::string server::stats() const {
   add("backup_reads", state.backup_reads);
   add("failed", state.failed);
   add("resets", state.resets);
-  return text + "END\r\n";
+  return text;
 }
 
 }  // namespace memcache

@@ -1,44 +1,30 @@
 // Accepts clients, and spreads them over threads that each run an io_context.
 #pragma once
 
-#include <asio/executor_work_guard.hpp>
-#include <asio/io_context.hpp>
 #include <asio/ip/tcp.hpp>
 #include <asio/steady_timer.hpp>
 #include <atomic>
 #include <deque>
 #include <lifering/shards.hpp>
-#include <set>
-#include <thread>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "worker.hpp"
 
 namespace memcache {
 
-/// Clients choose their dialect by the version: this one has gat, and no meta commands.
-inline constexpr std::string_view protocol_version = "1.5.3-lifering";
-
-class session;
-using executor = asio::io_context::executor_type;
-using client_socket = asio::basic_stream_socket<asio::ip::tcp, executor>;
-
-struct alignas(64) worker {
-  using counter = std::atomic<std::uint64_t>;
-
-  std::set<session*> sessions;
-  counter connections{};
-  counter total_connections{};
-  counter hits{};
-  counter misses{};
-  counter sets{};
-  asio::io_context io{1};
-  std::jthread thread;
-  asio::executor_work_guard<executor> work{io.get_executor()};
-};
+/// Clients choose their dialect by the version: this one has gat, and no meta commands. Some of
+/// them accept nothing but three numbers.
+inline constexpr std::string_view protocol_version = "1.5.3";
 
 class server {
  public:
-  static constexpr std::size_t clients_max = 16384;
-
   /// Takes the port, but refuses clients until start(). Throws if the port can't be had.
+  ///
+  /// `memory` is the limit for entries. The limits for clients are derived from it: their
+  /// connections may take a quarter as much, and the values on their way an eighth. The number of
+  /// threads is reduced if they couldn't each get enough of that eighth.
   server(const lifering::endpoint& at, unsigned threads, lifering::shards::node& node,
          const lifering::shards::memory_store& items, std::size_t memory);
   /// Answers the commands that are under way, and closes all connections.
@@ -46,26 +32,33 @@ class server {
 
   void start();
 
+  // For sessions, from any thread.
   lifering::shards::node& node() const { return node_; }
-  std::string stats() const;
+  /// Lines of a name, a space and a figure. Nothing if there is no such group.
+  std::optional<std::string> stats(std::string_view group) const;
   /// Replaces the delayed flush that is pending at this instance; 0 only cancels it.
   void schedule_flush(std::chrono::seconds delay);
+  void client_left() { --clients_; }
 
  private:
   void accept();
-  std::uint64_t sum(worker::counter worker::*which) const;
+  std::string general_stats() const;
 
   lifering::shards::node& node_;
   const lifering::shards::memory_store& items_;
   const std::size_t memory_;
+  const std::uint16_t port_;
+  const std::size_t clients_max_;
   const std::chrono::steady_clock::time_point started_ = std::chrono::steady_clock::now();
+  std::atomic<std::size_t> clients_ = 0;
+  std::atomic<std::uint64_t> accepted_ = 0;
+  std::atomic<std::uint64_t> rejected_ = 0;
   std::deque<worker> workers_;
 
   // Used on the first worker's thread.
   asio::ip::tcp::acceptor acceptor_;
   asio::steady_timer accept_timer_;
   asio::steady_timer flush_timer_;
-  std::size_t accepted_ = 0;
   bool flush_pending_ = false;
 };
 

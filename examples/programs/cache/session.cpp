@@ -3,19 +3,27 @@
 #include <algorithm>
 #include <asio/bind_executor.hpp>
 #include <asio/defer.hpp>
+#include <bit>
 #include <cstring>
+#include <utility>
 
 namespace memcache {
 namespace {
 
-constexpr std::size_t line_max = 1 << 20;
-constexpr std::size_t replies_max = 64;
-constexpr std::size_t output_max = 256 << 10;  ///< Commands wait while the client doesn't read.
-constexpr std::size_t read_size = 16 << 10;
+constexpr std::size_t operations_max = 64;
+constexpr std::size_t work_ahead_max = 512 << 10;  ///< A session that holds this much waits.
 
-std::string server_error(std::error_code error) {
-  if (error == lifering::errc::unreachable) return "SERVER_ERROR an instance doesn't answer\r\n";
-  return "SERVER_ERROR " + error.message() + "\r\n";
+constexpr std::uint32_t small_value = 2048;
+constexpr std::size_t operation_overhead = 1024;  ///< The key, its copies and the reply's header.
+constexpr std::size_t small_operation = small_value + operation_overhead;
+
+/// The answer to a command that the cluster couldn't execute.
+std::string cluster_failure(const command& asked, std::error_code error) {
+  // A retrieval is a miss, since clients would take an error for the failure of this instance.
+  if (asked.retrieves()) return encode(answer{outcome::not_found});
+  const std::string reason =
+      error == lifering::errc::unreachable ? "an instance doesn't answer" : error.message();
+  return encode(answer{.result = outcome::failed, .data = reason});
 }
 
 }  // namespace
@@ -27,13 +35,12 @@ session::session(client_socket socket, server& owner, worker& home)
   socket_.set_option(asio::socket_base::keep_alive(true), ignored);
   socket_.non_blocking(true, ignored);
   home_.sessions.insert(this);
-  ++home_.connections;
-  ++home_.total_connections;
 }
 
 session::~session() {
   home_.sessions.erase(this);
-  --home_.connections;
+  home_.give_back(borrowed_);
+  server_.client_left();
 }
 
 void session::shut_down() {
@@ -42,13 +49,18 @@ void session::shut_down() {
   socket_.cancel(ignored);
 }
 
-// The session ends when no operation is left that holds it.
+session::time_point session::idle_loan_since() const {
+  return borrowed_ == 0 ? time_point::max() : std::min(receiving_since_, writing_since_);
+}
+
+// The session ends when no asynchronous call is left that holds it.
 void session::proceed() {
   step last = step::blocked;
   do {
     for (last = reading_ ? step::blocked : step::taken; last == step::taken;)
-      last = retrieval_.keys.empty() ? next_command() : retrieve();
+      last = next_command();
   } while (write() && last == step::blocked);
+  wait_for_room();
   if (last != step::needs_input) return;
   // A read right after the reply would find nothing, so other clients are served first.
   reading_ = true;
@@ -56,157 +68,231 @@ void session::proceed() {
 }
 
 session::step session::next_command() {
-  if (closing_ || replies_.size() >= replies_max || output_.size() >= output_max) {
-    return step::blocked;
+  if (closing_) return step::blocked;
+  if (!operations_.empty() && operations_.back().asked.stores()) {
+    if (operations_.back().at == stage::needs_memory) return step::blocked;
+    if (operations_.back().at == stage::receiving) return receive_data();
   }
-  const auto skipped = static_cast<std::size_t>(std::min<std::uint64_t>(to_skip_, input_.size()));
-  input_.remove_prefix(skipped);
-  to_skip_ -= skipped;
-
-  const std::size_t line_end = input_.find('\n');
-  if (line_end == std::string_view::npos) {
-    if (input_.size() <= line_max) return step::needs_input;
-    answer("CLIENT_ERROR line too long\r\n");
-    closing_ = true;
-    return step::blocked;
+  if (!parsed_) {
+    const auto skipped = static_cast<std::size_t>(std::min<std::uint64_t>(to_skip_, input_.size()));
+    input_.remove_prefix(skipped);
+    to_skip_ -= skipped;
+    if (input_.empty()) return step::needs_input;
+    if (!protocol_) {
+      protocol_ = input_[0] == binary_request_magic ? make_binary_protocol() : make_text_protocol();
+    }
+    parsed_ = protocol_->parse(input_);
+    if (!parsed_) return step::needs_input;
   }
-  const command asked = parse(input_.substr(0, line_end));
-  if (!asked.error.empty()) {
-    if (!asked.noreply) answer(asked.error);
-  } else if (asked.retrieves()) {
-    retrieval_ = asked;
-  } else if (!may_start(asked.keys)) {
-    return step::blocked;
-  } else if (asked.has_key()) {
-    return change(asked, line_end + 1);
-  } else {
-    administer(asked);
-  }
-  input_.remove_prefix(line_end + 1);
+  if (!may_start(*parsed_) || !try_reserve(small_operation)) return step::blocked;
+  operations_.push_back({.asked = *std::exchange(parsed_, {}), .reserved = small_operation});
+  start(operations_.back());
   return step::taken;
 }
 
-session::step session::retrieve() {
-  std::string_view rest = retrieval_.keys;
-  const std::string_view key = take_word(rest);
-  if (!may_start(key)) return step::blocked;
-
-  const char* form = retrieval_.name == verb::gets ? "gets" : "get";
-  if (!retrieval_.only_reads()) {
-    form = retrieval_.name == verb::gats ? "gats " : "gat ";
-    request(retrieval_, key, (form + std::to_string(retrieval_.expiry) + ' ').append(key));
-  } else if (const auto value = server_.node().try_read(key, form)) {
-    ++(value->empty() ? home_.misses : home_.hits);
-    answer(*value);
-  } else {
-    request(retrieval_, key, form);
-  }
-  retrieval_.keys = rest;
-  if (rest.empty()) answer("END\r\n");
-  return step::taken;
-}
-
-session::step session::change(command asked, std::size_t line_size) {
-  if (asked.size > item_max) {
-    const bool noreply = std::exchange(asked.noreply, true);
-    // As in memcached, the value that was to be overwritten must not stay.
-    if (asked.name == verb::set) request(asked, asked.keys, "delete " + std::string(asked.keys));
-    if (!noreply) answer("SERVER_ERROR object too large for cache\r\n");
-    to_skip_ = line_size + std::uint64_t{asked.size} + 2;
-    return step::taken;
-  }
-  const std::size_t size = line_size + (asked.stores() ? asked.size + 2 : 0);
-  if (input_.size() < size) return step::needs_input;
-  const std::string_view text = input_.substr(0, size);
-  input_.remove_prefix(size);
-  if (asked.stores()) ++home_.sets;
-  if (!asked.stores() || text.ends_with("\r\n")) {
-    request(asked, asked.keys, std::string(text));
-  } else if (!asked.noreply) {
-    answer("CLIENT_ERROR bad data chunk\r\n");
-  }
-  return step::taken;
-}
-
-void session::administer(const command& asked) {
-  const auto delay = std::max<std::int64_t>(seconds_until(asked.expiry), 0);
-  if (asked.name == verb::flush_all) server_.schedule_flush(std::chrono::seconds{delay});
-  if (asked.name == verb::flush_all && delay == 0) {
-    reply& slot = replies_.emplace_back(reply{.pending = true});
-    auto done = [self = shared_from_this(), &slot,
-                 quiet = asked.noreply](const lifering::result<>& cleared) {
-      self->finish(slot, quiet ? "" : cleared ? "OK\r\n" : server_error(cleared.error));
-    };
-    server_.node().async_clear(asio::bind_executor(socket_.get_executor(), std::move(done)));
-  } else if (asked.name == verb::version) {
-    answer("VERSION " + std::string(protocol_version) + "\r\n");
-  } else if (asked.name == verb::stats) {
-    answer(server_.stats());
-  } else if (asked.name == verb::quit) {
-    closing_ = true;
-  } else if (!asked.noreply) {
-    answer("OK\r\n");
-  }
-}
-
-// A retrieval that fails is a miss, since clients take an error for the failure of this instance.
-void session::request(const command& asked, std::string_view key, std::string body) {
-  reply& slot = replies_.emplace_back(reply{{}, true, std::string(key)});
-  auto done = asio::bind_executor(socket_.get_executor(),
-                                  [self = shared_from_this(), &slot, retrieves = asked.retrieves(),
-                                   quiet = asked.noreply](lifering::result<std::string> response) {
-                                    std::string& text = response.value;
-                                    if (retrieves)
-                                      ++(text.empty() ? self->home_.misses : self->home_.hits);
-                                    if (!response && !retrieves)
-                                      text = server_error(response.error);
-                                    self->finish(slot, quiet ? "" : std::move(text));
-                                  });
-  if (!asked.only_reads()) {
-    server_.node().async_write(slot.key, std::move(body), std::move(done));
-  } else {
-    server_.node().async_read(slot.key, std::move(body), std::move(done));
-  }
-}
-
-bool session::may_start(std::string_view key) const {
-  const auto conflicts = [&](const reply& earlier) {
-    return earlier.pending && (key.empty() || earlier.key.empty() || earlier.key == key);
+bool session::may_start(const command& asked) const {
+  const auto concerns_all = [](verb name) { return name == verb::flush || name == verb::stats; };
+  const auto conflicts = [&](const operation& earlier) {
+    return earlier.at != stage::done &&
+           (concerns_all(asked.name) || concerns_all(earlier.asked.name) ||
+            earlier.asked.key == asked.key);
   };
-  return replies_.size() < replies_max && output_.size() < output_max &&
-         std::ranges::none_of(replies_, conflicts);
+  return operations_.size() < operations_max && std::ranges::none_of(operations_, conflicts);
 }
 
-void session::answer(std::string_view text) {
-  if (replies_.empty()) {
-    output_ += text;
+void session::start(operation& next) {
+  command& asked = next.asked;
+  asked.room = small_value;
+  if (asked.name == verb::quit) closing_ = true;
+  if (asked.data_size > item_max + protocol_->data_end().size() && asked.stores()) {
+    asked.refusal = outcome::too_large;
+  }
+  if (asked.refusal != outcome::done) {
+    to_skip_ = asked.data_size;
+    // As in memcached, the value that was to be overwritten must not stay.
+    if (asked.name == verb::set) return submit(next, encode(command{.name = verb::erase}));
+    return complete(next, {});
+  }
+  if (!asked.has_key()) return administer(next);
+  if (asked.retrieves()) try_make_room(next, usual_size_);
+  execute_with_room(next, static_cast<std::size_t>(asked.data_size));
+}
+
+void session::administer(operation& next) {
+  const command& asked = next.asked;
+  std::string text;
+  if (asked.name == verb::version) {
+    text = protocol_version;
+  } else if (asked.name == verb::stats) {
+    const auto figures = server_.stats(asked.key);
+    if (!figures) return complete(next, encode(answer{outcome::unknown_command}));
+    text = *figures;
+  } else if (asked.name == verb::flush) {
+    const auto delay = std::max<std::int64_t>(seconds_until(asked.expiry), 0);
+    server_.schedule_flush(std::chrono::seconds{delay});
+    if (delay == 0) {
+      auto done = [self = shared_from_this(), &next](const lifering::result<>& cleared) {
+        self->complete_and_proceed(
+            next, cleared ? encode(answer{}) : cluster_failure(next.asked, cleared.error));
+      };
+      return server_.node().async_clear(
+          asio::bind_executor(socket_.get_executor(), std::move(done)));
+    }
+  }
+  complete(next, encode(answer{.data = text}));
+}
+
+void session::execute(operation& next) {
+  std::string request = encode(next.asked);
+  if (!next.asked.stores()) return submit(next, std::move(request));
+  to_receive_ = static_cast<std::size_t>(next.asked.data_size);
+  next.bytes = std::move(request);
+  next.bytes.resize(next.bytes.size() + to_receive_);
+  next.at = stage::receiving;
+  receiving_since_ = std::chrono::steady_clock::now();
+}
+
+session::step session::receive_data() {
+  operation& next = operations_.back();
+  const std::size_t copied =
+      input_.copy(next.bytes.data() + next.bytes.size() - to_receive_, to_receive_);
+  input_.remove_prefix(copied);
+  to_receive_ -= copied;
+  if (to_receive_ != 0) return step::needs_input;
+
+  receiving_since_ = time_point::max();
+  if (const std::string_view end = protocol_->data_end(); next.bytes.ends_with(end)) {
+    next.bytes.resize(next.bytes.size() - end.size());
+    submit(next, std::move(next.bytes));
   } else {
-    replies_.push_back({std::string(text)});
+    complete(next, encode(answer{outcome::bad_data}));
+  }
+  return step::taken;
+}
+
+void session::submit(operation& next, std::string request) {
+  next.at = stage::running;
+  const bool only_reads = next.asked.name == verb::get;
+  if (only_reads) {
+    auto bytes = server_.node().try_read(next.asked.key, request);
+    if (bytes) return complete(next, *std::move(bytes));
+  }
+  auto done = asio::bind_executor(
+      socket_.get_executor(),
+      [self = shared_from_this(), &next](lifering::result<std::string> response) {
+        self->complete_and_proceed(next, response ? std::move(response.value)
+                                                  : cluster_failure(next.asked, response.error));
+      });
+  if (only_reads) {
+    server_.node().async_read(next.asked.key, std::move(request), std::move(done));
+  } else {
+    server_.node().async_write(next.asked.key, std::move(request), std::move(done));
   }
 }
 
-void session::finish(reply& slot, std::string text) {
-  slot = {std::move(text)};
-  for (; !replies_.empty() && !replies_.front().pending; replies_.pop_front())
-    output_ += replies_.front().text;
+// May destroy `finished`.
+void session::complete(operation& finished, std::string bytes) {
+  const answer given = decode_answer(bytes);
+  if (std::size_t size = 0; given.result == outcome::needs_room && parse_number(given.data, size)) {
+    // Rounded up, so that a value that keeps growing can't make us ask again and again.
+    return execute_with_room(finished, std::bit_ceil(std::min(size, item_max)));
+  }
+  if (finished.asked.retrieves() && given.result == outcome::done) {
+    usual_size_ = std::max(std::bit_ceil(given.data.size()), usual_size_ / 2);
+  }
+  const outcome refusal = finished.asked.refusal;
+  finished.bytes = refusal == outcome::done ? std::move(bytes) : encode(answer{refusal});
+  finished.at = stage::done;
+
+  for (; !operations_.empty() && operations_.front().at == stage::done; operations_.pop_front()) {
+    const operation& first = operations_.front();
+    const answer reply = decode_answer(first.bytes);
+    home_.count(first.asked.name, reply.result);
+    const std::size_t size_before = output_.size();
+    protocol_->reply(first.asked, reply, output_);
+    held_ += output_.size() - size_before;
+    output_held_ += output_.size() - size_before;
+    release(first.reserved);
+  }
+}
+
+void session::complete_and_proceed(operation& finished, std::string bytes) {
+  complete(finished, std::move(bytes));
   // Waiting for the whole window makes one packet of its replies, and of the next requests.
-  if (replies_.empty()) proceed();
+  if (operations_.empty() || operations_.front().at != stage::running) proceed();
+}
+
+bool session::try_reserve(std::size_t bytes) {
+  const std::size_t available = small_operation + borrowed_;
+  if (held_ + bytes > available) {
+    const std::size_t missing = held_ + bytes - available;
+    if (held_ >= work_ahead_max || !home_.try_borrow(missing)) return false;
+    borrowed_ += missing;
+  }
+  held_ += bytes;
+  return true;
+}
+
+bool session::try_make_room(operation& needy, std::size_t value_size) {
+  if (value_size <= needy.asked.room) return true;
+  const std::size_t missing = value_size - needy.asked.room;
+  if (!try_reserve(missing)) return false;
+  needy.reserved += missing;
+  needy.asked.room = static_cast<std::uint32_t>(value_size);
+  return true;
+}
+
+void session::execute_with_room(operation& needy, std::size_t value_size) {
+  if (try_make_room(needy, value_size)) return execute(needy);
+  needy.asked.room = static_cast<std::uint32_t>(value_size);
+  needy.at = stage::needs_memory;
+}
+
+// Only the oldest operation waits for memory, and only when the client has taken earlier replies.
+void session::wait_for_room() {
+  if (operations_.empty() || operations_.front().at != stage::needs_memory || !output_.empty() ||
+      std::exchange(borrowing_, true)) {
+    return;
+  }
+  operation& first = operations_.front();
+  const std::size_t missing = first.asked.room + operation_overhead - first.reserved;
+  home_.borrow(missing, [this, self = shared_from_this(), &first, missing] {
+    borrowing_ = false;
+    borrowed_ += missing;
+    held_ += missing;
+    first.reserved += missing;
+    execute(first);
+    proceed();
+  });
+}
+
+void session::release(std::size_t bytes) {
+  held_ -= bytes;
+  const std::size_t needed = held_ - std::min(held_, small_operation);
+  if (borrowed_ > needed) home_.give_back(std::exchange(borrowed_, needed) - needed);
 }
 
 void session::read() {
   if (shutting_down_) return;
   const std::size_t kept = input_.size();
   if (kept != 0) std::memmove(buffer_.data(), input_.data(), kept);
-  buffer_.resize(kept + read_size);
   input_ = {buffer_.data(), kept};
-  socket_.async_read_some(
-      asio::buffer(buffer_) + kept,
-      [this, self = shared_from_this()](std::error_code error, std::size_t size) {
-        reading_ = false;
-        closing_ = closing_ || error;
-        input_ = {buffer_.data(), input_.size() + size};
-        proceed();
-      });
+  // The rest of a value goes straight into its request, and what follows it into the buffer.
+  std::array<asio::mutable_buffer, 2> targets{{{}, asio::buffer(buffer_) + kept}};
+  if (to_receive_ != 0) {
+    std::string& request = operations_.back().bytes;
+    targets[0] = asio::buffer(request) + (request.size() - to_receive_);
+  }
+  auto done = [this, self = shared_from_this()](std::error_code error, std::size_t size) {
+    reading_ = false;
+    closing_ = closing_ || error;
+    const std::size_t of_value = std::min(size, to_receive_);
+    to_receive_ -= of_value;
+    input_ = {buffer_.data(), input_.size() + size - of_value};
+    proceed();
+  };
+  if (to_receive_ == 0) return socket_.async_read_some(targets[1], std::move(done));
+  socket_.async_read_some(targets, std::move(done));
 }
 
 // Returns whether it has made room.
@@ -214,12 +300,18 @@ bool session::write() {
   if (output_.empty() || writing_) return false;
   std::error_code error;
   output_.erase(0, socket_.write_some(asio::buffer(output_), error));
-  if (output_.empty()) return true;
+  if (output_.empty()) {
+    if (output_.capacity() > small_operation) output_.shrink_to_fit();
+    release(std::exchange(output_held_, 0));
+    writing_since_ = time_point::max();
+    return true;
+  }
   if (shutting_down_ || (error && error != asio::error::would_block)) {
     shut_down();
     return false;
   }
   writing_ = true;
+  writing_since_ = std::min(writing_since_, std::chrono::steady_clock::now());
   socket_.async_wait(client_socket::wait_write, [this, self = shared_from_this()](std::error_code) {
     writing_ = false;
     proceed();

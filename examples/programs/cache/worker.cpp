@@ -1,0 +1,74 @@
+#include "worker.hpp"
+
+#include <asio/post.hpp>
+#include <numeric>
+#include <utility>
+
+#include "session.hpp"
+
+namespace memcache {
+namespace {
+
+using namespace std::chrono_literals;
+
+// How long a client may keep borrowed memory waiting, while others can't go on without it, and
+// while others merely can't work ahead.
+constexpr auto patience_while_blocked = 1s;
+constexpr auto patience_while_slowed = 10s;
+
+}  // namespace
+
+bool worker::try_borrow(std::size_t bytes) {
+  if (lent_ + bytes > memory_ / 2) {
+    watch_slow_clients();
+    return false;
+  }
+  lent_ += bytes;
+  return true;
+}
+
+void worker::borrow(std::size_t bytes, std::function<void()> granted) {
+  waiters_.push_back({bytes, std::move(granted)});
+  give_back(0);
+  if (!waiters_.empty()) watch_slow_clients();
+}
+
+void worker::give_back(std::size_t bytes) {
+  lent_ -= bytes;
+  waiters_.remove_if([this](waiter& each) {
+    if (lent_ + each.bytes > memory_) return false;
+    lent_ += each.bytes;
+    asio::post(io, std::move(each.granted));
+    return true;
+  });
+}
+
+void worker::watch_slow_clients() {
+  if (std::exchange(watching_, true)) return;
+  timer_.expires_after(100ms);
+  timer_.async_wait([this](std::error_code) {
+    watching_ = false;
+    const auto patience = waiters_.empty() ? patience_while_slowed : patience_while_blocked;
+    const auto deadline = std::chrono::steady_clock::now() - patience;
+    for (session* each : sessions) {
+      if (each->idle_loan_since() < deadline) each->shut_down();
+    }
+    if (!waiters_.empty()) watch_slow_clients();
+  });
+}
+
+void worker::count(verb name, outcome result) {
+  auto& counter = counts_.at(static_cast<std::size_t>(name)).at(static_cast<std::size_t>(result));
+  counter.store(counter.load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
+}
+
+std::uint64_t worker::counted(verb name, outcome result) const {
+  return counts_.at(static_cast<std::size_t>(name)).at(static_cast<std::size_t>(result));
+}
+
+std::uint64_t worker::counted(verb name) const {
+  const auto& by_outcome = counts_.at(static_cast<std::size_t>(name));
+  return std::accumulate(by_outcome.begin(), by_outcome.end(), std::uint64_t{0});
+}
+
+}  // namespace memcache

@@ -1,0 +1,69 @@
+// One thread that serves clients, with the memory that its sessions may borrow for large values and
+// for pipelined commands.
+#pragma once
+
+#include <array>
+#include <asio/executor_work_guard.hpp>
+#include <asio/io_context.hpp>
+#include <asio/steady_timer.hpp>
+#include <atomic>
+#include <functional>
+#include <list>
+#include <set>
+#include <thread>
+
+#include "command.hpp"
+
+namespace memcache {
+
+class session;
+using executor = asio::io_context::executor_type;
+
+/// Memory is lent in two ways. A session that works ahead of its oldest command gets it at once or
+/// not at all, and only while half is free. A session waits for memory only for its oldest command.
+/// So those who wait hold at most half between them, and can't block each other.
+///
+/// When memory is short, clients that hold some but don't read or don't send are disconnected.
+class alignas(64) worker {
+ public:
+  /// Half of this holds the largest value.
+  static constexpr std::size_t memory_min = 4 * item_max;
+
+  explicit worker(std::size_t memory) : memory_(memory) {}
+
+  // Only on the worker's thread.
+  bool try_borrow(std::size_t bytes);
+  /// Posts `granted` when the bytes are the caller's.
+  void borrow(std::size_t bytes, std::function<void()> granted);
+  void give_back(std::size_t bytes);
+  void count(verb name, outcome result);
+
+  /// How many commands of a kind have had that outcome, or any outcome. Safe from any thread.
+  std::uint64_t counted(verb name, outcome result) const;
+  std::uint64_t counted(verb name) const;
+
+  std::set<session*> sessions;
+  asio::io_context io{1};
+  asio::executor_work_guard<executor> work{io.get_executor()};
+  std::jthread thread;
+
+ private:
+  struct waiter {
+    std::size_t bytes;
+    std::function<void()> granted;
+  };
+
+  void watch_slow_clients();
+
+  const std::size_t memory_;
+  std::size_t lent_ = 0;
+  std::list<waiter> waiters_;
+  asio::steady_timer timer_{io};
+  bool watching_ = false;
+
+  static constexpr auto verbs = static_cast<std::size_t>(verb::quit) + 1;
+  static constexpr auto outcomes = static_cast<std::size_t>(outcome::last) + 1;
+  std::array<std::array<std::atomic<std::uint64_t>, outcomes>, verbs> counts_{};
+};
+
+}  // namespace memcache
