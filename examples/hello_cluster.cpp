@@ -1,9 +1,15 @@
+#include <cstdlib>
 #include <iostream>
 #include <lifering/lifering.hpp>
 
 int main(int argc, char** argv) try {
   if (argc < 3) throw std::invalid_argument("give NAME IP:PORT [SEED...]");
-  lifering::cluster cluster({.name = argv[1], .cluster = "hello", .bind = argv[2]});
+  lifering::options options{.name = argv[1], .cluster = "hello", .bind = argv[2]};
+  if (const char* file = std::getenv("LIFERING_KEY_FILE")) {  // Encrypts all traffic.
+    options.keys = std::make_shared<lifering::keyring>();
+    options.keys->add_file(file).or_throw();
+  }
+  lifering::cluster cluster(options);
   cluster.start();
   if (argc > 3) cluster.join({argv + 3, argv + argc}).or_throw();
   for (std::string key; std::cin >> key;)

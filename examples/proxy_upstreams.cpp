@@ -8,7 +8,8 @@
 // members themselves say that it belongs, and an instance never forwards. This program is a member
 // without weight, so that it owns nothing. The proxy's own configuration includes FILE (nginx, in
 // its http block) or is given it as one more -f (HAProxy), and sends requests to "lifering"; the
-// key is the header X-Key. The program ends with its stdin.
+// key is the header X-Key. If the cluster is encrypted, set LIFERING_KEY_FILE. The program ends
+// with its stdin.
 //
 // A member whose name or weight the proxy can't take is reported and left out. The proxy sends its
 // keys to the other members, whose own keys stay where they are.
@@ -100,6 +101,7 @@ int run(const std::vector<std::string>& given) {
   options.name = given[1];
   options.bind = given[2];
   options.cluster = given[3];
+  options.keys = keys_from_environment();
   options.weight = *lifering::weight::from_thousandths(0);
   lifering::compat::haproxy haproxy;
   haproxy.number = lifering::compat::haproxy::numbers::name;

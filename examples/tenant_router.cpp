@@ -44,6 +44,7 @@ constexpr const char* usage =
     R"(usage: tenant_router instance|router NAME GOSSIP_IP:PORT HTTP_IP:PORT [SEED...] [OPTION...]
   --busy N      router: requests in flight from which an instance counts as busy (default 64)
   --timeout MS  router: how long to wait for an instance before trying the next (default 1000)
+If LIFERING_KEY_FILE names a key file, gossip is encrypted with it. HTTP is not.
 )";
 
 constexpr auto agreement_timeout = 5s;
@@ -283,6 +284,7 @@ settings read_settings(const std::vector<std::string>& words) {
   result.member.cluster = "tenant_router";
   result.member.name = words[1];
   result.member.bind = words[2];
+  result.member.keys = keys_from_environment();
   const auto http = lifering::endpoint::parse(words[3]);
   if (!http || http->port == 0)
     throw std::runtime_error(words[3] + " is no IP:PORT with a port from 1");

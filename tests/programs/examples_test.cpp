@@ -3,6 +3,7 @@
 
 #include "support/agent.hpp"
 #include "support/catch.hpp"
+#include "support/key_file.hpp"
 
 using namespace lifering_test;
 
@@ -42,6 +43,20 @@ TEST_CASE("hello_cluster names the owner of a key as members join and leave", "[
   first.close_input();
   CHECK(first.wait(patience) == 0);
   CHECK(process({HELLO_CLUSTER}).wait(patience) == 2);
+}
+
+TEST_CASE("hello_cluster with a key admits only those who have it", "[examples]") {
+  const key_file key;
+  const std::string with_key = "LIFERING_KEY_FILE=" + key.path();
+  const auto seed = next_address();
+  process first({"/usr/bin/env", with_key, HELLO_CLUSTER, "one", seed});
+  CHECK(ask(first, "key") == "one");
+  process outsider({HELLO_CLUSTER, "outsider", next_address(), seed});
+  outsider.close_input();
+  CHECK(outsider.wait(patience) == 2);
+  process second({"/usr/bin/env", with_key, HELLO_CLUSTER, "two", next_address(), seed});
+  second.close_input();
+  CHECK(second.wait(patience) == 0);
 }
 
 TEST_CASE("an example that is given something wrong says so in one message and ends with 2",

@@ -11,6 +11,7 @@ import socket
 import socketserver
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import unittest
@@ -65,13 +66,16 @@ class Service(socketserver.ThreadingTCPServer):
 
 
 class Deployment(unittest.TestCase):
-    """A router in front of one Instance, which an agent announces."""
+    """A router in front of one Instance, which an agent announces. Their gossip is encrypted."""
 
     def start(self, files=4096, service_port=18001):
         self.service = self.enterContext(Service((HOST, 18001), Instance))
         self.service.seen, self.service.ports, self.service.answer = [], [], lambda request: [OK]
         threading.Thread(target=self.service.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(self.service.shutdown)
+        key = self.enterContext(tempfile.NamedTemporaryFile("w"))
+        print(os.urandom(32).hex(), file=key, flush=True)
+        os.environ["LIFERING_KEY_FILE"] = key.name
         self.router = self.spawn(f"prlimit --nofile={files} {ROUTER} router r {HOST}:17000 {HOST}:18000 --timeout 60000")
         self.assertEqual(self.router.stdout.readline(), b"ready\n")
         self.spawn(f"{AGENT} --name a --cluster tenant_router --bind {HOST}:17001 --join {HOST}:17000"

@@ -11,6 +11,7 @@
 #include <set>
 
 #include "support/catch.hpp"
+#include "support/key_file.hpp"
 
 namespace lifering_test {
 namespace {
@@ -168,6 +169,8 @@ proxy::~proxy() {
 }
 
 void tell(const proxy_story& story) {
+  const key_file secret;
+  ::setenv("LIFERING_KEY_FILE", secret.path().c_str(), 1);  // For the agents and the writer.
   const scratch_folder folder;
   const std::string servers = folder.path() + "/servers";
   const std::string pid_file = folder.path() + "/pid";
