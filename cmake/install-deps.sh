@@ -14,7 +14,7 @@ build=(
 )
 test=(catch2 ccache)
 all=(
-  chromium clang curl libbenchmark-dev libboost-dev libclang-rt-14-dev prometheus python3 spin
+  chromium clang curl libbenchmark-dev libclang-rt-14-dev prometheus python3 spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables nginx-light qemu-user
   libboost-dev libmemcached-tools python3-pymemcache
 )
