@@ -1,0 +1,318 @@
+// Well-formed packets with hostile contents, commands and the passing of time, in any order, to the
+// protocol machine of one member. Names, numbers and addresses come from small sets, so that the
+// inputs often refer to each other.
+#include <fuzzer/FuzzedDataProvider.h>
+
+#include <algorithm>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "fuzz/fuzz_target.hpp"
+#include "swim/protocol.hpp"
+#include "wire/codec.hpp"
+
+namespace lifering::fuzz {
+namespace {
+
+using namespace swim;
+using namespace std::chrono_literals;
+
+constexpr std::uint64_t usual_epoch = make_epoch(2, 1);
+
+endpoint host(std::size_t number) {
+  return endpoint::v4({10, 0, 0, static_cast<std::uint8_t>(number + 1)}, 7946);
+}
+
+record_fields usual_record(std::size_t number) {
+  record_fields made;
+  made.name = "m" + std::to_string(number);
+  made.address = host(number);
+  made.epoch = usual_epoch;
+  made.incarnation = 1;
+  return made;
+}
+
+config small_limits() {
+  config settings;
+  settings.limits.members = 8;
+  settings.limits.tombstones = 16;
+  return settings;
+}
+
+/// Turns the fuzzer's bytes into the values that packets are made of.
+class generator {
+ public:
+  explicit generator(bytes_view input) : bytes_(input.data(), input.size()) {}
+
+  bool is_used_up() { return bytes_.remaining_bytes() == 0; }
+  std::size_t below(std::size_t limit) { return bytes_.ConsumeIntegral<std::uint8_t>() % limit; }
+  bool flag() { return below(2) == 1; }
+
+  /// One of the last few values of a list that is not empty.
+  template <class Value>
+  Value recent(const std::vector<Value>& list) {
+    return list[list.size() - 1 - below(std::min<std::size_t>(list.size(), 6))];
+  }
+
+  /// Mostly small, sometimes at the edge of a window or of the type.
+  std::uint64_t number() {
+    const auto kind = below(256);
+    if (kind < 240) return (kind + 1) % 8;
+    return (kind < 248 ? incarnation_window : ~std::uint64_t{0}) - kind % 2;
+  }
+  std::uint32_t number32() { return static_cast<std::uint32_t>(number()); }
+
+  std::string name() {
+    const auto kind = below(32);
+    if (kind == 31) return std::string(name_max, 'x');
+    return "m" + std::to_string(kind < 24 ? kind % 6 : kind);
+  }
+
+  std::uint64_t epoch() {
+    const auto kind = below(32);
+    if (kind < 20) return usual_epoch;
+    return kind < 30 ? make_epoch(kind % 5, 1 + kind % 2) : number();
+  }
+
+  endpoint address() {
+    const auto kind = below(10);
+    return kind < 8 ? host(kind) : kind == 8 ? endpoint::v4({127, 0, 0, 1}, 7946) : endpoint{};
+  }
+
+  record_ptr some_record() {
+    record_fields made;
+    made.name = name();
+    made.address = address();
+    made.epoch = epoch();
+    made.incarnation = number();
+    made.phase = static_cast<member_phase>(below(3));
+    if (below(8) == 1) made.metadata.assign(metadata_max, 'm');
+    if (below(8) == 1) made.broadcasts = number();
+    return make_record(made);
+  }
+
+  std::vector<view_row> rows() {
+    std::vector<view_row> made(below(4));
+    for (auto& row : made)
+      row = {some_record(), number(), static_cast<member_state>(below(4)), number32(), number32()};
+    return made;
+  }
+
+  update some_update() {
+    update made;
+    made.kind = static_cast<update_kind>(below(4));
+    if (made.kind == update_kind::alive) {
+      made.subject = some_record();
+      made.incarnation = made.subject->incarnation;
+      return made;
+    }
+    made.name = name();
+    made.epoch = epoch();
+    made.incarnation = number();
+    made.accuser = name();
+    made.accuser_epoch = epoch();
+    made.refused = flag();
+    made.unreachable = flag();
+    made.witnesses = number32();
+    made.failures = number32();
+    return made;
+  }
+
+  /// `sequence` is one that the member has used lately, so that answers can match its questions.
+  swim::body some_body(std::uint64_t sequence) {
+    const auto receiver = hash_bytes("m0");
+    // clang-format off
+    switch (below(18)) {
+      case 1: return ping{sequence, name(), epoch()};
+      case 2: return ping_request{sequence, name(), epoch(), address(), number32()};
+      case 3: return ack{sequence, flag()};
+      case 4: return nack{sequence};
+      case 5: return sync_request{flag(), flag()};
+      case 6: return sync_reply{epoch()};
+      case 7: return view_rows{rows(), flag()};
+      case 8: return refusal{static_cast<refusal_reason>(below(9)), "x"};
+      case 9: return user_message{receiver, "x"};
+      case 10: return view_compare{std::vector<std::uint64_t>(std::size_t{1} << below(8), 1)};
+      case 11: return view_summary{1U << below(8), {0}, {hash_bytes(name())}, {number()}};
+      case 12: return view_delta{rows(), {hash_bytes(name())}};
+      case 13: return broadcast_pull{name(), epoch(), number()};
+      case 14: return query_request{number(), receiver, "topic", "x"};
+      case 15: return query_reply{sequence, flag(), "x"};
+      case 16: return inspect_request{sequence};
+      case 17: return inspect_reply{sequence, address(), flag()};
+      default: return {};
+    }
+    // clang-format on
+  }
+
+ private:
+  FuzzedDataProvider bytes_;
+};
+
+/// Plays the driver of the member "m0", and checks what it is asked to do.
+class harness {
+ public:
+  explicit harness(bytes_view input) : choose_(input) {
+    if (choose_.below(4) == 3) return;  // The member starts alone.
+    std::vector<record_ptr> view;
+    for (std::size_t i = 0; i < 4; ++i)
+      view.push_back(make_record(usual_record(i)));
+    member_.adopt_view(now_, view);
+  }
+
+  void run() {
+    while (!choose_.is_used_up() && !superseded_) {
+      const auto kind = choose_.below(16);
+      if (kind < 5) {
+        if (make_packet()) handle(packet_received{choose_.address(), packet_, choose_.flag()});
+      } else if (kind < 10) {
+        use_stream();
+      } else if (kind < 13) {
+        give_command();
+      } else {
+        pass_time();
+      }
+    }
+  }
+
+ private:
+  /// Makes `packet_` by way of the codec, and returns false if the codec would have refused it.
+  bool make_packet() {
+    packet made;
+    made.from.name = choose_.name();
+    made.from.epoch = choose_.epoch();
+    made.from.incarnation = choose_.number();
+    made.from.view_digest = choose_.flag() ? member_.view_digest() : 1;
+    made.from.ring_fingerprint = choose_.below(2);
+    made.from.known_members = choose_.number();
+    made.body = choose_.some_body(choose_.recent(sequences_));
+    for (auto count = choose_.below(4); count > 0; --count)
+      made.updates.push_back(choose_.some_update());
+    if (choose_.below(8) == 1) {
+      made.broadcasts.push_back({choose_.name(), choose_.epoch(), choose_.number(),
+                                 std::string(choose_.flag() ? 3000 : 1, 'b')});
+    }
+    std::vector<std::uint8_t> bytes;
+    codec_.encode(made, bytes);
+    return codec_.decode(bytes, packet_) == wire::decode_error::none;
+  }
+
+  void use_stream() {
+    const auto kind = choose_.below(8);
+    if (kind == 0 || streams_.empty()) {
+      streams_.push_back(stream_id{accepted_stream_bit | ++last_id_});
+      return handle(stream_accepted{streams_.back(), choose_.address()});
+    }
+    const auto stream = choose_.recent(streams_);
+    if (kind == 1) {
+      constexpr errc errors[] = {errc::timed_out, errc::unreachable, errc::wrong_cluster};
+      std::erase(streams_, stream);
+      handle(stream_ended{stream, choose_.flag() ? std::error_code() : errors[choose_.below(3)]});
+    } else if (connecting_.erase(stream) > 0) {
+      handle(stream_opened{stream});
+    } else if (make_packet()) {
+      handle(stream_received{stream, packet_});
+    }
+  }
+
+  void give_command() {
+    const command_id id{++last_id_};
+    const auto phase = static_cast<member_phase>(choose_.below(3));
+    // clang-format off
+    switch (choose_.below(13)) {
+      case 0: return handle(peer_refused{choose_.address()});
+      case 1: return handle(packet_unopened{choose_.address()});
+      case 2: return handle(query_command{id, {"topic", "x"}, 2s});
+      case 3: return handle(answer_command{choose_.recent(tickets_), "x"});
+      case 4: return handle(inspect_command{id, host(choose_.below(8))});
+      case 5: return handle(join_command{id, {"seed"}, 5s});
+      case 6: return handle(seed_resolved{"seed", {host(choose_.below(8))}, {}});
+      case 7: return handle(leave_command{id, 1s});
+      case 8: return handle(forget_command{id, choose_.name()});
+      case 9: return handle(agree_command{id, 1s});
+      case 10: return handle(send_command{id, choose_.name(), choose_.flag(), "x"});
+      case 11: return handle(send_command{id, "", false, "x"});
+      default: return handle(update_command{id, {}, phase, {}, {}});
+    }
+    // clang-format on
+  }
+
+  void pass_time() {
+    for (auto count = 1 + choose_.below(16); count > 0 && !superseded_; --count) {
+      if (member_.next_deadline() == base::never) return;
+      now_ = std::max(now_, member_.next_deadline());
+      member_.advance(now_, effects_);
+      carry_out_effects();
+    }
+  }
+
+  void handle(const any_input& input) {
+    member_.handle(now_, input, effects_);
+    carry_out_effects();
+  }
+
+  void carry_out_effects() {
+    for (const effect& each : effects_.list())
+      std::visit([this](const auto& one) { carry_out(one); }, each);
+    effects_.clear();
+    const auto& limits = member_.settings().limits;
+    // Our own member is not counted: it returns from a leave or a hold-down even to a full table.
+    view_row own;
+    LIFERING_CHECK(member_.find_member("m0", own));
+    LIFERING_CHECK(member_.present_members() - (own.present() ? 1 : 0) <= limits.members);
+    LIFERING_CHECK(member_.tombstones() <= limits.tombstones);
+  }
+
+  /// Whatever the member was told, its peers must be able to read what it sends.
+  void check_sent(const packet& sent) {
+    std::vector<std::uint8_t> bytes;
+    codec_.encode(sent, bytes);
+    packet read;
+    LIFERING_CHECK(codec_.decode(bytes, read) == wire::decode_error::none);
+    const auto note_sequence = [this](const auto& content) {
+      if constexpr (requires { content.sequence; }) sequences_.push_back(content.sequence);
+    };
+    std::visit(note_sequence, sent.body);
+  }
+
+  void carry_out(const send_datagram& send) {
+    const packet& sent = effects_.packet_at(send.packet);
+    LIFERING_CHECK(size_bound(sent) <= member_.settings().limits.datagram);
+    check_sent(sent);
+  }
+  void carry_out(const send_frame& send) { check_sent(effects_.packet_at(send.packet)); }
+  void carry_out(const open_stream& open) {
+    streams_.push_back(open.stream);
+    connecting_.insert(open.stream);
+  }
+  void carry_out(const close_stream& close) { std::erase(streams_, close.stream); }
+  void carry_out(const query_received& query) { tickets_.push_back(query.ticket); }
+  void carry_out(const completed& done) { LIFERING_CHECK(completed_.insert(done.command).second); }
+  void carry_out(const member_changed& change) {
+    if (change.kind == event_kind::superseded) superseded_ = true;
+  }
+  void carry_out(const auto&) {}
+
+  generator choose_;
+  base::time_point now_{1000s};
+  protocol member_{small_limits(), usual_record(0), base::rng(1), now_};
+  wire::codec codec_{"fuzz"};
+  packet packet_;
+  effects effects_;
+  std::vector<std::uint64_t> sequences_{0};
+  std::vector<std::uint64_t> tickets_{0};
+  std::vector<stream_id> streams_;
+  std::set<stream_id> connecting_;
+  std::set<command_id> completed_;
+  std::uint64_t last_id_ = 0;
+  bool superseded_ = false;
+};
+
+}  // namespace
+
+void run(bytes_view input) {
+  harness(input).run();
+}
+
+}  // namespace lifering::fuzz
