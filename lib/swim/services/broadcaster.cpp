@@ -57,7 +57,11 @@ void broadcaster::on_broadcast(const broadcast& heard) {
   of.sent = std::max(of.sent, heard.sequence);
   schedule_pull(of);
   ++shared_.counters.broadcasts_delivered;
-  shared_.broadcasts.put(heard);
+  // A stream, or a peer with a higher limit, can bring a broadcast that is too large for us to
+  // relay.
+  const std::size_t bytes =
+      size_bound(heard) + size_bound(sender{.name = std::string(shared_.self->name())});
+  if (bytes <= shared_.settings.datagram_budget) shared_.broadcasts.put(heard);
   shared_.out->push(user_received{heard.origin, heard.payload, message_kind::broadcast});
 }
 

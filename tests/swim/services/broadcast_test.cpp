@@ -1,6 +1,8 @@
 // Messages of an application to everybody: delivered once to each, also where packets get lost.
+#include <algorithm>
 #include <lifering/error.hpp>
 #include <string>
+#include <vector>
 
 #include "support/catch.hpp"
 #include "swim/state/broadcast_queue.hpp"
@@ -93,6 +95,32 @@ TEST_CASE("a broadcast that fits into no datagram is refused and changes nothing
   REQUIRE(v.at(0).done.size() == 1);
   CHECK(v.at(0).done.front().error == errc::message_too_large);
   CHECK(v.machine(0).self()->incarnation == before);
+}
+
+TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagrams", "[swim]") {
+  test_cluster v(2);
+  v.form();
+  const auto peer = v.machine(1).self();
+  const std::string name(peer->name());
+  const std::size_t largest = v.machine(1).broadcast_payload_max();
+  std::vector<std::size_t> relayed;
+  v.filter = [&](std::size_t, std::size_t, const packet& content) {
+    for (const auto& each : content.broadcasts)
+      relayed.push_back(each.payload.size());
+    return true;
+  };
+  packet made;
+  made.from = {.name = name, .epoch = peer->epoch, .incarnation = peer->incarnation};
+  made.broadcasts = {{name, peer->epoch, 1, std::string(1400, 'x')},
+                     {name, peer->epoch, 2, std::string(largest, 'x')}};
+  v.inject(0, peer->address, made);
+  made.broadcasts.clear();
+  made.body = broadcast_pull{name, peer->epoch, 0};
+  v.inject(0, peer->address, made);
+  v.run_for(2s);
+  CHECK(v.at(0).messages.size() == 2);
+  REQUIRE_FALSE(relayed.empty());
+  CHECK(std::ranges::max(relayed) == largest);
 }
 
 TEST_CASE("broadcasts are sent as often as the limit says, least often first", "[swim]") {
