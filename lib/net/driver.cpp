@@ -73,6 +73,12 @@ driver::~driver() = default;
 
 std::optional<problem> driver::open() {
   LIFERING_CHECK(state_ == state::closed);
+  if (!options_.carried_by && options_.bind.is_v4() && options_.bind.is_unspecified() &&
+      host_has_only_ipv6()) {
+    return problem{errc::invalid_address,
+                   "no other host could reach us at " + options_.bind.to_string() +
+                       ", since this one has only IPv6 addresses; bind to [::] instead (--bind)"};
+  }
   const auto& config = options_.protocol;
   const auto accepted = [this](std::unique_ptr<connection> made, const endpoint& from) {
     if (check_allowed(from)) streams_->accept(std::move(made), from);
@@ -320,10 +326,15 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   }
   const auto [deliver, is_dropped, reply] = handshake_.receive(*packet, from, now());
   if (is_dropped) ++count_.dropped_unverified;
-  if (!reply.empty() &&
-      (machine_->is_member_at(packet->from.name, from) || has_room_for_unknown_sender(from))) {
+  const bool is_member = !reply.empty() && machine_->is_member_at(packet->from.name, from);
+  if (is_member || (!reply.empty() && has_room_for_unknown_sender(from))) {
     const base::scratch<base::byte_buffer> out;
-    if (handshake_.encode_reply(reply, from, bytes.size(), *machine_, now(), out->bytes)) {
+    // The name and the address alone could be those of another installation's process.
+    swim::view_row known;
+    const bool is_known = is_member && machine_->find_member(packet->from.name, known) &&
+                          swim::salt_of(known.subject->epoch) == swim::salt_of(packet->from.epoch);
+    if (handshake_.encode_reply(reply, from, is_known, bytes.size(), *machine_, now(),
+                                out->bytes)) {
       if (reply.challenge != 0) ++count_.challenges_sent;
       send_datagram(from, out->bytes);
     } else {

@@ -6,10 +6,13 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <asio/ip/udp.hpp>
 #include <chrono>
 #include <cstring>
+#include <functional>
 #include <memory>
+#include <vector>
 
 #include "net/address.hpp"
 
@@ -45,6 +48,10 @@ std::optional<endpoint> first_interface(int family) {
 }
 
 }  // namespace
+
+bool host_has_only_ipv6() {
+  return !first_interface(AF_INET) && first_interface(AF_INET6);
+}
 
 own_address::own_address(const endpoint& bound, const std::optional<endpoint>& given, bool is_named)
     : is_v4_only_(bound.is_v4()),
@@ -122,7 +129,10 @@ void own_address::guess() {
 void own_address::note_seed(std::span<const endpoint> addresses, base::time_point now,
                             bool is_remembered) {
   if (basis_ == basis::fixed || now < next_seed_ || (is_remembered && seed_)) return;
-  for (const endpoint& each : addresses) {
+  // IPv4 comes first, as in guess().
+  std::vector<endpoint> ordered(addresses.begin(), addresses.end());
+  std::stable_partition(ordered.begin(), ordered.end(), std::mem_fn(&endpoint::is_v4));
+  for (const endpoint& each : ordered) {
     if (!source_towards(each)) continue;
     seed_ = each;
     if (!is_remembered) next_seed_ = now + refresh_interval;

@@ -18,6 +18,9 @@
 
 namespace lifering::net {
 
+/// Whether other hosts can reach this one by IPv6, but not by IPv4.
+bool host_has_only_ipv6();
+
 /// It only reads the routing table and sends no packets. Not thread-safe.
 class own_address {
  public:

@@ -84,6 +84,9 @@ class protocol {
   using visitor = std::function<void(const record_ptr&, std::uint64_t, member_state)>;
   void for_each_member(const visitor& visit) const;
 
+  /// The failed and left members whose place no new member has taken; see membership.hpp.
+  std::vector<view_row> unreplaced() const { return members_.unreplaced(); }
+
   /// Fills in the row of that name. False if the name is unknown.
   bool find_member(std::string_view name, view_row& row) const;
 

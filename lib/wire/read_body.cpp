@@ -26,6 +26,7 @@ decode_error read_sender(const pb::Sender& from, swim::sender& to) {
   to.view_digest = from.view_digest();
   to.ring_fingerprint = from.ring_fingerprint();
   to.known_members = from.known_members();
+  to.addressee = from.addressee();
   return decode_error::none;
 }
 

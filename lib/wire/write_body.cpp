@@ -170,6 +170,7 @@ void write_sender(const swim::sender& from, pb::Sender& to) {
   to.set_view_digest(from.view_digest);
   to.set_ring_fingerprint(from.ring_fingerprint);
   to.set_known_members(from.known_members);
+  to.set_addressee(from.addressee);
 }
 
 void write_update(const swim::update& from, pb::Update& to) {

@@ -76,7 +76,7 @@ class quiet_cluster {
     heard_.from.epoch = by.epoch;
     heard_.from.incarnation = by.incarnation;
     heard_.from.view_digest = machine_.view_digest();
-    heard_.from.known_members = machine_.present_members();
+    heard_.from.known_members = static_cast<std::uint32_t>(machine_.present_members());
   }
 
   /// Gives the pings and ping requests in `out_` their acks.

@@ -59,7 +59,7 @@ struct party {
   /// The body that accompanies the echo of a challenge from that address.
   swim::body answer_challenge(const endpoint& by, base::time_point now, std::uint64_t number = 2) {
     std::vector<std::uint8_t> out;
-    REQUIRE(datagrams.encode_reply({0, number}, by, 500, machine, now, out));
+    REQUIRE(datagrams.encode_reply({0, number}, by, true, 500, machine, now, out));
     REQUIRE(with.decode(out, last) == decode_error::none);
     return last.body;
   }
@@ -82,18 +82,32 @@ TEST_CASE("A first ping is delivered with the third packet, and both sides are v
   auto verdict = peer.receive(first, host(1), start);
   CHECK_FALSE(verdict.deliver);
   std::vector<std::uint8_t> second;
-  REQUIRE(peer.datagrams.encode_reply(verdict.reply, host(1), first.size(), peer.machine, start,
-                                      second));
+  REQUIRE(peer.datagrams.encode_reply(verdict.reply, host(1), false, first.size(), peer.machine,
+                                      start, second));
   CHECK(second.size() <= first.size());
   verdict = us.receive(second, host(2), start);
   CHECK(us.with.is_verified("peer", 1));
   std::vector<std::uint8_t> third;
-  REQUIRE(
-      us.datagrams.encode_reply(verdict.reply, host(2), second.size(), us.machine, start, third));
+  REQUIRE(us.datagrams.encode_reply(verdict.reply, host(2), true, second.size(), us.machine, start,
+                                    third));
   verdict = peer.receive(third, host(1), start);
   CHECK(verdict.deliver);
   CHECK(verdict.reply.empty());
   CHECK(peer.last.body == ping(7));
+}
+
+TEST_CASE("An echo carries gossip only to a member", "[wire][encryption]") {
+  const bool is_member = GENERATE(false, true);
+  party us("us");
+  swim::effects ignored;
+  swim::update_command change{};
+  change.metadata = "news";
+  us.machine.handle(start, change, ignored);
+  if (GENERATE(false, true)) us.datagrams.numbers_for(ping(7), host(2), start);
+  std::vector<std::uint8_t> out;
+  REQUIRE(us.datagrams.encode_reply({0, 2}, host(2), is_member, 500, us.machine, start, out));
+  REQUIRE(us.with.decode(out, us.last) == decode_error::none);
+  CHECK(us.last.updates.empty() == !is_member);
 }
 
 TEST_CASE("An echo counts from the challenged address only, and for ten seconds at most",

@@ -122,7 +122,7 @@ class maker {
   }
 
   swim::sender sender() {
-    return {name(), number(), number(), number(), number(), number(), number()};
+    return {name(), number(), number(), number(), number(), number(), number32(), number32()};
   }
 
   swim::body body() {

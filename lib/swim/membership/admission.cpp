@@ -24,6 +24,8 @@ judged_sender admission::judge(const sender& from, bool holds_key) const noexcep
   if (from.placement != shared_.settings.placement || from.name.empty() || from.epoch == 0) {
     return as(sender_state::invalid);
   }
+  if (from.addressee != 0 && from.addressee != salt_of(shared_.self->epoch))
+    return as(sender_state::misdirected);
   const row_id id = shared_.table.find(from.name);
   const std::uint64_t known = id == no_row ? 0 : shared_.table.at(id).subject->epoch;
   if (id == shared_.self_row)
@@ -387,7 +389,7 @@ void admission::send_ping(candidate& waiting) {
   const bool asks_voucher = waiting.voucher && waiting.tries > 1;
   if (asks_voucher) {
     const auto timeout = static_cast<std::uint32_t>(shared_.settings.timing.probe_timeout.count());
-    shared_.datagram(waiting.voucher->address).set_ping_request(waiting.sequence, target, timeout);
+    shared_.datagram(*waiting.voucher).set_ping_request(waiting.sequence, target, timeout);
   }
   // We try TCP only if a member named the candidate or the candidate connected to us. The datagram
   // of an unknown sender can be forged, and must not make us open connections.

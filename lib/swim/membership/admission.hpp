@@ -15,6 +15,9 @@
 //   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
 //      flood a third party by forging its address.
 //   6. Every sender whose packets can be read may ask who we are (see inspector.hpp).
+//   7. An address is no identity. A packet to a member names the process that it is meant for, and
+//      no other process believes it. That other process may belong to another installation, which
+//      has been given the address of a dead member.
 #pragma once
 
 #include <cstdint>
@@ -31,6 +34,7 @@ namespace lifering::swim {
 /// How the sender of a packet relates to our member table. This decides what it may do.
 enum class sender_state : std::uint8_t {
   invalid,  ///< It places keys by another rule, lacks a name or an epoch, or is this very instance.
+  misdirected,     ///< Its packet is meant for a process that had our address before us (rule 7).
   replaced,        ///< The table has a newer instance of its name.
   namesake,        ///< It is another instance of our own name.
   unknown_sender,  ///< It is not in the table.
@@ -53,6 +57,7 @@ constexpr sender_rights rights_of(sender_state state) noexcept {
   // clang-format off
   switch (state) {                          // answered gossips vouches served
     case sender_state::invalid:        return {false,   false,  false,  false};
+    case sender_state::misdirected:    return {true,    false,  false,  false};
     case sender_state::replaced:       return {false,   false,  false,  false};
     case sender_state::namesake:       return {true,    false,  false,  false};
     case sender_state::unknown_sender: return {true,    true,   false,  false};

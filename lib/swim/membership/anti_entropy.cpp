@@ -35,7 +35,8 @@ std::size_t anti_entropy::body_budget() const {
 }
 
 void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
-  if (!shared_.epoch_confirmed || shared_.view_outdated) return;
+  // A refused member gets no gossip, so this is how it follows the cluster.
+  if ((!shared_.epoch_confirmed && !shared_.is_refused()) || shared_.view_outdated) return;
   ++shared_.counters.digest_mismatches;
   // While gossip is spreading an update, views differ for a moment and need no repair. So we wait
   // until things are quiet, but only briefly, because on a lossy network they never are.
@@ -51,20 +52,23 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   const std::uint64_t our_members = shared_.table.present();
   const bool far_apart =
       2 * their_members <= our_members || 2 * our_members <= their_members || shared_.is_refused();
-  if ((far_apart || ++compares_without_change_ % 4 == 0) && streams_.exchanges() == 0) {
+  // A refused member keeps applying for admission, and that exchange brings it no view.
+  const std::size_t exchanges_max = shared_.is_refused() ? 2 : 1;
+  if ((far_apart || ++compares_without_change_ % 4 == 0) && streams_.exchanges() < exchanges_max) {
     const endpoint address = shared_.address_of(peer);
-    const auto done = [this, address](const stream_outcome& how) {
+    const std::uint32_t process = shared_.process_of(peer);
+    const auto done = [this, address, process](const stream_outcome& how) {
       // A firewall that refuses TCP may still let datagrams through.
-      if (how.error == errc::unreachable) introduce_to(address);
+      if (how.error == errc::unreachable) introduce_to(address, process);
     };
-    if (streams_.exchange(address, false, done)) return;
+    if (streams_.exchange(address, process, done)) return;
   }
   tries_ = 0;
   compare_with(peer);
 }
 
 void anti_entropy::send_compare(row_id peer) {
-  shared_.datagram(shared_.address_of(peer)).body = compare_of(body_budget());
+  shared_.datagram(peer).body = compare_of(body_budget());
   ++shared_.counters.compares_started;
 }
 
@@ -73,7 +77,7 @@ void anti_entropy::compare_with(row_id peer) {
   if (tries_ == 0)
     send_compare(peer);
   else
-    introduce_to(shared_.address_of(peer));
+    introduce_to(peer);
   awaited_ = peer;
   ++tries_;
   retry_at_ = shared_.now + shared_.ping_timeout();
@@ -92,7 +96,8 @@ void anti_entropy::advance() {
   if (shared_.view_outdated && shared_.now >= next_refresh_) {
     next_refresh_ = shared_.now + shared_.probe_interval();
     if (shared_.others() > 0) {
-      streams_.exchange(shared_.address_of(shared_.random_peer()), false, nullptr);
+      const row_id peer = shared_.random_peer();
+      streams_.exchange(shared_.address_of(peer), shared_.process_of(peer), nullptr);
     }
   }
   if (awaited_ != no_row && shared_.now >= retry_at_) {
@@ -123,7 +128,8 @@ void anti_entropy::after_stall(bool may_be_failed) {
 
 /// One exchange at a time, since whole views are expensive.
 void anti_entropy::exchange_whole_views(row_id peer) {
-  if (streams_.exchanges() == 0) streams_.exchange(shared_.address_of(peer), false, nullptr);
+  if (streams_.exchanges() == 0)
+    streams_.exchange(shared_.address_of(peer), shared_.process_of(peer), nullptr);
 }
 
 base::time_point anti_entropy::next_deadline() const noexcept {
@@ -141,8 +147,9 @@ view_compare anti_entropy::compare_of(std::size_t bytes) const {
   return ours;
 }
 
-void anti_entropy::introduce_to(const endpoint& at) {
+void anti_entropy::introduce_to(const endpoint& at, std::uint32_t addressee) {
   packet& sent = shared_.datagram(at);
+  sent.from.addressee = addressee;
   sent.updates.push_back(shared_.update_of(shared_.self_row));
   const std::size_t taken = size_bound(sent.updates.back());
   sent.body = compare_of(body_budget() - std::min(body_budget(), taken));
@@ -163,7 +170,7 @@ void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
 void anti_entropy::on_denial(row_id peer) {
   if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
   next_compare_ = shared_.now + shared_.gossip_interval();
-  introduce_to(shared_.address_of(peer));
+  introduce_to(peer);
 }
 
 void anti_entropy::check_tombstone(row_id gone) {
@@ -229,7 +236,7 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t their_members,
     }
   }
   for (view_summary& part : parts) {
-    packet& sent = shared_.datagram(shared_.address_of(peer));
+    packet& sent = shared_.datagram(peer);
     sent.body = std::move(part);
     if (introduce && &part == &parts.front()) {
       sent.updates.push_back(shared_.update_of(shared_.self_row));
@@ -300,7 +307,6 @@ void anti_entropy::on_delta(const judged_sender& by, const view_delta& theirs) {
 
 void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,
                               const std::vector<std::uint64_t>& wanted) {
-  const endpoint to = shared_.address_of(peer);
   std::vector<view_delta> parts(1);
   std::size_t used = 0;
   const auto make_room = [&](std::size_t bytes) {
@@ -323,7 +329,7 @@ void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,
   if (parts.size() > datagrams_max) return exchange_whole_views(peer);
   for (view_delta& part : parts) {
     shared_.counters.delta_rows_sent += part.rows.size();
-    shared_.datagram(to).body = std::move(part);
+    shared_.datagram(peer).body = std::move(part);
   }
 }
 

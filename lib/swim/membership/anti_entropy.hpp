@@ -34,7 +34,11 @@ class anti_entropy {
 
   /// Sends our record and a view_compare to an address that may not know us yet. This is a join by
   /// datagrams, for when TCP is slow or blocked.
-  void introduce_to(const endpoint& at);
+  void introduce_to(const endpoint& at, std::uint32_t addressee = 0);
+  /// The same for a member of our view.
+  void introduce_to(row_id peer) {
+    introduce_to(shared_.address_of(peer), shared_.process_of(peer));
+  }
 
   /// Sends a summary of our view to a newly admitted member that knows few others.
   void welcome(row_id peer, std::uint64_t their_members);

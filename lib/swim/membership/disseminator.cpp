@@ -76,7 +76,7 @@ void disseminator::round() {
 }
 
 void disseminator::send_to(row_id id) {
-  packet& told = shared_.datagram(shared_.address_of(id));
+  packet& told = shared_.datagram(id);
   shared_.piggyback(told, id);
   carried_ = std::max(carried_, told.updates.size());
 }

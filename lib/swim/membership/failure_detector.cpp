@@ -125,7 +125,7 @@ bool failure_detector::exceeds_window(row_id id, std::uint64_t incarnation) noex
 void failure_detector::correct(row_id peer, row_id about) {
   if (peer == no_row || !shared_.table.at(peer).present()) return;
   const bool is_late_copy = shared_.now - shared_.table.at(about).since < 2 * shared_.spread_time();
-  if (!is_late_copy) shared_.send_update(shared_.address_of(peer), about);
+  if (!is_late_copy) shared_.send_update(peer, about);
 }
 
 /// We don't trust an accusation: we ask the member to refute it, and probe the member ourselves.

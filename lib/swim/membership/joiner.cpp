@@ -40,19 +40,31 @@ joiner::joiner(shared_state& shared, local_member& local, stream_sessions& strea
 // Joining.
 
 void joiner::join(const join_command& asked) {
-  if (joining_) {
+  if (joining_ && joining_->id) {
     shared_.out->push(completed{asked.id, errc::busy, 0, "another join is under way"});
     return;
   }
   for (const std::string& seed : asked.seeds) {
     if (std::find(seeds_.begin(), seeds_.end(), seed) == seeds_.end()) seeds_.push_back(seed);
   }
-  join_attempt& made = joining_.emplace();
-  made.id = asked.id;
-  made.deadline = shared_.now + asked.deadline;
-  made.resolving = asked.seeds;
+  begin_join(asked.id, asked.seeds, asked.deadline);
+}
+
+void joiner::begin_join(std::optional<command_id> id, std::vector<std::string> seeds,
+                        base::duration time) {
+  join_attempt& made = joining_.emplace(join_attempt());
+  made.number = ++joins_;
+  made.id = id;
+  made.seeds = std::move(seeds);
+  made.deadline = shared_.now + time;
   made.was_member = shared_.connectivity == connectivity::joined;
-  for (const std::string& seed : asked.seeds)
+  look_up_seeds();
+}
+
+void joiner::look_up_seeds() {
+  joining_->next_lookup = base::never;
+  joining_->resolving = joining_->seeds;
+  for (const std::string& seed : joining_->seeds)
     shared_.out->push(resolve_seed{seed});
   try_more();
 }
@@ -74,6 +86,7 @@ void joiner::on_resolved(const seed_resolved& answer) {
     join_attempt& at = *joining_;
     // This answer is for a lookup that began before the join did.
     if (std::erase(at.resolving, answer.seed) == 0) return;
+    at.first_lookup = std::min(at.first_lookup, shared_.now);
     if (!answer.is_remembered) at.given.insert(at.given.end(), addresses.begin(), addresses.end());
     if (!why.empty()) append(at.lookups, "seed " + answer.seed + why);
     for (const endpoint& address : addresses) {
@@ -85,23 +98,17 @@ void joiner::on_resolved(const seed_resolved& answer) {
   }
   if (lookups_pending_ == 0) return;
   --lookups_pending_;
-  if (addresses.empty()) return;
+  if (addresses.empty()) {
+    if (ourselves) gather_evidence();
+    return;
+  }
   const endpoint& chosen =
       addresses[static_cast<std::size_t>(shared_.random.below(addresses.size()))];
   if (shared_.table.find_address(chosen) == no_row) {
-    reconnect_to(chosen, true);
+    reconnect_to_seed(chosen);
   } else {
     report(chosen.to_string(), "");
   }
-}
-
-/// Exchanges views with this address. With `join` we also introduce ourselves by datagram, since
-/// TCP may be blocked.
-void joiner::reconnect_to(const endpoint& address, bool join) {
-  streams_.exchange(address, join, [this, address, join](const stream_outcome& how) {
-    if (join) report(address, how);
-  });
-  if (join) anti_entropy_.introduce_to(address);
 }
 
 void joiner::report(const endpoint& address, const stream_outcome& how) {
@@ -131,23 +138,38 @@ void joiner::try_more() {
   if (at.resolving.empty() && at.trying.empty() && at.untried.empty() && at.busy.empty()) give_up();
 }
 
-/// Ends a join in which no address has admitted us. If every seed led to ourselves, the join
-/// succeeds all the same: we are the first member of a new cluster.
+/// Called when a join has no address left to try, or no time. If every seed has led to ourselves,
+/// the join succeeds: we are the first member of a new cluster.
 void joiner::give_up() {
-  const join_attempt& at = *joining_;
+  join_attempt& at = *joining_;
+  if (at.admitted) return finish({}, 1);
   if (at.refused) return finish(at.refused, 0);
-  const bool is_founder = at.resolving.empty() && at.lookups.empty() && at.given.empty();
-  finish(is_founder ? std::error_code() : errc::no_seed_answered, 0);
+  if (!at.resolving.empty() || !at.lookups.empty() || !at.given.empty())
+    return finish(errc::no_seed_answered, 0);
+  if (shared_.settings.bootstrap_expect > 0) return finish({}, 0);  // Only the count matters then.
+  // This wait also gives the members of a running cluster time to find us.
+  const auto wait =
+      std::min<base::duration>(10 * shared_.probe_interval(), std::chrono::seconds(5));
+  if (!awaits_bootstrap() || at.seeds.empty() || shared_.now - at.first_lookup >= wait) {
+    bootstrap();
+    return finish({}, 0);
+  }
+  if (at.deadline <= shared_.now) {
+    at.answers = "every seed leads to ourselves, but it is too early to found a cluster";
+    return finish(errc::no_seed_answered, 0);
+  }
+  at.next_lookup = shared_.now + wait / samples_max;
+  // No caller waits for a join that reconnecting has started, so each lookup gets the full time.
+  if (!at.id) at.deadline = at.next_lookup + shared_.settings.timing.stream_timeout;
 }
 
 void joiner::try_address(const endpoint& address) {
   joining_->trying.push_back(address);
   joining_->introduce_at = shared_.now + shared_.probe_timeout();
-  const command_id id = joining_->id;
-  const auto done = [this, id, address](const stream_outcome& how) {
-    if (joining_ && joining_->id == id) on_tried(address, how);
+  const auto done = [this, number = joining_->number, address](const stream_outcome& how) {
+    if (joining_ && joining_->number == number) on_tried(address, how);
   };
-  if (!streams_.exchange(address, true, done)) {
+  if (!streams_.exchange(address, 0, done)) {
     std::erase(joining_->trying, address);
     append(joining_->answers, address.to_string() + ": too many streams are open");
   }
@@ -158,6 +180,11 @@ void joiner::on_tried(const endpoint& address, const stream_outcome& how) {
   std::erase(at.trying, address);
   const std::error_code error = how.error;
   report(address, how);
+  if (may_be_balancer(address, how) && !has_serving_peer() && at.samples++ < samples_max) {
+    at.admitted = at.admitted || !error;
+    at.untried.push_back(address);
+    return try_more();
+  }
   if (!error) return finish({}, 1);
   if (how.met_ourselves) {
     std::erase(at.given, address);
@@ -225,7 +252,7 @@ void joiner::introduce() {
   // one answer arrives despite packet loss.
   const std::size_t others = shared_.others();
   for (std::size_t more = 0; others > 0 && more < further_introductions(others); ++more)
-    anti_entropy_.introduce_to(shared_.address_of(shared_.random_peer()));
+    anti_entropy_.introduce_to(shared_.random_peer());
 }
 
 bool joiner::awaits_answer_from(const endpoint& address) const noexcept {
@@ -243,7 +270,8 @@ base::time_point joiner::next_introduction() const noexcept {
 }
 
 void joiner::on_agreement(const endpoint& with) {
-  if (!joining_ || (joining_->was_member && !contains(joining_->given, with))) return;
+  if (!joining_ || is_sampling() || (joining_->was_member && !contains(joining_->given, with)))
+    return;
   shared_.epoch_confirmed = true;
   finish({}, 1);
 }
@@ -277,6 +305,7 @@ void joiner::advance_join() {
     try_more();
   }
   if (joining_ && next_introduction() <= shared_.now) introduce();
+  if (joining_ && joining_->next_lookup <= shared_.now) look_up_seeds();
 }
 
 /// Adds a part to an error message, unless the message is long already.
@@ -286,8 +315,10 @@ void joiner::append(std::string& to, const std::string& what) {
 
 void joiner::finish(std::error_code error, std::uint32_t contacted) {
   join_attempt ended = *std::exchange(joining_, std::nullopt);
-  shared_.out->push(
-      completed{ended.id, error, contacted, std::move(ended.answers), std::move(ended.lookups)});
+  if (ended.id) {
+    shared_.out->push(
+        completed{*ended.id, error, contacted, std::move(ended.answers), std::move(ended.lookups)});
+  }
   if (!error && contacted > 0) local_.on_answer(true);
   backoff_ = 0;
   next_reconnect_ = shared_.now + pause();
@@ -301,6 +332,62 @@ void joiner::stop(std::error_code error, const std::string& detail) {
   if (joining_ && !detail.empty()) joining_->answers = detail;
   if (joining_) finish(error, 0);
   seeds_.clear();
+  bootstrapped_ = false;
+}
+
+// Bootstrapping.
+
+/// Whether this member owns no keys yet because it has neither joined nor founded a cluster.
+bool joiner::awaits_bootstrap() const noexcept {
+  return !bootstrapped_ && (!shared_.settings.serve_alone || shared_.settings.bootstrap_expect > 0);
+}
+
+/// Whether another member has, or has had, keys. That proves that a cluster is running.
+bool joiner::has_serving_peer() const noexcept {
+  return std::ranges::any_of(shared_.table.others(), [this](row_id id) {
+    const record& peer = *shared_.table.at(id).subject;
+    return !peer.weight.owns_nothing() && peer.phase != member_phase::joining;
+  });
+}
+
+/// Whether the process that has answered at this address advertises another one. The next
+/// connection to the address may then reach another process.
+bool joiner::may_be_balancer(const endpoint& address, const stream_outcome& how) const noexcept {
+  return how.met_ourselves || (!how.error && shared_.table.find_address(address) == no_row);
+}
+
+/// Whether a join is still looking for a running cluster behind a load balancer.
+bool joiner::is_sampling() const noexcept {
+  return joining_ && joining_->samples > 0 && joining_->samples <= samples_max &&
+         !has_serving_peer();
+}
+
+/// A reconnect, which tries a single address, suggests that no cluster is running. A whole join
+/// finds out.
+void joiner::gather_evidence() {
+  if (awaits_bootstrap() && !joining_ && shared_.running())
+    begin_join(std::nullopt, seeds_, shared_.settings.timing.stream_timeout);
+}
+
+void joiner::check_bootstrap() {
+  if (bootstrapped_ || !shared_.running()) return;
+  const bool has_joined = shared_.connectivity == connectivity::joined;
+  const unsigned expected = shared_.settings.bootstrap_expect;
+  if (expected == 0) {
+    if (has_joined && !is_sampling()) bootstrap();
+    return;
+  }
+  // Members without a weight do not count, as Consul's clients don't.
+  std::size_t counted = shared_.self->weight.owns_nothing() ? 0 : 1;
+  if (has_joined) {
+    for (const row_id id : shared_.table.others())
+      if (!shared_.table.at(id).subject->weight.owns_nothing()) ++counted;
+  }
+  if (counted >= expected || (has_joined && has_serving_peer())) bootstrap();
+}
+
+void joiner::bootstrap() {
+  if (!std::exchange(bootstrapped_, true)) shared_.out->push(bootstrapped{!has_serving_peer()});
 }
 
 // Reconnecting.
@@ -330,29 +417,61 @@ void joiner::advance() {
 void joiner::reconnect() {
   const row_id failed = shared_.table.random_failed(shared_.random, 1024);
   const bool is_alone = shared_.others() == 0;
-  missing_ = failed != no_row || is_alone || shared_.is_refused();
+  missing_ = failed != no_row || is_alone || shared_.is_refused() || awaits_bootstrap();
   // The members refuse us, so we apply again; any of them can admit us.
   if (shared_.is_refused() && !is_alone) {
-    return reconnect_to(shared_.address_of(shared_.random_peer()), true);
+    if (streams_.exchanges() == 0) reconnect_to_seed(shared_.address_of(shared_.random_peer()));
+    return;
   }
-  if (failed != no_row) anti_entropy_.check_tombstone(failed);
-  // We pick a seed or a failed member at random. While we hear from no peer at all, we try several
-  // seeds at once.
-  if (!seeds_.empty() && (failed == no_row || shared_.random.chance(1, 2))) {
-    const bool hears_peers =
-        !is_alone && shared_.now - shared_.heard_any < 2 * shared_.probe_interval();
-    lookups_pending_ = hears_peers ? 1 : std::min(seeds_.size(), seeds_per_reconnect_max);
-    for (std::size_t i = 0; i < lookups_pending_; ++i)
-      shared_.out->push(resolve_seed{seeds_[next_seed_++ % seeds_.size()]});
-  } else if (failed != no_row) {
-    reconnect_to(shared_.address_of(failed), false);
+  if (failed != no_row) {
+    anti_entropy_.check_tombstone(failed);
+    reconnect_to_failed(failed);
   }
+  // We try one seed, or several at once while we hear from no peer at all.
+  const bool hears_peers =
+      !is_alone && shared_.now - shared_.heard_any < 2 * shared_.probe_interval();
+  lookups_pending_ = std::min(seeds_.size(), hears_peers ? 1 : seeds_per_reconnect_max);
+  for (std::size_t i = 0; i < lookups_pending_; ++i)
+    shared_.out->push(resolve_seed{seeds_[next_seed_++ % seeds_.size()]});
+}
+
+/// Asks whoever listens at this address to admit us. We introduce ourselves by datagram as well,
+/// since TCP may be blocked.
+void joiner::reconnect_to_seed(const endpoint& address) {
+  streams_.exchange(address, 0, [this, address](const stream_outcome& how) {
+    report(address, how);
+    if (may_be_balancer(address, how)) gather_evidence();
+  });
+  anti_entropy_.introduce_to(address);
+}
+
+/// Asks who listens at a failed member's address, and exchanges views if it is that member. If it
+/// is somebody else, the address is not tried again.
+void joiner::reconnect_to_failed(row_id id) {
+  const record_ptr lost = shared_.table.at(id).subject;
+  const auto done = [this, lost](const stream_outcome& how) {
+    const sender* found = how.reply ? &how.reply->from : nullptr;
+    // A new process under the lost name is its restart only if it knows no other member. Otherwise
+    // it may belong to an installation that names its members as ours does, and we leave it to the
+    // seeds to bring us together.
+    if (found && found->name == lost->name() &&
+        (salt_of(found->epoch) == salt_of(lost->epoch) || found->known_members <= 1)) {
+      streams_.exchange(lost->address, salt_of(found->epoch), nullptr);
+    } else if (found || how.error == errc::wrong_cluster || how.error == errc::wrong_key ||
+               how.error == errc::not_a_member) {
+      const row_id now = shared_.find_instance(lost->name(), lost->epoch);
+      if (now != no_row && shared_.table.at(now).state == member_state::failed)
+        shared_.table.mark_address_reused(now);
+    }
+  };
+  streams_.request(lost->address, inspect_request{shared_.next_sequence()},
+                   shared_.settings.timing.stream_timeout, done);
 }
 
 base::time_point joiner::next_deadline() const noexcept {
   base::time_point deadline = base::never;
   if (joining_) {
-    deadline = std::min(joining_->deadline, next_introduction());
+    deadline = std::min({joining_->deadline, joining_->next_lookup, next_introduction()});
     if (!joining_->busy.empty()) deadline = std::min(deadline, joining_->retry_at);
   }
   return std::min(deadline, next_reconnect_);

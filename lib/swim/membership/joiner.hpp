@@ -6,7 +6,19 @@
 //
 // Reconnecting never stops: now and then we contact a seed or a failed member, at a bounded rate.
 // That is how a member finds the others if it started before its seeds, and how the two sides of a
-// partition find each other again.
+// partition find each other again. A seed is whoever answers at its address, but a failed member is
+// one particular process, so we ask who listens at its address before we send our view there.
+//
+// The joiner also decides when this member is `bootstrapped`, which a member that must not serve
+// alone waits for before it takes keys. That is the case when one of these holds:
+//
+//   - We have been admitted to a cluster in which another member serves already.
+//   - With `bootstrap_expect`: that many members with a weight are present.
+//   - Without it: we have met another member, or all seeds have led only to ourselves.
+//
+// The last rule founds a new cluster, which is harmful if one is running already, so it needs
+// repeated evidence. An address that may be a load balancer's is tried many times in a row, and
+// seeds that lead only to ourselves are looked up again and again for some seconds.
 #pragma once
 
 #include <cstdint>
@@ -21,9 +33,11 @@
 
 namespace lifering::swim {
 
-/// The state of a join command that has not completed yet.
+/// The state of a join that has not completed yet.
 struct join_attempt {
-  command_id id{};
+  std::uint64_t number = 0;      ///< Tells this join's streams from those of earlier joins.
+  std::optional<command_id> id;  ///< Empty if reconnecting has started the join.
+  std::vector<std::string> seeds;
   base::time_point deadline{};
   std::vector<endpoint> untried;
   /// Addresses that were busy or slow. They are tried again at `retry_at`.
@@ -45,6 +59,12 @@ struct join_attempt {
   bool introduced = false;
   /// The reason that a seed gave for refusing us; the join's error if no other seed admits us.
   std::error_code refused;
+  /// How often we have tried an address again because it may be a load balancer's.
+  unsigned samples = 0;
+  bool admitted = false;  ///< One of those tries has reached a member.
+  /// When the first lookup was answered, and when the seeds are looked up again.
+  base::time_point first_lookup = base::never;
+  base::time_point next_lookup = base::never;
   std::string lookups;  ///< For the error message: why seeds have no addresses.
   std::string answers;  ///< For the error message: why addresses did not admit us.
 };
@@ -67,6 +87,9 @@ class joiner {
   /// Whether the pending join has sent a view_compare to this address.
   bool awaits_answer_from(const endpoint& address) const noexcept;
 
+  /// Reports `bootstrapped` if our view now allows it. Called after each input.
+  void check_bootstrap();
+
   void advance();
   base::time_point next_deadline() const noexcept;
 
@@ -80,6 +103,9 @@ class joiner {
   void stop(std::error_code error, const std::string& detail = {});
 
  private:
+  void begin_join(std::optional<command_id> id, std::vector<std::string> seeds,
+                  base::duration time);
+  void look_up_seeds();
   void try_more();
   void advance_join();
   void give_up();
@@ -92,10 +118,17 @@ class joiner {
   static void append(std::string& to, const std::string& what);
   void report(const std::string& seed, const std::string& why);
   void report(const endpoint& address, const stream_outcome& how);
-  void reconnect_to(const endpoint& address, bool join);
+  void reconnect_to_seed(const endpoint& address);
+  void reconnect_to_failed(row_id id);
   void finish(std::error_code error, std::uint32_t contacted);
   void reconnect();
   base::duration pause();
+  bool awaits_bootstrap() const noexcept;
+  bool has_serving_peer() const noexcept;
+  bool may_be_balancer(const endpoint& address, const stream_outcome& how) const noexcept;
+  bool is_sampling() const noexcept;
+  void gather_evidence();
+  void bootstrap();
 
   shared_state& shared_;
   local_member& local_;
@@ -103,9 +136,12 @@ class joiner {
   anti_entropy& anti_entropy_;
   std::vector<std::string> seeds_;
   std::optional<join_attempt> joining_;
+  std::uint64_t joins_ = 0;
+  bool bootstrapped_ = false;
   std::size_t next_seed_ = 0;
   unsigned backoff_ = 0;  ///< How often the pause between reconnects has doubled.
-  bool missing_ = false;  ///< At the last reconnect a member was failed, or we were alone.
+  bool missing_ =
+      false;  ///< At the last reconnect a member was failed or expected, or we were alone.
   base::time_point next_reconnect_;
   std::vector<seed_report> reports_;
   std::size_t lookups_pending_ = 0;  ///< How many seeds reconnect() has asked the shell to resolve.
@@ -115,6 +151,9 @@ class joiner {
   static constexpr std::size_t parallel_tries = 32;
   static constexpr std::size_t seeds_per_reconnect_max = 8;
   static constexpr std::size_t reports_max = 16;
+  /// If half of a balancer's backends belong to a running cluster, this many further tries miss
+  /// all of them less than once in a million times.
+  static constexpr unsigned samples_max = 20;
 };
 
 }  // namespace lifering::swim

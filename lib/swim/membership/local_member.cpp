@@ -82,7 +82,7 @@ void local_member::refute(std::uint64_t accused_incarnation) {
 
 void local_member::send_own_row(row_id to) {
   if (to == no_row) return;
-  shared_.send_update(shared_.address_of(to), shared_.self_row);
+  shared_.send_update(to, shared_.self_row);
 }
 
 // Out of the ring: held down, or refused.
@@ -218,7 +218,7 @@ void local_member::probe_conflict() {
   conflict_.sequence = shared_.next_sequence();
   shared_.send_ping(*conflict_.instance, conflict_.sequence);
   if (shared_.others() == 0) return;
-  shared_.datagram(shared_.address_of(shared_.random_peer()))
+  shared_.datagram(shared_.random_peer())
       .set_ping_request(conflict_.sequence, *conflict_.instance,
                         static_cast<std::uint32_t>(interval.count()));
 }

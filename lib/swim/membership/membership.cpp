@@ -46,6 +46,10 @@ void membership::insert(const record_ptr& theirs) {
                                          member_state::alive, true, shared_.now, shared_.random);
   ++shared_.counters.updates_new;
   shared_.view_changed = shared_.now;
+  if (!theirs->weight.owns_nothing()) {
+    if (arrivals_.size() == arrivals_max) arrivals_.erase(arrivals_.begin());
+    arrivals_.push_back(shared_.now);
+  }
   shared_.notify(event_kind::joined, id);
   shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
   on_record_(id, true);
@@ -57,7 +61,7 @@ void membership::replace(row_id id, const record_ptr& theirs) {
   const bool new_instance = theirs->epoch != before.subject->epoch;
   // A failed member may come back by a change of its record, without ever having heard that it was
   // failed. We tell it, because its application must learn that it had lost its keys.
-  if (!before.present() && !new_instance) shared_.send_update(theirs->address, id);
+  if (!before.present() && !new_instance) shared_.send_update(*theirs, id);
   detector_.dismiss(id);
   shared_.set_row(id, shared_.intern(theirs), theirs->incarnation, member_state::alive);
   ++shared_.counters.updates_new;
@@ -176,6 +180,31 @@ void membership::replace_by_tombstone(row_id id, const view_row& newer) {
   shared_.set_row(id, newer.subject, newer.incarnation, newer.state);
   if (!was_present) return;
   shared_.notify(newer.state == member_state::left ? event_kind::left : event_kind::failed, id);
+}
+
+std::vector<view_row> membership::unreplaced() const {
+  std::vector<row_id> gone;
+  for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
+    const row& each = shared_.table.at(id);
+    if (!each.subject || each.present() || !each.ever_heard || id == shared_.self_row) continue;
+    // A member drains just before it leaves, so its last phase says nothing.
+    const bool served =
+        each.state == member_state::left || each.subject->phase == member_phase::serving;
+    if (served && !each.subject->weight.owns_nothing()) gone.push_back(id);
+  }
+  // The latest loss gets the latest newcomer, so that an old tombstone does not use it up.
+  const auto heard = [this](row_id id) { return shared_.table.at(id).heard; };
+  std::ranges::sort(gone, std::greater(), heard);
+  std::vector<view_row> found;
+  auto newcomer = arrivals_.rbegin();
+  for (const row_id id : gone) {
+    if (newcomer != arrivals_.rend() && *newcomer > heard(id)) {
+      ++newcomer;
+    } else {
+      found.push_back(shared_.row_of(id));
+    }
+  }
+  return found;
 }
 
 void membership::expire_tombstones() {

@@ -35,6 +35,12 @@ class membership {
   /// Marks a failed member as left, here and everywhere. False unless that member is failed.
   bool forget(std::string_view name);
 
+  /// The tombstones of members whose place no other member has taken. A member is replaced by one
+  /// with a new name that joined after we last heard from it, and each newcomer replaces one
+  /// member. Left out are members that owned no keys, and those that were gone before we could hear
+  /// from them. O(members).
+  std::vector<view_row> unreplaced() const;
+
   /// Our process did not run for a while, so the members in `pending_` get their full time to
   /// answer again.
   void postpone() noexcept;
@@ -68,6 +74,10 @@ class membership {
   failure_detector& detector_;
   record_handler on_record_;
   std::vector<pending_tombstone> pending_;  ///< The oldest comes first.
+  /// When the latest members with a weight and a new name joined, in ascending order.
+  std::vector<base::time_point> arrivals_;
+
+  static constexpr std::size_t arrivals_max = 256;
 };
 
 }  // namespace lifering::swim

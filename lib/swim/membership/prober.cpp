@@ -130,7 +130,7 @@ void prober::ask_helpers(probe& pending, std::size_t wanted) {
   const auto ask = [&](row_id helper) {
     if (asked == wanted || helper == pending.target || !shared_.table.at(helper).alive()) return;
     ++asked;
-    packet& sent = shared_.datagram(shared_.address_of(helper));
+    packet& sent = shared_.datagram(helper);
     sent.set_ping_request(pending.sequence, target,
                           static_cast<std::uint32_t>(std::max<std::int64_t>(1, left.count())));
     shared_.piggyback(sent, helper);
@@ -345,6 +345,7 @@ void prober::send_ping(const relay& pending) {
   // add gossip only if our own table confirms the address.
   const ping_request& request = pending.request;
   packet& sent = shared_.datagram(request.target_address);
+  sent.from.addressee = salt_of(request.target_epoch);
   sent.set_ping(pending.sequence, request.target, request.target_epoch);
   if (admission_.is_member_at(request.target, request.target_address)) {
     shared_.piggyback(sent, shared_.table.find(request.target));

@@ -18,13 +18,16 @@ stream_sessions::session* stream_sessions::open(const endpoint& to, purpose what
   return &sessions_.back();
 }
 
-bool stream_sessions::exchange(const endpoint& with, bool join, completion done) {
+bool stream_sessions::exchange(const endpoint& with, std::uint32_t addressee, completion done) {
   session* made =
       open(with, purpose::exchange, std::move(done), shared_.settings.timing.stream_timeout);
   if (made == nullptr) return false;
   made->epoch = shared_.self->epoch;
   ++shared_.counters.syncs_started;
-  shared_.frame(made->stream).body = sync_request{join, !shared_.epoch_confirmed};
+  const bool join = addressee == 0;
+  packet& request = shared_.frame(made->stream);
+  request.from.addressee = addressee;
+  request.body = sync_request{join, !shared_.epoch_confirmed};
   if (join || !shared_.is_refused()) {
     send_view(made->stream);
     // While the members refuse us, we only fetch their view. If we sent our own row, they would
@@ -122,6 +125,9 @@ void stream_sessions::on_request(session& at, const packet& content, const judge
                      shared_.settings.placement_name});
   } else if (by.state == sender_state::invalid) {
     refuse(at, {refusal_reason::ourselves, "its address leads to ourselves"});
+  } else if (by.state == sender_state::misdirected) {
+    ++shared_.counters.dropped_not_for_us;
+    close(at);
   } else if (const auto* request = std::get_if<sync_request>(&content.body)) {
     if (at.reached != stage::opening) return;
     at.reached = stage::receiving;

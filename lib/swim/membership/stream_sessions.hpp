@@ -42,7 +42,8 @@ class stream_sessions {
 
   // Each of these opens a stream and calls `done`, which may be empty, when the stream has ended.
   // If too many streams are open, it returns false and never calls `done`.
-  bool exchange(const endpoint& with, bool join, completion done);
+  /// `addressee` is the only process that may answer (see sender::addressee); 0 makes it a join.
+  bool exchange(const endpoint& with, std::uint32_t addressee, completion done);
   bool probe(const record& target, std::uint64_t sequence, completion done);
   bool deliver(const record& to, const std::string& payload, completion done);
   /// Sends one frame and waits for one in reply.

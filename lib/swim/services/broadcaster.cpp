@@ -117,7 +117,7 @@ void broadcaster::pull(row_id id, progress& of) {
   const row_id asked = from_origin ? id : shared_.random_peer();
   of.pull_at = shared_.now + shared_.gossip_interval() * std::min(of.pulls, 5u);
   if (asked == no_row) return;
-  shared_.datagram(shared_.address_of(asked)).body =
+  shared_.datagram(asked).body =
       broadcast_pull{std::string(stored.subject->name()), of.epoch, of.delivered};
 }
 
@@ -129,7 +129,7 @@ void broadcaster::on_pull(row_id by, const broadcast_pull& asked) {
     if (origin != asked.origin || epoch != asked.epoch || sequence <= asked.after) continue;
     if (!answer || size_bound(*answer) + kept.bytes > shared_.settings.datagram_budget) {
       if (datagrams++ == answer_max) return;
-      answer = &shared_.datagram(shared_.address_of(by));
+      answer = &shared_.datagram(by);
     }
     answer->broadcasts.push_back(kept.content);
   }

@@ -76,7 +76,7 @@ void querier::send_request(const pending_query& query, row_id to, addressee& sta
   state.next_try = shared_.now + (++state.tries < quick_tries ? shared_.probe_timeout() / 2
                                                               : shared_.probe_interval());
   if (to == shared_.self_row) return on_request(to, request);
-  shared_.datagram(target.address).body = request;
+  shared_.datagram(target).body = request;
   if (state.tries <= state.stream_after || open_streams_ == streams_max) return;
   const auto done = [this](const stream_outcome& how) {
     --open_streams_;
@@ -172,7 +172,7 @@ void querier::send_reply(received_query& query) {
     return on_reply(std::string(query.asker->name()), *query.reply);
   if (const auto stream = std::exchange(query.stream, std::nullopt))
     streams_.reply(*stream, *query.reply);
-  shared_.datagram(query.asker->address).body = *query.reply;
+  shared_.datagram(*query.asker).body = *query.reply;
 }
 
 }  // namespace lifering::swim

@@ -53,7 +53,10 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
     known.failures = 0;
   }
   const bool anew = state != known.state || new_instance;
-  if (anew) known.since = now;
+  if (anew) {
+    known.since = now;
+    known.address_reused = false;
+  }
   known.state = state;
   count(known, true);
   if (!known.probed) return;  // Our own row is never probed and never expires.
@@ -136,7 +139,8 @@ row_id member_table::random_failed(base::rng& random, std::size_t within) {
   const auto offset = static_cast<std::size_t>(random.below(range));
   for (std::size_t i = 0; i < range; ++i) {
     const row_id id = tombstones_[start + (offset + i) % range].id;
-    if (rows_[id].subject && rows_[id].state == member_state::failed) return id;
+    const row& each = rows_[id];
+    if (each.subject && each.state == member_state::failed && !each.address_reused) return id;
   }
   return no_row;
 }

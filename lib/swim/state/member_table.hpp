@@ -44,6 +44,8 @@ struct row {
   bool ever_heard = false;    ///< A packet of this instance has arrived, so `heard` is valid.
   bool denies_us = false;     ///< Its last ack said that we are not a member.
   std::uint8_t failures = 0;  ///< Recent failures of this instance (hold_down.hpp).
+  /// It has failed, and another process answers at its address.
+  bool address_reused = false;
 
   bool present() const noexcept {
     return subject && (state == member_state::alive || state == member_state::suspect);
@@ -79,6 +81,7 @@ class member_table {
 
   void mark_heard(row_id id, base::time_point now, std::uint64_t fingerprint) noexcept;
   void mark_denial(row_id id, bool denies_us) noexcept { rows_[id].denies_us = denies_us; }
+  void mark_address_reused(row_id id) noexcept { rows_[id].address_reused = true; }
   void mark_round_trip(row_id id, base::duration measured) noexcept;
 
   std::size_t present() const noexcept { return present_; }
@@ -110,7 +113,7 @@ class member_table {
   row_id oldest_tombstone();
 
   /// A random failed member among the newest `within` tombstones, or no_row if all of those have
-  /// left.
+  /// left or have lost their address to another process.
   row_id random_failed(base::rng& random, std::size_t within);
 
  private:

@@ -74,12 +74,18 @@ void shared_state::fill_sender(packet& onto) const {
   onto.from.placement = settings.placement;
   onto.from.view_digest = table.digest();
   onto.from.ring_fingerprint = ring_fingerprint;
-  onto.from.known_members = table.present();
+  onto.from.known_members = static_cast<std::uint32_t>(table.present());
 }
 
 packet& shared_state::datagram(const endpoint& to) {
   packet& made = out->datagram(to);
   fill_sender(made);
+  return made;
+}
+
+packet& shared_state::datagram(const record& to) {
+  packet& made = datagram(to.address);
+  made.from.addressee = salt_of(to.epoch);
   return made;
 }
 
@@ -90,7 +96,7 @@ packet& shared_state::frame(stream_id stream) {
 }
 
 packet& shared_state::send_ping(const record& target, std::uint64_t sequence) {
-  packet& made = datagram(target.address);
+  packet& made = datagram(target);
   made.set_ping(sequence, target.name(), target.epoch);
   return made;
 }

@@ -80,6 +80,11 @@ struct shared_state {
   row_id random_peer() { return table.random_other(random); }
   const endpoint& address_of(row_id id) const noexcept { return table.at(id).subject->address; }
 
+  /// The value of sender::addressee in a packet for this member.
+  std::uint32_t process_of(row_id id) const noexcept {
+    return salt_of(table.at(id).subject->epoch);
+  }
+
   /// The row of exactly this instance, or no_row.
   row_id find_instance(std::string_view name, std::uint64_t epoch) const noexcept;
 
@@ -109,13 +114,16 @@ struct shared_state {
   /// The bytes that our sender part takes in every packet.
   std::size_t sender_size() const { return size_bound(sender{.name = std::string(self->name())}); }
 
-  // Each of these adds a send effect and returns its packet, with our sender part filled in.
+  // Each of these adds a send effect and returns its packet, with our sender part filled in. A
+  // datagram to an address is for whoever listens there; one to a member is for that process only.
   packet& datagram(const endpoint& to);
+  packet& datagram(const record& to);
+  packet& datagram(row_id to) { return datagram(*table.at(to).subject); }
   packet& frame(stream_id stream);
   packet& send_ping(const record& target, std::uint64_t sequence);
 
   /// Sends a datagram that carries only what our table says about one member.
-  void send_update(const endpoint& to, row_id about) { attach(datagram(to), update_of(about)); }
+  void send_update(const auto& to, row_id about) { attach(datagram(to), update_of(about)); }
 
   /// Adds an update to a datagram. False if it does not fit.
   bool attach(packet& onto, update item) const;

@@ -33,7 +33,10 @@ struct config {
   /// how long a call can take: the default holds some 150 members, which take about 0.3 ms.
   std::size_t frame_budget = std::size_t{20} * 1024;
 
-  bool take_all_when_isolated = false;  ///< As options::take_all_when_isolated.
+  // These mean the same as in `options`.
+  bool serve_alone = true;
+  unsigned bootstrap_expect = 0;
+  bool take_all_when_isolated = false;
 
   unsigned local_health_max = 8;  ///< The highest local health score (Lifeguard's S).
   /// Confirmations at which a suspicion's timeout is shortest (Lifeguard's K).

@@ -86,6 +86,12 @@ struct connectivity_changed {
   lifering::connectivity connectivity;
 };
 
+/// We have joined or founded a cluster, and may own keys; joiner.hpp has the rules. This happens
+/// once, and once more after each leave.
+struct bootstrapped {
+  bool is_founder;  ///< No other member of our view has taken keys yet.
+};
+
 /// We have refused to admit an instance. This is for the log, which must limit its rate, because
 /// anybody can cause any number of these.
 struct join_refused {
@@ -139,8 +145,8 @@ struct inspection_ended {
 
 using effect =
     std::variant<send_datagram, open_stream, send_frame, close_stream, resolve_seed, member_changed,
-                 member_renewed, connectivity_changed, join_refused, completed, user_received,
-                 query_received, query_ended, inspection_ended>;
+                 member_renewed, connectivity_changed, bootstrapped, join_refused, completed,
+                 user_received, query_received, query_ended, inspection_ended>;
 
 /// The caller's buffer of effects. Packets live in slots that are reused, so that a steady state
 /// allocates nothing. Not thread-safe.

@@ -17,6 +17,7 @@ inline constexpr std::size_t tag = 1;  // Field numbers from 16 on take one byte
 inline constexpr std::size_t any_varint64 = tag + 10;
 inline constexpr std::size_t any_varint32 = tag + 5;
 inline constexpr std::size_t any_fixed64 = tag + 8;
+inline constexpr std::size_t any_fixed32 = tag + 4;
 inline constexpr std::size_t small = tag + 1;   // A flag or an enumeration.
 inline constexpr std::size_t prefix = tag + 3;  // Tag and length of up to 2 MiB.
 

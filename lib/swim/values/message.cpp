@@ -121,7 +121,8 @@ std::size_t size_bound(const view_row& value) noexcept {
 }
 
 std::size_t size_bound(const sender& value) noexcept {
-  return prefix + bytes(value.name) + 3 * any_varint64 + 3 * any_fixed64;
+  return prefix + bytes(value.name) + 2 * any_varint64 + 3 * any_fixed64 + any_varint32 +
+         any_fixed32;
 }
 
 std::size_t size_bound(const body& value) noexcept {

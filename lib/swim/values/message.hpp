@@ -32,7 +32,10 @@ struct sender {
   std::uint64_t placement = 0;         ///< A hash of the rule that maps keys to members.
   std::uint64_t view_digest = 0;       ///< A hash of the present members in its view.
   std::uint64_t ring_fingerprint = 0;  ///< A hash of its ring; 0 if it has none yet.
-  std::uint64_t known_members = 0;     ///< Present members in the sender's view, itself included.
+  std::uint32_t known_members = 0;     ///< Present members in the sender's view, itself included.
+  /// The process that the packet is meant for, as the salt of its epoch (see record.hpp). 0 if it
+  /// is meant for whoever listens at the address, as a reply or a request to a seed is.
+  std::uint32_t addressee = 0;
 
   /// False in packets of the encryption handshake, which carry no digest and no fingerprint.
   bool has_view() const noexcept { return known_members != 0; }

@@ -180,8 +180,8 @@ constexpr std::uint64_t generation_of(std::uint64_t epoch) noexcept {
   return epoch >> epoch_salt_bits;
 }
 
-constexpr std::uint64_t salt_of(std::uint64_t epoch) noexcept {
-  return epoch & ((std::uint64_t{1} << epoch_salt_bits) - 1);
+constexpr std::uint32_t salt_of(std::uint64_t epoch) noexcept {
+  return static_cast<std::uint32_t>(epoch);
 }
 
 constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt) noexcept {

@@ -35,11 +35,6 @@ bool is_empty(const swim::packet& packet) noexcept {
          std::holds_alternative<std::monostate>(packet.body);
 }
 
-bool is_inspection(const swim::body& content) noexcept {
-  return std::holds_alternative<swim::inspect_request>(content) ||
-         std::holds_alternative<swim::inspect_reply>(content);
-}
-
 template <class Entry>
 void remember(std::list<Entry>& in, Entry entry) {
   if (in.size() == recent_max) in.pop_front();
@@ -86,8 +81,9 @@ datagram_handshake::verdict datagram_handshake::receive(const swim::packet& deco
 }
 
 bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endpoint& to,
-                                      std::size_t size, const swim::protocol& machine,
-                                      base::time_point now, std::vector<std::uint8_t>& out) {
+                                      bool is_member, std::size_t size,
+                                      const swim::protocol& machine, base::time_point now,
+                                      std::vector<std::uint8_t>& out) {
   LIFERING_CHECK(!reply.empty());
   const auto updates_within = [&](std::size_t bytes) {
     return machine.updates_within(bytes - std::min(bytes, codec_.overhead() + handshake_size_max));
@@ -100,14 +96,16 @@ bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endp
     const auto dropped = std::ranges::find(requests_, to, &recent<swim::body>::peer);
     if (dropped != requests_.end()) {
       made = updates_within(std::min(size, datagram_max_ - swim::size_bound(dropped->value)));
-      // An inspection may go to another cluster, and updates would merge that cluster with ours.
-      if (is_inspection(dropped->value)) made.updates.clear();
+      // A process that we neither know nor have asked to admit us may belong to another
+      // installation, and our updates would merge the two.
+      if (!is_member && !std::holds_alternative<swim::view_compare>(dropped->value))
+        made.updates.clear();
       made.body = std::move(dropped->value);
       requests_.erase(dropped);
       codec_.encode(made, out, reply);
       return true;
     }
-    made = updates_within(size);
+    if (is_member) made = updates_within(size);
   }
   if (made.updates.empty()) made = empty_packet(*machine.self());
   // Pad the packet, because the peer limits its answer to the size of our packet, and needs more

@@ -49,8 +49,9 @@ class datagram_handshake {
   /// Appends our reply to a datagram of `size` bytes. The source of that datagram may be forged, so
   /// the reply is no larger, unless it repeats a request that we had sent to this address anyway.
   /// Returns false if no reply fits.
-  bool encode_reply(const handshake_numbers& reply, const endpoint& to, std::size_t size,
-                    const swim::protocol& machine, base::time_point now,
+  /// `is_member` says whether our member table has the process that sent that datagram.
+  bool encode_reply(const handshake_numbers& reply, const endpoint& to, bool is_member,
+                    std::size_t size, const swim::protocol& machine, base::time_point now,
                     std::vector<std::uint8_t>& out);
 
   /// Returns the handshake numbers to put into a datagram that the protocol sends. Call it once for

@@ -120,6 +120,7 @@ bool node::carry_out(const swim::effect& effect) {
                         },
                         [&](const swim::member_renewed&) { return false; },
                         [&](const swim::connectivity_changed&) { return false; },
+                        [&](const swim::bootstrapped&) { return false; },
                         [&](const swim::join_refused&) { return false; },
                         [&](const swim::completed& what) {
                           cluster_.completed(id_, what);

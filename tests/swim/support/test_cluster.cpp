@@ -31,6 +31,8 @@ std::size_t test_cluster::add(const std::string& name, const std::string& addres
   record_fields self;
   self.name = name;
   self.address = made.address;
+  self.phase = first_phase;
+  self.weight = first_weight;
   made.machine = std::make_unique<protocol>(settings_, self, base::rng(random_.next()), now_);
   return index;
 }
@@ -106,6 +108,8 @@ void test_cluster::carry_out(std::size_t member_index, effects& out) {
     } else if (const auto* n = std::get_if<member_changed>(&e)) {
       at(member_index)
           .events.push_back({now_, n->kind, std::string(n->subject->name()), n->subject->epoch});
+    } else if (std::holds_alternative<bootstrapped>(e)) {
+      at(member_index).bootstrapped_at = now_;
     } else if (const auto* done = std::get_if<completed>(&e)) {
       at(member_index).done.push_back(*done);
     } else if (const auto* message = std::get_if<user_received>(&e)) {
@@ -126,7 +130,7 @@ void test_cluster::deliver(std::size_t to, std::function<void()> what) {
 void test_cluster::send(std::size_t from, const endpoint& to, const packet& content) {
   const std::size_t target = by_address(to);
   if (target == nobody || is_cut(from, target)) return;
-  if (filter && !filter(from, target, content)) return;
+  if ((filter && !filter(from, target, content)) || (mismatch && mismatch(from, target))) return;
   LIFERING_CHECK(size_bound(content) <= settings_.datagram_budget);
   after(latency, [this, from, target, content] {
     if (!at(target).running) {
@@ -166,11 +170,14 @@ void test_cluster::connect(std::size_t from, const open_stream& asked) {
     });
     return;
   }
-  if (!at(target).running || (refuses_stream && refuses_stream(from, target))) {
-    after(2 * latency, [this, from, asked] {
-      deliver(from, [this, from, asked] {
+  std::error_code error = mismatch ? mismatch(from, target) : std::error_code();
+  if (!at(target).running || (refuses_stream && refuses_stream(from, target)))
+    error = errc::unreachable;
+  if (error) {
+    after(2 * latency, [this, from, asked, error] {
+      deliver(from, [this, from, asked, error] {
         call(from, [&](protocol& m, effects& out) {
-          m.handle(now_, stream_ended{asked.stream, errc::unreachable}, out);
+          m.handle(now_, stream_ended{asked.stream, error}, out);
         });
       });
     });
@@ -300,6 +307,8 @@ void test_cluster::restart(std::size_t member_index, const std::string& address,
   }
   record_fields self;
   self.name = v.name;
+  self.phase = first_phase;
+  self.weight = first_weight;
   if (!address.empty()) v.address = *endpoint::parse(address);
   self.address = told.empty() ? v.address : *endpoint::parse(told);
   v.machine = std::make_unique<protocol>(settings_, self, base::rng(random_.next()), now_);
@@ -307,6 +316,7 @@ void test_cluster::restart(std::size_t member_index, const std::string& address,
   v.frozen = false;
   v.held.clear();
   v.events.clear();
+  v.bootstrapped_at = base::never;
 }
 
 void test_cluster::cut(std::size_t from, std::size_t to) {

@@ -34,6 +34,7 @@ struct test_member {
   std::vector<seen> events;
   std::vector<completed> done;
   std::vector<user_received> messages;
+  base::time_point bootstrapped_at = base::never;
   bool running = true;                     ///< Its process exists.
   bool host_up = true;                     ///< Its host answers for closed ports.
   bool frozen = false;                     ///< Stopped: neither hears nor acts.
@@ -97,6 +98,11 @@ class test_cluster {
   std::function<bool(std::size_t from, std::size_t to)> refuses_stream;
   /// Chooses the member that answers at a shared address; by default the newest.
   std::function<std::size_t(const endpoint&)> holder;
+  /// Whether the two members have different cluster ids or keys: the error of their streams.
+  std::function<std::error_code(std::size_t from, std::size_t to)> mismatch;
+  /// The phase and weight with which add() and restart() start a member.
+  member_phase first_phase = member_phase::serving;
+  weight first_weight{};
   /// Answers resolve_seed; by default texts are endpoints.
   std::function<seed_resolved(const std::string&)> resolver;
 
