@@ -2,20 +2,20 @@
 groups:
   - name: lifering
     rules:
-      # Members that left are not missed. What a member without peers believes doesn't count.
+      # Members that left, were replaced or had no keys are not missed. What a member without peers believes doesn't count.
       - alert: LiferingMembersMissing
-        expr: max by (job) (lifering_members_failed and ignoring (reason) lifering_connectivity{reason="joined"} == 1) > 0
+        expr: max by (job) (lifering_members_unreplaced and ignoring (reason) lifering_connectivity{reason="joined"} == 1) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} failed in {{ $labels.job }}; run lifering status, then lifering why NAME"
+          summary: "{{ $value }} failed in {{ $labels.job }}; run lifering members --all, then lifering why NAME"
 
       # Also finds groups that have never met. In a partition members are missing instead.
       - alert: LiferingViewsDiffer
         expr: |
           count by (job) (count_values by (job) ("ring",
             lifering_ring_fingerprint and ignoring (reason) lifering_connectivity{reason="joined"} == 1)) > 1
-          unless max by (job) (lifering_members_failed) > 0
+          unless max by (job) (lifering_members_unreplaced) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -10,7 +10,7 @@ tests:
       - {series: 'lifering_connectivity{job="shop", instance="b", reason="joined"}', values: 1 0 1+0x18}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="a"}', values: 7+0x20}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="b"}', values: 7 8 9 7+0x17}
-      - {series: 'lifering_members_failed{job="shop", instance="a"}', values: 0 1 0+0x18}
+      - {series: 'lifering_members_unreplaced{job="shop", instance="a"}', values: 0 1 0+0x18}
       - {series: 'lifering_udp_blocked_total{job="shop", instance="a"}', values: 0 50+0x19}
       - {series: 'lifering_dropped_total{job="shop", instance="a", reason="cannot_decrypt"}', values: 0 900+0x19}
     promql_expr_test:
@@ -25,7 +25,7 @@ tests:
       - {series: 'lifering_connectivity{job="shop", instance="b", reason="joined"}', values: 1+0x20}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="a"}', values: 7+0x20}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="b"}', values: 8+0x20}
-      - {series: 'lifering_members_failed{job="shop", instance="a"}', values: 2+0x20}
+      - {series: 'lifering_members_unreplaced{job="shop", instance="a"}', values: 2+0x20}
     promql_expr_test:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[20m]))
         eval_time: 20m
@@ -38,7 +38,7 @@ tests:
       - {series: 'lifering_connectivity{job="shop", instance="b", reason="joined"}', values: 1+0x20}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="a"}', values: 7+0x20}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="b"}', values: 8+0x20}
-      - {series: 'lifering_members_failed{job="shop", instance="a"}', values: 0+0x20}
+      - {series: 'lifering_members_unreplaced{job="shop", instance="a"}', values: 0+0x20}
     promql_expr_test:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[20m]))
         eval_time: 20m
@@ -71,7 +71,7 @@ tests:
       - {series: 'lifering_connectivity{job="shop", instance="b", reason="joined"}', values: 0+0x20}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="a"}', values: 7+0x20}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="b"}', values: 8+0x20}
-      - {series: 'lifering_members_failed{job="shop", instance="b"}', values: 1+0x20}
+      - {series: 'lifering_members_unreplaced{job="shop", instance="b"}', values: 1+0x20}
     promql_expr_test:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[20m]))
         eval_time: 20m

@@ -25,7 +25,7 @@ metadata:
 spec:
   serviceName: lifering
   replicas: 5
-  # The first pod may not be ready before a second has started. Updates still go one by one.
+  # Pods start together, and updates go one by one. If you know your size, add --bootstrap-expect.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -45,8 +45,10 @@ spec:
           command: [lifering-agent]
           args:
             - --name=$(POD_NAME)
-            - --cluster=shop
-            - --bind=0.0.0.0:7946
+            # Pod addresses are reused, so installations that share a network need different ids.
+            - --cluster=$(POD_NAMESPACE)
+            # [::] covers IPv4 too, so these work on IPv4, IPv6 and dual-stack networks.
+            - --bind=[::]:7946
             - --advertise=$(POD_IP)
             - --join=lifering
             - --no-serve-alone
@@ -54,10 +56,11 @@ spec:
             - --encryption=require
             # A sidecar (Istio, Linkerd) makes remote clients arrive from loopback. If the pod has one, add a token
             # to the secret, and set LIFERING_CONTROL_TOKEN_FILE below; the agent and `lifering` both read it.
-            - --control=0.0.0.0:7947
+            - --control=[::]:7947
             - --log-format=json
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: LIFERING_CONTROL, value: "127.0.0.1:7947"}
           ports:

@@ -50,8 +50,8 @@ struct member_event {
   std::uint32_t merged = 0;  ///< How many earlier events about this member were merged into it.
   member subject;            ///< The member after the change.
 
-  /// True if the member's process was restarted so quickly that it was never reported as gone. It
-  /// keeps its keys, but has lost whatever it held in memory.
+  /// True if the member has a new epoch and was never reported as gone, as after a quick restart of
+  /// its process. It keeps its keys, but assume that it has lost whatever it held in memory.
   bool restarted = false;
 };
 

@@ -53,8 +53,14 @@ struct member {
   /// and not the address, so a member that restarts at another address gets its keys back.
   std::string name;
 
-  /// Identifies the instance, that is, one run of a process under this name. A restart gets a
-  /// greater epoch. Only the order of epochs has a meaning.
+  /// Orders the instances of this name; a greater epoch replaces a smaller one, and only that order
+  /// has a meaning. Every start of a process begins a new instance. A running process begins one
+  /// too, and so raises its epoch, in three cases:
+  ///   - it meets members that remember a greater epoch of its name, usually at its first join;
+  ///   - it joins again after leave();
+  ///   - it returns after it was given up with monitor::forget().
+  /// So an equal epoch proves that a process has not restarted, but a greater one doesn't prove
+  /// that it has. Don't keep your own epoch from before the join.
   std::uint64_t epoch = 0;
 
   /// SWIM's incarnation number, which tells newer gossip about this member from older. Only the

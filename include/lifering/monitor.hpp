@@ -89,6 +89,12 @@ class LIFERING_API monitor {
   /// `protocol.tombstone_time` say how many and for how long. The list is at most a second old.
   std::vector<member> tombstones() const;
 
+  /// Those tombstones that are a gap in the cluster, sorted by name. A member that had keys is
+  /// missing until it returns, until a member with a new name has joined in its place, or for
+  /// `protocol.missing_time`. A member that was gone before we heard from it is not missing here,
+  /// though it may be at older members. The list is at most a second old.
+  std::vector<member> missing() const;
+
   /// Which peers have the same ring as we do, with the round-trip time to each and when we last
   /// heard from it. Linear in the number of members. If the object runs on your executor, the data
   /// is up to a second old.

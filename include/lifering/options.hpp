@@ -89,6 +89,11 @@ struct protocol_options {
   /// How long failed and left members are remembered. At least 10 probe intervals; at most 7 days.
   std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
+  /// How long a failed or left member counts as missing, unless a new member replaces it sooner;
+  /// see monitor::missing(). Raise it if hosts that reboot must hold up `lifering rolling` and
+  /// `lifering keys rotate` for longer. 0 to 7 days, in whole seconds.
+  std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
+
   /// Flap damping. A member that fails twice within five times this duration stays out of the ring
   /// for this long after it is back. Each further failure doubles the time, up to 16 times.
   /// Restarts don't count, nor do failures of a quarter of the cluster at once. 0 (off), or 1 s to
@@ -189,13 +194,16 @@ struct LIFERING_API options {
   std::string name{};     ///< Required. 1 to 255 bytes, unique in the cluster, kept over restarts.
   std::string cluster{};  ///< Required. 1 to 64 bytes; packets of other clusters are dropped.
 
-  /// `IP:PORT` or `[IPV6]:PORT` to listen on, UDP and TCP. Port 0 lets the system choose. Default:
-  /// every IPv4 interface, port 7946.
-  std::string bind = "0.0.0.0:7946";
+  /// `IP:PORT` or `[IPV6]:PORT` to listen on, UDP and TCP. Port 0 lets the system choose. The
+  /// default, [::], stands for all IPv6 and IPv4 addresses of the host, and works on a host that
+  /// has only one of the two. 0.0.0.0 stands for its IPv4 addresses; start() refuses it on a host
+  /// that has only IPv6 addresses.
+  std::string bind = "[::]:7946";
 
   /// `IP:PORT` or `HOST:PORT` at which peers reach us, if that differs from `bind`, as behind NAT.
   /// The port defaults to the bound one. start() resolves a host name once, and waits for that.
-  /// Wildcard, multicast and broadcast addresses are refused.
+  /// An IPv6 address needs brackets only if a port follows. Wildcard, multicast and broadcast
+  /// addresses are refused.
   ///
   /// If this is empty, we advertise the bound address. If that is a wildcard (0.0.0.0 or [::]), we
   /// advertise the local address of the route to the seeds. With a wildcard bind, if our host later
@@ -264,13 +272,23 @@ struct LIFERING_API options {
 
   /// Whether we own keys before we have joined another member. True suits a cache, which is useful
   /// without peers. Choose false if a member that can't reach its seeds must not take all keys. Our
-  /// phase then stays `joining` until we have joined once, or until a join finds that we are the
-  /// only seed, and so founds a new cluster. The first member of a new cluster with several seeds
+  /// phase then stays `joining` until we have joined once, or have founded a new cluster. We found
+  /// one when all seeds have led only to ourselves for five seconds (or ten probe intervals, if
+  /// that is less), however late that begins. The first member of a new cluster with several seeds
   /// therefore owns nothing until a second member has started.
   ///
   /// This protects only the start. It does not keep two members from owning one key during a later
   /// partition, so the ring alone is not a lock.
   bool serve_alone = true;
+
+  /// The number of members with which a new cluster begins, as in Consul. Our phase stays `joining`
+  /// until that many members with a weight above 0 are present, ourselves included, or until we
+  /// have joined a cluster that is serving already. Later the cluster may shrink below this number.
+  /// Unless it is 0, it replaces the rules for the start that `serve_alone` describes.
+  ///
+  /// Give all members the same value. More than half of your planned size rules out that two groups
+  /// found a cluster each. 0 (off) to `limits.members`.
+  unsigned bootstrap_expect = 0;
 
   /// The algorithm that assigns keys to members; see <lifering/placement.hpp>. It must be the same
   /// on all members. A seed refuses a member with another placement.

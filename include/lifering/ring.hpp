@@ -63,9 +63,9 @@ struct ring_node {
   lifering::weight weight{};  ///< Its relative share of the keys. With 0 it owns none.
   std::string zone{};         ///< A failure domain, such as a rack. 0 to 64 bytes.
 
-  /// Tells the runs of one node apart; in a cluster it is member::epoch. A new epoch means that the
-  /// node has restarted and lost what it held in memory. Changing the epoch moves no key and leaves
-  /// the fingerprint as it is, but it does make a new state, and diff() reports the restart.
+  /// Tells the instances of one node apart; in a cluster it is member::epoch. With a new epoch, the
+  /// node may have restarted and lost what it held in memory. Changing the epoch moves no key and
+  /// leaves the fingerprint as it is, but it does make a new state, and diff() reports the restart.
   std::uint64_t epoch = 0;
 
   friend bool operator==(const ring_node&, const ring_node&) = default;

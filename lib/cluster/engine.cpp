@@ -46,6 +46,14 @@ bool is_stopped(const asio::any_io_executor& executor) {
   return io != nullptr && io->context().stopped();
 }
 
+std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
+  std::vector<member> result;
+  for (const auto& row : rows)
+    result.push_back(swim::to_member(*swim::believed(row.subject, row.incarnation, row.state)));
+  std::ranges::sort(result, {}, &member::name);
+  return result;
+}
+
 std::uint64_t random_seed() {
   std::random_device device;
   return (std::uint64_t{device()} << 32U) | device();
@@ -155,6 +163,8 @@ net::driver_options engine::driver_options(std::string_view towards) const {
   result.protocol.limits = options_.limits;
   result.protocol.placement = options_.placement.id();
   result.protocol.placement_name = describe(options_.placement);
+  result.protocol.serve_alone = options_.serve_alone;
+  result.protocol.bootstrap_expect = options_.bootstrap_expect;
   result.protocol.take_all_when_isolated = options_.take_all_when_isolated;
   result.protocol.refuses =
       [events = dispatcher_](std::size_t payload) -> std::optional<swim::refusal_reason> {
@@ -457,10 +467,8 @@ void engine::join(swim::command_id id, std::vector<std::string> seeds, base::dur
   publisher_->expect_join();
   const bool has_seeds = !seeds.empty();
   issue(swim::join_command{id, std::move(seeds), timeout}, [=, this](const swim::completed& done) {
-    if (!done.error) has_joined_ = true;
     // The driver has logged the failed lookups.
-    status_log_.join_ended({done.error, done.detail, done.count}, has_seeds,
-                           has_joined_ || options_.serve_alone);
+    status_log_.join_ended({done.error, done.detail, done.count}, has_seeds, may_own_keys());
     finish(id, to_outcome(done));
   });
 }
@@ -553,7 +561,7 @@ engine::role engine::effective_role() const {
   role result = requested_role_;
   if (result.phase != member_phase::serving) return result;
   if (leaving_ || health_.unhealthy()) result.phase = member_phase::draining;
-  if (!has_joined_ && !options_.serve_alone) result.phase = member_phase::joining;
+  if (!may_own_keys()) result.phase = member_phase::joining;
   return result;
 }
 
@@ -660,6 +668,9 @@ void engine::on_effects(std::span<const swim::effect> effects) {
       if (const auto entry = continuations_.extract(done->command)) entry.mapped()(*done);
     } else if (const auto* received = std::get_if<swim::user_received>(&effect)) {
       messages.push_back({received->from, received->kind, received->payload, system_clock::now()});
+    } else if (const auto* begun = std::get_if<swim::bootstrapped>(&effect)) {
+      if (begun->is_founder && !may_own_keys()) log_(log_level::info, "Founded a new cluster.");
+      has_joined_ = true;
     } else if (const auto* refusal = std::get_if<swim::join_refused>(&effect)) {
       status_log_.join_refused(*refusal, steady_now());
       driver_->rejections().add(refusal->reason, refusal->address, refusal->is_advertised,
@@ -719,7 +730,6 @@ void engine::commit() {
 void engine::collect_connectivity() {
   const auto current = driver_->protocol().connectivity();
   if (std::exchange(collected_connectivity_, current) == current) return;
-  if (current == connectivity::joined) has_joined_ = true;
   batch_.connectivity_events.push_back({0, system_clock::now(), current});
   batch_.urgent = true;
 }
@@ -779,7 +789,10 @@ std::chrono::milliseconds engine::protocol_lag() const noexcept {
 
 void engine::refresh_measurements() {
   const auto& protocol = driver_->protocol();
-  if (tombstones_.size() != protocol.tombstones()) refresh_tombstones();
+  // Any newcomer may replace a missing member.
+  const bool may_be_replaced =
+      !unreplaced_.empty() && measurements_.view_digest != protocol.view_digest();
+  if (tombstones_.size() != protocol.tombstones() || may_be_replaced) refresh_tombstones();
   const std::lock_guard lock(mutex_);
   measurements_.protocol = protocol.stats();
   measurements_.protocol_gauges = protocol.gauges();
@@ -798,9 +811,12 @@ void engine::refresh_tombstones() {
     const bool gone = state == member_state::failed || state == member_state::left;
     if (gone && subject->name() != options_.name) rows.push_back({subject, incarnation, state});
   };
-  if (driver_->protocol().tombstones() > 0) driver_->protocol().for_each_member(collect);
+  const auto& protocol = driver_->protocol();
+  if (protocol.tombstones() > 0) protocol.for_each_member(collect);
+  auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
   const std::lock_guard lock(mutex_);
   tombstones_ = std::move(rows);
+  unreplaced_ = std::move(unreplaced);
 }
 
 void engine::refresh_peers() {
@@ -825,11 +841,17 @@ std::vector<member> engine::tombstones() const {
   std::unique_lock lock(mutex_);
   const auto rows = tombstones_;
   lock.unlock();
-  std::vector<member> result;
-  for (const auto& row : rows)
-    result.push_back(swim::to_member(*swim::believed(row.subject, row.incarnation, row.state)));
-  std::ranges::sort(result, {}, &member::name);
-  return result;
+  return sorted_members(rows);
+}
+
+std::vector<member> engine::missing() const {
+  std::unique_lock lock(mutex_);
+  auto rows = unreplaced_;
+  lock.unlock();
+  std::erase_if(rows, [this](const swim::view_row& each) {
+    return std::chrono::seconds(each.age_seconds) >= options_.protocol.missing_time;
+  });
+  return sorted_members(rows);
 }
 
 ring_agreement engine::agreement() const {
@@ -867,6 +889,8 @@ measurements engine::measure() const {
   measurements result = measurements_;
   for (const auto& row : tombstones_)
     ++(row.state == member_state::left ? result.left : result.failed);
+  for (const auto& row : unreplaced_)
+    if (row.state == member_state::failed) ++result.unreplaced;
   lock.unlock();
   const auto members = publisher_->records();
   for (const auto& each : *members)

@@ -101,6 +101,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::uint64_t evictions() const noexcept { return evictions_; }
   std::chrono::milliseconds protocol_lag() const noexcept;
   std::vector<member> tombstones() const;
+  std::vector<member> missing() const;
   ring_agreement agreement() const;
   measurements measure() const;
   void report_service(const std::string& name, std::optional<service_report> report);
@@ -165,6 +166,9 @@ class engine : public std::enable_shared_from_this<engine> {
   void join_in_background();
   void announce_leave(swim::command_id id, outcome agreement);
   role effective_role() const;
+  bool may_own_keys() const {
+    return has_joined_ || (options_.serve_alone && options_.bootstrap_expect == 0);
+  }
   swim::record_ptr with_own_role(swim::record_ptr record) const;
   void announce(role value);
   void advance_health();
@@ -211,6 +215,7 @@ class engine : public std::enable_shared_from_this<engine> {
   measurements measurements_;
   std::map<std::string, service_report> service_reports_;
   std::vector<swim::view_row> tombstones_;
+  std::vector<swim::view_row> unreplaced_;  ///< Those in whose place no new member has joined.
   std::vector<swim::peer_observation> peers_;
   std::vector<rejection> rejections_;
   std::uint64_t peers_ring_version_ = 0;  ///< The ring that `peers_` were compared with.

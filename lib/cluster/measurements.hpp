@@ -23,6 +23,7 @@ struct measurements {
   std::uint64_t alive = 0;
   std::uint64_t suspect = 0;
   std::uint64_t failed = 0;
+  std::uint64_t unreplaced = 0;
   std::uint64_t left = 0;
   std::uint64_t view_digest = 0;
   std::uint64_t local_health = 0;

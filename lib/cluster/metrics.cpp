@@ -36,6 +36,8 @@ void add_gauges(const measurements& n, metric_table& to) {
   to.gauge("members_alive", "Members that answer, ourselves included.", n.alive);
   to.gauge("members_suspect", "Members that are suspected.", n.suspect);
   to.gauge("members_failed", "Tombstones of failed members.", n.failed);
+  to.gauge("members_unreplaced",
+           "Failed members that had keys, and that no new member has replaced.", n.unreplaced);
   to.gauge("members_left", "Tombstones of members that left.", n.left);
   to.gauge("view_digest", "Digest of the present members; equal views have equal digests.",
            n.view_digest);

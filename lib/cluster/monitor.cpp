@@ -54,6 +54,10 @@ std::vector<member> monitor::tombstones() const {
   return engine::of(*cluster_).tombstones();
 }
 
+std::vector<member> monitor::missing() const {
+  return engine::of(*cluster_).missing();
+}
+
 ring_agreement monitor::agreement() const {
   auto& on = engine::of(*cluster_);
   if (on.has_own_threads() && running() && on.may_wait()) {

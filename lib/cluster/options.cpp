@@ -62,12 +62,17 @@ void check_addresses(const options& given, option_checks& check) {
                 });
   if (given.advertise.empty()) return;
   const auto advertise = net::advertise_text::parse(given.advertise);
-  const bool reachable = advertise && !(advertise->address &&
-                                        (!net::is_one_host(*advertise->address) ||
-                                         is_unbracketed_v6(given.advertise, *advertise->address)));
+  const auto address = advertise ? advertise->address : std::nullopt;
+  const bool reachable = advertise && (!address || net::is_one_host(*address));
   check.require(reachable, errc::invalid_address, [&] {
     return "others can't reach us at " + quoted(given.advertise) + port_fault(given.advertise) +
            "; IP:PORT or HOST:PORT of one machine would be right, such as 10.0.0.1:7946";
+  });
+  const bool is_deaf = address && !address->is_v4() && bind && bind->is_v4() && !given.transport;
+  check.require(!is_deaf, errc::invalid_address, [&] {
+    return "we would advertise the IPv6 address " + quoted(given.advertise) +
+           ", but listen only on IPv4, at " + quoted(given.bind) +
+           "; bind to [::] instead (--bind)";
   });
 }
 
@@ -88,6 +93,7 @@ void check_protocol(const protocol_options& given, option_checks& check) {
   check.range("protocol.retransmit_multiplier", given.retransmit_multiplier, 1, 100);
   check.zero_or_range("protocol.push_pull_interval", given.push_pull_interval, 100ms, 24h);
   check.range("protocol.stream_timeout", given.stream_timeout, 10ms, 10min);
+  check.range("protocol.missing_time", given.missing_time, 0ms, 168h);
   check.range("protocol.tombstone_time", given.tombstone_time, 10 * given.probe_interval, 168h);
   check.zero_or_range("protocol.hold_down", given.hold_down, 1s, 1h);
 }
@@ -95,6 +101,7 @@ void check_protocol(const protocol_options& given, option_checks& check) {
 void check_limits(const options& given, option_checks& check) {
   check.range("limits.datagram", given.limits.datagram, 512, 65507);
   check.range("limits.members", given.limits.members, 2, 1'000'000);
+  check.range("bootstrap_expect", given.bootstrap_expect, 0, given.limits.members);
   check.range("limits.tombstones", given.limits.tombstones, 16, 1'000'000);
   check.range("limits.streams", given.limits.streams, 4, 10'000);
   check.range("limits.streams_per_source", given.limits.streams_per_source, 1, 10'000);

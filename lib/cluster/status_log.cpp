@@ -49,7 +49,8 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
     // This is either the first member of a cluster, or a member that advertises the address of a
     // seed by mistake. The line gives the reason, so that the operator can tell.
     const std::string why = has_seeds ? "Every seed is ourselves" : "No seed was given";
-    return log_(log_level::info, why + ". Serving alone.");
+    return log_(log_level::info,
+                why + (serves_alone ? ". Serving alone." : ". Waiting for the expected members."));
   }
   const auto why = result.reason.empty() ? result.error.message() : result.reason;
   auto line = result.error == errc::no_seed_answered

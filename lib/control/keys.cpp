@@ -106,7 +106,7 @@ key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds
     all[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
     all[name].problem = "no answer";
-  for (const auto& each : monitor(asker).tombstones())
+  for (const auto& each : monitor(asker).missing())
     if (each.state == member_state::failed) all[each.name].problem = "failed";
   return all;
 }
@@ -135,13 +135,13 @@ void require_no_problem(const key_reports& all, int status, const std::string& c
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
-void require_whole_cluster(cluster& asker) {
+cluster_status require_whole_cluster(cluster& asker) {
   auto found = survey(asker);
   found.has_owners = true;  // A rotation is safe even if all members are drained.
   std::string explanation;
   for (const auto& problem : found.problems())
     explanation += problem + "; ";
-  if (explanation.empty()) return;
+  if (explanation.empty()) return found;
   explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
   if (!found.failed.empty()) explanation += " (lifering forget NAME gives one up)";
   throw http_error(503, explanation);
@@ -191,14 +191,11 @@ response post_rotate(context& on, const request& asked) {
   accept_only(asked, {"without_left"});
   // Longer than usual, because each member writes its key file before it answers.
   const auto timeout = 3 * query_timeout(on.cluster);
-  require_whole_cluster(on.cluster);
+  const auto found = require_whole_cluster(on.cluster);
   // A member that has left may come back, for example after a reboot, and would have only the old
   // key.
-  std::vector<std::string> left;
-  for (const auto& each : monitor(on.cluster).tombstones())
-    left.push_back(each.name);
-  if (!left.empty() && !flag_of(asked, "without_left"))
-    throw http_error(503, base::name_list(left) +
+  if (!found.left.empty() && !flag_of(asked, "without_left"))
+    throw http_error(503, base::name_list(found.left) +
                               ": left, and could not return with the old key; nothing was changed; "
                               "wait, or rotate --without-left");
   auto before = ask_step(on.cluster, "check", timeout);
@@ -229,6 +226,9 @@ response post_rotate(context& on, const request& asked) {
   }
   everywhere("retire " + id,
              "all others have only the key " + id + ", so copy their key file there");
+  std::vector<std::string> left;
+  for (const auto& each : monitor(on.cluster).tombstones())
+    left.push_back(each.name);
   return reply({{"key", id}, {"members", before.size()}, {"left", left}});
 }
 

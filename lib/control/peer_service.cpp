@@ -36,4 +36,9 @@ std::chrono::milliseconds query_timeout(const cluster& asker) {
                   std::chrono::milliseconds(2000));
 }
 
+const member& member_after(const member_list& members, const std::string& name) {
+  const auto next = std::ranges::upper_bound(members, name, {}, &member::name);
+  return next == members.end() ? members[0] : *next;
+}
+
 }  // namespace lifering::control

@@ -46,4 +46,7 @@ class peer_service {
 /// member that does not answer. That is 2 s with the default options.
 std::chrono::milliseconds query_timeout(const cluster& asker);
 
+/// The member that follows this name in a list that is not empty. The first follows the last.
+const member& member_after(const member_list& members, const std::string& name);
+
 }  // namespace lifering::control

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <lifering/hash.hpp>
+#include <map>
 #include <thread>
 
 #include "base/text.hpp"
@@ -13,6 +14,58 @@ namespace {
 
 /// A member appends this character to its answer if services_are_settled() is false for it.
 constexpr char unsettled_mark = '!';
+
+/// An answer names at most this many missing members, so that it fits into any datagram.
+constexpr std::size_t missing_told_max = 16;
+
+/// How an answer names a missing member. The name itself could be too long.
+std::string missing_mark(const member& gone) {
+  return ' ' + std::to_string(crc32(gone.name)) + ';';
+}
+
+/// Adds the members that we or any peer miss, and cuts those marks off the peers' answers. No
+/// single member can tell alone: it may have started after the failure, or may not have heard from
+/// the failed member for so long that it takes an earlier newcomer for the replacement.
+void collect_missing(cluster& asker, std::map<std::string, std::string>& answers,
+                     cluster_status& found) {
+  std::string marks;
+  for (const auto& each : monitor(asker).missing())
+    marks += missing_mark(each);
+  for (auto& [name, answer] : answers) {
+    const auto first = std::min(answer.find(' '), answer.size());
+    marks += answer.substr(first);
+    answer.erase(first);
+  }
+  for (const auto& each : monitor(asker).tombstones()) {
+    if (marks.find(missing_mark(each)) != std::string::npos)
+      (each.state == member_state::failed ? found.failed : found.left).push_back(each.name);
+  }
+}
+
+/// Has each member try UDP and TCP to the member after it, which tests both directions of every
+/// host's firewall. Returns the first path that fails twice.
+std::optional<cluster_status::blocked_path> find_blocked_path(cluster& asker,
+                                                              const member_list& members) {
+  const auto ask = [&asker](std::string target, std::vector<std::string> asked) {
+    return messenger(asker)
+        .query({topic::reach, std::move(target), std::move(asked)}, query_timeout(asker) * 3 / 2)
+        .or_throw()
+        .answers;
+  };
+  const auto answers = ask("", {});
+  for (const member& each : members) {
+    const auto answer = answers.find(each.name);
+    if (answer != answers.end() && answer->second == "udp tcp") continue;
+    // We stand in for a member that does not link lifering::control.
+    const auto& from = answer != answers.end() ? each.name : monitor(asker).settings().name;
+    const auto& to = member_after(members, each.name).name;
+    if (from == to) continue;
+    // If neither protocol works, the member is gone or hangs, which the survey reports.
+    const std::string again = ask(to, {from})[from];
+    if (again == "- tcp" || again == "udp -") return {{again == "- tcp" ? "UDP" : "TCP", from, to}};
+  }
+  return std::nullopt;
+}
 
 /// A checksum of the names and epochs of all members. Comparing the fingerprints of rings is not
 /// enough, since they change neither when a member restarts nor when a member without keys joins.
@@ -34,11 +87,12 @@ cluster_status survey_once(cluster& asker) {
   found.members = asker.members();
   found.fingerprint = rings.fingerprint;
   found.has_owners = asker.ring().size() > 0;
-  for (const auto& each : monitor(asker).tombstones())
-    if (each.state == member_state::failed) found.failed.push_back(each.name);
-  for (const auto& name : replies.silent)
-    if (found.members.find(name) && !std::ranges::binary_search(found.failed, name))
+  collect_missing(asker, replies.answers, found);
+  for (const auto& name : replies.silent) {
+    const member* silent = found.members.find(name);
+    if (silent && !silent->weight.owns_nothing() && !std::ranges::binary_search(found.failed, name))
       found.silent.push_back(name);
+  }
   for (auto& [name, view] : replies.answers)
     if (std::erase(view, unsettled_mark) > 0) found.unsettled.push_back(name);
   const auto our_view = view_checksum(found.members);
@@ -67,6 +121,10 @@ bool services_are_settled(const cluster& member) {
 void peer_service::answer_view(const incoming_query& query) {
   auto answer = view_checksum(cluster_.members());
   if (!services_are_settled(cluster_)) answer += unsettled_mark;
+  auto missing = monitor(cluster_).missing();
+  std::ranges::stable_sort(missing, {}, &member::state);  // The failed ones matter most.
+  for (std::size_t i = 0; i < std::min(missing.size(), missing_told_max); ++i)
+    answer += missing_mark(missing[i]);
   query.respond(std::move(answer));
 }
 
@@ -99,13 +157,18 @@ std::vector<std::string> cluster_status::problems() const {
   add(silent, " does not answer", " do not answer");
   add(differing, " has another view than this member", " have other views than this member");
   add(unsettled, " is moving data or can't serve it", " are moving data or can't serve it");
+  if (blocked) {
+    all.push_back(blocked->protocol + " is blocked between " + base::quoted(blocked->from) +
+                  " and " + base::quoted(blocked->to));
+  }
   if (!has_owners) all.emplace_back("no member owns keys");
   return all;
 }
 
 response get_status(context& on, const request& asked) {
   accept_only(asked, {});
-  const auto found = survey(on.cluster);
+  auto found = survey(on.cluster);
+  if (found.problems().empty()) found.blocked = find_blocked_path(on.cluster, found.members);
   const auto problems = found.problems();
   auto members = json::array();
   for (const auto& each : found.members)
@@ -120,6 +183,8 @@ response get_status(context& on, const request& asked) {
                 {"silent", found.silent},
                 {"differing", found.differing},
                 {"unsettled", found.unsettled},
+                {"blocked", found.blocked ? json::array({found.blocked->to, found.blocked->from})
+                                          : json::array()},
                 {"members", std::move(members)}});
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <lifering/cluster.hpp>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -12,10 +13,20 @@ struct cluster_status {
   member_list members;
   std::uint64_t fingerprint = 0;
   bool has_owners = false;
-  std::vector<std::string> silent;     ///< Members that did not answer.
+  std::vector<std::string> silent;     ///< Members with a weight that did not answer.
   std::vector<std::string> differing;  ///< Members whose ring or member list differs from ours.
+  /// The members that any member misses (see monitor::missing()), by their state.
   std::vector<std::string> failed;
+  std::vector<std::string> left;
   std::vector<std::string> unsettled;  ///< Members for which services_are_settled() is false.
+
+  /// A path on which a member that answers queries cannot be reached by UDP or by TCP.
+  struct blocked_path {
+    std::string protocol;
+    std::string from;
+    std::string to;
+  };
+  std::optional<blocked_path> blocked;
 
   /// One phrase for each problem, such as `"a" has failed`. Empty if the cluster is well.
   std::vector<std::string> problems() const;

@@ -72,9 +72,9 @@ std::string_view reason_not_ready(const cluster& of) {
       (now == connectivity::isolated && !monitor(of).settings().serve_alone))
     return to_string(now);
   // A member whose peers have all failed may be the one that is cut off, while the others go on
-  // serving its keys.
+  // serving its keys. It waits for them for as long as they count as missing.
   if (now == connectivity::alone && !monitor(of).settings().serve_alone &&
-      std::ranges::count(monitor(of).tombstones(), member_state::failed, &member::state) > 0)
+      std::ranges::count(monitor(of).missing(), member_state::failed, &member::state) > 0)
     return to_string(now);
   for (const auto& [name, report] : monitor(of).service_reports())
     if (!report.available) return "not able to serve requests";

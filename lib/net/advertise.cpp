@@ -1,6 +1,8 @@
 #include "net/advertise.hpp"
 
+#include <algorithm>
 #include <chrono>
+#include <functional>
 #include <string>
 #include <system_error>
 #include <vector>
@@ -37,6 +39,8 @@ std::optional<problem> find_advertised(const advertise_text& given, const endpoi
   std::erase_if(found, [&bind](const endpoint& each) {
     return each.is_v4() ? !bind.is_v4() && !bind.is_unspecified() : bind.is_v4();
   });
+  // IPv4 comes first, because members on hosts without IPv6 can reach only that.
+  std::stable_partition(found.begin(), found.end(), std::mem_fn(&endpoint::is_v4));
   const auto* usable = best_advertised(found);
   if (usable == nullptr) {
     return problem{errc::invalid_address,

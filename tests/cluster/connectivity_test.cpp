@@ -58,6 +58,25 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
   }
 }
 
+TEST_CASE("with bootstrap_expect no key has an owner until that many have met", "[connectivity]") {
+  const auto expecting_three = [](std::string name) {
+    auto options = member_options(std::move(name));
+    options.bootstrap_expect = 3;
+    return options;
+  };
+  cluster a(expecting_three("a"));
+  cluster b(expecting_three("b"));
+  cluster c(expecting_three("c"));
+  for (cluster* each : {&a, &b, &c})
+    each->start();
+  a.join(seeds_of(a)).or_throw();
+  b.join(seeds_of(a)).or_throw();
+  CHECK_FALSE(a.owner("key"));
+  CHECK_FALSE(b.owner("key"));
+  c.join(seeds_of(a)).or_throw();
+  CHECK(eventually([&] { return a.ring().size() == 3 && b.ring().size() == 3; }));
+}
+
 TEST_CASE("a refused member knows it, and has the ring of the others", "[connectivity][long]") {
   cluster first(member_options("a"));
   first.start();

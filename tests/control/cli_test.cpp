@@ -105,7 +105,7 @@ TEST_CASE("a shell makes the member's name, and nothing else, of a command that 
   const scratch_folder folder;
   agent first("a", {}, {"--control", folder / "a.sock"});
   agent second("b", {first.address()}, {"--name=" + name});
-  first.wait_for_event("joined", name);
+  REQUIRE(eventually([&] { return ask_at(folder / "a.sock", {"status"}).code == 0; }));
   second.kill();
   first.wait_for_event("failed", name);
   const auto said = ask_at(folder / "a.sock", {"status"}).out;
@@ -140,4 +140,71 @@ TEST_CASE("JSON that is nested deeply is an error, whoever reads it") {
     ::send(connection.get(), answer.data(), answer.size(), MSG_NOSIGNAL);
     CHECK(eventually([&] { return reader.errors().find("nested too deeply") != answer.npos; }));
   }
+}
+
+TEST_CASE("a failed member is a fault until it is replaced, whichever member is asked", "[long]") {
+  const scratch_folder folder;
+  const auto start = [&](const std::string& name, const agent::words& seeds) {
+    return std::make_unique<agent>(name, seeds, agent::words{"--control", folder / name + ".sock"});
+  };
+  const auto status_at = [&](const std::string& name) {
+    return ask_at(folder / name + ".sock", {"status"});
+  };
+  agents all;
+  all.push_back(start("a", {}));
+  const agent::words seeds{all[0]->address()};
+  all.push_back(start("b", seeds));
+  all.push_back(start("c", seeds));
+  await_agreement(all, 3);
+  REQUIRE(status_at("a").code == 0);
+  all.pop_back();
+  await_agreement(all, 2);
+  all[1].reset();
+  all[1] = start("b", seeds);  // It has never heard from c, and does not replace it.
+  await_agreement(all, 2);
+  for (const char* name : {"a", "b"})
+    CHECK_THAT(status_at(name).out, Contains("\"c\" has failed"));
+  CHECK(all[0]->stat("members_unreplaced") == 1);
+
+  all.push_back(start("d", seeds));
+  await_agreement(all, 3);
+  for (const char* name : {"a", "b", "d"})
+    CHECK(status_at(name).code == 0);
+  CHECK(all[0]->stat("members_unreplaced") == 0);
+}
+
+TEST_CASE("a member whose peers have failed is unready only while they are missing", "[long]") {
+  const scratch_folder folder;
+  const auto at = folder / "a.sock";
+  agent first("a", {}, {"--control", at, "--no-serve-alone", "--missing-time", "3000"});
+  agent second("b", {first.address()});
+  REQUIRE(eventually([&] { return ask_at(at, {"status"}).code == 0; }));
+  const auto is_ready = [&] {
+    return run_to_end({"/usr/bin/env", "curl", "-sf", "--unix-socket", at, "localhost/ready"})
+               .code == 0;
+  };
+  second.kill();
+  CHECK(eventually([&] { return !is_ready(); }));
+  CHECK(eventually(is_ready));
+}
+
+TEST_CASE("a member of weight 0 neither holds up a rolling restart nor takes part", "[long]") {
+  const scratch_folder folder;
+  const auto at = folder / "a.sock";
+  agents all;
+  all.push_back(std::make_unique<agent>("a", agent::words{}, agent::words{"--control", at}));
+  const agent::words seeds{all[0]->address()};
+  for (const std::string name : {"b", "a-front-end", "killed"}) {
+    all.push_back(std::make_unique<agent>(
+        name, seeds,
+        agent::words{"--control", folder / name + ".sock", "--weight", name == "b" ? "1" : "0"}));
+  }
+  await_agreement(all, 4);
+  all.pop_back();
+  await_agreement(all, 3);
+  // The command fails, so the answer lists the whole plan as still to do.
+  CHECK_THAT(ask_at(at, {"rolling", "--json", "--", "false"}).out,
+             Contains(R"("remaining":["b","a"])"));
+  CHECK_THAT(ask_at(at, {"rolling", "--json", "a-front-end", "--", "false"}).out,
+             Contains("stopped at a-front-end: false exited with 1"));
 }

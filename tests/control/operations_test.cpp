@@ -168,6 +168,15 @@ TEST_CASE_METHOD(operated_trio, "a rotation waits for a member that has left", "
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"without_left", ""}}}).status == 200);
 }
 
+TEST_CASE_METHOD(operated_trio, "a rotation does not wait for a member that was replaced",
+                 "[operations]") {
+  c.member.leave().or_throw();
+  c.member.stop();
+  operated_member d(operated_options("d"));
+  d.member.join(seeds_of(a.member)).or_throw();
+  CHECK_THAT(a.rotate().body, Contains(R"("members":3,"left":["c"])"));
+}
+
 TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster", "[operations]") {
   for (int round = 0; round < 5; ++round) {
     auto other = std::async(std::launch::async, [this] { b.rotate(); });

@@ -89,7 +89,7 @@ class network {
 std::unique_ptr<agent> start_on(const network& net, std::size_t host, const std::string& name,
                                 const agent::words& seeds, const agent::words& more = {});
 
-/// As start_on(), with the default bind 0.0.0.0.
+/// As start_on(), but bound to 0.0.0.0.
 std::unique_ptr<agent> start_unbound(const network& net, std::size_t host, const std::string& name,
                                      const agent::words& seeds, const agent::words& more = {});
 

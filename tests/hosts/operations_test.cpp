@@ -154,6 +154,27 @@ TEST_CASE("why finds a blocked protocol, and the host that blocks it", "[hosts][
   at.check_why("n3", "none", "");
 }
 
+TEST_CASE("status is not well while a member's UDP or TCP is blocked", "[hosts][status-firewall]") {
+  if (!can_make_hosts()) return;
+  site at(4, 4);
+  for (const std::string protocol : {"udp", "tcp"}) {
+    for (const auto& [host, hook] : {std::pair{2u, "input"}, {2u, "output"}, {0u, "input"}}) {
+      CAPTURE(protocol, host, hook);
+      at.net.rules(host, "table inet f {\n chain c {\n type filter hook " + std::string(hook) +
+                             " priority 0\n" + protocol + " dport 7946 drop\n }\n}\n");
+      const std::string clause = protocol == "udp" ? "UDP is blocked" : "TCP is blocked";
+      json problems;  // On a busy machine a member may be too slow, and be reported for that.
+      CHECK(eventually([&] {
+        problems = at.ask({"status"}, 75)["problems"];
+        return problems.size() == 1 && problems[0].text().starts_with(clause);
+      }));
+      CHECK_THAT(problems[0].text(), Catch::Contains("\"n" + std::to_string(host) + '"'));
+      at.net.rules(host, "flush ruleset");
+      CHECK(eventually([&] { return at.ask({"status"})["problems"].size() == 0; }));
+    }
+  }
+}
+
 TEST_CASE("why tells a stopped process, a dead one and a lost host apart", "[hosts][why-gone]") {
   if (!can_make_hosts()) return;
   site at(4, 4);

@@ -192,3 +192,40 @@ TEST_CASE("a member that fell back to its other network returns when the first o
   await_address(all, "n2", net.address(2));
   check_agreement_within(all, 3, heal_bound);
 }
+
+TEST_CASE("the default bind works on hosts with only IPv4 or only IPv6", "[hosts][default-bind]") {
+  if (!can_make_hosts()) return;
+  network net(3, GENERATE("10.77.0.", "fd77::"));
+  agents all;
+  for (std::size_t host = 0; host < 3; ++host) {
+    // The last one advertises its address as Kubernetes gives it: without brackets or a port.
+    const auto more = host == 2 ? words{"--advertise", net.ip(host)} : words{};
+    all.push_back(std::make_unique<agent>('n' + std::to_string(host), words{net.address(0)}, more,
+                                          "[::]:7946", net.at(host)));
+  }
+  await_agreement(all, 3);
+  for (std::size_t host = 0; host < 3; ++host)
+    CHECK(address_of(*all[0], 'n' + std::to_string(host)) == net.address(host));
+}
+
+TEST_CASE("hosts with both kinds of address advertise IPv4", "[hosts][dual-stack]") {
+  if (!can_make_hosts()) return;
+  network net(3);
+  for (std::size_t host = 0; host < 2; ++host)
+    net.set(host, "addr add fd77::" + std::to_string(host + 1) + "/64 dev eth0 nodad");
+  network::name_hosts("fd77::1 seed\n" + net.ip(0) + " seed\n");
+  agents all;
+  for (std::size_t host = 0; host < 3; ++host) {
+    all.push_back(std::make_unique<agent>('n' + std::to_string(host), words{"seed"}, words{},
+                                          "[::]:7946", net.at(host)));
+  }
+  await_agreement(all, 3);
+  for (std::size_t host = 0; host < 3; ++host)
+    CHECK(address_of(*all[2], 'n' + std::to_string(host)) == net.address(host));
+}
+
+TEST_CASE("a bind to 0.0.0.0 is refused on a host with only IPv6", "[hosts][no-ipv4]") {
+  if (!can_make_hosts()) return;
+  network net(1, "fd77::");
+  CHECK_THROWS_WITH(start_unbound(net, 0, "n0", {}), Catch::Contains("bind to [::]"));
+}

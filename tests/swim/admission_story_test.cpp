@@ -189,8 +189,10 @@ TEST_CASE("members on other hosts never hear of a member on loopback, whichever 
   CHECK(v.machine(0).view_digest() == v.machine(1).view_digest());
   CHECK(v.machine(local).connectivity() ==
         (local_first ? connectivity::refused : connectivity::alone));
-  REQUIRE_FALSE(v.machine(local).seed_reports().empty());
-  CHECK(v.machine(local).seed_reports().front().why.find("loopback") != std::string::npos);
+  const auto reports = v.machine(local).seed_reports();
+  const auto report = std::ranges::find(reports, v.at(0).address.to_string(), &seed_report::seed);
+  REQUIRE(report != reports.end());
+  CHECK(report->why.find("loopback") != std::string::npos);
 }
 
 TEST_CASE("a cluster that is older than its tombstones admits a partly reachable newcomer",

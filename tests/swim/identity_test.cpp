@@ -50,6 +50,7 @@ TEST_CASE("two installations stay apart when one gets the address of the other's
   v.vanish(4);
   v.run_for(delay);
   const std::size_t heir = v.add(has_same_name ? "m5" : "m3", v.at(4).address.to_string());
+  if (delay >= 10s) v.run_for(900ms);  // It is slow to join, and is alone for that long.
   v.join(heir, twin_seed);
   v.run_for(10ms);
   for (const char* name : {"new-1", "new-2", "new-3"}) {  // Their joins are gossiped meanwhile.

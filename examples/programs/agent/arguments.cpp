@@ -8,7 +8,7 @@
 namespace {
 
 constexpr const char* help_before_flags =
-    R"(Usage: lifering-agent --name NAME --bind IP:PORT --cluster ID [option...]
+    R"(Usage: lifering-agent --name NAME --cluster ID [option...]
        lifering-agent keygen      print a new key, for a key file
 
 Runs one member of a lifering cluster. Events and answers are JSON objects, one a line, on stdout;
@@ -63,7 +63,7 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
   arguments result;
   programs::syntax syntax{.program = "lifering-agent",
                           .flags = programs::member_flags(result),
-                          .required = {"name", "bind", "cluster"}};
+                          .required = {"name", "cluster"}};
   syntax.flags.push_back(
       {"quit-on-eof", "", "quit when stdin ends", programs::store(result.quit_on_eof)});
   syntax.help = help_before_flags + programs::describe(syntax.flags) + help_after_flags;

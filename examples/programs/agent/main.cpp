@@ -139,6 +139,13 @@ void agent::on_event(const lifering::event& event) {
         now->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
     notify_service_manager(ready + "STATUS=" + std::string(to_string(now->connectivity)));
   }
+  // A member that takes keys while it is alone has founded a cluster, perhaps long after its join.
+  if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
+    const lifering::monitor member(cluster_);
+    if (!member.settings().serve_alone && ring->members == 1 &&
+        member.connectivity() == lifering::connectivity::alone)
+      notify_service_manager("READY=1");
+  }
   ready_.wait();
   out_.write(event_line(event));
   if (std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();

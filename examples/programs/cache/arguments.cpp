@@ -18,7 +18,7 @@ constexpr const char* help_before_flags =
 
 Any number of instances act as one memcached. Prints "ready" when it serves. SIGTERM or SIGINT
 hands the entries over and leaves; SIGHUP reads the key files again. Only a majority serves, so
-run three or more to survive the loss of a host. --bind is 0.0.0.0:7946 by default. With
+run three or more to survive the loss of a host. --bind is [::]:7946 by default. With
 --key-file, gossip and the connections between instances are encrypted: --encryption is require.
 
 )";

@@ -26,6 +26,12 @@ json member_in(const json& status, const std::string& name) {
   return nullptr;
 }
 
+/// Such a member, a front-end for example, owns no keys. It is restarted only if it is named, and
+/// otherwise may come and go during the restart.
+bool has_no_weight(const json& member) {
+  return member.at("weight") == 0;
+}
+
 std::string host_of(const json& member) {
   auto host = member.value("address", "");
   host.erase(std::min(host.rfind(':'), host.size()));
@@ -129,6 +135,7 @@ words rolling_restart::plan() const {
   words names = call_.words;
   if (names.empty()) {
     for (const auto& each : initial_.at("members")) {
+      if (has_no_weight(each)) continue;
       names.push_back(each.value("name", ""));
       if (each.at("phase") == "serving") continue;
       throw failure(exit_try_again, "nothing was restarted, since " + names.back() + " is " +
@@ -158,8 +165,9 @@ std::string rolling_restart::obstacle(const json& old, bool is_restarted) const 
   for (const auto& before : initial_.at("members")) {
     const auto name = before.value("name", "");
     const auto now = member_in(latest_, name);
-    if (now.is_null()) return name + " has left and is not back";
     const bool is_its_turn = old.at("name") == name;
+    if (has_no_weight(before) && !is_its_turn) continue;
+    if (now.is_null()) return name + " has left and is not back";
     if (is_its_turn && is_restarted && now.at("epoch") == old.at("epoch"))
       return "the old process still runs";
     const auto* wanted = is_its_turn && !is_restarted ? "draining" : "serving";
@@ -182,7 +190,7 @@ void rolling_restart::await(const json& old, bool is_restarted) {
     }
     for (const auto& now : latest_.at("members")) {  // A new release may crash after its start.
       const auto then = member_in(before, now.value("name", ""));
-      if (now.at("name") != old.at("name") && !then.is_null() &&
+      if (now.at("name") != old.at("name") && !then.is_null() && !has_no_weight(now) &&
           now.at("epoch") != then.at("epoch"))
         throw failure(exit_failed, now.value("name", "") + " has restarted out of turn");
     }
@@ -222,11 +230,13 @@ void rolling_restart::run() {
   for (auto next = names.begin(); next != names.end(); ++next) {
     const auto old = member_in(latest_, *next);
     try {
+      if (old.is_null()) throw failure(exit_failed, "it is gone");
       restart(old);
     } catch (const failure& error) {
       const json remaining = words(next, names.end());
       throw failure(exit_failed,
-                    "stopped at " + *next + ": " + error.what() + undo_drain(old) +
+                    "stopped at " + *next + ": " + error.what() +
+                        (old.is_null() ? "" : undo_drain(old)) +
                         ". Still to do: " + joined(remaining),
                     {{"remaining", remaining}});
     }

@@ -33,7 +33,7 @@ int rotate_keys(const invocation& call) {
                      answer.value("key", "") + ", in their key files too.";
   if (!answer.at("left").empty())
     explanation +=
-        " Members that have left need a copy of the file to return: " + joined(answer.at("left")) +
+        " Members that are gone need a copy of the file to return: " + joined(answer.at("left")) +
         '.';
   return print(call, answer, explanation);
 }
@@ -60,8 +60,8 @@ int run_status(const invocation& call) {
       idle.push_back(each.value("name", "") + " (" + each.value("phase", "") + ')');
   if (!idle.empty()) explanation += " Not serving: " + joined(idle) + '.';
   std::string suspect = status.at("members").size() < 2 ? "SEED:PORT" : status.value("self", "");
-  for (const char* list : {"differing", "silent", "failed"})
-    if (!status.at(list).empty()) suspect = status.at(list).front();
+  for (const char* list : {"blocked", "differing", "silent", "failed"})
+    if (status.contains(list) && !status.at(list).empty()) suspect = status.at(list).front();
   if (!well) explanation += " Try: " + why_command(suspect);
   print(call, status, explanation);
   return well ? 0 : exit_try_again;

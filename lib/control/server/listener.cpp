@@ -9,6 +9,8 @@
 #include <cstring>
 #include <system_error>
 
+#include "base/wildcard.hpp"
+
 namespace lifering::control {
 namespace {
 
@@ -25,7 +27,7 @@ bool is_path(const std::string& address) {
 int family_of(const std::string& address) {
   if (is_path(address)) return AF_UNIX;
   const auto at = endpoint::parse(address);
-  if (at && at->port != 0) return at->is_v4() ? AF_INET : AF_INET6;
+  if (at && at->port != 0) return base::bindable(*at).is_v4() ? AF_INET : AF_INET6;
   throw std::runtime_error(
       "write IP:PORT or a socket's path, such as 127.0.0.1:7947 or /run/lifering/shop.sock");
 }
@@ -42,6 +44,8 @@ void bind_tcp(int socket, const endpoint& at) {
     std::memcpy(&address.sin_addr, &at.bytes[v4_offset], sizeof address.sin_addr);
     return bind_to(socket, address);
   }
+  const int no = 0;  // [::] covers IPv4 too, whatever the system's default is.
+  checked(::setsockopt(socket, IPPROTO_IPV6, IPV6_V6ONLY, &no, sizeof no));
   sockaddr_in6 address{AF_INET6, htons(at.port), 0, {}, at.scope};
   std::memcpy(&address.sin6_addr, at.bytes.data(), sizeof address.sin6_addr);
   bind_to(socket, address);
@@ -88,7 +92,7 @@ listener::listener(const std::string& address)
     bind_unix(socket(), path_);
     inode_ = inode_of(path_);
   } else {
-    bind_tcp(socket(), *endpoint::parse(address));
+    bind_tcp(socket(), base::bindable(*endpoint::parse(address)));
   }
   checked(::listen(socket(), SOMAXCONN));
 }

@@ -1,6 +1,7 @@
 // The default carrier: one UDP socket, and TCP on the same port.
 #include <utility>
 
+#include "base/wildcard.hpp"
 #include "net/carrier.hpp"
 #include "net/sockets/acceptor.hpp"
 #include "net/sockets/listening.hpp"
@@ -53,7 +54,7 @@ class socket_carrier final : public carrier {
 std::optional<problem> open_sockets(const endpoint& bind, carrier::settings with,
                                     std::unique_ptr<carrier>& out) {
   std::optional<listening_sockets> sockets;
-  if (auto found = open_listening(with.executor, bind, sockets)) return found;
+  if (auto found = open_listening(with.executor, base::bindable(bind), sockets)) return found;
   out = std::make_unique<socket_carrier>(std::move(*sockets), std::move(with));
   return std::nullopt;
 }

@@ -425,7 +425,11 @@ void joiner::reconnect() {
   }
   if (failed != no_row) {
     anti_entropy_.check_tombstone(failed);
-    reconnect_to_failed(failed);
+    reconnect_to_failed(failed, false);
+  }
+  if (const record_ptr lost = std::exchange(seen_alone_, nullptr)) {
+    const row_id id = shared_.find_instance(lost->name(), lost->epoch);
+    if (id != no_row && !shared_.table.at(id).present()) reconnect_to_failed(id, true);
   }
   // We try one seed, or several at once while we hear from no peer at all.
   const bool hears_peers =
@@ -447,16 +451,22 @@ void joiner::reconnect_to_seed(const endpoint& address) {
 
 /// Asks who listens at a failed member's address, and exchanges views if it is that member. If it
 /// is somebody else, the address is not tried again.
-void joiner::reconnect_to_failed(row_id id) {
+///
+/// A new process under the lost name may be its restart, or belong to an installation that names
+/// its members as ours does. We take it for a restart if it stays alone. Otherwise we leave it to
+/// the seeds to bring us together.
+void joiner::reconnect_to_failed(row_id id, bool was_alone) {
   const record_ptr lost = shared_.table.at(id).subject;
-  const auto done = [this, lost](const stream_outcome& how) {
+  const auto done = [this, lost, was_alone](const stream_outcome& how) {
     const sender* found = how.reply ? &how.reply->from : nullptr;
-    // A new process under the lost name is its restart only if it knows no other member. Otherwise
-    // it may belong to an installation that names its members as ours does, and we leave it to the
-    // seeds to bring us together.
-    if (found && found->name == lost->name() &&
-        (salt_of(found->epoch) == salt_of(lost->epoch) || found->known_members <= 1)) {
+    const bool has_name = found && found->name == lost->name();
+    const bool is_alone = has_name && found->known_members <= 1;
+    if ((has_name && salt_of(found->epoch) == salt_of(lost->epoch)) || (is_alone && was_alone)) {
       streams_.exchange(lost->address, salt_of(found->epoch), nullptr);
+    } else if (is_alone) {  // Every process is alone for a moment, until its seeds have answered.
+      seen_alone_ = lost;
+      backoff_ = 0;
+      next_reconnect_ = shared_.now + pause();
     } else if (found || how.error == errc::wrong_cluster || how.error == errc::wrong_key ||
                how.error == errc::not_a_member) {
       const row_id now = shared_.find_instance(lost->name(), lost->epoch);

@@ -119,7 +119,7 @@ class joiner {
   void report(const std::string& seed, const std::string& why);
   void report(const endpoint& address, const stream_outcome& how);
   void reconnect_to_seed(const endpoint& address);
-  void reconnect_to_failed(row_id id);
+  void reconnect_to_failed(row_id id, bool was_alone);
   void finish(std::error_code error, std::uint32_t contacted);
   void reconnect();
   base::duration pause();
@@ -143,6 +143,8 @@ class joiner {
   bool missing_ =
       false;  ///< At the last reconnect a member was failed or expected, or we were alone.
   base::time_point next_reconnect_;
+  /// A failed member whose successor was alone when we asked. The next reconnect asks it again.
+  record_ptr seen_alone_;
   std::vector<seed_report> reports_;
   std::size_t lookups_pending_ = 0;  ///< How many seeds reconnect() has asked the shell to resolve.
 

@@ -117,7 +117,12 @@ TEST_CASE("addresses are checked", "[options]") {
       {"broadcast", bind("255.255.255.255:0"), errc::invalid_address, "255.255.255.255:0"},
       {"v6 without brackets", bind("::1:7000"), errc::invalid_address, "[::]:7946"},
       {"v6 and no port", bind("::1"), errc::invalid_address, "\"::1\""},
-      {"v6 without brackets", advertise("2001:db8::1"), errc::invalid_address, "2001:db8::1"},
+      {"v6 with an IPv4 bind",
+       [](options& o) {
+         o.bind = "0.0.0.0:7946";
+         o.advertise = "2001:db8::1";
+       },
+       errc::invalid_address, "bind to [::]"},
       {"unspecified", advertise("0.0.0.0:7946"), errc::invalid_address, "0.0.0.0:7946"},
       {"v6 unspecified", advertise("[::]:7946"), errc::invalid_address, "[::]:7946"},
       {"v6 multicast", advertise("[ff02::1]:7946"), errc::invalid_address, "[ff02::1]"},
@@ -128,6 +133,13 @@ TEST_CASE("addresses are checked", "[options]") {
     given.bind = fine;
     CHECK_FALSE(given.validate().has_value());
   }
+}
+
+TEST_CASE("the default bind takes an IPv6 address to advertise, with or without brackets",
+          "[options]") {
+  options given{.name = "a", .cluster = "shop"};
+  given.advertise = GENERATE("2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:7000", "10.0.0.1");
+  CHECK_FALSE(given.validate().has_value());
 }
 
 TEST_CASE("message, ring and health options are checked", "[options]") {
