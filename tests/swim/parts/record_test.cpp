@@ -39,8 +39,8 @@ TEST_CASE("a record holds every field at each of its limits", "[swim][record]") 
 
   const record_ptr kept = make_record(given);
   const record_fields back = fields_of(*kept);
-  CHECK(static_cast<const member&>(back) == given);
-  CHECK(to_member(*kept) == given);
+  CHECK((static_cast<const member&>(back) == given));
+  CHECK((to_member(*kept) == given));
   CHECK(back.broadcasts == given.broadcasts);
   CHECK(back.unknown_fields == given.unknown_fields);
   CHECK(kept->present() == given.present());
@@ -81,7 +81,7 @@ TEST_CASE("a member is believed as its record says, unless something newer is kn
 
   said.incarnation = 6;
   said.state = member_state::suspect;
-  CHECK(to_member(*believed(kept, 6, member_state::suspect)) == said);
+  CHECK((to_member(*believed(kept, 6, member_state::suspect)) == said));
   CHECK(kept->incarnation == 4);
 }
 
