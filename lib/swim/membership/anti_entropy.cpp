@@ -169,6 +169,7 @@ void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
 // so we introduce ourselves again.
 void anti_entropy::on_denial(row_id peer) {
   if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
+  if (shared_.is_refused()) return;  // The joiner applies again; digest_differs() needs the turn.
   next_compare_ = shared_.now + shared_.gossip_interval();
   introduce_to(peer);
 }
