@@ -33,7 +33,7 @@ struct log_queue::state : std::enable_shared_from_this<state> {
   void deliver(unique_lock& lock, const line& first);
   bool await_idle(unique_lock& lock);
 
-  const fork_detector process;
+  const fork_detector process{};
   log_sink sink;
   std::string name;
   std::atomic<std::uint64_t> dropped = 0;

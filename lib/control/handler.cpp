@@ -1,6 +1,7 @@
 // The table of routes, their parameters, and the translation of errors into statuses.
 #include <algorithm>
 #include <charconv>
+#include <lifering/monitor.hpp>
 #include <utility>
 
 #include "base/text.hpp"

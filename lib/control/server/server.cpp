@@ -13,6 +13,7 @@
 #include <cerrno>
 #include <csignal>
 #include <functional>
+#include <lifering/monitor.hpp>
 #include <list>
 #include <thread>
 
