@@ -9,6 +9,7 @@
 #include "cluster/validation.hpp"
 #include "net/address.hpp"
 #include "net/advertise.hpp"
+#include "net/dns/seed.hpp"
 #include "swim/values/message.hpp"
 
 namespace lifering {
