@@ -185,7 +185,7 @@ class harness {
     made.from.incarnation = choose_.number();
     made.from.view_digest = choose_.flag() ? member_.view_digest() : 1;
     made.from.ring_fingerprint = choose_.below(2);
-    made.from.known_members = choose_.number();
+    made.from.known_members = choose_.number32();
     made.body = choose_.some_body(choose_.recent(sequences_));
     for (auto count = choose_.below(4); count > 0; --count)
       made.updates.push_back(choose_.some_update());

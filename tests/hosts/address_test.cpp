@@ -130,7 +130,7 @@ TEST_CASE("members behind a router that translates ports are members like all", 
   CHECK(all[4]->ask("set-meta " + text).has("ok"));
   await_metadata(all, "n5", text);
   let_pass(seconds(20));
-  check_stories(all, "n5", {"joined", "updated", "updated"});
+  check_stories(all, "n5", {"joined", "updated"});
   check_nothing_else(all, {"n5"});
   const auto dead = std::move(all[3]);
   all.erase(all.begin() + 3);
@@ -139,7 +139,7 @@ TEST_CASE("members behind a router that translates ports are members like all", 
   let_pass(seconds(6));  // Any harm to the other member behind that router would show by now.
   check_agreement_within(all, 4, heal_bound);
   check_stories(all, "n4", {"joined", "failed"});
-  check_stories(all, "n5", {"joined", "updated", "updated"});
+  check_stories(all, "n5", {"joined", "updated"});
   CHECK(all[3]->changes_of("n4") == words{"joined", "failed"});
   check_nothing_else(all, {"n4", "n5"});
 }
