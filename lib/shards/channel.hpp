@@ -2,6 +2,7 @@
 #pragma once
 
 #include <deque>
+#include <functional>
 #include <utility>
 
 #include "shards/message.hpp"
@@ -13,14 +14,14 @@ class channel {
   /// Requests and writes that need a peer wait while it has this many bytes to acknowledge.
   static constexpr std::size_t backlog_max = std::size_t{8} << 20;
 
-  channel(effects& out, session_id peer) : out_(out), peer_(peer) {}
+  explicit channel(std::function<void(const message&)> transmit) : transmit_(std::move(transmit)) {}
 
   /// Starts transmitting, with everything that is unacknowledged.
   void open() {
     open_ = true;
     send_ack();
     for (const message& each : unacknowledged_)
-      out_.send(peer_, each);
+      transmit_(each);
   }
   void close() { open_ = false; }
   bool is_open() const { return open_; }
@@ -29,7 +30,7 @@ class channel {
   std::uint64_t send(payload body) {
     backlog_ += cost(body);
     unacknowledged_.push_back({++sent_, std::move(body)});
-    if (open_) out_.send(peer_, unacknowledged_.back());
+    if (open_) transmit_(unacknowledged_.back());
     return sent_;
   }
 
@@ -55,7 +56,7 @@ class channel {
     if (owed_ >= ack_threshold) send_ack();
   }
   void send_ack() {
-    if (open_) out_.send(peer_, {0, ack{received_}});
+    if (open_) transmit_({0, ack{received_}});
     owed_ = 0;
   }
 
@@ -80,8 +81,7 @@ class channel {
     return bytes;
   }
 
-  effects& out_;
-  const session_id peer_;
+  const std::function<void(const message&)> transmit_;
   bool open_ = false;
   std::uint64_t sent_ = 0;
   std::uint64_t received_ = 0;

@@ -69,7 +69,7 @@ struct reader {
     good = good && text.size() == size;
     return text;
   }
-  void get(std::string& text) { text = get_bytes(saved_size_max); }
+  void get(std::string& text) { text = get_bytes(in.size()); }
   entry_batch::entry get_entry() {
     entry_batch::entry next{get_bytes(key_size_max), {}};
     if (get_varint(1) == 1) next.value = get_bytes(saved_size_max);
@@ -124,8 +124,10 @@ struct reader {
   }
   static bool valid(const pong& m) { return m.sent_at < INT64_MAX; }
   static bool valid(const request& m) {
-    return m.key.size() <= key_size_max && m.key.empty() == (m.kind == operation::clear);
+    return m.key.size() <= key_size_max && m.body.size() <= value_size_max &&
+           (!m.key.empty() || m.kind == operation::clear);
   }
+  static bool valid(const response& m) { return m.body.size() <= value_size_max; }
 };
 
 }  // namespace

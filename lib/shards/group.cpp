@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "shards/codec.hpp"
+
 namespace lifering::shards::detail {
 namespace {
 
@@ -26,9 +28,11 @@ bool expels(const report& theirs, session_id id) {
 group::group(context& shared, participant self)
     : shared_(shared), self_(std::move(self)), view_{.members = {self_}} {}
 
-// Fenced sessions have no vote. Exactly half is a majority if it has the smallest id. One that has
-// ended counts against us, since it may have voted for another side first; but if it ended while we
-// had a lease, and all others support us, there can be no other side.
+// Fenced sessions have no vote. Exactly half is a majority if it includes the smallest id.
+//
+// A session that has ended counts against us, since it may have voted for another side first. There
+// is one exception: if it ended while we had a lease, and all others support us, then no other side
+// can exist.
 template <class Supports>
 bool group::has_majority(Supports supports) const {
   const auto wins = [&](const session_list& electorate) {
@@ -48,6 +52,12 @@ bool group::has_majority(Supports supports) const {
   return !electorates_.empty() && std::ranges::all_of(electorates_, wins);
 }
 
+void group::discover(const std::set<std::string>& addresses) {
+  std::erase_if(discovered_, [&](const auto& each) { return !addresses.contains(each.first); });
+  for (const std::string& address : addresses)
+    discovered_.try_emplace(address, shared_.now);
+}
+
 void group::update_self(const std::string& address, std::uint32_t weight, bool leaving) {
   if (leaving) weight = 0;
   auto ours = std::tie(self_.address, self_.weight, self_.leaving);
@@ -62,13 +72,80 @@ void group::connected(session_id to) {
   disconnected(to);
   connections_.insert(to);
   reports_due_.insert(to);
+  replies_wanted_.insert(to);
 }
 
 void group::disconnected(session_id to) {
   connections_.erase(to);
-  if (const auto found = peers_.find(to); found != peers_.end()) {
-    found->second.link.close();
-    found->second.has_table = false;
+  replies_wanted_.erase(to);
+  const auto found = peers_.find(to);
+  if (found == peers_.end()) {
+    rivals_.erase(to);
+    return;
+  }
+  peer& other = found->second;
+  other.link.close();
+  other.has_table = false;
+  other.relay = 0;
+  other.relay_at = shared_.now + shared_.settings.lease / 2;
+  stop_relaying_through(to);
+  for (const session_id client : std::exchange(other.clients, {}))
+    send(client, relayed{to, client});
+}
+
+// A route through a relay behaves like a connection: it delivers in order, and when it may have
+// lost a message, the sender learns of it and the channel retransmits. A route has one relay at
+// most.
+void group::transmit(session_id to, const message& what) {
+  const auto found = peers_.find(to);
+  if (found == peers_.end() || found->second.relay == 0) return shared_.out.send(to, what);
+  relayed envelope{self(), to};
+  encode(what, envelope.bytes);
+  shared_.out.send(found->second.relay, {0, std::move(envelope)});
+}
+
+bool group::on_relayed(session_id via, const relayed& envelope) {
+  if (!peers_.contains(via)) return false;
+  if (envelope.to == self()) {
+    if (!envelope.bytes.empty()) return true;
+    const auto target = peers_.find(envelope.from);
+    if (target != peers_.end() && target->second.relay == via) disconnected(envelope.from);
+  } else if (envelope.from == via) {
+    const auto target = peers_.find(envelope.to);
+    if (target != peers_.end() && target->second.link.is_open() && target->second.relay == 0) {
+      target->second.clients.insert(via);
+      shared_.out.send(envelope.to, {0, envelope});
+    } else {
+      send(via, relayed{envelope.to, via});
+    }
+  }
+  return false;
+}
+
+void group::stop_relaying_through(session_id relay) {
+  for (const auto& [id, other] : peers_) {
+    if (other.relay == relay) disconnected(id);
+  }
+}
+
+bool group::can_relay(const peer& other) const {
+  return other.relay == 0 && other.link.is_open() && !silent_for(other, shared_.settings.lease);
+}
+
+// For each peer that gossip reaches but we don't, tries the other members in turn as its relay.
+void group::choose_relays() {
+  for (auto& [id, other] : peers_) {
+    if (other.relay != 0 && !can_relay(peers_.at(other.relay))) disconnected(id);
+    if (other.link.is_open() || shared_.now < other.relay_at || connections_.contains(id) ||
+        !discovered_.contains(other.address)) {
+      continue;
+    }
+    const auto usable = [&](const auto& each) { return can_relay(each.second); };
+    auto next = std::find_if(peers_.upper_bound(other.last_relay), peers_.end(), usable);
+    if (next == peers_.end()) next = std::ranges::find_if(peers_, usable);
+    if (next == peers_.end()) return;
+    connected(id);
+    other.relay = other.last_relay = next->first;
   }
 }
 
@@ -89,43 +166,74 @@ bool group::is_rival(session_id from, const report& theirs) const {
          !(contains(from) && lists(theirs.current, self()));
 }
 
-// Of two parts of one group, the one that has kept the majority wins, or one that has taken over
-// from a part that doesn't serve. Otherwise the larger group wins, then the older.
-bool group::outranks(session_id from, const report& theirs) const {
+// Of two groups that were founded separately, one that has entries wins against an empty one. Next,
+// several nodes win against a single one, and then the older group wins.
+//
+// Nobody yields to a group without a lease, for that may be the remains of a cluster that has been
+// restarted, with old values. Such a group gets some time to regain its lease, and then it yields.
+bool group::yields_to_other_origin(const report& theirs) const {
+  const auto rank = [](bool written, const view& of) {
+    return std::tuple(written, of.members.size() > 1, ~of.origin);
+  };
+  const bool lower = rank(written_, view_) < rank(theirs.written, theirs.current);
+  const bool stuck = stuck_for(reconnect_time());
+  return theirs.serving ? lower || stuck : lower && stuck;
+}
+
+// Of two parts of one group, the one that has kept the majority wins. A part that doesn't serve
+// loses against one that has taken over from it. Otherwise the part that has seceded less often
+// wins, then the larger one, then the older one.
+bool group::yields_to_other_part(session_id from, const report& theirs) const {
   const view& other = theirs.current;
-  if (view_.origin == other.origin && view_.branch == other.branch &&
-      has_lease() != theirs.serving) {
-    return has_lease();
-  }
-  const bool we_fenced =
+  if (view_.branch == other.branch && has_lease() != theirs.serving) return theirs.serving;
+  const bool we_took_over =
       !theirs.serving &&
       std::ranges::any_of(other.members, [&](const auto& each) { return is_fenced(each.id); });
-  const bool they_fenced =
+  const bool they_took_over =
       !has_lease() && std::ranges::any_of(theirs.tombstones, [&](const auto& each) {
         return each.fenced() && contains(each.id);
       });
-  if (view_.origin == other.origin && we_fenced != they_fenced) return we_fenced;
-  if (view_.members.size() != other.members.size()) {
-    return view_.members.size() > other.members.size();
+  if (we_took_over != they_took_over) return they_took_over;
+  const auto order = [](const view& of, session_id sender) {
+    return std::tuple(of.secessions(), ~of.members.size(), of.branch, of.members.front().id,
+                      sender);
+  };
+  return order(other, from) < order(view_, self());
+}
+
+void group::meet_rival(session_id from, const report& theirs) {
+  if (rivals_.insert(from).second) reports_due_.insert(from);
+  const view& other = theirs.current;
+  if (view_.origin != other.origin) {
+    // We may have admitted it while it had no group. It has never been in a settled view of ours,
+    // so it holds none of our shards, and its vote must not be missed.
+    if (contains(from)) {
+      expel({from, view_.round, fate::fenced});
+      view_changed();
+    }
+    ousted_ = yields_to_other_origin(theirs);
+  } else {
+    ousted_ = yields_to_other_part(from, theirs);
+    lost_secession_ =
+        ousted_ && view_.branch != other.branch && view_.secessions() >= other.secessions();
   }
-  return std::tuple(view_.origin, view_.branch, view_.members.front().id, self()) <
-         std::tuple(other.origin, other.branch, other.members.front().id, from);
 }
 
 bool group::merge(session_id from, const report& theirs) {
+  // We listen only to members, and to nodes that have answered at an address that gossip announced.
+  // This also keeps out a newcomer behind a firewall, which would only cost us our majority.
+  if (!contains(from) && !connections_.contains(from)) return false;
+  if (theirs.wants_reply) reports_due_.insert(from);
   if (is_rival(from, theirs)) {
-    if (const auto found = peers_.find(from); found != peers_.end()) found->second.rival = true;
-    ousted_ = !outranks(from, theirs);
-    reports_due_.insert(from);
+    meet_rival(from, theirs);
     return false;
   }
   if (tombstones_.contains(from)) return false;
-  // A newcomer that we can't reach would only cost us our majority. It reports again when it has
-  // had our report.
-  if (view_.origin != 0 && theirs.current.origin == 0 && !connections_.contains(from)) return false;
   ousted_ = expels(theirs, self());
   if (ousted_) return false;
 
+  rivals_.erase(from);
+  written_ = written_ || theirs.written;
   const view before = view_;
   if (view_.origin == 0) {
     view_.origin = theirs.current.origin;
@@ -146,12 +254,15 @@ bool group::merge(session_id from, const report& theirs) {
   if (const auto found = peers_.find(from); found != peers_.end()) {
     peer& sender = found->second;
     if (theirs.current.round >= sender.reported.round) sender.reported = theirs.current;
-    sender.rival = false;
     sender.awaited_since.reset();
   }
   agreed_ = std::ranges::all_of(peers_, [&](auto& each) { return each.second.reported == view_; });
   update_lease();
   return true;
+}
+
+void group::note_write() {
+  if (!std::exchange(written_, true)) reports_due_ = connections_;
 }
 
 void group::admit(const participant& newcomer) {
@@ -163,14 +274,20 @@ void group::admit(const participant& newcomer) {
     if (newcomer.id != self()) peers_.at(newcomer.id).address = newcomer.address;
   } else if (view_.members.size() < nodes_max) {
     view_.members.insert(position, newcomer);
-    peers_.emplace(newcomer.id,
-                   peer{{shared_.out, newcomer.id}, newcomer.address, shared_.now, shared_.now});
+    const channel link([this, id = newcomer.id](const message& what) { transmit(id, what); });
+    peers_.emplace(newcomer.id, peer{.link = link,
+                                     .address = newcomer.address,
+                                     .added = shared_.now,
+                                     .heard = shared_.now,
+                                     .relay_at = shared_.now + 2 * shared_.settings.lease});
   }
 }
 
 void group::expel(tombstone gone) {
   instant ended_at = shared_.now;
   if (const auto member = peers_.extract(gone.id)) {
+    if (member.mapped().relay != 0) connections_.erase(gone.id);
+    stop_relaying_through(gone.id);
     view_.members.erase(position_in(view_.members, gone.id));
     ended_at = member.mapped().refused_at.value_or(ended_at);
   }
@@ -205,14 +322,14 @@ void group::view_changed(std::uint32_t round_min) {
 
 bool group::accept(session_id from, const message& incoming) {
   const auto found = peers_.find(from);
-  if (found == peers_.end() || found->second.rival) return false;
+  if (found == peers_.end() || rivals_.contains(from)) return false;
   peer& sender = found->second;
   sender.heard = shared_.now;
   sender.refused_at.reset();
   if (const auto* asked = std::get_if<ping>(&incoming.body)) {
     // A ping doesn't end the sender's silence: it doesn't show that our messages arrive there.
     sender.last_pong = pong{asked->sent_at};
-    if (sender.link.is_open()) shared_.out.send(from, {0, *sender.last_pong});
+    if (sender.link.is_open()) transmit(from, {0, *sender.last_pong});
     sender.link.send_ack();
     return false;
   }
@@ -246,6 +363,7 @@ void group::forgive_stall(duration stall) {
     if (auto& since = other.awaited_since) since = std::min(*since + stall, shared_.now);
   }
   if (stuck_since_) *stuck_since_ += stall;
+  if (lease_wanted_since_) *lease_wanted_since_ += stall;
 }
 
 bool group::advance() {
@@ -256,6 +374,13 @@ bool group::advance() {
       send_ping(id, other);
     }
   }
+  // Whether a rival yields depends on leases, which come and go without a change of the view.
+  if (!rivals_.empty() && shared_.now >= next_rival_report_) {
+    next_rival_report_ = shared_.now + shared_.settings.lease / pings_per_lease;
+    reports_due_.insert(rivals_.begin(), rivals_.end());
+  }
+  if (has_lease()) lease_wanted_since_.reset();
+  choose_relays();
   expel_failed();
   secede_if_stuck();
   found();
@@ -268,7 +393,24 @@ bool group::advance() {
   return true;
 }
 
+// How long connections and gossip may need to recover after an outage.
+duration group::reconnect_time() const {
+  return std::min<duration>(5 * shared_.settings.lease, shared_.settings.partition_timeout);
+}
+
+bool group::stuck_for(duration time) const {
+  return !has_lease() && stuck_since_ && shared_.now >= *stuck_since_ + time;
+}
+
 void group::expel_failed() {
+  // After an outage the links come back one by one. Those who regain a majority first must not
+  // expel the others for a silence that was everybody's.
+  if (stuck_since_) {
+    no_expulsion_until_ =
+        std::max(no_expulsion_until_,
+                 shared_.now + std::min(2 * (shared_.now - *stuck_since_), reconnect_time()));
+  }
+  const bool may_expel = has_lease() && shared_.now >= no_expulsion_until_;
   std::vector<tombstone> failed;
   for (const auto& [id, other] : peers_) {
     if (!other.refused_at && !other.awaited_since) continue;
@@ -276,7 +418,7 @@ void group::expel_failed() {
     const auto patience = absent ? shared_.settings.lease : shared_.settings.partition_timeout;
     if (absent && other.refused_at) {
       failed.push_back({id, view_.round, fate::ended});
-    } else if (silent_for(other, patience) && has_lease() && !cut_off()) {
+    } else if (silent_for(other, patience) && may_expel && !cut_off()) {
       failed.push_back({id, view_.round, fate::silent});
     }
   }
@@ -289,12 +431,16 @@ void group::expel_failed() {
 void group::secede_if_stuck() {
   if (has_lease() || (agreed_ && view_.origin == 0)) return stuck_since_.reset();
   if (!stuck_since_) stuck_since_ = shared_.now;
-  if (shared_.now < *stuck_since_ + shared_.settings.partition_timeout) return;
+  for (auto& [id, other] : peers_) {
+    if (discovered_.contains(other.address)) other.announced = shared_.now;
+  }
+  if (!stuck_for(shared_.settings.partition_timeout)) return;
 
   session_list lost;
   for (const auto& [id, other] : peers_) {
     if (!silent_for(other, shared_.settings.lease)) continue;
-    if (discovered_.contains(other.address)) return;
+    // A recent verdict of gossip may only mean that an outage has begun to heal.
+    if (shared_.now < other.announced + reconnect_time()) return;
     lost.push_back(id);
   }
   for (const auto& [id, gone] : tombstones_) {
@@ -303,12 +449,13 @@ void group::secede_if_stuck() {
   if (lost.empty()) return;
   for (const session_id id : lost)
     expel({id, view_.round, fate::fenced});
-  view_.branch += 1 + (self() & 0xffff'ffff);  // Differs from the other side's, should it secede.
+  view_.branch = (view_.secessions() + 1) << 32 | (self() & 0xffff'ffff);
   stuck_since_.reset();
   view_changed();
 }
 
-// Members that have reported this view grant no more leases to those outside it.
+// Once all members have reported this view, none of them grants a lease to an expelled session. If
+// they are a majority, the expelled ones stop serving within one lease.
 void group::fence() {
   if (all_fenced() || !agreed_ || !has_majority([](const peer&) { return true; })) return;
   const duration drift = shared_.settings.lease / 16;
@@ -321,13 +468,23 @@ void group::fence() {
 }
 
 bool group::knows_all() const {
-  return std::ranges::all_of(discovered_, [&](const std::string& address) {
-    return std::ranges::count(view_.members, address, &participant::address) != 0;
+  return knows_all_within(reconnect_time());
+}
+
+// Whether every node that gossip has listed for less than `patience` is a member.
+bool group::knows_all_within(duration patience) const {
+  return std::ranges::all_of(discovered_, [&](const auto& each) {
+    return shared_.now >= each.second + patience ||
+           std::ranges::count(view_.members, each.first, &participant::address) != 0;
   });
 }
 
+// A discovered node that isn't a member may belong to a group already, and just be slow. So we wait
+// for it as long as for the other side of a partition, and go on without it only as a majority.
 void group::found() {
-  if (view_.origin != 0 || !may_found_ || !agreed_ || !knows_all()) return;
+  if (view_.origin != 0 || !may_found_ || !agreed_) return;
+  const bool majority = 2 * view_.members.size() > discovered_.size() + 1;
+  if (!majority || !knows_all_within(shared_.settings.partition_timeout)) return;
   view_.origin = view_.members.front().id;
   electorates_ = {member_ids()};
   view_changed();
@@ -341,17 +498,20 @@ void group::flush(const std::vector<assignment>& table) {
     // Until a peer lists us, it ignores everything but reports.
     if (!other.link.is_open() && connections_.contains(id) && lists(other.reported, self())) {
       other.link.open();
-      if (other.last_pong) shared_.out.send(id, {0, *other.last_pong});
+      if (other.last_pong) transmit(id, {0, *other.last_pong});
       send_ping(id, other);
     }
     other.link.ack_if_due();
   }
 }
 
-// Whoever makes an assignment is among its holders and sends it to all. So a peer that has had the
-// table can only lack assignments with an expelled holder.
+// The node that makes an assignment is one of its holders, and sends it to all members. So a peer
+// that has had the whole table once can only lack assignments that name an expelled holder.
 void group::send_report(session_id to, const std::vector<assignment>& table) {
-  report ours{.current = view_, .serving = has_lease()};
+  report ours{.current = view_,
+              .serving = has_lease(),
+              .written = written_,
+              .wants_reply = replies_wanted_.erase(to) != 0};
   for (const auto& [id, gone] : tombstones_)
     ours.tombstones.push_back(gone);
   if (const auto found = peers_.find(to); found != peers_.end()) {
@@ -361,7 +521,7 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
       if (each.term != 0 && !(has_table && intact)) ours.assignments.push_back(each);
     }
   }
-  shared_.out.send(to, {0, std::move(ours)});
+  transmit(to, {0, std::move(ours)});
 }
 
 void group::announce_leave(const std::vector<assignment>& table) {
@@ -377,7 +537,7 @@ void group::send_ping(session_id id, peer& other) {
   other.pinged = shared_.now;
   if (!other.awaited_since) other.awaited_since = shared_.now;
   if (other.link.is_open()) {
-    shared_.out.send(id, {0, ping{static_cast<std::uint64_t>(shared_.now.count())}});
+    transmit(id, {0, ping{static_cast<std::uint64_t>(shared_.now.count())}});
   }
 }
 
@@ -398,6 +558,13 @@ const channel* group::channel_to(session_id id) const {
   return found == peers_.end() ? nullptr : &found->second.link;
 }
 
+bool group::lease_is_overdue() {
+  if (has_lease()) return false;
+  if (!lease_wanted_since_) lease_wanted_since_ = shared_.now;
+  return shared_.now >= *lease_wanted_since_ + shared_.settings.peer_timeout || cut_off();
+}
+
+// No lease can be expected, since too many peers are silent.
 bool group::cut_off() const {
   const auto answers = [&](const peer& other) {
     return !silent_for(other, shared_.settings.peer_timeout);
@@ -449,7 +616,9 @@ session_list group::member_ids() const {
 }
 
 std::set<std::string> group::addresses() const {
-  std::set<std::string> all = discovered_;
+  std::set<std::string> all;
+  for (const auto& [address, since] : discovered_)
+    all.insert(address);
   for (const auto& [id, other] : peers_)
     all.insert(other.address);
   return all;

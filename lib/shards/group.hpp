@@ -1,9 +1,15 @@
-// Turns gossip's opinions about members into fail-stop behaviour that all nodes agree on.
+// Decides which nodes take part and whether this one may serve. Gossip only gives opinions, which
+// differ between members. The group turns them into failures that are final and agreed by all.
 //
-// Views merge as a two-phase set: a session joins once and is expelled once. A view is *settled*
-// when each of its members has reported it and every expelled session is fenced. This is the flush
-// of virtual synchrony (Birman and Joseph 1987). Only a majority fences, by dynamic voting (Yeger
-// Lotem, Keidar and Dolev 1997), and only after the leases that it granted have run out.
+// A session joins the view once and is expelled once, so views merge as a two-phase set. An
+// expelled session is *fenced* when it can no longer serve: a majority has stopped granting it
+// leases, and the last of those has run out. The majority is counted by dynamic voting (Yeger
+// Lotem, Keidar and Dolev 1997). A view is *settled* when each of its members has reported it and
+// every expelled session is fenced. This is the flush of virtual synchrony (Birman and Joseph
+// 1987).
+//
+// Two groups that have served independently are *rivals*. When they meet, the nodes of one are
+// *ousted*: they drop their entries and join the other as new sessions.
 #pragma once
 
 #include <map>
@@ -24,14 +30,17 @@ inline constexpr duration tick = std::chrono::milliseconds{10};
 class group {
  public:
   group(context& shared, participant self);
+  group(const group&) = delete;
+  group& operator=(const group&) = delete;
 
   // Inputs.
 
   /// The addresses of the other nodes that gossip takes for present.
-  void discover(std::set<std::string> addresses) { discovered_ = std::move(addresses); }
+  void discover(const std::set<std::string>& addresses);
   void update_self(const std::string& address, std::uint32_t weight, bool leaving);
   /// Lets this node found a group if none of the discovered nodes belongs to one.
   void allow_founding() { may_found_ = true; }
+  /// We have dialed one of addresses(), and that session has answered.
   void connected(session_id to);
   void disconnected(session_id to);
   /// The host refused a connection attempt that began at `dialed`.
@@ -41,6 +50,11 @@ class group {
   bool merge(session_id from, const report& theirs);
   /// Handles any other message. True if it is for the layers above.
   bool accept(session_id from, const message& incoming);
+  /// Forwards an envelope that a member has sent, or takes note of a relay's failure. True if the
+  /// envelope holds a message for us.
+  bool on_relayed(session_id via, const relayed& envelope);
+  /// The group has entries from now on, so it wins against a rival that has none.
+  void note_write();
 
   /// This process didn't run for that long, which doesn't count as its peers' silence.
   void forgive_stall(duration stall);
@@ -66,13 +80,16 @@ class group {
   const view& current() const { return view_; }
   bool contains(session_id id) const { return id == self() || peers_.contains(id); }
   bool settled() const { return settled_round_ == view_.round && view_.origin != 0; }
-  /// Every discovered node is a member.
+  /// Every discovered node is a member, or has had time enough to become one.
   bool knows_all() const;
   /// This session was expelled, or its group has lost against another. It must start anew.
   bool ousted() const { return ousted_; }
+  /// We were ousted by a group from which we had seceded, so it lacks our writes since then.
+  bool lost_secession() const { return lost_secession_; }
   bool has_lease() const { return shared_.now < lease_until_; }
-  /// No lease can be expected, since too many peers are silent.
-  bool cut_off() const;
+  /// For a request that needs a lease: true if we have none, and either most peers are silent or
+  /// requests have been asking for `peer_timeout`.
+  bool lease_is_overdue();
   /// Whether waiting for that session is pointless for now.
   bool silent(session_id id) const;
   bool congested(session_id id) const;
@@ -94,14 +111,25 @@ class group {
     view reported{};
     bool has_table = false;  ///< It has had all assignments on the current connection.
     std::optional<instant> refused_at{};
-    bool rival = false;
+    instant announced{};  ///< When gossip last listed it. Kept only while we have no lease.
+
+    session_id relay = 0;  ///< The member through which we send to it, or 0 for none.
+    session_id last_relay = 0;
+    instant relay_at{};              ///< When to try a relay if there is still no connection.
+    std::set<session_id> clients{};  ///< Members whose messages we have forwarded to it.
   };
 
   bool is_rival(session_id from, const report& theirs) const;
-  bool outranks(session_id from, const report& theirs) const;
+  bool yields_to_other_origin(const report& theirs) const;
+  bool yields_to_other_part(session_id from, const report& theirs) const;
+  void meet_rival(session_id from, const report& theirs);
   void admit(const participant& newcomer);
   void expel(tombstone gone);
   void view_changed(std::uint32_t round_min = 0);
+  void transmit(session_id to, const message& what);
+  void stop_relaying_through(session_id relay);
+  void choose_relays();
+  bool can_relay(const peer& other) const;
   void send_ping(session_id id, peer& other);
   void send_report(session_id to, const std::vector<assignment>& table);
   void expel_failed();
@@ -109,6 +137,10 @@ class group {
   void fence();
   void found();
   void update_lease();
+  bool cut_off() const;
+  bool stuck_for(duration time) const;
+  duration reconnect_time() const;
+  bool knows_all_within(duration patience) const;
   bool is_fenced(session_id id) const;
   bool expelled_may_serve() const;
   bool all_fenced() const { return unfenced_ == 0; }
@@ -123,22 +155,29 @@ class group {
   std::map<session_id, peer> peers_;  ///< The other members of `view_`.
   std::map<session_id, tombstone> tombstones_;
   std::size_t unfenced_ = 0;
-  std::set<std::string> discovered_;
-  std::set<session_id> connections_;
+  std::map<std::string, instant> discovered_;  ///< Addresses, and since when gossip lists each.
+  std::set<session_id> connections_;           ///< Direct or through a relay.
   std::set<session_id> reports_due_;
+  std::set<session_id> replies_wanted_;  ///< Connections on which we haven't reported yet.
+  std::set<session_id> rivals_;
+  instant next_rival_report_{};
 
-  /// The members of our last settled view and of each view since, any of which may have settled
-  /// elsewhere. A majority is one in all of them. Empty until a view has settled here.
+  /// The members of our last settled view, and of each later view. Any of those may have settled
+  /// at another node, so we need a majority in each. Empty until a view has settled here.
   std::set<session_list> electorates_;
   std::optional<std::uint32_t> settled_round_;
   bool agreed_ = true;  ///< Every member has reported `view_`.
   std::optional<instant> fence_at_;
-  std::optional<instant> stuck_since_;
+  std::optional<instant> stuck_since_;  ///< Since when we have had no lease.
+  std::optional<instant> lease_wanted_since_;
+  instant no_expulsion_until_{};
   instant lease_until_{};
-  instant unchallenged_until_{};  ///< Nobody can have fenced us before.
+  instant unchallenged_until_{};  ///< Until then, nobody can have fenced us.
   std::set<session_id> ended_during_lease_;
   bool may_found_ = false;
+  bool written_ = false;
   bool ousted_ = false;
+  bool lost_secession_ = false;
 };
 
 }  // namespace lifering::shards::detail

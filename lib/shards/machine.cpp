@@ -2,10 +2,25 @@
 
 #include <algorithm>
 
+#include "shards/codec.hpp"
+
 namespace lifering::shards::detail {
+
+machine::machine(context shared, participant self, key_log undone)
+    : shared_(shared), group_(shared_, std::move(self)) {
+  router_.erasures() = std::move(undone);
+}
 
 void machine::receive(session_id from, message incoming) {
   if (group_.ousted()) return;
+  const auto* envelope = std::get_if<relayed>(&incoming.body);
+  if (envelope == nullptr || incoming.sequence != 0) return handle(from, std::move(incoming));
+  if (!group_.on_relayed(from, *envelope)) return;
+  std::string_view bytes = envelope->bytes;
+  if (auto content = decode(bytes, shared_.settings)) handle(envelope->from, std::move(*content));
+}
+
+void machine::handle(session_id from, message incoming) {
   payload& body = incoming.body;
   if (const auto* theirs = std::get_if<report>(&body)) {
     if (!group_.merge(from, *theirs)) return;
@@ -21,6 +36,8 @@ void machine::receive(session_id from, message incoming) {
     shards_.on_update(*change);
   } else if (const auto* begin = std::get_if<begin_copy>(&body)) {
     shards_.on_begin_copy(*begin);
+  } else if (const auto* notice = std::get_if<relayed>(&body)) {
+    group_.on_relayed(from, *notice);
   } else {
     shards_.learn(std::get<assignment>(body));
   }
@@ -52,7 +69,8 @@ void machine::advance() {
   }
 }
 
-// A peer's acknowledgement of our last hand-over follows its last request to us.
+// A peer sends us no request after it has acknowledged our last hand-over. So once everything is
+// acknowledged, no request is on its way here.
 bool machine::can_end() const {
   if (router_.busy() || server_.busy() || !group_.all_acknowledged()) return false;
   const status state = describe();
@@ -65,11 +83,18 @@ void machine::end() {
   if (!group_.ousted()) group_.announce_leave(shards_.table());
 }
 
+key_log machine::take_undone_writes() {
+  key_log undone = std::move(router_.erasures());
+  if (group_.lost_secession()) undone.merge(server_.writes_since_secession());
+  return undone;
+}
+
 status machine::describe() const {
   status result = shared_.counters;
   result.serving = group_.has_lease();
   result.nodes = group_.current().members.size();
   shards_.describe(result);
+  result.balanced = result.balanced && !router_.erasing();
   return result;
 }
 

@@ -17,7 +17,8 @@ inline shard_id shard_of(std::string_view key, const options& settings) noexcept
 
 class machine {
  public:
-  machine(context shared, participant self) : shared_(shared), group_(shared_, std::move(self)) {}
+  /// `undone` is what take_undone_writes() of the previous session returned.
+  machine(context shared, participant self, key_log undone = {});
   machine(const machine&) = delete;
   machine& operator=(const machine&) = delete;
 
@@ -38,10 +39,16 @@ class machine {
   /// Fails all requests, and says goodbye unless we were ousted. No input may follow.
   void end();
 
+  /// After end(): the keys that we wrote in a minority which has now lost. The winners hold values
+  /// that these writes replaced, so the next session erases the keys there.
+  key_log take_undone_writes();
+
   status describe() const;
   const std::vector<assignment>& table() const { return shards_.table(); }
 
  private:
+  void handle(session_id from, message incoming);
+
   context shared_;
   group group_;
   replicator shards_{shared_, group_};

@@ -5,9 +5,11 @@
 #include <cstdint>
 #include <lifering/store.hpp>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <tuple>
+#include <utility>
 #include <variant>
 #include <vector>
 
@@ -21,10 +23,12 @@ using instant = duration;  ///< Since an arbitrary origin, on this host's monoto
 using session_id = std::uint64_t;
 using session_list = std::vector<session_id>;
 using call_id = std::uint64_t;
+/// Keys with their shards. An empty key stands for all keys of the shard.
+using key_log = std::set<std::pair<shard_id, std::string>>;
 
 inline constexpr std::size_t nodes_max = 1024;
 inline constexpr std::size_t tombstones_max = 1024;
-/// Of the requests that wait in the router, and likewise in the server.
+/// The limit for the requests that wait in the router, and likewise for those in the server.
 inline constexpr std::size_t waiting_bytes_max = std::size_t{256} << 20;
 
 struct participant {
@@ -45,10 +49,13 @@ struct participant {
 /// Who takes part, as one node sees it.
 struct view {
   std::uint64_t origin = 0;  ///< Tells apart groups that were founded separately; 0 before that.
-  std::uint64_t branch = 0;  ///< Raised by a minority that carries on by itself.
-  std::uint32_t round = 0;   ///< A Lamport clock, which grows with every change of the view.
+  /// Raised when a minority secedes, that is, carries on by itself. The upper half counts the
+  /// secessions, and the lower half tells apart minorities that secede at the same time.
+  std::uint64_t branch = 0;
+  std::uint32_t round = 0;  ///< A Lamport clock, which grows with every change of the view.
   std::vector<participant> members{};  ///< Sorted by id.
 
+  std::uint64_t secessions() const { return branch >> 32; }
   static auto fields(auto& m) { return std::tie(m.origin, m.branch, m.round, m.members); }
   friend bool operator==(const view&, const view&) = default;
 };
@@ -87,9 +94,12 @@ struct report {
   std::vector<tombstone> tombstones{};
   std::vector<assignment> assignments{};
   bool serving = false;
+  bool written = false;  ///< Some node of the sender's group has executed a write.
+  /// Asks for the receiver's report, since the sender may have ignored earlier ones.
+  bool wants_reply = false;
 
   static auto fields(auto& m) {
-    return std::tie(m.current, m.tombstones, m.assignments, m.serving);
+    return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply);
   }
 };
 
@@ -142,6 +152,7 @@ struct update {
   static auto fields(auto& m) { return std::tie(m.shard, m.term, m.clear, m.entries, m.committed); }
 };
 
+/// `clear` erases the request's key, or for an empty key the whole shard.
 enum class operation : std::uint8_t { read, write, clear, last = clear };
 
 struct request {
@@ -152,10 +163,12 @@ struct request {
   std::uint32_t timeout_ms = 0;
   std::string key{};
   std::string body{};
+  /// Waits until its deadline for a silent node or a lease. Otherwise it fails at `peer_timeout`.
+  bool patient = false;
 
   std::size_t size() const { return key.size() + body.size(); }
   static auto fields(auto& m) {
-    return std::tie(m.id, m.kind, m.shard, m.term, m.timeout_ms, m.key, m.body);
+    return std::tie(m.id, m.kind, m.shard, m.term, m.timeout_ms, m.key, m.body, m.patient);
   }
 };
 
@@ -178,15 +191,30 @@ struct response {
   static auto fields(auto& m) { return std::tie(m.id, m.result, m.body); }
 };
 
-using payload =
-    std::variant<report, ping, pong, ack, assignment, begin_copy, update, request, response>;
+/// A message that a third node passes on, because its sender has no connection to its receiver.
+/// Without bytes, it is the relay's notice to `to` that messages for `from` may have been lost.
+struct relayed {
+  session_id from = 0;
+  session_id to = 0;
+  std::string bytes{};  ///< One encoded message.
+
+  static auto fields(auto& m) { return std::tie(m.from, m.to, m.bytes); }
+};
+
+using payload = std::variant<report, ping, pong, ack, assignment, begin_copy, update, request,
+                             response, relayed>;
 
 struct message {
-  /// Counts from 1 for each pair of sessions. 0 for reports, pings, pongs and acks, which are not
-  /// retransmitted because later ones replace them.
+  /// Counts from 1 for each pair of sessions. 0 for messages that are not retransmitted: reports,
+  /// pings, pongs and acks, which later ones replace, and the envelopes of relayed messages.
   std::uint64_t sequence = 0;
   payload body{};
 
+  /// Pings and pongs may overtake other messages, so that a busy link doesn't look like a dead
+  /// peer.
+  bool is_heartbeat() const {
+    return std::holds_alternative<ping>(body) || std::holds_alternative<pong>(body);
+  }
   static auto fields(auto& m) { return std::tie(m.sequence, m.body); }
 };
 

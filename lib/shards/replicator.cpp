@@ -191,10 +191,7 @@ bool replicator::step(shard_id id) {
   if (check(state.announcement) != progress::ready) return true;
   state.announcement.clear();
 
-  if (const auto& job = state.outgoing;
-      job && (!has(state.targets, job->to) || group_.silent(job->to))) {
-    cancel_copy(id);
-  }
+  if (state.outgoing && is_pointless(id, *state.outgoing)) cancel_copy(id);
   if (!group_.settled()) return !state.writes.empty() || state.outgoing;
   const auto next = next_holders(id);
   if (!next) return true;
@@ -207,6 +204,12 @@ bool replicator::step(shard_id id) {
     publish({id, table_[id].term + 1, *next});
   }
   return true;
+}
+
+// A copy survives a pause of its receiver, unless so much has piled up that writes have to wait.
+bool replicator::is_pointless(shard_id id, const copy& job) const {
+  return !has(shards_[id].targets, job.to) || !group_.contains(job.to) ||
+         (group_.silent(job.to) && group_.congested(job.to));
 }
 
 // The holders after the next step towards the targets, or nothing while a copy is under way.

@@ -89,6 +89,7 @@ class replicator {
   void publish(const assignment& next);
   void commit_writes(shard_id id);
   bool step(shard_id id);
+  bool is_pointless(shard_id id, const copy& job) const;
   std::optional<session_list> next_holders(shard_id id);
   bool copy_to(shard_id id, session_id to);
   void send_batch(shard_id id, copy& job);

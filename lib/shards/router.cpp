@@ -5,10 +5,33 @@
 namespace lifering::shards::detail {
 
 void router::submit(request asked) {
-  const call_id id = asked.id;
   if (calls_.size() >= shared_.settings.requests_max || bytes_ > waiting_bytes_max) {
-    return shared_.out.complete(id, outcome::busy, {});
+    return shared_.out.complete(asked.id, outcome::busy, {});
   }
+  add(std::move(asked));
+}
+
+void router::start_erasures() {
+  while (!erasures_.empty() && erasures_under_way_ < erasures_under_way_max) {
+    auto [shard, key] = std::move(erasures_.extract(erasures_.begin()).value());
+    ++erasures_under_way_;
+    add({.id = next_erasure_id_++,
+         .kind = operation::clear,
+         .shard = shard,
+         .timeout_ms = static_cast<std::uint32_t>(shared_.settings.lease.count()),
+         .key = std::move(key),
+         .patient = true});
+  }
+}
+
+void router::complete(const request& asked, outcome result, std::string body) {
+  if (asked.id < first_erasure_id) return shared_.out.complete(asked.id, result, std::move(body));
+  --erasures_under_way_;
+  if (result != outcome::done) erasures_.emplace(asked.shard, asked.key);
+}
+
+void router::add(request asked) {
+  const call_id id = asked.id;
   const instant deadline = shared_.now + std::chrono::milliseconds{asked.timeout_ms};
   bytes_ += asked.size();
   const auto [made, is_new] = calls_.emplace(id, call{std::move(asked), deadline});
@@ -42,8 +65,9 @@ session_id router::destination(const request& asked) const {
 void router::dispatch(call& next) {
   const assignment& current = shards_.table()[next.asked.shard];
   const session_id to = destination(next.asked);
-  if (next.hops == hops_max || shared_.now >= next.deadline ||
-      (to == 0 && group_.silent(current.owner()))) {
+  const bool gives_up = to == 0 && !next.asked.patient &&
+                        (group_.silent(current.owner()) || group_.lease_is_overdue());
+  if (next.hops == hops_max || shared_.now >= next.deadline || gives_up) {
     return finish(next, outcome::unavailable);
   }
   if (to == 0 || group_.congested(to)) {
@@ -80,6 +104,7 @@ void router::advance() {
       each = calls_.upper_bound(id);
     }
   }
+  start_erasures();
   for (const call_id id : std::exchange(unsent_, {})) {
     if (call* next = find(id)) dispatch(*next);
   }
@@ -87,12 +112,10 @@ void router::advance() {
 
 void router::supervise(call& pending) {
   const session_id at = pending.sent_to;
-  if (shared_.now >= pending.deadline) {
-    return finish(pending, at == 0 ? outcome::unavailable : outcome::unknown);
-  }
+  if (shared_.now >= pending.deadline) return finish(pending, outcome_if_dropped(pending));
   if (at == 0 || at == group_.self()) return;
   group_.watch(at);
-  const bool given_up = !group_.contains(at) || group_.silent(at);
+  const bool given_up = !group_.contains(at) || (!pending.asked.patient && group_.silent(at));
   if (pending.asked.kind != operation::read) {
     if (given_up) finish(pending, outcome::unknown);
   } else if (given_up || (!group_.channel_to(at)->is_open() && destination(pending.asked) != 0)) {
@@ -115,8 +138,8 @@ void router::finish(call& done, outcome result, std::string body) {
     }
   }
   bytes_ -= done.asked.size();
+  complete(done.asked, result, std::move(body));
   calls_.erase(id);
-  shared_.out.complete(id, result, std::move(body));
   for (const call_id each : again) {
     if (call* next = find(each)) start(*next);
   }
@@ -126,7 +149,13 @@ void router::abort() {
   leaders_.clear();
   unsent_.clear();
   for (const auto& [id, each] : std::exchange(calls_, {}))
-    shared_.out.complete(id, each.sent_to == 0 ? outcome::unavailable : outcome::unknown, {});
+    complete(each.asked, outcome_if_dropped(each), {});
+}
+
+outcome router::outcome_if_dropped(const call& pending) const {
+  const bool unexecuted = pending.sent_to == 0 ||
+                          (pending.sent_to == group_.self() && local_.withdraw(pending.asked.id));
+  return unexecuted ? outcome::unavailable : outcome::unknown;
 }
 
 router::call* router::find(call_id id) {

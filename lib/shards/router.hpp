@@ -20,13 +20,17 @@ class router {
   router(context& shared, group& members, const replicator& shards, server& local)
       : shared_(shared), group_(members), shards_(shards), local_(local) {}
 
-  /// `asked.id` must be unique. The outcome goes to effects::complete().
+  /// `asked.id` must be unique and below 2^63. The outcome goes to effects::complete().
   void submit(request asked);
   void on_response(session_id from, response answer);
   void advance();
   /// Fails every request.
   void abort();
   bool busy() const { return !calls_.empty(); }
+
+  /// Keys that the router erases by requests of its own, which it repeats until they succeed.
+  key_log& erasures() { return erasures_; }
+  bool erasing() const { return !erasures_.empty() || erasures_under_way_ != 0; }
 
  private:
   struct call {
@@ -35,18 +39,26 @@ class router {
     session_id sent_to = 0;
     unsigned hops = 0;
 
-    // A response may be older than a read that began after the request was sent. So equal reads
-    // that arrive meanwhile wait, and then share the next request.
+    // Equal reads share the request of the first, which leads. But a read that begins after the
+    // request was sent must not use its response, which may be older than the read. Such
+    // latecomers wait, and then share the next request.
     bool leads = false;
     std::vector<call_id> sharers{};
     std::vector<call_id> latecomers{};
   };
 
+  static constexpr call_id first_erasure_id = call_id{1} << 63;
+  static constexpr std::size_t erasures_under_way_max = 256;
+
+  void add(request asked);
+  void start_erasures();
+  void complete(const request& asked, outcome result, std::string body);
   void start(call& next);
   session_id destination(const request& asked) const;
   void dispatch(call& next);
   void supervise(call& pending);
   void finish(call& done, outcome result, std::string body = {});
+  outcome outcome_if_dropped(const call& pending) const;
   call* find(call_id id);
 
   context& shared_;
@@ -58,6 +70,9 @@ class router {
   std::unordered_map<std::string_view, call*, key_hash> leaders_;  ///< Reads under way, by key.
   std::vector<call_id> unsent_;
   instant supervised_{};
+  key_log erasures_;
+  std::size_t erasures_under_way_ = 0;
+  call_id next_erasure_id_ = first_erasure_id;
 };
 
 }  // namespace lifering::shards::detail

@@ -1,6 +1,15 @@
 #include "shards/server.hpp"
 
+#include <algorithm>
+
 namespace lifering::shards::detail {
+namespace {
+
+/// Beyond this size, the log of writes names whole shards instead of keys.
+constexpr std::size_t key_log_bytes_max = std::size_t{4} << 20;
+constexpr std::size_t key_log_overhead = 96;
+
+}  // namespace
 
 void server::on_request(session_id from, request asked) {
   if (queue_.size() + held_.size() >= shared_.settings.requests_max ||
@@ -10,6 +19,16 @@ void server::on_request(session_id from, request asked) {
   const instant deadline = shared_.now + std::chrono::milliseconds{asked.timeout_ms};
   queued_bytes_ += asked.size();
   queue_.push_back({from, deadline, std::move(asked)});
+}
+
+bool server::withdraw(call_id id) {
+  const auto found = std::ranges::find_if(queue_, [&](const queued_request& each) {
+    return each.asked.id == id && each.from == group_.self();
+  });
+  if (found == queue_.end()) return false;
+  queued_bytes_ -= found->asked.size();
+  queue_.erase(found);
+  return true;
 }
 
 void server::advance() {
@@ -30,7 +49,7 @@ bool server::serve(const queued_request& next) {
     respond(next.from, {asked.id, reason});
     return true;
   };
-  if (shared_.now > next.deadline) return refuse(outcome::unknown);
+  if (shared_.now > next.deadline) return refuse(outcome::unavailable);
 
   const assignment& current = shards_.table()[asked.shard];
   if (current.term < asked.term) return false;  // The assignment is on its way to us.
@@ -40,18 +59,24 @@ bool server::serve(const queued_request& next) {
     group_.send(next.from, current);
     return refuse(outcome::moved);
   }
-  if (!group_.has_lease()) return group_.cut_off() && refuse(outcome::unavailable);
+  if (!group_.has_lease())
+    return !asked.patient && group_.lease_is_overdue() && refuse(outcome::unavailable);
   if (!owns && shards_.unreplicated(asked.shard, asked.key)) {
     group_.watch(current.owner());
     return group_.silent(current.owner()) && refuse(outcome::unavailable);
   }
   const progress state = reads ? progress::ready : shards_.writable(asked.shard);
-  if (state == progress::stalled) return refuse(outcome::unavailable);
-  if (state == progress::waiting || group_.congested(next.from)) return false;
+  if (state == progress::stalled && !asked.patient) return refuse(outcome::unavailable);
+  if (state != progress::ready || group_.congested(next.from)) return false;
 
-  held_response held{next.from, {}, execute(asked.kind, asked.shard, asked.key, asked.body)};
+  held_response held{next.from,
+                     next.deadline,
+                     asked.patient,
+                     {},
+                     execute(asked.kind, asked.shard, asked.key, asked.body)};
   held.answer.id = asked.id;
   if (!reads) {
+    log_write(asked);
     held.marks = shards_.replicate(asked.shard, asked.key);
   } else if (const barrier* marks = shards_.unreplicated(asked.shard, asked.key)) {
     held.marks = *marks;
@@ -61,10 +86,21 @@ bool server::serve(const queued_request& next) {
   return true;
 }
 
+void server::log_write(const request& asked) {
+  group_.note_write();
+  if (group_.current().branch == 0) return;
+  std::pair entry(asked.shard, asked.key);
+  if (written_bytes_ > key_log_bytes_max && !written_.contains(entry)) entry.second.clear();
+  if (written_.insert(entry).second) written_bytes_ += entry.second.size() + key_log_overhead;
+}
+
+// Returns false if the response has to wait.
 bool server::release(held_response& held) {
-  const progress state = shards_.check(held.marks);
-  if (state == progress::waiting) return false;
-  if (state == progress::stalled) held.answer = {held.answer.id, outcome::unknown};
+  if (const progress state = shards_.check(held.marks); state != progress::ready) {
+    const bool gives_up = held.patient ? shared_.now > held.deadline : state == progress::stalled;
+    if (!gives_up) return false;
+    held.answer = {held.answer.id, outcome::unknown};
+  }
   respond(held.to, std::move(held.answer));
   return true;
 }
@@ -81,7 +117,7 @@ std::optional<response> server::try_read(shard_id shard, std::string_view key,
 response server::execute(operation kind, shard_id shard, std::string_view key,
                          std::string_view body) {
   if (kind == operation::clear) {
-    shared_.entries.clear(shard);
+    key.empty() ? shared_.entries.clear(shard) : shared_.entries.restore(shard, key, std::nullopt);
     return {};
   }
   try {

@@ -92,8 +92,8 @@ TEST_CASE("a connection doesn't outlive its key") {
 
 TEST_CASE("the encoding is stable") {
   std::string bytes;
-  encode({300, request{1, operation::write, 2, 3, 4, "k", "vv"}}, bytes);
-  CHECK(bytes == "\xac\x02\x07\x01\x01\x02\x03\x04\x01k\x02vv");
+  encode({300, request{1, operation::write, 2, 3, 4, "k", "vv", true}}, bytes);
+  CHECK(bytes == "\xac\x02\x07\x01\x01\x02\x03\x04\x01k\x02vv\x01");
 }
 
 TEST_CASE("a batch tells erased entries from empty ones, and yields no entry that is cut short") {

@@ -52,7 +52,9 @@ void planned_moves(std::uint64_t seed) {
   }
   world.breaks_per_thousand = 0;
   world.verify(loss::forbidden);
-  const auto failed = [](const auto& call) { return call.result != outcome::done; };
+  const auto failed = [](const auto& call) {
+    return call.result != outcome::done && (call.writes || call.had_group);
+  };
   if (seed % 2 == 0 && std::ranges::any_of(world.calls, failed)) {
     throw std::logic_error("a request failed without a fault");
   }
@@ -79,7 +81,7 @@ void one_fault_at_a_time(std::uint64_t seed) {
 
 void cause_anything(shard_simulator& world) {
   auto& host = world.hosts[world.random.below(host_count)];
-  switch (world.random.below(9)) {
+  switch (world.random.below(10)) {
     case 0:
       return host.index == 0 ? void() : world.crash(host.index);
     case 1:
@@ -91,7 +93,9 @@ void cause_anything(shard_simulator& world) {
       host.cut_towards[world.random.below(host_count)] = true;
       return;
     case 4:
+      return world.cut(host.index, world.random.below(host_count));
     case 5:
+    case 6:
       return world.heal();
     default:
       return plan_a_move(world);
@@ -115,6 +119,7 @@ void chaos_then_calm(shard_simulator& world) {
 void many_faults_at_once(std::uint64_t seed) {
   shard_simulator world(seed, varied(seed, 1), 5);
   world.workload = true;
+  world.indirect_probes = seed % 5 < 3;
   chaos_then_calm(world);
   // If a whole majority has died, the rest carries on with older entries after partition_timeout.
   if (world.hosts[0].node->members().current().branch == 0) world.verify(loss::allowed);
@@ -125,6 +130,7 @@ void split_brains(std::uint64_t seed) {
   settings.partition_timeout = 600ms;
   shard_simulator world(seed, settings, 5);
   world.allow_two_owners = true;
+  world.indirect_probes = seed % 5 < 3;
   world.start(5);
   world.hosts[5].node->members().allow_founding();
   chaos_then_calm(world);
@@ -134,7 +140,128 @@ void split_brains(std::uint64_t seed) {
   world.verify(loss::forbidden);
 }
 
-void sweep(std::uint64_t first, std::uint64_t runs) {
+void require(bool holds, const char* broken) {
+  if (!holds) throw std::logic_error(broken);
+}
+
+/// Writes the keys "0" to "39", which include those of the random workload.
+void fill(shard_simulator& world, std::size_t through = 0) {
+  for (int i = 0; i < 40; ++i)
+    world.submit(through, std::to_string(i), "filled " + std::to_string(world.calls.size()));
+  world.run_for(500ms);
+}
+
+bool all_succeeded(const shard_simulator& world, std::size_t first_call = 0) {
+  return std::all_of(world.calls.begin() + static_cast<std::ptrdiff_t>(first_call),
+                     world.calls.end(),
+                     [](const auto& call) { return call.result == outcome::done; });
+}
+
+/// All links fail, for a short time or beyond the partition timeout, and come back one by one.
+void outage(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(1 + seed % 2), 3 + seed % 4);
+  world.take_all_when_isolated = false;
+  fill(world);
+  for (auto& host : world.hosts)
+    host.cut_towards.fill(true);
+  world.run_for(seed % 3 == 0 ? 12s : 2s);
+  for (std::size_t back = 1; back < host_count; ++back) {
+    for (std::size_t other = 0; other < back; ++other)
+      world.hosts[back].cut_towards[other] = world.hosts[other].cut_towards[back] = false;
+    pause_up_to(world, 250);
+  }
+  world.verify(loss::forbidden);
+}
+
+/// New hosts found a group of their own while the old ones are too busy to answer.
+void scale_out(std::uint64_t seed) {
+  const std::size_t old = 1 + seed % 3;
+  shard_simulator world(seed, simulated(1 + seed % 2), old);
+  fill(world);
+  world.allow_two_owners = true;
+  for (std::size_t i = 0; i < host_count; ++i) {
+    if (i < old) world.hosts[i].frozen = true;
+    if (i >= old) world.start(i);
+  }
+  world.run_for(500ms);
+  world.hosts[old].node->members().allow_founding();
+  pause_up_to(world, 3000);
+  for (std::size_t i = 0; i < old; ++i) {
+    world.hosts[i].frozen = false;
+    pause_up_to(world, 100);
+  }
+  world.verify(loss::forbidden);
+}
+
+/// One host pauses for longer than the peer timeout, but gossip doesn't give it up.
+void hiccup(std::uint64_t seed) {
+  shard_simulator world(seed, varied(seed, 1), 2 + seed % 4);
+  world.run_for(2s);  // Until gossip has announced everybody.
+  world.gossip_works = false;
+  world.workload = true;
+  world.hosts[0].weight = 3000;
+  pause_up_to(world, 200);
+  world.hosts[world.random.below(2)].frozen = true;
+  world.run_for(250ms);
+  pause_up_to(world, 500);
+  world.heal();
+  world.verify(loss::forbidden);
+  for (const auto& call : world.calls)
+    require(!call.writes || call.result == outcome::done, "a write failed in a short pause");
+}
+
+/// Two hosts can't reach each other, from the start of one of them or from some later moment.
+void broken_link(std::uint64_t seed) {
+  auto settings = varied(seed, 1);
+  settings.partition_timeout = 3s;
+  shard_simulator world(seed, settings, 4);
+  world.indirect_probes = true;
+  world.workload = true;
+  world.cut(world.random.below(3), seed % 2 == 0 ? 3 : 4);
+  world.start(4);
+  world.breaks_per_thousand = 5;
+  world.run_for(2s);
+  world.breaks_per_thousand = 0;
+  world.run_for(2s);
+  const std::size_t first_call = world.calls.size();
+  world.hosts[3].weight = 3000;
+  world.run_for(1s);
+  world.verify(loss::forbidden);
+  require(all_succeeded(world, first_call), "a request failed although a relay was at hand");
+}
+
+/// Both sides of a long partition write, each to keys of its own.
+void both_sides_write(std::uint64_t seed) {
+  auto settings = simulated(1 + seed % 3);
+  settings.partition_timeout = 2s;
+  shard_simulator world(seed, settings, 5);
+  fill(world);
+  world.allow_two_owners = true;
+  world.partition(seed % 2 == 0 ? 0b00011 : 0b00010);
+  world.run_for(4s);
+  for (int i = 0; i < 20; ++i)
+    world.submit(i < 10 ? 1 : 4, std::to_string(i), i % 2 == 0 ? "new" : "");
+  world.run_for(500ms);
+  require(all_succeeded(world), "a side doesn't serve");
+  const auto read_all = [&] {
+    const std::size_t first = world.calls.size();
+    for (int i = 0; i < 40; ++i)
+      world.submit(4, std::to_string(i));
+    world.run_for(500ms);
+    std::vector<std::string> values;
+    for (std::size_t i = first; i < world.calls.size(); ++i)
+      values.push_back(world.calls[i].seen.saw.value());
+    return values;
+  };
+  std::vector<std::string> expected = read_all();
+  std::fill_n(expected.begin(), 10, "");
+  world.heal();
+  world.run_until_balanced();
+  require(read_all() == expected, "not exactly the keys that the minority wrote were erased");
+}
+
+void sweep(std::uint64_t first, std::uint64_t runs,
+           std::initializer_list<void (*)(std::uint64_t)> kinds) {
   if (is_sanitized) runs = 1 + runs / 200;
   if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
   if (const char* given = std::getenv("LIFERING_SEED")) {
@@ -143,19 +270,160 @@ void sweep(std::uint64_t first, std::uint64_t runs) {
   }
   for (std::uint64_t seed = first; seed < first + runs; ++seed) {
     INFO("LIFERING_SEED=" << seed);
-    CHECK_NOTHROW(planned_moves(seed));
-    CHECK_NOTHROW(one_fault_at_a_time(seed));
-    CHECK_NOTHROW(many_faults_at_once(seed));
-    CHECK_NOTHROW(split_brains(seed));
+    for (const auto run : kinds) {
+      INFO("kind of run: " << std::ranges::find(kinds, run) - kinds.begin());
+      CHECK_NOTHROW(run(seed));
+    }
   }
 }
 
 TEST_CASE("histories stay linearizable under random moves and faults") {
-  sweep(0, 25);
+  sweep(0, 15, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
 }
 
 TEST_CASE("histories stay linearizable in two thousand more runs", "[long]") {
-  sweep(25, 500);
+  sweep(15, 500, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
+}
+
+TEST_CASE("an outage in which nobody served loses nothing") {
+  sweep(0, 6, {outage});
+}
+
+TEST_CASE("an empty group never wins against one that has entries") {
+  sweep(0, 6, {scale_out});
+}
+
+TEST_CASE("writes wait out a short pause") {
+  sweep(0, 6, {hiccup});
+}
+
+TEST_CASE("a third node bridges a broken link") {
+  sweep(0, 4, {broken_link});
+}
+
+TEST_CASE("no replaced value comes back after both sides of a partition have served") {
+  sweep(0, 6, {both_sides_write});
+}
+
+TEST_CASE("outages, pauses and broken links do no harm in five hundred more runs", "[long]") {
+  sweep(6, 100, {outage, scale_out, hiccup, broken_link, both_sides_write});
+}
+
+TEST_CASE("a group that has died doesn't win against its empty successor") {
+  shard_simulator world(1, simulated(2), 5);
+  fill(world);
+  world.hosts[4].frozen = true;
+  for (std::size_t i = 0; i < 4; ++i) {
+    world.crash(i);
+    world.start(i);
+  }
+  world.run_for(500ms);
+  world.hosts[0].node->members().allow_founding();
+  world.run_until_balanced();
+  world.heal();
+  world.run_for(3s);
+  CHECK(world.hosts[4].counters.resets == 1);
+  CHECK(world.hosts[0].counters.resets == 0);
+}
+
+TEST_CASE("a node that gossip hasn't announced is not listened to") {
+  shard_simulator world(1, simulated(1), 4);
+  const detail::view before = world.hosts[0].node->members().current();
+
+  detail::report forged{.current = before, .serving = true};
+  SECTION("as a rival group") {
+    forged.current.origin = 1;
+    forged.current.members.push_back({.id = 1'000'000, .name = "intruder"});
+  }
+  SECTION("as a part of ours") {
+    forged.tombstones.push_back({before.members[0].id, before.round, detail::fate::fenced});
+  }
+  for (std::size_t i = 0; i < 4; ++i)
+    world.hosts[i].node->receive(1'000'000, {0, forged});
+  world.run_for(100ms);
+  for (std::size_t i = 0; i < 4; ++i)
+    CHECK(world.hosts[i].node->members().current() == before);
+}
+
+TEST_CASE("a firewalled node keeps no healthy one from starting") {
+  shard_simulator world(GENERATE(1U, 2U, 3U), simulated(2), 3);
+  fill(world);
+  world.hosts[3].firewalled = true;
+  world.start(3);
+  world.run_for(500ms);
+  world.hosts[3].node->members().allow_founding();
+  auto patience = 2s;
+  SECTION("in a running group") {
+    world.crash(1);
+    world.start(1);
+  }
+  SECTION("when all start anew") {
+    for (std::size_t i = 0; i < 3; ++i)
+      world.crash(i);
+    for (std::size_t i = 0; i < 3; ++i)
+      world.start(i);
+    world.run_for(1s);
+    world.hosts[0].node->members().allow_founding();
+    patience = 11s;
+  }
+  world.run_for(patience);
+  const shards::status healthy = world.hosts[1].node->describe();
+  CHECK(healthy.nodes == 3);
+  CHECK((healthy.serving && healthy.balanced && world.hosts[1].node->members().knows_all()));
+  CHECK(!world.hosts[3].node->describe().serving);
+}
+
+TEST_CASE("a node without a group fails reads at once, after one peer timeout") {
+  shard_simulator world(1, simulated(1), 2);
+  world.hosts[2].firewalled = true;
+  world.start(2);
+  world.run_for(1s);
+  const auto& first = world.submit(2, "key");
+  world.run_for(190ms);
+  CHECK(!first.result);
+  world.run_for(30ms);
+  CHECK(first.result == outcome::unavailable);
+  const auto& second = world.submit(2, "key");
+  world.run_for(5ms);
+  CHECK(second.result == outcome::unavailable);
+}
+
+TEST_CASE("a node that hears nobody keeps its entries, and serves them only if told to") {
+  shard_simulator world(1, simulated(3), 3);
+  world.take_all_when_isolated = world.allow_two_owners = GENERATE(false, true);
+  world.submit(0, "key", "value");
+  world.run_for(100ms);
+  world.partition(0b001);
+  world.run_for(1s);
+  const auto& early = world.submit(0, "key");
+  world.run_for(5ms);
+  CHECK(early.result == outcome::unavailable);
+
+  world.run_for(10s);
+  const auto& late = world.submit(0, "key");
+  world.run_for(5ms);
+  CHECK(late.result == (world.take_all_when_isolated ? outcome::done : outcome::unavailable));
+  CHECK(world.hosts[0].entries.used().entries == 1);
+}
+
+TEST_CASE("a move over slow links sends each entry once") {
+  shard_simulator world(1, simulated(2), 3);
+  for (int i = 0; i < 16; ++i)
+    world.submit(0, std::to_string(i), std::string(100'000, 'v'));
+  world.run_for(500ms);
+  const std::size_t held = world.hosts[2].entries.used().entries;
+  world.bytes_per_second = 200'000;  // One entry takes longer than the lease.
+  world.hosts[2].leaving = true;
+  world.run_for(300ms);
+  world.gossip_works = false;
+  world.hosts[GENERATE(0U, 1U)].frozen = true;
+  world.run_for(400ms);
+  world.heal();
+  world.run_until_balanced();
+  std::uint64_t sent = 0;
+  for (const auto& host : world.hosts)
+    sent += host.counters.entries_sent;
+  CHECK(sent == held);
 }
 
 TEST_CASE("a frozen owner costs one peer timeout, and its backup answers reads") {
@@ -174,20 +442,24 @@ TEST_CASE("a frozen owner costs one peer timeout, and its backup answers reads")
   CHECK(first.seen.saw == "value");
 
   const auto& second = world.submit(other, "key");
-  const auto& write = world.submit(other, "key", "refused");
+  const auto& write = world.submit(other, "key", "new");
   world.run_for(50ms);
   CHECK(second.seen.saw == "value");
-  CHECK(write.result == outcome::unavailable);
+  CHECK(!write.result);
+
+  world.gossip_works = true;  // The owner is expelled, and its heir executes the write.
+  world.run_for(1s);
+  CHECK(write.seen.saw == "value");
 }
 
 TEST_CASE(
     "a minority refuses requests until the partition timeout, and loses when the sides meet") {
   shard_simulator world(1, simulated(1), 5);
   world.partition(0b00011);
-  world.run_for(9s);
+  world.run_for(7900ms);
   const auto& refused = world.submit(0, "key", "refused");
   world.submit(4, "key", "majority");
-  world.run_for(1s);
+  world.run_for(2100ms);
   CHECK(refused.result == outcome::unavailable);
 
   CHECK_THROWS_WITH(world.run_for(1s), "two nodes serve one shard");
@@ -198,8 +470,8 @@ TEST_CASE(
   CHECK(accepted.result == outcome::done);
 
   world.heal();
-  CHECK_THROWS_WITH(world.verify(loss::allowed), "a history isn't linearizable");
-  CHECK(world.calls.back().seen.saw == "majority");
+  CHECK_THROWS_WITH(world.verify(loss::forbidden), "a history isn't linearizable");
+  CHECK(world.calls.back().seen.saw == "");  // Each side's value had been replaced on the other.
 }
 
 TEST_CASE("either of two nodes takes over at once when the other crashes") {

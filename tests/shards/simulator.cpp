@@ -11,7 +11,11 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr detail::duration step_time = 5ms;
+/// A connection that is cut ends after this many leases, as by TCP_USER_TIMEOUT.
+constexpr int connection_timeout_leases = 3;
 constexpr std::uint64_t workload_keys = 12;
+/// For each key. The history checker takes exponential time in this number.
+constexpr int concurrent_writes_max = 6;
 
 void ensure(bool holds, const char* broken) {
   if (!holds) throw std::logic_error(broken);
@@ -26,7 +30,7 @@ bool runs(const shard_simulator::host& at) {
 void shard_simulator::host::send(detail::session_id to, const detail::message& what) {
   for (connection& link : world->connections_) {
     if (link.open && link.sender == session_of(*this) && link.receiver == to) {
-      return encode(what, link.in_flight.emplace_back());
+      return encode(what, (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back());
     }
   }
   ensure(false, "a message was sent without a connection");
@@ -36,6 +40,7 @@ void shard_simulator::host::complete(detail::call_id id, detail::outcome result,
   call& done = world->calls.at(id);
   ensure(!done.result, "a request was completed twice");
   done.result = result;
+  if (done.writes) --pending_writes[done.key];
   done.seen.ended = ++world->events_;
   if (result == detail::outcome::done) {
     done.seen.saw = std::move(body);
@@ -67,13 +72,16 @@ void shard_simulator::new_session(host& at) {
   for (shards::shard_id id = 0; id >> settings.shard_bits == 0; ++id)
     at.entries.clear(id);
   const std::string name = std::to_string(at.index);
+  detail::key_log undone = at.node ? at.node->take_undone_writes() : detail::key_log();
   at.node.emplace(detail::context{settings, at.entries, at, at.counters, now},
-                  detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name});
+                  detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
+                  std::move(undone));
   at.node->members().discover(at.discovered);
 }
 
 void shard_simulator::crash(std::size_t index) {
   hosts[index].node.reset();
+  hosts[index].pending_writes.clear();
   for (connection& link : connections_) {
     if (link.from == index) link.in_flight.resize(random.below(link.in_flight.size() + 1));
   }
@@ -86,6 +94,10 @@ void shard_simulator::partition(std::uint64_t side) {
   }
 }
 
+void shard_simulator::cut(std::size_t one, std::size_t other) {
+  hosts[one].cut_towards[other] = hosts[other].cut_towards[one] = true;
+}
+
 void shard_simulator::heal() {
   partition(0);
   for (host& each : hosts)
@@ -96,7 +108,9 @@ const shard_simulator::call& shard_simulator::submit(std::size_t index, std::str
                                                      std::optional<std::string> value) {
   host& at = hosts[index];
   const detail::call_id id = calls.size();
-  calls.push_back({key, {.began = ++events_, .wrote = value}});
+  const bool has_group = at.node->members().current().origin != 0;
+  if (value) ++at.pending_writes[key];
+  calls.push_back({key, value.has_value(), has_group, {.began = ++events_, .wrote = value}});
   const auto shard = detail::shard_of(key, settings);
   at.node->set_time(now);
   if (auto answer = value ? std::nullopt : at.node->try_read(shard, key, {})) {
@@ -104,7 +118,7 @@ const shard_simulator::call& shard_simulator::submit(std::size_t index, std::str
   } else {
     const auto timeout = static_cast<std::uint32_t>(settings.request_timeout.count());
     at.node->submit({id, value ? detail::operation::write : detail::operation::read, shard, 0,
-                     timeout, std::move(key), value.value_or("")});
+                     timeout, std::move(key), value.value_or(""), value.has_value()});
     at.has_input = true;
   }
   return calls.back();
@@ -115,7 +129,11 @@ void shard_simulator::submit_random() {
   if (!runs(at) || at.leaving) return;
   std::optional<std::string> value;
   if (random.chance(1, 3)) value = random.chance(1, 8) ? "" : std::to_string(calls.size());
-  submit(at.index, std::to_string(random.below(1 + random.below(workload_keys))), value);
+  const std::string key = std::to_string(random.below(1 + random.below(workload_keys)));
+  int pending = 0;
+  for (host& each : hosts)
+    pending += each.pending_writes[key];
+  if (!value || pending < concurrent_writes_max) submit(at.index, key, value);
 }
 
 std::size_t shard_simulator::owner_of(std::string_view key) {
@@ -132,41 +150,69 @@ void shard_simulator::carry(connection& link) {
   const bool passes = !from.cut_towards[link.to];
   const bool receiver_gone = session_of(to) != link.receiver;
   if (session_of(from) != link.sender) link.open = false;
+  link.blocked_for = passes ? 0ms : link.blocked_for + step_time;
   if (link.open && runs(from) &&
-      random.chance(receiver_gone && passes ? 500 : breaks_per_thousand, 1000)) {
+      (link.blocked_for > connection_timeout_leases * settings.lease ||
+       random.chance(receiver_gone && passes ? 500 : breaks_per_thousand, 1000))) {
     link.open = false;
     link.in_flight.resize(random.below(link.in_flight.size() + 1));
     from.node->members().disconnected(link.receiver);
     from.has_input = true;
   }
-  if (receiver_gone) link.in_flight.clear();
+  if (receiver_gone) link.in_flight = link.pings = {};
+  if (!passes || to.frozen) return;
+  if (link.in_flight.empty()) link.bytes_sent = 0;
+  link.bytes_sent += bytes_per_second / (1s / step_time);
   // What is left of a broken connection may arrive after its successor's messages.
-  if (!passes || to.frozen || !random.chance(link.open ? 7 : 2, 10)) return;
+  if (!random.chance(link.open ? 7 : 2, 10)) return;
+  while (!link.pings.empty())
+    deliver(link, link.pings);
   const std::size_t keep = random.chance(1, 4) ? random.below(link.in_flight.size() + 1) : 0;
-  for (; link.in_flight.size() > keep; link.in_flight.pop_front()) {
-    std::string_view bytes = link.in_flight.front();
-    to.node->receive(link.sender, detail::decode(bytes, settings).value());
-    to.has_input = true;
+  while (link.in_flight.size() > keep) {
+    const std::size_t size = bytes_per_second == 0 ? 0 : link.in_flight.front().size();
+    if (size > link.bytes_sent) break;
+    link.bytes_sent -= size;
+    deliver(link, link.in_flight);
   }
 }
 
-void shard_simulator::gossip_and_dial(host& from, host& to) {
-  if (!random.chance(1, 3)) return;
-  detail::group& members = from.node->members();
+void shard_simulator::deliver(connection& link, std::deque<std::string>& messages) {
+  host& to = hosts[link.to];
+  std::string_view bytes = messages.front();
+  to.node->receive(link.sender, detail::decode(bytes, settings).value());
+  to.has_input = true;
+  messages.pop_front();
+}
+
+bool shard_simulator::reaches(const host& from, const host& to) const {
+  return &from != &to && runs(to) && !from.cut_towards[to.index] && !to.cut_towards[from.index];
+}
+
+void shard_simulator::gossip(host& from, host& to) {
+  if (!gossip_works || !random.chance(1, 6)) return;
+  const auto neighbour = [&](const host& other) { return reaches(from, other); };
+  const auto leads_there = [&](const host& third) {
+    return neighbour(third) && reaches(third, to);
+  };
+  if (!take_all_when_isolated && std::ranges::none_of(hosts, neighbour)) return;
+  const bool present =
+      neighbour(to) || (indirect_probes && std::ranges::any_of(hosts, leads_there));
   const std::string address = std::to_string(to.index);
-  const bool passes = !from.cut_towards[to.index] && !to.cut_towards[from.index];
-  const bool present = passes && runs(to);
-  if (gossip_works && present != from.discovered.contains(address) && random.chance(1, 6)) {
-    from.discovered.erase(address);
-    if (present) from.discovered.insert(address);
-    members.discover(from.discovered);
-  }
+  if (present == from.discovered.contains(address)) return;
+  if (from.discovered.erase(address) == 0) from.discovered.insert(address);
+  from.node->members().discover(from.discovered);
+}
+
+void shard_simulator::dial(host& from, host& to) {
   const bool connected = std::ranges::any_of(connections_, [&](const connection& link) {
     return link.open && link.from == from.index && link.to == to.index;
   });
-  if (connected || !passes) return;
+  if (connected || to.firewalled || from.cut_towards[to.index] || to.cut_towards[from.index])
+    return;
+  detail::group& members = from.node->members();
+  const std::string address = std::to_string(to.index);
   if (!to.node) members.refused(address, now);
-  if (present && members.addresses().contains(address)) {
+  if (runs(to) && members.addresses().contains(address)) {
     connections_.push_back({from.index, to.index, session_of(from), session_of(to)});
     members.connected(session_of(to));
     from.has_input = true;
@@ -180,7 +226,9 @@ void shard_simulator::run_node(host& at) {
     return new_session(at);
   }
   for (host& other : hosts) {
-    if (&other != &at) gossip_and_dial(at, other);
+    if (&other == &at || !random.chance(1, 3)) continue;
+    gossip(at, other);
+    dial(at, other);
   }
   at.node->members().update_self(std::to_string(at.index), at.weight, at.leaving);
   if (!std::exchange(at.has_input, false) && now < at.node->next_deadline()) return;

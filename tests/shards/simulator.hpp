@@ -1,12 +1,14 @@
 // Runs the machine of lib/shards and its codec on virtual hosts. A seed replays a run exactly.
 //
-// Connections delay messages, and lose a suffix when they break. Gossip is modelled by its result:
-// each host learns of each other's presence after a random delay.
+// Connections delay messages, and lose a suffix when they break. Pings and pongs travel apart from
+// the other messages, as they do in shell/network. Gossip is modelled by its result: each host
+// learns of each other's presence after a random delay.
 #pragma once
 
 #include <array>
 #include <deque>
 #include <list>
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -38,12 +40,16 @@ class shard_simulator {
     bool leaving = false;
     bool frozen = false;
     bool has_input = false;
+    bool firewalled = false;  ///< Nobody can connect to it, but it connects and gossips.
     std::array<bool, host_count> cut_towards{};
     std::set<std::string> discovered;
+    std::map<std::string, int> pending_writes;  ///< By key.
   };
 
   struct call {
     std::string key;
+    bool writes;
+    bool had_group;  ///< The node through which it was made had one at the time.
     recorded_operation seen;
     std::optional<detail::outcome> result{};
   };
@@ -55,6 +61,8 @@ class shard_simulator {
   void crash(std::size_t index);
   /// Cuts the hosts whose bits are set off from the others.
   void partition(std::uint64_t side);
+  /// Cuts the link between two hosts in both directions.
+  void cut(std::size_t one, std::size_t other);
   /// Ends all cuts and freezes.
   void heal();
   /// A read, or with a value an exchange.
@@ -76,7 +84,13 @@ class shard_simulator {
   detail::instant now = std::chrono::seconds{1};
   bool workload = false;  ///< Random requests through random hosts.
   bool gossip_works = true;
+  /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
+  bool indirect_probes = false;
+  /// As lifering::options::take_all_when_isolated. If false, a host that reaches nobody declares
+  /// nobody failed.
+  bool take_all_when_isolated = true;
   bool allow_two_owners = false;
+  std::size_t bytes_per_second = 0;       ///< For each connection; 0 is unlimited.
   std::uint64_t breaks_per_thousand = 0;  ///< For each connection and step.
 
  private:
@@ -87,12 +101,18 @@ class shard_simulator {
     detail::session_id receiver;
     bool open = true;  ///< As far as the sender knows.
     std::deque<std::string> in_flight{};
+    std::deque<std::string> pings{};
+    std::size_t bytes_sent = 0;      ///< Of the first message in flight, on a slow link.
+    detail::duration blocked_for{};  ///< Since it was cut.
   };
 
   void step();
   void new_session(host& at);
   void carry(connection& link);
-  void gossip_and_dial(host& from, host& to);
+  void deliver(connection& link, std::deque<std::string>& messages);
+  bool reaches(const host& from, const host& to) const;
+  void gossip(host& from, host& to);
+  void dial(host& from, host& to);
   void run_node(host& at);
   void submit_random();
   void check_single_owner();
