@@ -12,6 +12,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace lifering::shards {
@@ -65,6 +66,12 @@ class LIFERING_API store {
 
   /// Erases all entries of a shard.
   virtual void clear(shard_id shard) = 0;
+
+  /// Only for stores that evict entries by their use. Backups see no reads, so they would evict
+  /// entries that are read often but seldom written. Returns such keys, with their shards, and the
+  /// node copies their entries to the backups again. If `options::replicas` is above 1, it is
+  /// called often, and at least four times in each `options::lease`.
+  virtual std::vector<std::pair<shard_id, std::string>> keys_to_refresh() { return {}; }
 };
 
 /// A base class for stores that keep byte strings in memory. Entries can expire, and at the memory
@@ -112,6 +119,7 @@ class LIFERING_API memory_store : public store {
                std::optional<std::string_view> saved) override;
   std::vector<std::string> keys(shard_id shard) override;
   void clear(shard_id shard) override;
+  std::vector<std::pair<shard_id, std::string>> keys_to_refresh() override;
 
  private:
   struct table;

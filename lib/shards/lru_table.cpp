@@ -9,8 +9,12 @@
 namespace lifering::shards::detail {
 
 lru_table::~lru_table() {
-  while (oldest_ != nullptr)
-    ::operator delete(std::exchange(oldest_, oldest_->newer));
+  for (const index& keys : shards_) {
+    for (item* at : keys.buckets) {
+      while (at != nullptr)
+        ::operator delete(std::exchange(at, at->next_in_bucket));
+    }
+  }
 }
 
 lru_table::item* lru_table::find(shard_id shard, std::string_view key) noexcept {
@@ -22,8 +26,8 @@ lru_table::item* lru_table::find(shard_id shard, std::string_view key) noexcept 
   return at;
 }
 
-void lru_table::insert(shard_id shard, std::string_view key, std::string_view value,
-                       time_point expires) {
+lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::string_view value,
+                                   time_point used, time_point expires) {
   LIFERING_CHECK(std::in_range<std::uint32_t>(key.size() + value.size()));
   if (shard >= shards_.size()) shards_.resize(shard + 1);
   index& keys = shards_[shard];
@@ -33,10 +37,12 @@ void lru_table::insert(shard_id shard, std::string_view key, std::string_view va
   key.copy(storage + sizeof(item), key.size());
   value.copy(storage + sizeof(item) + key.size(), value.size());
   item* added = new (storage) item{shard, bucket_hash(key), static_cast<std::uint32_t>(key.size()),
-                                   static_cast<std::uint32_t>(value.size()), expires};
+                                   static_cast<std::uint32_t>(value.size())};
   added->next_in_bucket = std::exchange(keys.bucket(added->hash), added);
   ++keys.size;
-  link_as_newest(*added);
+  by_use_.add(*added, used);
+  if (expires != time_point::max()) by_expiry_.add(*added, expires);
+  return *added;
 }
 
 void lru_table::erase(item& erased) noexcept {
@@ -46,13 +52,9 @@ void lru_table::erase(item& erased) noexcept {
     link = &(*link)->next_in_bucket;
   *link = erased.next_in_bucket;
   if (--keys.size == 0) keys = {};  // A shard that has moved away keeps no buckets.
-  unlink(erased);
+  by_use_.remove(erased);
+  if (erased.expiry_position != no_position) by_expiry_.remove(erased);
   ::operator delete(&erased);
-}
-
-void lru_table::make_newest(item& used) noexcept {
-  unlink(used);
-  link_as_newest(used);
 }
 
 std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
@@ -80,15 +82,34 @@ void lru_table::grow(shard_id shard) {
     each->next_in_bucket = std::exchange(keys.bucket(each->hash), each);
 }
 
-void lru_table::link_as_newest(item& added) noexcept {
-  added.newer = nullptr;
-  added.older = std::exchange(newest_, &added);
-  (added.older != nullptr ? added.older->newer : oldest_) = &added;
+void lru_table::heap::add(item& added, time_point time) {
+  LIFERING_CHECK(slots_.size() < no_position);
+  slots_.emplace_back();
+  settle(slots_.size() - 1, {time, &added});
 }
 
-void lru_table::unlink(item& removed) noexcept {
-  (removed.newer != nullptr ? removed.newer->older : newest_) = removed.older;
-  (removed.older != nullptr ? removed.older->newer : oldest_) = removed.newer;
+void lru_table::heap::remove(item& removed) noexcept {
+  const slot last = slots_.back();
+  slots_.pop_back();
+  if (last.owner != &removed) settle(removed.*position_, last);
+}
+
+// Moves the hole up or down until `moving` fits into it.
+void lru_table::heap::settle(std::size_t hole, slot moving) noexcept {
+  const auto fill_hole_from = [&](std::size_t from) {
+    slots_[hole] = slots_[from];
+    slots_[hole].owner->*position_ = static_cast<std::uint32_t>(hole);
+    hole = from;
+  };
+  while (hole > 0 && moving.time < slots_[(hole - 1) / 2].time)
+    fill_hole_from((hole - 1) / 2);
+  for (std::size_t child = 2 * hole + 1; child < slots_.size(); child = 2 * hole + 1) {
+    if (child + 1 < slots_.size() && slots_[child + 1].time < slots_[child].time) ++child;
+    if (moving.time <= slots_[child].time) break;
+    fill_hole_from(child);
+  }
+  slots_[hole] = moving;
+  moving.owner->*position_ = static_cast<std::uint32_t>(hole);
 }
 
 }  // namespace lifering::shards::detail

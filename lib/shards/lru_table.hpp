@@ -1,6 +1,9 @@
-// The container of memory_store: a chained hash table for each shard, and one list of all items by
-// recency. Both are intrusive, so that an item is one allocation. With the standard containers it
-// is three, and shards take about twice as long to move.
+// The container of memory_store: a chained hash table for each shard, a heap of all items by their
+// last use, and a heap by expiry. An item is a single allocation. With the standard containers it
+// would be three, and shards would take about twice as long to move.
+//
+// Recency is a heap, not a list, because an item that arrives from another member must be placed
+// by its age. Half of a heap's items are leaves, so marking one as used is O(1) on average.
 #pragma once
 
 #include <chrono>
@@ -16,6 +19,7 @@ namespace lifering::shards::detail {
 class lru_table {
  public:
   using time_point = std::chrono::steady_clock::time_point;
+  static constexpr std::uint32_t no_position = UINT32_MAX;
 
   /// The key and the value follow it in memory.
   struct item {
@@ -23,10 +27,10 @@ class lru_table {
     std::uint32_t hash;
     std::uint32_t key_size;
     std::uint32_t value_size;
-    time_point expires;
     item* next_in_bucket = nullptr;
-    item* newer = nullptr;
-    item* older = nullptr;
+    std::uint32_t use_position = 0;
+    std::uint32_t expiry_position = no_position;
+    std::uint32_t generation = 0;  ///< For the table's user.
 
     std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), key_size}; }
     std::string_view value() const { return {key().data() + key_size, value_size}; }
@@ -38,11 +42,17 @@ class lru_table {
   ~lru_table();
 
   item* find(shard_id shard, std::string_view key) noexcept;
-  /// Adds the newest item. Another item of the same key stays, and is for the caller to erase.
-  void insert(shard_id shard, std::string_view key, std::string_view value, time_point expires);
+  /// Adds an item. Another item of the same key stays, and is for the caller to erase.
+  item& insert(shard_id shard, std::string_view key, std::string_view value, time_point used,
+               time_point expires);
   void erase(item& erased) noexcept;
-  void make_newest(item& used) noexcept;
-  item* oldest() noexcept { return oldest_; }
+
+  time_point last_use(const item& of) const noexcept { return by_use_.time_of(of); }
+  void set_last_use(item& of, time_point used) noexcept { by_use_.change(of, used); }
+  /// time_point::max() if the item doesn't expire.
+  time_point expiry(const item& of) const noexcept { return by_expiry_.time_of(of); }
+  item* least_recently_used() const noexcept { return by_use_.earliest(); }
+  item* next_to_expire() const noexcept { return by_expiry_.earliest(); }
   /// Sorted by key, so that nothing outside depends on the random hash.
   std::vector<item*> items_of(shard_id shard);
 
@@ -54,18 +64,41 @@ class lru_table {
     item*& bucket(std::uint32_t hash) noexcept { return buckets[hash & (buckets.size() - 1)]; }
   };
 
+  /// A binary min-heap by time. Each item knows its position in it.
+  class heap {
+   public:
+    explicit heap(std::uint32_t item::*position) : position_(position) {}
+
+    void add(item& added, time_point time);
+    void remove(item& removed) noexcept;
+    void change(item& of, time_point time) noexcept { settle(of.*position_, {time, &of}); }
+    time_point time_of(const item& of) const noexcept {
+      return of.*position_ == no_position ? time_point::max() : slots_[of.*position_].time;
+    }
+    item* earliest() const noexcept { return slots_.empty() ? nullptr : slots_.front().owner; }
+
+   private:
+    struct slot {
+      time_point time;
+      item* owner;
+    };
+
+    void settle(std::size_t hole, slot moving) noexcept;
+
+    std::uint32_t item::*position_;
+    std::vector<slot> slots_;
+  };
+
   std::uint32_t bucket_hash(std::string_view key) const noexcept {
     return static_cast<std::uint32_t>(hash_(key));
   }
   std::vector<item*> unsorted_items_of(shard_id shard);
   void grow(shard_id shard);
-  void link_as_newest(item& added) noexcept;
-  void unlink(item& removed) noexcept;
 
   key_hash hash_;
   std::vector<index> shards_;
-  item* newest_ = nullptr;
-  item* oldest_ = nullptr;
+  heap by_use_{&item::use_position};
+  heap by_expiry_{&item::expiry_position};
 };
 
 }  // namespace lifering::shards::detail

@@ -1,5 +1,7 @@
+#include <algorithm>
 #include <atomic>
 #include <lifering/store.hpp>
+#include <utility>
 
 #include "shards/codec.hpp"
 #include "shards/lru_table.hpp"
@@ -9,15 +11,60 @@ namespace lifering::shards {
 struct memory_store::table {
   using item = detail::lru_table::item;
 
-  /// An item's header, its buckets, and the allocator's share.
+  /// An item's header, its bucket and heap slot, and the allocator's share.
   static constexpr std::size_t overhead = 80;
+  /// What save() puts in front of the value.
+  static constexpr std::size_t saved_header_size = 2 * sizeof(std::uint64_t);
+  static constexpr std::size_t refreshes_max = 16384;
 
   /// The key's item, or null. Drops the item if it has expired.
   item* find(shard_id shard, std::string_view key) {
     item* at = items.find(shard, key);
-    if (at == nullptr || at->expires == never || clock::now() < at->expires) return at;
+    if (at == nullptr || !has_expired(*at)) return at;
     erase(*at);
     return nullptr;
+  }
+
+  bool has_expired(const item& at) const {
+    return items.expiry(at) != never && clock::now() >= items.expiry(at);
+  }
+
+  /// The time, but never the same twice, so that the order of uses is exact.
+  clock::time_point next_use() {
+    return latest_use = std::max(clock::now(), latest_use + clock::duration{1});
+  }
+
+  /// Advances each time that an eighth of the memory has been written. An item holds the generation
+  /// in which its backups last saw it. They fill at about our rate, so after two generations it has
+  /// gone up to a quarter of its way to eviction there.
+  std::uint32_t generation() const {
+    return static_cast<std::uint32_t>(bytes_written / (bytes_max / 8 + 1));
+  }
+
+  bool put(shard_id shard, std::string_view key, std::string_view value, clock::time_point used,
+           clock::time_point expires) {
+    item* replaced = items.find(shard, key);
+    const std::size_t size = key.size() + value.size() + overhead;
+    const bool fits = size <= bytes_max && value.size() <= saved_size_max - saved_header_size;
+    if (fits) {
+      // A write that has looked at the entry first needs no refresh: it goes to the backups anyway.
+      if (!refreshes.empty() && refreshes.back().second == key) refreshes.pop_back();
+      // Inserted first, since `key` and `value` may point into the entries that make room.
+      items.insert(shard, key, value, used, expires).generation = generation();
+      bytes_written += size;
+      bytes += size;
+      ++entries;
+    }
+    if (replaced != nullptr) erase(*replaced);
+    while (bytes > bytes_max) {
+      item* victim = items.next_to_expire();
+      if (victim == nullptr || !has_expired(*victim)) {
+        victim = items.least_recently_used();
+        ++evictions;
+      }
+      erase(*victim);
+    }
+    return fits;
   }
 
   void erase(item& erased) {
@@ -28,6 +75,10 @@ struct memory_store::table {
 
   std::size_t bytes_max = 0;
   detail::lru_table items;
+  clock::time_point latest_use{};
+  std::uint64_t bytes_written = 0;
+  bool has_backups = false;  ///< Somebody calls keys_to_refresh().
+  std::vector<std::pair<shard_id, std::string>> refreshes;
   std::atomic<std::size_t> entries = 0;
   std::atomic<std::size_t> bytes = 0;
   std::atomic<std::uint64_t> evictions = 0;
@@ -42,26 +93,18 @@ memory_store::~memory_store() = default;
 std::optional<memory_store::entry> memory_store::find(shard_id shard, std::string_view key) {
   table::item* at = table_->find(shard, key);
   if (at == nullptr) return std::nullopt;
-  table_->items.make_newest(*at);
-  return entry{at->value(), at->expires};
+  table_->items.set_last_use(*at, table_->next_use());
+  if (table_->has_backups && table_->generation() - at->generation >= 2 &&
+      table_->refreshes.size() < table::refreshes_max) {
+    at->generation = table_->generation();
+    table_->refreshes.emplace_back(shard, key);
+  }
+  return entry{at->value(), table_->items.expiry(*at)};
 }
 
 bool memory_store::put(shard_id shard, std::string_view key, std::string_view value,
                        clock::time_point expires) {
-  const std::size_t size = key.size() + value.size() + table::overhead;
-  if (size > table_->bytes_max || value.size() > saved_size_max - sizeof(std::uint64_t)) {
-    erase(shard, key);
-    return false;
-  }
-  // Inserted first, since `key` and `value` may point into the entries that make room.
-  table::item* replaced = table_->items.find(shard, key);
-  table_->items.insert(shard, key, value, expires);
-  if (replaced != nullptr) table_->erase(*replaced);
-  for (; table_->bytes > table_->bytes_max - size; ++table_->evictions)
-    table_->erase(*table_->items.oldest());
-  table_->bytes += size;
-  ++table_->entries;
-  return true;
+  return table_->put(shard, key, value, table_->next_use(), expires);
 }
 
 void memory_store::erase(shard_id shard, std::string_view key) {
@@ -72,18 +115,22 @@ memory_store::usage memory_store::used() const noexcept {
   return {table_->entries, table_->bytes, table_->evictions};
 }
 
-// The remaining lifetime in microseconds, or 0 for no expiry; then the value.
+// The format is two numbers of microseconds, and then the value. The first is the remaining
+// lifetime, or 0 if the entry doesn't expire. The second is the time since its last use.
 std::optional<std::string> memory_store::save(shard_id shard, std::string_view key) {
   const table::item* at = table_->find(shard, key);
   if (at == nullptr) return std::nullopt;
+  const auto now = table_->next_use();
   detail::duration left{};
-  if (at->expires != never) {
-    left = std::chrono::floor<detail::duration>(at->expires - clock::now());
+  if (const auto expires = table_->items.expiry(*at); expires != never) {
+    left = std::chrono::floor<detail::duration>(expires - now);
     if (left.count() <= 0) return std::nullopt;
   }
+  const auto age = std::chrono::floor<detail::duration>(now - table_->items.last_use(*at));
   std::string saved;
-  saved.reserve(sizeof(std::uint64_t) + at->value().size());
+  saved.reserve(table::saved_header_size + at->value().size());
   detail::append_number(saved, static_cast<std::uint64_t>(left.count()));
+  detail::append_number(saved, static_cast<std::uint64_t>(age.count()));
   saved += at->value();
   return saved;
 }
@@ -91,9 +138,19 @@ std::optional<std::string> memory_store::save(shard_id shard, std::string_view k
 void memory_store::restore(shard_id shard, std::string_view key,
                            std::optional<std::string_view> saved) {
   if (!saved) return erase(shard, key);
-  const detail::duration left(detail::take_number(*saved));
-  const bool expires = left.count() > 0 && left < std::chrono::years{100};
-  put(shard, key, *saved, expires ? clock::now() + left : never);
+  const auto take_time = [&] {
+    constexpr detail::duration longest = std::chrono::years{100};
+    return detail::duration(std::min<std::uint64_t>(detail::take_number(*saved), longest.count()));
+  };
+  const detail::duration left = take_time();
+  const detail::duration age = take_time();
+  const auto now = table_->next_use();
+  table_->put(shard, key, *saved, now - age, left.count() == 0 ? never : now + left);
+}
+
+std::vector<std::pair<shard_id, std::string>> memory_store::keys_to_refresh() {
+  table_->has_backups = true;
+  return std::exchange(table_->refreshes, {});
 }
 
 std::vector<std::string> memory_store::keys(shard_id shard) {

@@ -148,8 +148,12 @@ struct update {
   entry_batch entries{};
   /// For the first of several backups: this many more writes have reached all of them.
   std::uint32_t committed = 0;
+  /// The entries haven't changed. They are sent again so that the backup doesn't evict them.
+  bool refresh = false;
 
-  static auto fields(auto& m) { return std::tie(m.shard, m.term, m.clear, m.entries, m.committed); }
+  static auto fields(auto& m) {
+    return std::tie(m.shard, m.term, m.clear, m.entries, m.committed, m.refresh);
+  }
 };
 
 /// `clear` erases the request's key, or for an empty key the whole shard.

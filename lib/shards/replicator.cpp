@@ -96,6 +96,7 @@ void replicator::on_update(const update& change) {
   const auto entries = change.entries.unpack();
   for (const auto& [key, value] : entries)
     shared_.entries.restore(change.shard, key, value);
+  if (change.refresh) return;
   shared_.counters.entries_received += entries.size();
 
   // We answer reads for a silent owner, but must not show a write that other backups may lack. This
@@ -180,6 +181,24 @@ void replicator::advance() {
   bytes_.refill(elapsed, shared_.settings.move_bytes_per_second, senders_);
   for (auto each = active_.begin(); each != active_.end();)
     each = step(*each) ? std::next(each) : active_.erase(each);
+  if (shared_.settings.replicas > 1) refresh_backups();
+}
+
+// Backups see no reads, so a full one would evict the very entries that are read most. Nothing
+// waits for a refresh: it follows the entry's last write on the same channel, and has the same
+// value.
+void replicator::refresh_backups() {
+  for (const auto& [id, key] : shared_.entries.keys_to_refresh()) {
+    const assignment& current = table_.at(id);
+    if (current.owner() != group_.self()) continue;
+    update change{.shard = id, .term = current.term, .refresh = true};
+    save(key, change);
+    for (const session_id holder : current.holders) {
+      const channel* link = group_.channel_to(holder);
+      if (link != nullptr && link->backlog() < channel::backlog_max / 2)
+        group_.send(holder, change);
+    }
+  }
 }
 
 // Returns whether anything is left to do for the shard.

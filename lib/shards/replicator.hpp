@@ -88,6 +88,7 @@ class replicator {
   void install(const assignment& next);
   void publish(const assignment& next);
   void commit_writes(shard_id id);
+  void refresh_backups();
   bool step(shard_id id);
   bool is_pointless(shard_id id, const copy& job) const;
   std::optional<session_list> next_holders(shard_id id);

@@ -4,6 +4,7 @@
 #include <set>
 #include "register_store.hpp"
 #include "shards/lru_table.hpp"
+#include "shards/codec.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {
@@ -58,6 +59,41 @@ TEST_CASE("an entry moves with its remaining lifetime") {
   CHECK(to.used().entries == 2);
   CHECK(std::chrono::round<hours>(to.find(0, "expiring").value().expires - now) == hours{10});
   CHECK(to.find(0, "lasting").value().expires == register_store::never);
+}
+
+TEST_CASE("expired entries make room before live ones") {
+  register_store entries(3500);
+  const std::string value(1000, 'v');
+  const auto now = register_store::clock::now();
+  entries.put(0, "oldest", value);
+  entries.put(0, "expiring", value, now + std::chrono::hours{1});
+  entries.put(0, "expired", value, now);
+  entries.put(0, "new", value);
+  CHECK(entries.used().evictions == 0);
+  CHECK(entries.used().entries == 3);
+  CHECK(entries.find(0, "oldest"));
+  CHECK(entries.find(0, "expiring"));
+}
+
+TEST_CASE("an entry that arrives takes its place by the time of its last use") {
+  const std::string value(1000, 'v');
+  const auto unused_for = [&](std::chrono::microseconds age) {
+    std::string saved;
+    lifering::shards::detail::append_number(saved, 0);
+    lifering::shards::detail::append_number(saved, static_cast<std::uint64_t>(age.count()));
+    return saved + value;
+  };
+  register_store from;
+  from.restore(0, "cold", unused_for(std::chrono::hours{3}));
+  from.restore(0, "hot", unused_for(std::chrono::hours{3}));
+  from.find(0, "hot");
+  register_store to(2500);
+  to.restore(0, "warm", unused_for(std::chrono::hours{1}));
+  for (const char* key : {"hot", "cold"})
+    to.restore(0, key, from.save(0, key));
+  CHECK(to.find(0, "hot"));
+  CHECK(to.find(0, "warm"));
+  CHECK(!to.find(0, "cold"));
 }
 
 TEST_CASE("a memory store agrees with a plain list through random use") {

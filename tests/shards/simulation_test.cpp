@@ -426,6 +426,38 @@ TEST_CASE("a move over slow links sends each entry once") {
   CHECK(sent == held);
 }
 
+TEST_CASE("the hot keys of a full cache survive a rolling restart") {
+  const auto replicas = GENERATE(1U, 2U, 3U);
+  const bool crashes = GENERATE(false, true);
+  if (crashes && replicas == 1) return;
+  auto settings = simulated(replicas);
+  settings.shard_bits = 6;
+  shard_simulator world(1, settings, 4);
+  const std::string value(shard_simulator::bytes_max / 100, 'v');
+  const unsigned tenth = 4 * 100 / replicas / 10;
+  const auto misses = [&] {
+    for (unsigned i = 0; i < tenth; ++i)
+      world.submit(0, "hot " + std::to_string(i));
+    world.run_for(200ms);
+    return std::count_if(world.calls.end() - tenth, world.calls.end(),
+                         [&](const auto& call) { return call.seen.saw != value; });
+  };
+  for (unsigned i = 0; i < 16 * tenth; ++i) {
+    world.submit(0, (i < tenth ? "hot " : "cold ") + std::to_string(i), value);
+    if (i % tenth == 0) misses();
+  }
+  REQUIRE(misses() == 0);
+  REQUIRE(world.hosts[0].entries.used().evictions > 0);
+  for (std::size_t i = 0; i < 4; ++i) {
+    if (crashes) world.crash(i);
+    world.hosts[i].leaving = true;
+    world.run_until_balanced();
+    world.start(i);
+    world.run_until_balanced();
+  }
+  CHECK(misses() == 0);
+}
+
 TEST_CASE("a frozen owner costs one peer timeout, and its backup answers reads") {
   shard_simulator world(1, simulated(2), 4);
   world.submit(0, "key", "value");

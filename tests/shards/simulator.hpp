@@ -26,6 +26,7 @@ namespace detail = shards::detail;
 class shard_simulator {
  public:
   static constexpr std::size_t host_count = 6;
+  static constexpr std::size_t bytes_max = 2 << 20;  ///< Of each host's store.
 
   struct host final : detail::effects {
     void send(detail::session_id to, const detail::message& what) override;
@@ -33,7 +34,7 @@ class shard_simulator {
 
     shard_simulator* world = nullptr;
     std::size_t index = 0;
-    register_store entries;
+    register_store entries{bytes_max};
     shards::status counters;
     std::optional<detail::machine> node;
     std::uint32_t weight = 1000;
