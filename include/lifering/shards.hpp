@@ -29,17 +29,24 @@
 //   - In a network partition, only the side that has a majority of the nodes serves requests. If
 //     both sides are equally large, the side with the oldest node serves. Shards whose holders are
 //     all on the other side start again empty there.
+//   - A network outage in which no side serves loses nothing. A broken link between two nodes is
+//     bridged by a third.
 //   - Run at least three nodes. With two, the node that started later stops serving while the older
 //     one is frozen or cut off. It does carry on if the older node's process crashes, because a
 //     refused connection proves that the process is gone.
 //
 // Limits:
-//   - After `options::partition_timeout`, a minority starts to serve as well. So do nodes that
-//     start without finding the others. When two such groups meet, the smaller one drops its
-//     entries, which undoes its writes. A firewall that rejects connections looks like a crash, and
-//     can have the same effect. A node that hears from no member at all doesn't serve, unless the
+//   - After `options::partition_timeout`, a minority starts to serve as well. When the two sides
+//     meet, the minority drops its entries, and erases the keys that it has written on the other
+//     side too. So no replaced value comes back, unless a node that wrote has stopped meanwhile.
+//     A node that hears from no member at all keeps its entries but doesn't serve, unless the
 //     cluster's option `take_all_when_isolated` is set.
-//   - While a node doesn't answer but is not yet expelled, writes to its shards fail, and no shards
+//   - Nodes that start without finding the others found a group of their own. So do nodes that have
+//     failed to connect to the others for `partition_timeout`, if they are the majority. When two
+//     such groups meet, one drops its entries, which undoes its writes: a group that has never been
+//     written to, or else a single node, or else the younger group. A firewall that rejects
+//     connections looks like a crash, and can undo writes likewise.
+//   - While a node doesn't answer but is not yet expelled, writes to its shards wait, and no shards
 //     move.
 //   - After a backup has taken over a shard, it is the only holder until it has copied the shard to
 //     new backups. More than two replicas therefore protect against nodes that fail at the same
@@ -51,7 +58,8 @@
 //
 // Every node connects to every other, which suits clusters of up to about a hundred members. If the
 // cluster encrypts its packets, these connections are authenticated and encrypted with the same
-// keyring.
+// keyring. A node listens only to nodes that gossip has announced, but without a key it can't tell
+// an impostor from them.
 #pragma once
 
 #include <chrono>
@@ -116,8 +124,8 @@ auto initiate(std::remove_reference_t<CompletionToken>& token, asio::any_io_exec
 /// whether the request was executed:
 ///   - Not executed: errc::unreachable (the shard's holders, or a majority of the nodes, don't
 ///     answer), errc::busy (too many requests are waiting) and errc::stopped.
-///   - Perhaps executed, possibly even later: errc::timed_out (the deadline passed, or a holder
-///     stopped answering).
+///   - Perhaps executed, possibly even later: errc::timed_out (the deadline passed, or the owner
+///     was expelled).
 ///   - Executed: std::errc::io_error (the store threw an exception) and std::errc::value_too_large
 ///     (the store's response exceeds `value_size_max`).
 class LIFERING_API node {
@@ -131,7 +139,7 @@ class LIFERING_API node {
   /// other node at that moment concludes that it is the first, and takes all shards, empty.
   ///
   /// Throws std::system_error with errc::invalid_option, invalid_address, address_in_use or
-  /// not_started.
+  /// not_started, or with name_in_use if the member has a service of that name already.
   node(cluster& members, store& entries, options settings = {});
 
   /// Stops without handing the entries over, and fails all pending requests. The node also stops
@@ -147,7 +155,8 @@ class LIFERING_API node {
   result<std::string> read(std::string key, std::string request, milliseconds timeout = {});
 
   /// Calls store::write() at the key's owner, and returns its response as soon as all backups have
-  /// the changed entry. The timeout is as for read().
+  /// the changed entry. If a holder or the majority doesn't answer, it waits until its timeout,
+  /// which is as for read().
   result<std::string> write(std::string key, std::string request, milliseconds timeout = {});
 
   /// Erases all entries on all nodes, shard by shard. After an error, some shards may still have

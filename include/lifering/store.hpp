@@ -74,13 +74,14 @@ class LIFERING_API store {
   virtual std::vector<std::pair<shard_id, std::string>> keys_to_refresh() { return {}; }
 };
 
-/// A base class for stores that keep byte strings in memory. Entries can expire, and at the memory
-/// limit the least recently used entries are evicted. Derive from it, and implement read() and
-/// write() with find(), put() and erase(), which take constant time.
+/// A base class for stores that keep byte strings in memory. Entries can expire. At the memory
+/// limit expired entries make room first, and then the least recently used ones. Derive from it,
+/// and implement read() and write() with find(), put() and erase(), which take logarithmic time at
+/// most.
 ///
-/// An entry is sent to other members with its remaining lifetime, so their clocks need not agree.
-/// Each member tracks recent use by itself: a backup sees only the writes, and an entry that has
-/// just arrived counts as recently used.
+/// An entry is sent to other members with its remaining lifetime and the time since its last use,
+/// so their clocks need not agree. Entries that are being read are sent to the backups again before
+/// those would evict them.
 class LIFERING_API memory_store : public store {
  public:
   using clock = std::chrono::steady_clock;
@@ -136,8 +137,11 @@ struct LIFERING_API options {
   std::string name = "shards";
 
   /// The `IP:PORT` on which the node listens for TCP connections from other nodes. With port 0 the
-  /// system chooses a port. Empty means the IP address that the cluster is bound to, with port 0.
-  /// The cluster's `allow` list also applies to these connections.
+  /// system chooses a port. The cluster's `allow` list also applies to these connections.
+  ///
+  /// Empty means the cluster's IP address and its port plus 1000, so 8946 by default; a second node
+  /// of the same member needs another port. If the cluster's port is 0 or above 64535, the system
+  /// chooses.
   std::string bind{};
 
   /// The `IP:PORT` at which other nodes can reach this one. Empty means the address in `bind`; if
@@ -154,8 +158,9 @@ struct LIFERING_API options {
   /// The timeout of requests that don't specify their own. 1 ms to 1 h.
   std::chrono::milliseconds request_timeout{5000};
 
-  /// If another node has not answered a ping for this long, requests stop waiting for it. Reads
-  /// then go to a backup, and other requests that need that node fail at once. 10 ms to 1 h.
+  /// If another node has not answered a ping for this long, reads stop waiting for it: they go to a
+  /// backup, or fail at once. They also fail at once when this node has been without a group or a
+  /// lease for this long. Writes wait until their own timeout. 10 ms to 1 h.
   std::chrono::milliseconds peer_timeout{500};
 
   /// A node may serve requests for this long after a majority of the nodes last answered its pings.

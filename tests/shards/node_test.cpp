@@ -113,7 +113,7 @@ TEST_CASE("with as many shards as segments, the cluster's ring names the same ow
     CHECK(b.node.owner(key) == b.member.owner(key).value().name);
 }
 
-TEST_CASE("when two groups meet, the smaller drops its entries") {
+TEST_CASE("when two groups meet, a single node drops its entries") {
   service alone("alone", nullptr);
   service a("a", nullptr);
   service b("b", &a);
@@ -172,7 +172,8 @@ TEST_CASE("a node reports what is wrong with options and requests") {
   service a("a", nullptr);
   CHECK_THROWS_WITH(shards::node(a.member, a.entries, {.replicas = 0}),
                     "replicas is 0; it must be 1 to 8");
-  CHECK_THROWS_WITH(shards::node(a.member, a.entries, {.bind = a.member.self().services["shards"]}),
+  CHECK_THROWS_WITH(shards::node(a.member, a.entries,
+                                 {.name = "second", .bind = a.member.self().services["shards"]}),
                     Catch::Matchers::ContainsSubstring("can't listen for other nodes on 127."));
   const auto thrown_for = [&](std::string key, std::string request) -> std::error_code {
     CHECK_THROWS_AS(a.node.read(key, request), std::system_error);

@@ -41,7 +41,8 @@ std::vector<programs::flag> cache_flags(arguments& to) {
          to.clients = address_of(given);
          if (to.clients.port == 0) given.reject("IP:PORT with a port other than 0");
        }},
-      {"peers", "IP:PORT", "for requests and entries from other instances (default: a free port)",
+      {"peers", "IP:PORT",
+       "for requests and entries from other instances (default: --bind's port + 1000)",
        [&to](const flag_value& given) { to.node.bind = address_of(given).to_string(); }},
       {"advertise-peers", "IP:PORT",
        "where others reach --peers, if NAT changes its port (default: the IP of --advertise)",

@@ -15,13 +15,20 @@ constexpr duration maintenance_interval = 100ms;
 constexpr duration fault_log_interval = 10s;
 /// How long a founder waits for members that have not published a node, and may be about to.
 constexpr duration founding_delay = 2s;
+constexpr int default_port_offset = 1000;
 
 endpoint bind_address(const cluster& members, const options& settings) {
   throw_if(settings.validate());
   if (!monitor(members).running()) throw std::system_error(errc::not_started);
+  if (members.self().services.contains(settings.name)) {
+    throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
+                                            "' already; give each node a name of its own"});
+  }
   if (!settings.bind.empty()) return *endpoint::parse(settings.bind);
   endpoint at = monitor(members).local_address();
-  at.port = 0;
+  const std::string& gossip = monitor(members).settings().bind;
+  const bool any_port = gossip.ends_with(":0") || at.port > UINT16_MAX - default_port_offset;
+  at.port = any_port ? 0 : static_cast<std::uint16_t>(at.port + default_port_offset);
   return at;
 }
 
@@ -103,10 +110,12 @@ std::string engine::own_address() const {
 
 // Requires the lock once the thread runs.
 void engine::start_session() {
+  key_log undone;
   if (machine_) {
     // The group that ousted us lives on, whatever gossip says at the moment.
     no_founding_until_ = clock_now() + settings().partition_timeout;
     machine_->end();
+    undone = machine_->take_undone_writes();
     network_.close_connections();
     for (shard_id id = 0; id >> settings().shard_bits == 0; ++id)
       store_.clear(id);
@@ -115,7 +124,8 @@ void engine::start_session() {
   ours_.session = new_session_id();
   const auto& member = monitor(cluster_).settings();
   machine_.emplace(context{settings(), store_, *this, counters_, clock_now()},
-                   participant{ours_.session, member.name, member.zone, address_});
+                   participant{ours_.session, member.name, member.zone, address_},
+                   std::move(undone));
   machine_->members().discover(discovered_);
   next_maintenance_ = {};
 }

@@ -172,6 +172,7 @@ void network::on_read(const connection_ptr& link, std::size_t size) {
   const session_id peer = link->frames.peer();
   if (in_handshake && peer != 0) {
     if (link->dialed.empty()) {
+      incoming_[peer] = link;
       dial_missing();  // A node that has just started needs our answers.
     } else if (outgoing_.emplace(peer, link).second) {
       events_.on_connected(peer);
@@ -184,14 +185,15 @@ void network::on_read(const connection_ptr& link, std::size_t size) {
 }
 
 void network::send(session_id to, const message& what) {
-  if (const auto found = outgoing_.find(to); found != outgoing_.end()) {
-    found->second->frames.send(what);
-  }
+  const auto& links = what.is_heartbeat() && incoming_.contains(to) ? incoming_ : outgoing_;
+  if (const auto found = links.find(to); found != links.end()) found->second->frames.send(what);
 }
 
 void network::flush() {
-  for (auto each = outgoing_.begin(); each != outgoing_.end();)
-    write((each++)->second);  // May erase its entry.
+  for (auto each = connections_.begin(); each != connections_.end();) {
+    const connection_ptr link = *each++;  // Writing may close it, which erases it from the list.
+    if (link->frames.peer() != 0) write(link);
+  }
 }
 
 void network::write(const connection_ptr& link) {
@@ -217,9 +219,9 @@ void network::close(connection_ptr link) {
   std::error_code ignored;
   link->socket.close(ignored);
   connections_.remove(link);
-  if (std::erase_if(outgoing_, [&](auto& each) { return each.second == link; }) != 0) {
-    events_.on_disconnected(link->frames.peer());
-  }
+  const auto is_this = [&](const auto& each) { return each.second == link; };
+  std::erase_if(incoming_, is_this);
+  if (std::erase_if(outgoing_, is_this) != 0) events_.on_disconnected(link->frames.peer());
 }
 
 void network::close_connections() {

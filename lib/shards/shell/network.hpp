@@ -1,6 +1,8 @@
-// TCP connections between nodes. A node sends on the connections that it dials and receives on
-// those that it accepts, so two nodes that dial at once have nothing to resolve. Runs on one
-// thread.
+// TCP connections between nodes. Runs on one thread.
+//
+// Two nodes have two connections, and each node sends its messages on the one that it has dialed.
+// So nothing has to be resolved when both dial at once. Pings and pongs go the opposite way, on the
+// accepted connection, where they never queue behind entries.
 #pragma once
 
 #include <asio/io_context.hpp>
@@ -70,6 +72,7 @@ class network {
   std::set<std::string> wanted_;
   std::list<connection_ptr> connections_;          ///< The oldest first.
   std::map<session_id, connection_ptr> outgoing_;  ///< Dialed, and past the handshake.
+  std::map<session_id, connection_ptr> incoming_;  ///< The latest that each session has dialed.
   std::vector<message> received_;
 };
 

@@ -19,11 +19,10 @@ struct clearing {
   static void proceed(const std::shared_ptr<clearing>& self, std::error_code last) {
     std::unique_lock lock(self->mutex);
     if (last) self->error = last;
-    const bool proceeds = !last || last == errc::unreachable || last == errc::timed_out;
-    if (!proceeds || self->next >> self->engine.settings().shard_bits != 0) return;
+    if (self->error || self->next >> self->engine.settings().shard_bits != 0) return;
     const shard_id shard = self->next++;
     lock.unlock();
-    self->engine.submit({.kind = detail::operation::clear, .shard = shard}, {},
+    self->engine.submit({.kind = detail::operation::clear, .shard = shard, .patient = true}, {},
                         [self](std::error_code result, auto) { proceed(self, result); });
   }
 
@@ -71,9 +70,11 @@ void node::start_read(std::string key, std::string request, milliseconds timeout
 }
 
 void node::start_write(std::string key, std::string request, milliseconds timeout, callback done) {
-  engine_->submit(
-      {.kind = detail::operation::write, .key = std::move(key), .body = std::move(request)},
-      timeout, std::move(done));
+  engine_->submit({.kind = detail::operation::write,
+                   .key = std::move(key),
+                   .body = std::move(request),
+                   .patient = true},
+                  timeout, std::move(done));
 }
 
 void node::start_clear(callback done) {

@@ -1,0 +1,46 @@
+// Any bytes on a connection between two nodes of lifering::shards, before and after the handshake.
+// A message that is accepted must survive being encoded and decoded again.
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "fuzz/fuzz_target.hpp"
+#include "shards/codec.hpp"
+#include "shards/framing.hpp"
+
+namespace lifering::fuzz {
+
+void run(bytes_view input) {
+  using namespace shards::detail;
+  const credentials first{"fuzz", {}, nullptr, 1};
+  const credentials second{"fuzz", {}, nullptr, 2};
+  std::vector<message> messages;
+  const auto deliver = [&](std::string bytes, framing& to) { to.consume(bytes, messages); };
+
+  framing fresh(second, false);
+  deliver(std::string(as_text(input)), fresh);
+
+  framing dialer(first, true);
+  framing acceptor(second, false);
+  for (int round = 0; round < 2; ++round) {
+    deliver(std::exchange(dialer.output(), {}), acceptor);
+    deliver(std::exchange(acceptor.output(), {}), dialer);
+  }
+  LIFERING_CHECK(acceptor.peer() == 1);
+  std::string frame;
+  append_number(frame, input.size());
+  deliver(frame.append(as_text(input)), acceptor);
+
+  for (const message& each : messages) {
+    std::string once;
+    encode(each, once);
+    std::string_view rest = once;
+    const auto again = decode(rest, second.settings);
+    LIFERING_CHECK(again && rest.empty());
+    std::string twice;
+    encode(*again, twice);
+    LIFERING_CHECK(once == twice);
+  }
+}
+
+}  // namespace lifering::fuzz

@@ -1,0 +1,84 @@
+// A node of lifering::shards in a group of three, whose peers send anything that can be decoded,
+// while connections come and go and time passes. It must not crash, must send only on open
+// connections, and must complete each of its own requests exactly once.
+#include <set>
+#include <string>
+
+#include "fuzz/fuzz_target.hpp"
+#include "shards/codec.hpp"
+#include "shards/machine.hpp"
+#include "shards/register_store.hpp"
+
+namespace lifering::fuzz {
+namespace {
+
+using namespace shards::detail;
+
+struct checked_effects final : effects {
+  void send(session_id to, const message&) override { LIFERING_CHECK(connections.contains(to)); }
+  void complete(call_id id, outcome, std::string) override {
+    LIFERING_CHECK(pending.erase(id) == 1);
+  }
+
+  std::set<session_id> connections;
+  std::set<call_id> pending;
+};
+
+}  // namespace
+
+// Each step is one byte: the action, and the session that it concerns. A message follows its step.
+void run(bytes_view input) {
+  using namespace std::chrono_literals;
+  const shards::options settings{.replicas = 2, .shard_bits = 2, .partition_timeout = 3s};
+  const view all{
+      1, 0, 9, {{1, "a", "", "a", 1000}, {2, "b", "", "b", 1000}, {3, "c", "", "c", 1000}}};
+  lifering_test::register_store entries;
+  shards::status counters;
+  checked_effects out;
+  instant now = 1s;
+  machine node({settings, entries, out, counters, now}, all.members[0]);
+  group& members = node.members();
+  for (const session_id peer : {2U, 3U}) {
+    out.connections.insert(peer);
+    members.connected(peer);
+    node.receive(peer, {0, report{all}});
+    node.receive(peer, {0, pong{static_cast<std::uint64_t>(now.count())}});
+  }
+  node.advance();
+  LIFERING_CHECK(node.describe().serving);
+
+  for (std::string_view rest = as_text(input); !rest.empty() && !members.ousted(); node.advance()) {
+    const auto step = static_cast<std::uint8_t>(rest.front());
+    rest.remove_prefix(1);
+    const unsigned number = step & 3U;
+    const session_id peer = 2 + number;
+    switch (step >> 2 & 7) {
+      case 0:
+        node.set_time(now += number * number * 150ms);
+        break;
+      case 1:
+        out.connections.insert(peer);
+        members.connected(peer);
+        break;
+      case 2:
+        out.connections.erase(peer);
+        members.disconnected(peer);
+        break;
+      case 3:
+        members.discover(number < 2 ? std::set<std::string>{"b", "c"} : std::set<std::string>{});
+        if (number % 2 == 0) members.refused("b", now);
+        break;
+      case 4:
+        out.pending.insert(rest.size());
+        node.submit({rest.size(), step < 128 ? operation::read : operation::write, number, 0, 500,
+                     std::to_string(number), "value", step >= 128});
+        break;
+      default:
+        if (auto incoming = decode(rest, settings)) node.receive(peer, std::move(*incoming));
+    }
+  }
+  node.end();
+  LIFERING_CHECK(out.pending.empty());
+}
+
+}  // namespace lifering::fuzz
