@@ -3,8 +3,9 @@
 //
 // The simplest use is a cache that loads missing values with a function of yours:
 //
-//     lifering::shards::cache users(cluster, [](const std::string& id) { return query(id); });
-//     const auto user = users.get(id);  // or co_await users.async_get(id, asio::use_awaitable)
+//     lifering::shards::cache_node caches(cluster);
+//     lifering::shards::cache users(caches, "users", [](const std::string& id) { return query(id);
+//     }); const auto user = users.get(id);  // or co_await users.async_get(id, asio::use_awaitable)
 //     if (user) show(user.value);
 //
 // For any other service, implement a store (<lifering/store.hpp>) and run a node on it:
@@ -77,10 +78,13 @@
 
 namespace lifering::shards {
 
+class cache;
+
 namespace detail {
 
 class engine;
 class cache_engine;
+struct cache_host;
 using callback = std::function<void(std::error_code, std::string)>;
 
 /// Throws if the key is empty, or if the key or the request is too large.
@@ -206,7 +210,9 @@ class LIFERING_API node {
   status stats() const;
 
  private:
+  friend class cache;
   friend class detail::cache_engine;
+  friend struct detail::cache_host;
 
   template <class CompletionToken>
   auto initiate(auto start, std::string& key, std::string& request, milliseconds timeout,
@@ -227,13 +233,48 @@ class LIFERING_API node {
   std::unique_ptr<detail::engine> engine_;
 };
 
-/// The options of a cache. Give all members the same values, except for `memory` and `loaders`.
-struct LIFERING_API cache_options {
-  /// The limit for the entries that this member holds as owner or backup, in bytes; at least 64
-  /// KiB. Local copies of other members' values (see `near_time`) may take an eighth of this in
-  /// addition.
+/// The options of a cache_node. `memory` may differ between members.
+struct LIFERING_API cache_node_options {
+  /// The limit for the entries of all caches that this member holds as owner or backup, in bytes;
+  /// at least 64 KiB. Local copies of other members' values (see `cache_options::near_time`) may
+  /// take an eighth of this in addition.
   std::size_t memory = std::size_t{64} << 20;
 
+  /// The options of the shards::node that holds the entries.
+  options node{.name = "cache"};
+
+  /// The first option that is out of range, if any.
+  std::optional<problem> validate() const;
+};
+
+/// This member's share of the entries of any number of caches. The caches share its memory, its
+/// port and its connections. It holds entries of all caches in the cluster, even of those that this
+/// process has not constructed. Every function may be called from any thread.
+class LIFERING_API cache_node {
+ public:
+  /// See node's constructor.
+  explicit cache_node(cluster& members, cache_node_options settings = {});
+
+  /// Destroy the caches first. Call leave() first if other members should take over the entries.
+  ~cache_node();
+
+  /// Waits for the running loads, since other members may be waiting for their values, and then
+  /// calls node::leave().
+  result<> leave(std::chrono::milliseconds timeout);
+
+  /// The node that holds the entries, for its wait_balanced() and stats().
+  shards::node& node() noexcept;
+
+  /// The number and size of the entries that this member holds.
+  memory_store::usage used() const noexcept;
+
+ private:
+  friend class cache;
+  std::unique_ptr<detail::cache_host> host_;
+};
+
+/// The options of a cache. Give all members the same values, except for `loaders`.
+struct LIFERING_API cache_options {
   /// How long a loaded value is kept. Up to ten years; 0 keeps it until it is evicted or removed.
   std::chrono::milliseconds expiry{0};
 
@@ -249,21 +290,20 @@ struct LIFERING_API cache_options {
   /// The number of threads that call the loader, 1 to 1024.
   unsigned loaders = 8;
 
-  /// The options of the shards::node that holds the entries.
-  options node{.name = "cache"};
-
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;
 };
 
 /// A short description for logs and test reports. `std::cout << value` prints the same text.
+LIFERING_API std::string to_string(const cache_node_options& settings);
 LIFERING_API std::string to_string(const cache_options& settings);
 
 /// A read-through cache that spans the whole cluster, like groupcache. If many callers on many
 /// members ask for a missing key at once, only one of those members calls its loader, and only
 /// once. While a key's owner is unreachable, each member loads the key for itself.
 ///
-/// The rules for threads and errors are those of `node`.
+/// The rules for threads and errors are those of `node`. The cache's name and one more byte count
+/// towards the size of each key.
 class LIFERING_API cache {
  public:
   /// Returns the value of a key that is not in the cache. It is called on several threads at once.
@@ -274,53 +314,50 @@ class LIFERING_API cache {
   /// std::errc::io_error for any other exception.
   using loader = std::function<std::string(const std::string& key)>;
 
-  /// See node's constructor.
-  cache(cluster& members, loader load, cache_options settings = {});
+  /// Caches with the same `name` on different members are one cache. The name has 1 to 64 bytes.
+  /// `shared` must outlive the cache.
+  ///
+  /// Throws std::system_error with errc::invalid_option, or with errc::name_in_use if `shared` has
+  /// a cache of that name already.
+  cache(cache_node& shared, const std::string& name, loader load, cache_options settings = {});
 
-  /// Waits for running loaders, and fails all pending calls. Call leave() first if other members
-  /// should take over the entries.
+  /// Waits for running loaders and for requests that have been sent. Calls of get() that would have
+  /// to wait for anything else fail with errc::stopped. The entries stay in the cache_node.
   ~cache();
 
   /// Returns the key's value, and loads it if it is not in the cache. Fails with the loader's
   /// error, errc::busy or errc::stopped.
-  result<std::string> get(std::string key);
+  result<std::string> get(std::string_view key);
 
   /// Removes a key from the cache; call it after you have changed the data that the loader reads.
   /// Once it has succeeded, a later get() on any member returns only values whose loading began
   /// after remove() was called.
-  result<> remove(std::string key);
+  result<> remove(std::string_view key);
 
   /// Asynchronous get(), with the signature `void(result<std::string>)`.
   template <class CompletionToken>
-  auto async_get(std::string key, CompletionToken&& token) {
-    detail::check_request(key);
+  auto async_get(std::string_view key, CompletionToken&& token) {
     return detail::initiate<CompletionToken, std::string>(
-        token, executor_, [this, key = std::move(key)](detail::callback done) mutable {
+        token, executor_, [this, key = stored_key(key)](detail::callback done) mutable {
           start_get(std::move(key), std::move(done));
         });
   }
 
   /// Asynchronous remove(), with the signature `void(result<>)`.
   template <class CompletionToken>
-  auto async_remove(std::string key, CompletionToken&& token) {
-    detail::check_request(key);
+  auto async_remove(std::string_view key, CompletionToken&& token) {
     return detail::initiate<CompletionToken, void>(
-        token, executor_, [this, key = std::move(key)](detail::callback done) mutable {
+        token, executor_, [this, key = stored_key(key)](detail::callback done) mutable {
           start_remove(std::move(key), std::move(done));
         });
   }
 
-  /// Waits for the running loads, since other members may be waiting for their values, and then
-  /// calls node::leave().
-  result<> leave(std::chrono::milliseconds timeout);
-
-  /// The node that holds the entries, for its wait_balanced(), owner() and stats().
-  shards::node& node() noexcept;
-
-  /// The number and size of the entries that this member holds.
-  memory_store::usage used() const noexcept;
+  /// The name of the member that owns the key at the moment, if any.
+  std::optional<std::string> owner(std::string_view key) const;
 
  private:
+  /// The key with the cache's name in front. Throws if it is empty or too large.
+  std::string stored_key(std::string_view key) const;
   void start_get(std::string key, detail::callback done);
   void start_remove(std::string key, detail::callback done);
 

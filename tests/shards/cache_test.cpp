@@ -15,7 +15,6 @@ namespace {
 /// Two members whose loader returns how often it has been called, and waits while `held`.
 struct two_caches {
   explicit two_caches(shards::cache_options settings = {}) {
-    settings.node = patient();
     settings.load_timeout = patience;
     settings.loaders = 2;
     const auto load = [this](const std::string& key) {
@@ -25,15 +24,18 @@ struct two_caches {
       if (key == "refused") throw std::runtime_error("no such user");
       return std::to_string(number);
     };
-    a.emplace(first, load, settings);
-    b.emplace(second, load, settings);
-    REQUIRE(eventually([&] { return a->node().stats().nodes + b->node().stats().nodes == 4; }));
+    a.emplace(node_a, "numbers", load, settings);
+    b.emplace(node_b, "numbers", load, settings);
+    REQUIRE(
+        eventually([&] { return node_a.node().stats().nodes + node_b.node().stats().nodes == 4; }));
   }
 
   std::atomic<int> loads = 0;
   std::atomic<bool> held = false;
   joined_member first{"a", nullptr};
   joined_member second{"b", &first};
+  shards::cache_node node_a{first, {.node = patient()}};
+  shards::cache_node node_b{second, {.node = patient()}};
   std::optional<shards::cache> a;
   std::optional<shards::cache> b;
 };
@@ -44,10 +46,10 @@ TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
   std::vector<std::future<lifering::result<std::string>>> values;
   for (int i = 0; i < 100; ++i)
     values.push_back((i % 2 == 0 ? both.a : both.b)->async_get("key", asio::use_future));
-  REQUIRE(eventually([&] { return both.loads > 0 && both.a->node().owner("key"); }));
-  const auto owner = both.a->node().owner("key");
+  REQUIRE(eventually([&] { return both.loads > 0 && both.a->owner("key"); }));
+  const auto owner = both.a->owner("key");
   (owner == "a" ? both.first : both.second).drain();
-  REQUIRE(eventually([&] { return both.a->node().owner("key") != owner; }));
+  REQUIRE(eventually([&] { return both.a->owner("key") != owner; }));
   both.held = false;
   for (auto& each : values)
     CHECK(each.get().or_throw() == "1");
@@ -74,11 +76,36 @@ TEST_CASE("after remove() no member returns a value that was near or still loadi
 TEST_CASE("a hot key is answered without asking its owner") {
   two_caches both({.near_time = patience});
   both.a->get("key").or_throw();
-  auto& far = both.a->node().owner("key") == "a" ? *both.b : *both.a;
+  const bool a_owns = both.a->owner("key") == "a";
+  auto& far = a_owns ? *both.b : *both.a;
+  const auto& far_node = (a_owns ? both.node_b : both.node_a).node();
   far.get("key").or_throw();
-  const auto forwarded = far.node().stats().forwarded;
+  const auto forwarded = far_node.stats().forwarded;
   CHECK(far.get("key").or_throw() == "1");
-  CHECK(far.node().stats().forwarded == forwarded);
+  CHECK(far_node.stats().forwarded == forwarded);
+}
+
+TEST_CASE("caches that share a node keep their values apart, and need different names") {
+  two_caches both;
+  const auto echo = [](const std::string& key) { return key; };
+  shards::cache words(both.node_a, "number", echo);  // The other member doesn't have it.
+  for (int i = 1; i <= 20; ++i) {
+    const std::string key = "key " + std::to_string(i);
+    CHECK(words.get(key).or_throw() == key);
+    CHECK(words.get("s" + key).or_throw() == "s" + key);
+    CHECK(both.a->get(key).or_throw() == std::to_string(i));
+  }
+  CHECK(both.node_a.used().entries + both.node_b.used().entries == 60);
+
+  CHECK_THROWS_WITH(shards::cache(both.node_a, "numbers", echo),
+                    "there is a cache named 'numbers' already; give each cache a name of its own");
+  CHECK_THROWS_WITH(shards::cache(both.node_a, "", echo),
+                    "the length of the cache's name is 0; it must be 1 to 64");
+  CHECK_THROWS_WITH(
+      shards::cache_node(both.first, {.node = patient()}),
+      Catch::Matchers::StartsWith("this member has a service named 'shards' already"));
+  both.a.reset();
+  CHECK(shards::cache(both.node_a, "numbers", echo).get("key 1").or_throw() == "1");
 }
 
 TEST_CASE("values expire, and errors of the loader are not cached") {
@@ -103,7 +130,7 @@ TEST_CASE("a cache that leaves hands over the value that it was loading") {
   auto loading = both.a->async_get("key", asio::use_future);
   REQUIRE(eventually([&] { return both.loads == 1; }));
   both.held = false;
-  CHECK(both.a->leave(patience));
+  CHECK(both.node_a.leave(patience));
   CHECK(both.b->get("key").or_throw() == "1");
 }
 

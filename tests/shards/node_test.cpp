@@ -199,7 +199,7 @@ TEST_CASE("a node reports what is wrong with options and requests") {
 TEST_CASE("every value type of shards can be printed") {
   std::ostringstream text;
   text << shards::options{.replicas = 2} << '\n'
-       << shards::cache_options{.memory = 65536} << '\n'
+       << shards::cache_node_options{.memory = 65536} << '\n'
        << shards::status{.serving = true, .nodes = 3, .shards_owned = 9, .shards_moving = 4} << '\n'
        << shards::memory_store::usage{2, 170} << '\n'
        << shards::memory_store::entry{"value"};
