@@ -140,7 +140,8 @@ class LIFERING_API node {
   /// been started and the store must be empty. Both must outlive the node.
   ///
   /// Join the cluster before the first request and before wait_balanced(). A node that knows no
-  /// other node at that moment concludes that it is the first, and takes all shards, empty.
+  /// other node at that moment concludes that it is the first, and takes all shards, empty. It
+  /// waits with that while a seed has accepted a connection but not answered.
   ///
   /// Throws std::system_error with errc::invalid_option, invalid_address, address_in_use or
   /// not_started, or with name_in_use if the member has a service of that name already.

@@ -83,6 +83,9 @@ void add_protocol_gauges(const swim::gauges& n, metric_table& to) {
   queued("metadata", n.queued_metadata);
   to.gauge("queued_broadcasts", "Broadcasts in the gossip queue.", n.queued_broadcasts);
   to.gauge("suspicions", "Running suspicion timers.", n.suspicions);
+  to.gauge("exchanges_awaited",
+           "Seeds and peers that have accepted our connection but not yet sent their view.",
+           n.exchanges_awaited);
   to.gauge("round_trip_microseconds", "Smoothed round trip of pings, over all peers.",
            n.round_trip);
   to.gauge("round_trip_deviation_microseconds", "Smoothed deviation of round trips.",

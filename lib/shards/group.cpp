@@ -287,6 +287,7 @@ void group::expel(tombstone gone) {
   instant ended_at = shared_.now;
   if (const auto member = peers_.extract(gone.id)) {
     if (member.mapped().relay != 0) connections_.erase(gone.id);
+    if (!connections_.contains(gone.id)) rivals_.erase(gone.id);
     stop_relaying_through(gone.id);
     view_.members.erase(position_in(view_.members, gone.id));
     ended_at = member.mapped().refused_at.value_or(ended_at);

@@ -39,7 +39,7 @@ class group {
   void discover(const std::set<std::string>& addresses);
   void update_self(const std::string& address, std::uint32_t weight, bool leaving);
   /// Lets this node found a group if none of the discovered nodes belongs to one.
-  void allow_founding() { may_found_ = true; }
+  void allow_founding(bool allowed = true) { may_found_ = allowed; }
   /// We have dialed one of addresses(), and that session has answered.
   void connected(session_id to);
   void disconnected(session_id to);

@@ -1,4 +1,7 @@
 // shards::node with real threads and sockets.
+#include <unistd.h>
+
+#include <algorithm>
 #include <asio/ip/tcp.hpp>
 #include <asio/use_future.hpp>
 #include <atomic>
@@ -122,6 +125,38 @@ TEST_CASE("when two groups meet, a single node drops its entries") {
   alone.member.join({lifering::monitor(a.member).local_address().to_string()}, patience).or_throw();
   REQUIRE(eventually([&] { return alone.node.stats().resets == 1; }));
   CHECK(alone.node.read("key", "").or_throw() == "larger");
+}
+
+TEST_CASE("no group is founded while a seed is there but slow") {
+  asio::io_context io;
+  asio::ip::tcp::acceptor slow_seed(io, {asio::ip::address_v4::loopback(), 0});
+  joined_member member("new", nullptr);
+  const std::string seed = "127.0.0.1:" + std::to_string(slow_seed.local_endpoint().port());
+  CHECK(!member.join({seed}, std::chrono::milliseconds{300}));
+  auto connection = slow_seed.accept();
+  REQUIRE(eventually([&] {
+    return std::ranges::any_of(lifering::monitor(member).stats(), [](const auto& each) {
+      return each.name == "exchanges_awaited" && each.value != 0;
+    });
+  }));
+  register_store entries;
+  shards::node node(member, entries, patient());
+  CHECK(node.wait_balanced(std::chrono::milliseconds{300}).error == errc::timed_out);
+
+  slow_seed.close();
+  connection.close();
+  CHECK(node.wait_balanced(patience));
+}
+
+TEST_CASE("by default a node listens on the gossip port plus 1000") {
+  // No other process uses this loopback address, so its ports are free.
+  const auto pid = static_cast<unsigned>(::getpid());
+  const std::string host = asio::ip::address_v4(127U << 24 | 1U << 23 | pid).to_string();
+  lifering::cluster member({.name = "a", .cluster = "shards", .bind = host + ":11400"});
+  member.start();
+  register_store entries;
+  const shards::node node(member, entries);
+  CHECK(member.self().services["shards"] == host + ":12400");
 }
 
 /// Connects from a loopback address, sends the request, and returns whether any byte comes back.

@@ -247,7 +247,9 @@ void engine::turn() {
   std::unique_lock lock(mutex_);
   if (!machine_) return;
   bool maintain = clock_now() >= next_maintenance_;
-  for (cluster_changed_ |= maintain; std::exchange(cluster_changed_, false); maintain = true) {
+  // A group is founded only on a fresh look at the cluster.
+  cluster_changed_ |= maintain || (first_used_ && machine_->members().current().origin == 0);
+  for (; std::exchange(cluster_changed_, false); maintain = true) {
     lock.unlock();
     observe_cluster();
     lock.lock();
@@ -285,6 +287,11 @@ void engine::turn() {
 }
 
 void engine::observe_cluster() {
+  // This comes first: once a seed's answer no longer counts as awaited, members() shows it.
+  awaits_seed_ = machine_->members().current().origin == 0 &&
+                 std::ranges::any_of(monitor(cluster_).stats(), [](const metric& each) {
+                   return each.name == "exchanges_awaited" && each.value != 0;
+                 });
   const member self = cluster_.self();
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
@@ -319,14 +326,19 @@ void engine::report_to_cluster() {
       service_report{state.serving, state.balanced ? std::optional(phase_) : std::nullopt});
 }
 
+bool engine::may_found(instant now) const {
+  if (!first_used_ || now < no_founding_until_) return false;
+  // A join returns when its first seed has answered, which may be as new as we are. A slower seed
+  // may belong to a group that has entries.
+  if (awaits_seed_ && now < *first_used_ + settings().partition_timeout) return false;
+  return all_advertise_ || now >= *first_used_ + founding_delay;
+}
+
 void engine::advance_machine(instant now) {
   machine_->set_time(now);
   group& members = machine_->members();
   members.update_self(address_, weight_, leaving_);
-  if (first_used_ && now >= no_founding_until_ &&
-      (all_advertise_ || now >= *first_used_ + founding_delay)) {
-    members.allow_founding();
-  }
+  members.allow_founding(may_found(now));
   for (auto& [asked, done] : inbox_) {
     asked.id = ++last_call_;
     callbacks_.emplace(asked.id, std::move(done));

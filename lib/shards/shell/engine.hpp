@@ -59,6 +59,7 @@ class engine final : effects, network::listener {
   void turn();
   void observe_cluster();
   void report_to_cluster();
+  bool may_found(instant now) const;
   void advance_machine(instant now);
   void check_waiters(instant now);
   void start_session();
@@ -84,6 +85,7 @@ class engine final : effects, network::listener {
   member_phase phase_ = member_phase::joining;
   std::uint32_t weight_ = 0;
   bool all_advertise_ = false;  ///< Every member of the cluster has published a node.
+  bool awaits_seed_ = false;    ///< A seed is there, but hasn't answered yet.
   instant no_founding_until_{};
   instant next_maintenance_{};
   std::uint32_t maintained_round_ = 0;

@@ -362,6 +362,12 @@ std::size_t stream_sessions::count(purpose what) const noexcept {
       std::ranges::count_if(sessions_, [what](const session& each) { return each.what == what; }));
 }
 
+std::size_t stream_sessions::exchanges_awaited() const noexcept {
+  return static_cast<std::size_t>(std::ranges::count_if(sessions_, [](const session& each) {
+    return each.what == purpose::exchange && each.connected;
+  }));
+}
+
 bool stream_sessions::is_connected(std::uint64_t sequence) const noexcept {
   return std::ranges::any_of(sessions_, [sequence](const session& each) {
     return each.what == purpose::probe && each.sequence == sequence && each.connected;

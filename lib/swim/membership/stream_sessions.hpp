@@ -58,6 +58,8 @@ class stream_sessions {
   bool is_connected(std::uint64_t sequence) const noexcept;
   /// The number of pending exchanges that we opened.
   std::size_t exchanges() const noexcept { return count(purpose::exchange); }
+  /// How many of those are connected, and so only wait for the peer's answer.
+  std::size_t exchanges_awaited() const noexcept;
   bool is_probe(stream_id stream) noexcept { return find(stream)->what == purpose::probe; }
   bool is_open(stream_id stream) noexcept { return find(stream) != nullptr; }
 

@@ -87,7 +87,8 @@ struct gauges {
   std::uint64_t queued_metadata = 0;
   std::uint64_t queued_broadcasts = 0;
 
-  std::uint64_t suspicions = 0;  ///< Running suspicion timers.
+  std::uint64_t suspicions = 0;         ///< Running suspicion timers.
+  std::uint64_t exchanges_awaited = 0;  ///< The peer has accepted our connection but not answered.
 
   // Over all peers, in microseconds.
   std::uint64_t round_trip = 0;  ///< Smoothed; 0 until one was measured.
