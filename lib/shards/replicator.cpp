@@ -123,7 +123,7 @@ void replicator::commit_writes(shard_id id) {
 }
 
 void replicator::place() {
-  // If nobody wants the shards of a node that leaves, those that stay take them anyway.
+  // If a node leaves and all others have weight 0, they take its shards nevertheless.
   const auto& members = group_.current().members;
   const bool unwanted = std::ranges::any_of(members, &participant::leaving) &&
                         std::ranges::none_of(members, &participant::weight);
@@ -266,7 +266,8 @@ bool replicator::copy_to(shard_id id, session_id to) {
   return check(mark{to, job->last_batch}) == progress::ready && job->keys.empty();
 }
 
-// Entries are read now, and travel in order with later writes, so deletions need no tombstones.
+// An entry is read only when its turn comes, and later writes follow it on the same channel. So the
+// receiver ends up with the latest state, and deletions need no tombstones.
 void replicator::send_batch(shard_id id, copy& job) {
   update batch{id, table_[id].term};
   std::size_t size = 0;
@@ -336,7 +337,8 @@ const barrier* replicator::unreplicated(shard_id id, std::string_view key) const
   return latest == writes.rend() ? nullptr : &latest->marks;
 }
 
-// An expelled backup may answer reads until it is fenced, so it is waited for until then.
+// An expelled backup never acknowledges, but it may answer reads until it is fenced. So we treat
+// its acknowledgement as missing until the view has settled.
 progress replicator::check(const mark& sent) {
   const channel* link = group_.channel_to(sent.peer);
   if (link != nullptr ? link->acknowledged(sent.sequence) : group_.settled()) {

@@ -51,9 +51,11 @@ class replicator {
 
   /// Whether the owner can execute a write now.
   progress writable(shard_id id);
-  /// Sends the key's entry to the backups; for an empty key, that the shard was cleared.
+  /// Sends the key's entry to the backups, and returns what they must acknowledge. An empty key
+  /// means that the whole shard was cleared.
   barrier replicate(shard_id id, const std::string& key);
-  /// What the key's latest write still waits for, or null. A read must wait for the same.
+  /// The acknowledgements that the key's latest write still lacks, or null if there are none. A
+  /// read must wait for them too, or it could show a value that a failure then undoes.
   const barrier* unreplicated(shard_id id, std::string_view key) const;
   progress check(const barrier& marks);
 

@@ -112,7 +112,8 @@ std::string engine::own_address() const {
 void engine::start_session() {
   key_log undone;
   if (machine_) {
-    // The group that ousted us lives on, whatever gossip says at the moment.
+    // The group that ousted us exists, even if gossip lists none of its nodes at the moment. So we
+    // must not found another.
     no_founding_until_ = clock_now() + settings().partition_timeout;
     machine_->end();
     undone = machine_->take_undone_writes();
@@ -236,7 +237,8 @@ void engine::warn(const std::string& explanation) const {
   monitor(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
-// All inputs that arrive before the turn runs share it, and so share packets.
+// A turn runs the machine once and writes what it sends. Inputs that arrive before a scheduled turn
+// has run are handled together, so their messages share packets.
 void engine::schedule_turn(std::unique_lock<std::mutex> lock) {
   if (std::exchange(turn_scheduled_, true)) return;
   lock.unlock();
@@ -319,7 +321,8 @@ void engine::observe_cluster() {
 
 void engine::report_to_cluster() {
   const status state = machine_->describe();
-  // The first request founds the group, so a load balancer must not hold it back.
+  // The group is founded by the first request. If we reported ourselves unavailable until then, a
+  // load balancer would never send that request.
   if (!first_used_ && machine_->members().current().origin == 0) return;
   monitor(cluster_).report_service(
       settings().name,
