@@ -3,8 +3,8 @@
 #include <random>
 #include <set>
 #include "register_store.hpp"
-#include "shards/lru_table.hpp"
 #include "shards/codec.hpp"
+#include "shards/lru_table.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {
@@ -30,7 +30,7 @@ TEST_CASE("a full memory store evicts the least recently used entry") {
 TEST_CASE("keys that share a bucket in one table are spread in the next, and listed alike") {
   using lifering::shards::detail::lru_table;
   const auto add = [](lru_table& table, const std::string& key) {
-    table.insert(0, key, "", lru_table::time_point::max());
+    table.insert(0, key, "", {}, lru_table::time_point::max());
     return table.find(0, key)->hash % 256;
   };
   lru_table studied;

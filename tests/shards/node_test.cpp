@@ -152,7 +152,10 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
   // No other process uses this loopback address, so its ports are free.
   const auto pid = static_cast<unsigned>(::getpid());
   const std::string host = asio::ip::address_v4(127U << 24 | 1U << 23 | pid).to_string();
-  lifering::cluster member({.name = "a", .cluster = "shards", .bind = host + ":11400"});
+  lifering::cluster member({.name = "a",
+                            .cluster = "shards",
+                            .bind = host + ":11400",
+                            .level = lifering::log_level::off});
   member.start();
   register_store entries;
   const shards::node node(member, entries);
