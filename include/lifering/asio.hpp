@@ -247,6 +247,10 @@ auto async_agreed(cluster& member, std::chrono::milliseconds timeout, Token&& to
   return cluster_detail::initiate<member_names, Token>(
       member, cluster_detail::agreed_request(member, timeout), token);
 }
+template <class Token>
+auto async_agreed(cluster& member, Token&& token) {
+  return async_agreed(member, default_timeout, std::forward<Token>(token));
+}
 
 /// Asynchronous messenger::send_reliably(). Completes with `result<>`.
 template <class Token>
@@ -261,6 +265,10 @@ auto async_query(cluster& member, question asked, std::chrono::milliseconds time
                  Token&& token) {
   return cluster_detail::initiate<query_result, Token>(
       member, cluster_detail::query_request(member, std::move(asked), timeout), token);
+}
+template <class Token>
+auto async_query(cluster& member, question asked, Token&& token) {
+  return async_query(member, std::move(asked), default_timeout, std::forward<Token>(token));
 }
 
 }  // namespace lifering

@@ -118,9 +118,9 @@ LIFERING_API std::string to_string(const leave_report& report);
 ///
 /// Threads. Every function may be called from any thread, also from a listener. By default the
 /// object starts two threads: "lifering" runs the protocol, and "lifering-events" calls your
-/// listeners. "lifering-ring" builds rings that might take more than a millisecond, and
-/// "lifering-log" exists while there are log lines to write (see log_sink). These threads
-/// block all signals, and the library handles none.
+/// listeners. "lifering-ring" builds rings that might take more than a millisecond,
+/// "lifering-dns" looks up seeds that are names, and "lifering-log" exists while there are log
+/// lines to write (see log_sink). These threads block all signals, and the library handles none.
 ///
 /// Listeners are called one at a time, never under a lock, and in the order that
 /// <lifering/event.hpp> describes. A slow listener delays later events, but not the protocol. If a
@@ -172,7 +172,8 @@ class LIFERING_API cluster {
   ///
   /// If `options::bind` is a wildcard address, we advertise the local address of the route to the
   /// first seed. If you pass your seeds to join() instead, give one of them here as `towards`, so
-  /// that self() has the final address at once.
+  /// that self() has the final address at once. That works for a seed that is an IP address. For a
+  /// name, the address is chosen after the first lookup.
   ///
   /// Throws if this process can't use its options: address_in_use or invalid_address, after which
   /// nothing is open and you may call it again. Also throws already_started and stopped.
@@ -180,8 +181,9 @@ class LIFERING_API cluster {
 
   /// Contacts the seeds, or `options::seeds` if you give none, and waits until one of them has
   /// exchanged its view with ours. members() and ring() then show the cluster. `options::seeds`
-  /// describes how a seed is written. The value is the number of seeds that answered; it is 0, and
-  /// no error, if the only seed is this member itself.
+  /// describes how a seed is written. The value is 1 if a seed answered. It is 0, and that is no
+  /// error, if the only seed is this member itself. To join `options::seeds` with another timeout,
+  /// write `join({}, 2s)`.
   ///
   /// After these errors the member runs alone and keeps trying in the background:
   ///   - no_seed_answered, which is normal for the first member of a new cluster;
@@ -271,6 +273,7 @@ class LIFERING_API cluster {
 
 template <class Function>
 listener cluster::on_event(Function function) {
+  static_assert(std::is_copy_constructible_v<Function>, "A listener must be copyable.");
   if constexpr (std::is_invocable_v<Function&, const event&>) {
     return on_any_event(std::move(function));
   } else {

@@ -56,7 +56,8 @@ static_assert(ASIO_VERSION == LIFERING_ASIO_VERSION,
 namespace lifering {
 
 /// Prints any value type of lifering, as its to_string() does. The text is meant for people, logs
-/// and test reports. Its format may change, unless that to_string() specifies it.
+/// and test reports. Its format may change, unless that to_string() specifies it. `member_names`
+/// and `service_map` are not covered, because they are containers of the standard library.
 template <class Traits, class Value>
 auto operator<<(std::basic_ostream<char, Traits>& out, const Value& value)
     -> decltype(static_cast<void>(to_string(value)), out) {

@@ -105,6 +105,14 @@ class LIFERING_API handler {
   const std::unique_ptr<context> context_;
 };
 
+inline std::string to_string(const request& asked) {
+  return asked.method + ' ' + asked.path;
+}
+inline std::string to_string(const response& answer) {
+  return std::to_string(answer.status) + ' ' + answer.body;
+}
+using lifering::operator<<;
+
 /// Reads a value for `options::control_token` or `control_read_token` from a file that holds one
 /// word. Like a key file, it must belong to this user or to root, and be closed to other users.
 /// Errors: invalid_option, with a message that names the file and never its content.

@@ -3,7 +3,10 @@
 //   - What the network, a peer or a file can cause is returned, as a `result`. Examples are a seed
 //     that doesn't answer and a member that has just left. Correct programs meet these errors.
 //   - What only the caller can cause is thrown, as std::system_error. Examples are an invalid
-//     option, a port that another process holds, and join() before start().
+//     option and join() before start().
+//
+// cluster::start() counts the setup of your own host as yours. It throws if the port is taken, or
+// if the name in `options::advertise` doesn't resolve, because a service must not overlook that.
 //
 // Either way you get an error code to compare with `errc`, and a message for people that names the
 // wrong value and says what would be right.
@@ -61,7 +64,7 @@ enum class errc {
   unreachable,       ///< The connection was refused, or there is no route to the host.
   not_a_member,      ///< The process at that address speaks another protocol.
 
-  // A seed refused the join. The member stays alone and keeps trying.
+  // A seed refused the join. Except after name_in_use, the member stays alone and keeps trying.
   wrong_cluster,     ///< The seed belongs to a cluster with another id.
   wrong_version,     ///< We have no protocol version in common with the seed.
   wrong_placement,   ///< The seed has different `options::placement`.

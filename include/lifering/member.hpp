@@ -9,6 +9,7 @@
 #include <lifering/weight.hpp>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -128,5 +129,7 @@ class LIFERING_API member_list {
 
 LIFERING_API std::string to_string(const member& subject);
 LIFERING_API std::string to_string(const member_list& members);
+LIFERING_API std::string to_string(const std::optional<member>& subject);  ///< As owner() returns.
+LIFERING_API std::string to_string(const std::vector<member>& members);    ///< As owners() returns.
 
 }  // namespace lifering

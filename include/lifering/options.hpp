@@ -188,6 +188,10 @@ class LIFERING_API control_address {
   std::optional<problem> (*open_)(cluster&, std::shared_ptr<void>&) = nullptr;
 };
 
+inline std::string to_string(const control_address& address) {
+  return address.text();
+}
+
 struct LIFERING_API options {
   // Identity and addresses.
 
@@ -245,18 +249,17 @@ struct LIFERING_API options {
   /// to its addresses. Null: sockets.
   std::shared_ptr<lifering::transport> transport{};
 
-  /// `IP:PORT` (IPv4) of the name server to ask for host names and SRV records; the port defaults
-  /// to
-  /// 53. If this is empty, /etc/hosts and /etc/resolv.conf apply, with its search domains. Names
-  /// are looked up by c-ares, which doesn't load other modules of nsswitch.conf, such as mdns or
-  /// ldap.
+  /// `IP:PORT` (IPv4) of the name server to ask for the names of seeds and for SRV records. Without
+  /// a port, the usual port 53 is used. If this is empty, /etc/hosts and /etc/resolv.conf apply,
+  /// with the search domains. Names are looked up by c-ares, which doesn't load other modules of
+  /// nsswitch.conf, such as mdns or ldap. Only `lifering why HOST` uses the system's resolver.
   std::string name_server{};
 
   // Encryption and authentication.
 
-  /// The keys that packets are encrypted with, and how; see lifering/keyring.hpp. Null: nothing is
-  /// encrypted, and encrypted packets are dropped. With a keyring, in every mode, a datagram has
-  /// 113 bytes less to fill, so that the mode can be changed at run time.
+  /// The keys with which packets are encrypted; see <lifering/keyring.hpp>. If null, nothing is
+  /// encrypted, and encrypted packets are dropped. With a keyring, every datagram reserves room for
+  /// encryption even in mode `off`, so that the mode can be changed at run time.
   std::shared_ptr<keyring> keys{};
 
   // What peers learn about us.

@@ -40,7 +40,8 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
   try {
     const descriptor file(created);
     if (original != nullptr) {
-      // Only root may set any group. So we set it only where it matters: if it has a permission.
+      // Changing the group fails unless we are root or belong to it. So we keep the group only if
+      // the file's mode gives it some permission.
       const bool keeps_group = (original->st_mode & S_IRWXG) != 0;
       checked(::fchown(file.get(), original->st_uid, keeps_group ? original->st_gid : ~gid_t{0}));
       checked(::fchmod(file.get(), original->st_mode & 0770));

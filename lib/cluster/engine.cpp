@@ -435,7 +435,8 @@ void engine::complete(swim::command_id id, outcome result) {
   if (const auto entry = operations_.extract(id)) entry.mapped()->complete(std::move(result));
 }
 
-/// Runs the task after our ring is published and our current role is announced.
+/// Runs the task after our ring is published and our current phase and weight have been given to
+/// the protocol to gossip.
 void engine::post_when_published(task work) {
   collect_own_record();
   batch_.when_published.push_back([this, work = std::move(work)] { post(work); });

@@ -53,6 +53,14 @@ std::string to_string(const member_list& members) {
   return field_text(members);
 }
 
+std::string to_string(const std::optional<member>& subject) {
+  return field_text(subject);
+}
+
+std::string to_string(const std::vector<member>& members) {
+  return field_text(members);
+}
+
 std::string to_string(const member_update& change) {
   return fields("weight", change.weight, "metadata", change.metadata, "service", change.service,
                 "services", change.services);

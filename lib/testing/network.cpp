@@ -25,6 +25,16 @@ struct network::state {
     return hosts[to].listener;
   }
 
+  /// The first of 10.0.0.1, 10.0.0.2, ... that no name has. The caller holds the mutex.
+  endpoint unused_address() const {
+    for (unsigned number = 1;; ++number) {
+      const auto next = endpoint::v4(
+          {10, 0, static_cast<std::uint8_t>(number >> 8), static_cast<std::uint8_t>(number)}, 7946);
+      if (std::ranges::none_of(addresses, [&](const auto& each) { return each.second == next; }))
+        return next;
+    }
+  }
+
   bool loses_datagram() {
     const std::lock_guard lock(mutex);
     return std::bernoulli_distribution(loss)(random);
@@ -180,10 +190,7 @@ options network::options(std::string name) {
 
 options network::attach(lifering::options given) {
   const std::lock_guard lock(state_->mutex);
-  const auto number = state_->addresses.size() + 1;
-  const auto unused = endpoint::v4(
-      {10, 0, static_cast<std::uint8_t>(number >> 8), static_cast<std::uint8_t>(number)}, 7946);
-  auto& address = state_->addresses.try_emplace(given.name, unused).first->second;
+  auto& address = state_->addresses.try_emplace(given.name, state_->unused_address()).first->second;
   const auto bind = endpoint::parse(given.bind);
   if (bind && !bind->is_unspecified() && bind->port != 0) address = *bind;
   given.transport = std::make_shared<memory_transport>(state_, address);

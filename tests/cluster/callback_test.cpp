@@ -51,6 +51,7 @@ void call_everything(cluster& member, std::error_code& waiting) {
   CHECK_NOTHROW(member.drain());
   CHECK_NOTHROW(member.ready());
   CHECK_NOTHROW(watch.set_health(true));
+  CHECK(watch.running());  // On a stopped member, those calls would have done nothing.
   CHECK(messages.broadcast("from inside"));
   CHECK(messages.send("nobody", "from inside").error == errc::unknown_member);
   lifering::async_join(member, {}, ignore_result);
@@ -118,6 +119,7 @@ TEST_CASE("every call works inside every callback on the library's own threads",
   caller on(where, [&](cluster& member) { call_everything(member, waiting); });
   REQUIRE(on.is_done());
   CHECK_FALSE(waiting);
+  CHECK(on.member->self().metadata == "from inside");
 }
 
 TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[callback]") {

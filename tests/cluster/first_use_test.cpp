@@ -96,5 +96,6 @@ TEST_CASE("every value can be written to a stream", "[first use]") {
                             event_kind, member_event, ring_event, lifering::message, message_kind,
                             question, incoming_query, query_result, service_report, metric,
                             peer_status, ring_agreement, inspection, rejection, log_level,
-                            protocol_options, limit_options, health_options, errc, result<>>());
+                            protocol_options, limit_options, health_options, errc, result<>,
+                            std::optional<member>, std::vector<member>, control_address>());
 }

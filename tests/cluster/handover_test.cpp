@@ -112,7 +112,7 @@ TEST_CASE("drain, ready and leave return when every member has the new ring", "[
   CHECK(last.agreed(patience));
   CHECK(rings_with_last() == 0);
   last.ready();
-  CHECK(lifering::async_agreed(last, patience, asio::use_future).get().or_throw().empty());
+  CHECK(lifering::async_agreed(last, asio::use_future).get().or_throw().empty());
   CHECK(rings_with_last() == 6);
   CHECK(monitor(last).agreement().all_agree());
   last.leave(patience).or_throw();

@@ -55,7 +55,7 @@ TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "
 
 TEST_CASE_METHOD(query_pair, "a query may be answered later, on another thread", "[query]") {
   auto arrived = hold_query();
-  auto result = lifering::async_query(asker, {"load"}, patience, asio::use_future);
+  auto result = lifering::async_query(asker, {"load"}, asio::use_future);
   const auto query = arrived.get();
   query.respond("first");
   query.respond("second");

@@ -56,6 +56,16 @@ TEST_CASE("a name keeps its address over a restart, and the network may go first
   CHECK(monitor(*b).wait_for(2, patience));
 }
 
+TEST_CASE("an address that one member has chosen is not given to another", "[testing]") {
+  testing::network network;
+  cluster a(network.attach({.name = "a", .cluster = "test", .bind = "10.0.0.2:7946"}));
+  cluster b(network.options("b"));
+  a.start();
+  b.start();
+  CHECK(a.self().address.to_string() == "10.0.0.2:7946");
+  CHECK(b.self().address.to_string() == "10.0.0.1:7946");
+}
+
 TEST_CASE("the network refuses what makes no sense, and eventually() can fail", "[testing]") {
   testing::network network;
   CHECK(thrown_by([&] { network.partition({"nobody"}); }) == errc::unknown_member);

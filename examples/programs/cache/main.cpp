@@ -50,9 +50,7 @@ void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (!member.joins()) return;
   const auto joined = cluster.join(member.seeds, join_timeout);
   // The first instance finds no seed. After a refusal, serving alone would hide the mistake.
-  if (!joined && joined.error != lifering::errc::no_seed_answered) {
-    throw std::system_error(joined.error, "can't join");
-  }
+  if (joined.error != lifering::errc::no_seed_answered) joined.or_throw();
 }
 
 int run(const memcache::arguments& given) {

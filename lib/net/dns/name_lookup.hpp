@@ -42,6 +42,8 @@ class name_lookup {
   /// for exactly that name. Otherwise /etc/hosts and /etc/resolv.conf apply, with its search
   /// domains.
   name_lookup(const seed& name, const std::optional<endpoint>& server, base::duration timeout);
+  name_lookup(const name_lookup&) = delete;  // c-ares holds a pointer to this object.
+  name_lookup& operator=(const name_lookup&) = delete;
 
   const std::vector<pollfd>& sockets() const noexcept { return sockets_; }
 

@@ -112,7 +112,8 @@ void broadcaster::pull(row_id id, progress& of) {
     of.skip_to(of.sent);
     return schedule_pull(of);
   }
-  // The origin and a random member are asked in turns, since the origin may be unreachable.
+  // We ask for a missed broadcast alternately from the member that sent it and from a random
+  // member, because the sender may be unreachable.
   const bool from_origin = of.pulls++ % 2 == 0 && stored.present();
   const row_id asked = from_origin ? id : shared_.random_peer();
   of.pull_at = shared_.now + shared_.gossip_interval() * std::min(of.pulls, 5u);

@@ -65,7 +65,7 @@ struct shared_state {
   /// Until this time, the packets that we read may have waited throughout a stall and be out of
   /// date.
   base::time_point stale_until = now;
-  /// We were called late, so we put off optional work until this time.
+  /// A timer fired late, so this process is overloaded. Optional work waits until this time.
   base::time_point overloaded_until = now;
 
   bool running() const noexcept { return state == run_state::running; }

@@ -207,7 +207,8 @@ struct query_reply {
   friend bool operator==(const query_reply&, const query_reply&) = default;
 };
 
-/// Asks any process of this cluster id who it is, on a datagram or a stream.
+/// Asks a process for its name and settings, over UDP or TCP, without joining it. The process need
+/// not be a member, but must have our cluster id.
 struct inspect_request {
   std::uint64_t sequence = 0;
   /// Filler bytes: an unknown sender gets no reply larger than its request.
