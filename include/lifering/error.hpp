@@ -109,14 +109,14 @@ struct result;
 /// The outcome of an operation that the network, a peer or a file can make fail. It converts to
 /// true on success. The compiler warns if you ignore it; cast it to void if you mean to.
 template <>
-struct [[nodiscard]] LIFERING_API result<void> {
+struct [[nodiscard]] result<void> {
   std::error_code error{};  ///< Empty on success. Usually an `errc`, else an error of the system.
   std::string message{};    ///< Explains the error to a person. Empty on success.
 
   explicit operator bool() const noexcept { return !error; }
 
   /// Throws std::system_error if there is an error. The exception's what() is `message`.
-  void or_throw() const;
+  LIFERING_API void or_throw() const;
 };
 
 /// An outcome with a value. The value can be read after an error too: it then holds what was
