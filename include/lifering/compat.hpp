@@ -160,8 +160,7 @@ struct LIFERING_API haproxy {
   numbers number = numbers::position;
   friend constexpr auto names_of(numbers) { return std::array{"position", "name"}; }
 
-  /// Multiplies the weights, 1 to 1000. HAProxy allows 0 to 256; a larger product counts as 256.
-  std::uint32_t unit = 1;
+  std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000. HAProxy allows 0 to 256.
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< Numbers, addresses or GUIDs, depending on `key`.
 

@@ -200,13 +200,8 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     return std::make_unique<haproxy_table>(options(), all);
   }
 
-  /// A weight that HAProxy would refuse counts as the largest that it takes. Otherwise one member
-  /// could make all others build a ring of millions of points.
   std::vector<server> servers(node_span nodes) const {
-    auto all = servers_of(nodes, options().order, options().ids, options().unit);
-    for (server& each : all)
-      each.weight = std::min(each.weight, haproxy_weight_max);
-    return all;
+    return servers_of(nodes, options().order, options().ids, options().unit);
   }
 
   std::vector<std::uint32_t> numbers(const std::vector<server>& all) const {

@@ -211,7 +211,7 @@ void tell(const proxy_story& story) {
       {"127.0.0.1", "1"},
       {"[::ffff:127.0.0.1]:1", "1"},
       {"127.0.0.1:2", "0.5"},
-      {"127.0.0.1:3", "1000000"}};
+      {"127.0.0.1:3", story.placement.starts_with("haproxy") ? "1000" : "1000000"}};
   std::vector<std::unique_ptr<agent>> odd;
   for (const auto& [name, weight] : names_and_weights) {
     odd.push_back(
