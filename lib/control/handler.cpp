@@ -56,11 +56,9 @@ const route& find_route(const request& asked) {
 }
 
 std::string describe_change(const request& asked) {
-  constexpr std::size_t length_max = 512;
   auto target = asked.path;
   for (char separator = '?'; const auto& [name, value] : asked.query)
     target += std::exchange(separator, '&') + name + (value.empty() ? "" : '=' + value);
-  if (target.size() > length_max) target = target.substr(0, length_max) + "...";
   return "Control request from " + (asked.caller.empty() ? "the application" : asked.caller) +
          ": POST " + target;
 }

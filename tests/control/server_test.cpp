@@ -184,9 +184,13 @@ TEST_CASE("more guessers than there are connections lock out neither the token n
   CHECK(status_for(http("GET /ring", with + "token-for-changeS")) == 401);
   CHECK(std::chrono::steady_clock::now() - began >= control::access_control::token_delay);
   CHECK(http_client(http("GET /metrics")).receives("\nlifering_control_wrong_tokens_total 1\n"));
+  // The server reads this request before it has accepted the hundreds that push old ones out.
+  http_client delayed(http("GET /ring", with + "token-for-changes"));
+  CHECK(status_for(http("GET /ready")) == 200);
   std::list<http_client> guessers;
   for (int i = 0; i < 500; ++i)
     guessers.emplace_back(http("GET /ring", with + std::to_string(i)));
+  CHECK(delayed.receives("HTTP/1.1 200"));
   CHECK(status_for(http("GET /ready")) == 200);
   CHECK(status_for(http("POST /drain", with + "token-for-changes")) == 200);
   member.reset();  // With refusals that are not yet due.

@@ -16,6 +16,7 @@
 #include <lifering/monitor.hpp>
 #include <list>
 #include <thread>
+#include <tuple>
 
 #include "base/check.hpp"
 #include "base/descriptor.hpp"
@@ -289,10 +290,12 @@ void server::evict_one() {
   const auto rank = [](const connection& each) {
     const bool exempt =
         each.at == stage::working || each.at == stage::streaming || each.at == stage::evicted;
-    return std::pair(exempt, each.used);
+    // Otherwise a flood of connections would evict a right token before its delay is over.
+    const bool has_right_token = each.at == stage::delayed && !each.access.refusal;
+    return std::tuple(exempt, has_right_token, each.used);
   };
   auto& oldest = *std::ranges::min_element(connections_, {}, rank);
-  LIFERING_CHECK(!rank(oldest).first);
+  LIFERING_CHECK(!std::get<0>(rank(oldest)));
   oldest.at = stage::evicted;
   oldest.resume();
   ::shutdown(MHD_get_connection_info(oldest.handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
