@@ -1,22 +1,22 @@
 #!/usr/bin/env bash
-# Clusters in one process, ours (encrypted) and one of hashicorp/memberlist (in the clear, as it is by default), in turn on
-# this machine; a table of both, and a picture.
+# Runs three clusters, each in one process, and prints a table that compares them:
+#
+#   lifering    with encryption
+#   matched     hashicorp/memberlist with encryption and with lifering's probe interval and timeout
+#   default     hashicorp/memberlist as it is by default: half as many probes, and no encryption
 #
 #   tests/bench/bench_cluster.sh [--tree BUILD] [--members N] [--kills K] [--idle S] [--loss PERCENT] [--limit S]
-#                                [--plot FILE.svg]
+#                                [--only lifering|matched|default] [--plot FILE.svg]
 #
 # The build tree (default build/release) needs -DLIFERING_BUILD_BENCHMARKS=ON; memberlist comes from Debian's packages
-# golang-go and golang-github-hashicorp-memberlist-dev. With --loss, everything runs in a network namespace of its own,
-# whose loopback device drops that share of all packets (needs root and nftables). A crash is one of a process on a
-# living host; a vanished host doesn't even refuse what is sent to it. What isn't complete after --limit seconds (120)
-# is given up. Figures mean something on an idle machine only. The rows with loss in README.md here:
-#
-#   tests/bench/bench_cluster.sh --members 60 --loss 20 --limit 60 --idle 600 --kills 5
-#   tests/bench/bench_cluster.sh --members 60 --loss 40 --limit 60 --idle 10 --kills 5
+# golang-go and golang-github-hashicorp-memberlist-dev. As root, each cluster gets a network namespace of its own, and
+# they run side by side, started a few seconds apart. With --loss, the loopback device there drops that share of all
+# packets (needs nftables). K processes crash on a living host, and K more vanish with their host, which then doesn't
+# even refuse packets. What isn't complete after --limit seconds (120) is given up. Use an otherwise idle machine.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-tree=$root/build/release members=100 kills=20 idle=15 loss=0 limit=120 plot=
+tree=$root/build/release members=100 kills=20 idle=15 loss=0 limit=120 only= plot=
 while (($# > 0)); do
   case $1 in
     --tree) tree=$2 ;;
@@ -25,6 +25,7 @@ while (($# > 0)); do
     --idle) idle=$2 ;;
     --loss) loss=$2 ;;
     --limit) limit=$2 ;;
+    --only) only=$2 ;;
     --plot) plot=$(realpath -m "$2") ;;
     *) sed -n '2,15p' "$0" >&2 && exit 2 ;;
   esac
@@ -54,19 +55,28 @@ if [[ $1 != 0 ]]; then
 fi
 shift
 exec "$@"'
+flags=(-n "$members" -idle "$idle" -kills "$kills" -mute "$kills" -limit "$limit")
+results=()
 run() {
+  local name=$1
+  shift
+  [[ -z $only || $only == "$name" ]] || return 0
+  # The pause lets the previous cluster finish joining, which is the only part that needs much of a processor.
+  ((${#results[@]} == 0)) || sleep 6
+  results+=("$work/$name")
+  # The exit code is ignored, because a join that isn't complete within the limit is a result too.
   if unshare --net true 2>/dev/null; then
-    unshare --net bash -c "$inside" bash "$loss" "$@"
+    unshare --net bash -c "$inside" bash "$loss" "$@" "${flags[@]}" >"$work/$name" &
   elif [[ $loss == 0 ]]; then
-    "$@"
+    "$@" "${flags[@]}" >"$work/$name" || true
   else
     echo "--loss needs root: no network namespace can be made" >&2
-    return 2
+    exit 2
   fi
 }
-flags=(-n "$members" -idle "$idle" -kills "$kills" -mute "$kills" -limit "$limit")
-# A join that isn't complete within the limit is a result, not a reason to stop.
-run "$ours" "${flags[@]}" -encryption 1 >"$work/lifering.txt" || [[ -s $work/lifering.txt ]]
-run "$work/memberlist" "${flags[@]}" >"$work/memberlist.txt" || [[ -s $work/memberlist.txt ]]
+run lifering "$ours" -encryption 1
+run matched "$work/memberlist" -encryption 1 -like-lifering
+run default "$work/memberlist"
+wait
 
-python3 "$root/tests/bench/compare_clusters.py" "$work/lifering.txt" "$work/memberlist.txt" "$members" "$loss" "$plot"
+python3 "$root/tests/bench/compare_clusters.py" "$members" "$loss" "$plot" "${results[@]}"

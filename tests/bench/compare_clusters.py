@@ -1,7 +1,17 @@
-"""Puts what bench_cluster and its yardstick printed side by side: a table, and a picture of the crashes."""
+"""Puts what bench_cluster and its yardstick printed side by side: a table, and a picture of the crashes.
+
+    compare_clusters.py MEMBERS LOSS PICTURE RESULT...
+
+Each result file is named as one of the keys of RUNS. An empty PICTURE means none.
+"""
 import json
+import os
 import statistics
 import sys
+
+# The title and the colour of each kind of run.
+RUNS = {"lifering": ("lifering", "#0b6e4f"), "matched": ("memberlist, matched", "#5b4b9e"),
+        "default": ("memberlist, default", "#b3541e")}
 
 
 def read(path):
@@ -40,10 +50,10 @@ def memory(run):
     return f"{row['rss_kib'] - ring:.0f} KiB and {ring:.0f} KiB of ring"
 
 
-def table(ours, theirs, members, loss):
+def table(runs, members, loss):
     under = f", {loss} % loss" if loss != "0" else ""
     rows = [(f"all see all after {members} joins to one seed", join)]
-    if "idle" in ours:
+    if all("idle" in run for _, _, run in runs):
         rows += [
             ("idle, share of a core per member", lambda r: f"{r['idle'][0]['cpu_percent']:.3f} %"),
             ("idle, packets and bytes per member and second",
@@ -52,18 +62,18 @@ def table(ours, theirs, members, loss):
     rows += [("crash known to all survivors, median / worst", lambda r: spread(r.get("crash"))),
              ("the same, vanished host", lambda r: spread(r.get("mute"))),
              ("failures reported about healthy members", lambda r: str(r["end"][0]["wrong_failures"]))]
-    print(f"| {members} members in one process{under} | lifering | memberlist |\n|---|---|---|")
+    titles = " | ".join(title for title, _, _ in runs)
+    print(f"| {members} members in one process{under} | {titles} |\n|---|" + "--:|" * len(runs))
     for what, of in rows:
-        print(f"| {what} | {of(ours)} | {of(theirs)} |")
+        print(f"| {what} | " + " | ".join(of(run) for _, _, run in runs) + " |")
 
 
-def plot(path, ours, theirs, members):
+def plot(path, runs, members):
     """One strip for each program and kind of crash, a mark for each crash at the time when all knew it."""
     strips = [("all see all after the joins", "join", "all_see_all_s"), ("crash, host alive", "crash", "all_s"),
               ("crash, host gone", "mute", "all_s")]
-    runs = [("lifering", "#0b6e4f", ours), ("memberlist", "#b3541e", theirs)]
     times = [r[key] for _, what, key in strips for _, _, run in runs for r in run.get(what, [])]
-    width, left, step = 760, 210, 26
+    width, left, step = 860, 330, 26
     end = max(times) * 1.05
     x = lambda t: left + (width - left - 20) * t / end
     out, y = [], 60
@@ -90,7 +100,8 @@ def plot(path, ours, theirs, members):
 
 
 if __name__ == "__main__":
-    ours, theirs = read(sys.argv[1]), read(sys.argv[2])
-    table(ours, theirs, sys.argv[3], sys.argv[4])
-    if sys.argv[5]:
-        plot(sys.argv[5], ours, theirs, sys.argv[3])
+    size, percent_lost, picture, *paths = sys.argv[1:]
+    results = [(*RUNS[os.path.basename(path)], read(path)) for path in paths]
+    table(results, size, percent_lost)
+    if picture:
+        plot(picture, results, size)

@@ -1,10 +1,12 @@
-// The work of bench_cluster, done by hashicorp/memberlist with its LAN configuration: a cluster in
-// one process on loopback, one JSON object a line. The flags and the lines are those of
-// bench_cluster.cpp, which says what they mean.
+// The work of bench_cluster, done by hashicorp/memberlist: a cluster in one process on loopback, one
+// JSON object a line. The flags and the lines are those of bench_cluster.cpp, which says what they
+// mean. memberlist has its LAN configuration; with `-like-lifering` it probes at the interval and
+// with the timeout of lifering's LAN profile.
 package main
 
 import (
 	"bufio"
+	"crypto/rand"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -27,6 +29,9 @@ var (
 	mass  = flag.Int("mass", 0, "members that end together")
 	port  = flag.Int("port", 20000, "first port")
 	limit = flag.Int("limit", 120, "seconds that anything is waited for")
+
+	encryption   = flag.Int("encryption", 0, "whether packets are encrypted (AES-256-GCM)")
+	likeLifering = flag.Bool("like-lifering", false, "probe every 500 ms, with a timeout of 200 ms")
 )
 
 // The events that one member has reported.
@@ -75,12 +80,20 @@ func say(line map[string]interface{}) {
 
 func build() *testbed {
 	v := &testbed{ended: map[string]bool{}, next: *size}
+	key := make([]byte, 32)
+	rand.Read(key)
 	for i := 0; i < *size; i++ {
 		config := memberlist.DefaultLANConfig()
 		config.Name = nameOf(i)
 		config.BindAddr, config.AdvertiseAddr = "127.0.0.1", "127.0.0.1"
 		config.BindPort, config.AdvertisePort = *port+i, *port+i
 		config.LogOutput = io.Discard
+		if *encryption != 0 {
+			config.SecretKey = key
+		}
+		if *likeLifering {
+			config.ProbeInterval, config.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
+		}
 		w := &witness{lost: map[string]time.Time{}}
 		config.Events = w
 		member, err := memberlist.Create(config)
@@ -96,6 +109,9 @@ func build() *testbed {
 func (v *testbed) join() {
 	since, used := time.Now(), processor()
 	for _, member := range v.members[1:] {
+		if time.Since(since) >= time.Duration(*limit)*time.Second {
+			break
+		}
 		if _, err := member.Join([]string{fmt.Sprintf("127.0.0.1:%d", *port)}); err != nil {
 			fmt.Fprintln(os.Stderr, "join:", err)
 		}

@@ -1,0 +1,102 @@
+"""How long a cluster of lifering-agent processes takes to notice that a member has vanished with its host.
+
+    unshare --net python3 tests/bench/vanished_hosts.py AGENT [--members N] [--hosts K] [FLAGS FOR EVERY AGENT...]
+
+Needs root and iproute2. The N survivors share the network namespace in which this script runs. Each of K further agents
+has a namespace of its own on a bridge. One after the other, these are unplugged from the bridge and killed, so that
+nothing answers for them, not even with an error.
+"""
+import argparse
+import json
+import os
+import random
+import socket
+import statistics
+import subprocess
+import threading
+import time
+
+SEED = "10.9.0.1:20000"
+
+
+def ip(command):
+    subprocess.run(["ip", *command.split()], check=True)
+
+
+def wait_until(condition, what):
+    deadline = time.monotonic() + 120
+    while not condition():
+        if time.monotonic() > deadline:
+            raise SystemExit(f"gave up waiting until {what}")
+        time.sleep(0.05)
+
+
+class Agent:
+    """A running agent, and the events that it has printed."""
+
+    def __init__(self, command):
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.joined, self.failed_at = set(), {}
+        threading.Thread(target=self.read_events, daemon=True).start()
+
+    def read_events(self):
+        for event in map(json.loads, self.process.stdout):
+            if event.get("event") == "joined":
+                self.joined.add(event["member"]["name"])
+            elif event.get("event") == "failed":
+                self.failed_at.setdefault(event["member"]["name"], event["t"])
+
+
+def start_on_own_host(number, command):
+    """Starts an agent in a new namespace. A shell waits there for a line on stdin, which says that the link exists."""
+    script = f'read _; ip address add 10.9.0.{number + 2}/24 dev eth0; ip link set eth0 up; exec "$@"'
+    agent = Agent(["unshare", "--net", "sh", "-c", script, "sh", *command])
+    namespace = lambda pid: os.readlink(f"/proc/{pid}/ns/net")
+    wait_until(lambda: namespace(agent.process.pid) != namespace("self"), "a host has its namespace")
+    ip(f"link add host{number} master bridge0 up type veth peer eth0 netns {agent.process.pid}")
+    print(file=agent.process.stdin, flush=True)
+    return agent
+
+
+def measure(program, members, hosts, flags, agents):
+    def command(name, address):
+        return [program, "--name", name, "--cluster", "bench", "--bind", address, "--join", SEED, "--log", "error", *flags]
+
+    ip("link set lo up")
+    ip("link add bridge0 address 02:00:00:00:00:01 up type bridge")
+    ip("address add 10.9.0.1/24 dev bridge0")
+    for number in range(members):
+        agents.append(Agent(command(f"survivor-{number}", f"10.9.0.1:{20000 + number}")))
+        time.sleep(0.05)
+    for number in range(hosts):
+        agents.append(start_on_own_host(number, command(f"host-{number}", f"10.9.0.{number + 2}:20000")))
+    wait_until(lambda: all(len(each.joined) >= len(agents) - 1 for each in agents), "all see all")
+    survivors, times = agents[:members], []
+    time.sleep(10)  # The gossip about the joins must have ended.
+    for number, victim in enumerate(agents[members:]):
+        time.sleep(2 + random.random())  # The random part varies where in a probe interval the host vanishes.
+        name, vanished = f"host-{number}", time.time()
+        ip(f"link set host{number} nomaster")
+        victim.process.kill()
+        wait_until(lambda: all(name in each.failed_at for each in survivors), f"all know that {name} has failed")
+        times.append(max(each.failed_at[name] for each in survivors) - vanished)
+    wrong = sum(name.startswith("survivor") for each in survivors for name in each.failed_at)
+    print(f"{members} survivors, flags {flags}: a vanished host is known to all after {statistics.median(times):.2f} s "
+          f"(median of {hosts}), at worst {max(times):.2f} s; {wrong} failures reported about healthy members")
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("agent")
+    parser.add_argument("--members", type=int, default=93)
+    parser.add_argument("--hosts", type=int, default=15)
+    given, agent_flags = parser.parse_known_args()
+    if [name for _, name in socket.if_nameindex()] != ["lo"]:
+        parser.error("run this in a new network namespace: unshare --net python3 ...")
+    started = []
+    try:
+        measure(given.agent, given.members, given.hosts, agent_flags, started)
+    finally:
+        for each in started:
+            each.process.kill()
