@@ -27,6 +27,7 @@
 #include <chrono>
 #include <cstdint>
 #include <cstdio>
+#include <cstdlib>
 #include <fstream>
 #include <lifering/asio.hpp>
 #include <lifering/lifering.hpp>
@@ -318,7 +319,7 @@ void testbed::end() {
   std::printf(R"({"what":"end","wrong_failures":%zu})"
               "\n",
               wrong);
-  std::fflush(stdout);  // A thousand members take a while to go.
+  std::fflush(stdout);
 }
 
 /// False, with a message on stderr, if the arguments are wrong.
@@ -364,5 +365,7 @@ int main(int argc, char** argv) {
     members.crash(true);
   if (plan.mass > 0) members.mass();
   members.end();
-  return complete ? 0 : 1;
+  // Stopping the members one by one would look like that many crashes to the others, and with a
+  // thousand members that takes minutes.
+  std::_Exit(complete ? 0 : 1);
 }

@@ -138,7 +138,7 @@ TEST_CASE("Without descriptors nobody is accepted and nothing connects, and then
 
 TEST_CASE("Connections that wait are taken many to a turn, but not all") {
   asio::io_context context;
-  node server(context, 100);
+  node server(context, 4 * acceptor::per_turn);
   std::vector<asio::ip::tcp::socket> callers;
   for (int i = 0; i < 2 * acceptor::per_turn + 1; ++i) {
     callers.emplace_back(context, asio::ip::tcp::v4());

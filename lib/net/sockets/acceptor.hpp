@@ -20,7 +20,7 @@ class acceptor {
 
   /// The most connections that are accepted in one turn of the event loop. Accepting only one per
   /// turn would be too slow if the loop is busy.
-  static constexpr int per_turn = 16;
+  static constexpr int per_turn = 64;
 
   /// Takes a socket that listens. `accepted` and `failed` are called on its executor.
   acceptor(io::tcp_acceptor listening, operations& pending, counters& count, handler accepted,

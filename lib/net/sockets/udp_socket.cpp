@@ -26,8 +26,9 @@ constexpr std::size_t sent_at_once = 16;
 constexpr std::size_t received_at_once = 8;
 constexpr std::size_t largest_datagram = std::size_t{1} << 16;
 
-// Limits for one turn of the event loop, so that a flood can't starve timers and streams.
-constexpr int batches_per_turn = 8;
+// Limits for one turn of the event loop, so that a flood can't starve timers and streams. They
+// must not be too low: on a busy loop, a seed gets few turns in which to answer all its joiners.
+constexpr int batches_per_turn = 32;
 constexpr int errors_per_turn = 64;
 
 /// Linux reports an ICMP error for an earlier datagram by failing the next send, even if that goes

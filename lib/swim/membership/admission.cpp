@@ -293,8 +293,16 @@ void admission::take(stream_id stream, const endpoint& peer, const sender& from,
     if (waiting->at == candidate::step::refused) return;
     by.rights.vouches = !waiting->pending();
   }
-  for (const view_row& theirs : view.rows)
-    if (!is_own(theirs)) take(theirs, by);
+  // We don't gossip the members that we learn of from a large view. Most of the cluster knows them
+  // already, and if each of n newcomers repeated all n members, the traffic would grow with n^2.
+  const bool is_large = from.known_members > mass_join_size;
+  for (const view_row& theirs : view.rows) {
+    if (is_own(theirs)) continue;
+    const bool is_old_news =
+        is_large && theirs.subject && shared_.table.find(theirs.subject->name()) == no_row;
+    take(theirs, by);
+    if (is_old_news) shared_.gossip.remove(shared_.table.find(theirs.subject->name()));
+  }
 }
 
 /// Handles the row in which the peer on a stream describes itself as a new member.

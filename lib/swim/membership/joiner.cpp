@@ -19,8 +19,7 @@ unsigned backoff_limit(std::size_t present) noexcept {
 /// How many already known members a join asks for their view, in addition to the seeds. A large
 /// cluster that is forming has enough traffic, so there we ask fewer.
 std::size_t further_introductions(std::size_t others) noexcept {
-  constexpr std::size_t many = 100;
-  return others <= many ? 4 : 2;
+  return others <= mass_join_size ? 4 : 2;
 }
 
 bool contains(const std::vector<endpoint>& all, const endpoint& address) noexcept {
@@ -237,8 +236,15 @@ void joiner::on_port_closed(const endpoint& address) {
 void joiner::introduce() {
   join_attempt& at = *joining_;
   at.introduced = true;
-  at.introduce_at = shared_.now + shared_.probe_timeout() / 2 +
-                    shared_.jitter(shared_.settings.timing.probe_timeout);
+  // Quick repetition helps against packet loss, but makes things worse if the seed is merely slow.
+  // So the pauses grow while nobody has answered, and in a large cluster. If we are overloaded
+  // ourselves, the answers may just be waiting for us, and we skip this turn.
+  const std::size_t others = shared_.others();
+  if (others == 0 || others > mass_join_size) ++at.slow_introductions;
+  const base::duration pause =
+      shared_.probe_timeout() / 2 + shared_.jitter(shared_.settings.timing.probe_timeout);
+  at.introduce_at = shared_.now + pause * std::clamp(at.slow_introductions / 2, 1, 16);
+  if (shared_.now < shared_.overloaded_until) return;
   for (const endpoint& address : at.trying)
     anti_entropy_.introduce_to(address);
   for (const endpoint& address : at.busy)  // A seed without free streams can still admit us.
@@ -250,7 +256,6 @@ void joiner::introduce() {
   std::rotate(at.untried.begin(), at.untried.begin() + some, at.untried.end());
   // Members that we already know of can send us the view, too. Asking several makes it likely that
   // one answer arrives despite packet loss.
-  const std::size_t others = shared_.others();
   for (std::size_t more = 0; others > 0 && more < further_introductions(others); ++more)
     anti_entropy_.introduce_to(shared_.random_peer());
 }

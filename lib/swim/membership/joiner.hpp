@@ -57,6 +57,8 @@ struct join_attempt {
   /// When we next introduce ourselves by datagram, and whether we have done so at all.
   base::time_point introduce_at{};
   bool introduced = false;
+  /// How many of our introductions count towards the backoff; see joiner::introduce().
+  int slow_introductions = 0;
   /// The reason that a seed gave for refusing us; the join's error if no other seed admits us.
   std::error_code refused;
   /// How often we have tried an address again because it may be a load balancer's.

@@ -20,6 +20,10 @@
 
 namespace lifering::swim {
 
+/// When more members than this join at the same time, their traffic can overload a cluster, or a
+/// machine that runs many members. The protocol then prefers less work to quick repetition.
+inline constexpr std::size_t mass_join_size = 100;
+
 enum class run_state : std::uint8_t {
   running,
   leaving,     ///< Waiting for peers to acknowledge our leave.
