@@ -68,8 +68,9 @@ simulation::simulation(const scenario& given, std::uint64_t seed)
       checkers_(cluster_, views_),
       disagreement_(cluster_, views_),
       traffic_(cluster_),
-      expectations_(given, {cluster_, views_, history_, disagreement_, traffic_}, disturbances()),
       tally_(cluster_),
+      expectations_(given, {cluster_, views_, history_, disagreement_, traffic_, tally_},
+                    disturbances()),
       loss_changes_(given.nodes + std::size_t{1}) {
   // The views come first: the others read them.
   for (observer* watcher : std::initializer_list<observer*>{
@@ -113,6 +114,8 @@ void simulation::schedule() {
 void simulation::happen(const happening& what) {
   if (cluster_.trace.prints()) cluster_.trace.line(0, to_text(what));
   if (what.what == kind::cut || what.what == kind::refuse) return cut(what);
+  if (what.what == kind::link)
+    return cluster_.network.add_link(what.targets, what.other, what.link);
   if (what.what == kind::heal) {
     tally_.add("heals");
     return cluster_.faults.heal(cluster_.world.now());
@@ -142,6 +145,8 @@ void simulation::happen_to(const happening& what, node_id which) {
       return cluster_.pause(which, *what.length);
     case kind::jerk:
       return cluster_.jerk(which, what.awake, what.asleep, *what.length);
+    case kind::throttle:
+      return cluster_.throttle(which, what.awake, what.awake + what.asleep, *what.length);
     case kind::block:
       return cluster_.block(which, *what.length);
     case kind::start:
@@ -168,6 +173,7 @@ void simulation::happen_to(const happening& what, node_id which) {
     case kind::forget:
     case kind::cut:
     case kind::refuse:
+    case kind::link:
     case kind::heal:
       return;
   }

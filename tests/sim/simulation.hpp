@@ -88,8 +88,8 @@ class simulation {
   checkers checkers_;
   disagreement disagreement_;
   traffic traffic_;
-  expectations expectations_;
   tally tally_;
+  expectations expectations_;
   std::vector<std::uint32_t> loss_changes_;  // By node_id: which change of its loss was the last.
 };
 

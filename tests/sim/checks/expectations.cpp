@@ -43,7 +43,8 @@ expectations::expectations(const scenario& from, evidence_of_run run,
     }
     const bool counts_from =
         item.what == wanted::disagreement_at_most || item.what == wanted::ring_versions_at_most ||
-        item.what == wanted::packets_at_most || item.what == wanted::bytes_at_most;
+        item.what == wanted::packets_at_most || item.what == wanted::bytes_at_most ||
+        item.what == wanted::link_packets_at_most || item.what == wanted::tcp_probes_at_most;
     if (counts_from) {
       run_.world.world.at(moment(item.moment), [this, i] { baselines_[i] = take_snapshot(); });
     }
@@ -104,6 +105,8 @@ verdict expectations::judge(item_id which) {
     case wanted::rows_at_most:
     case wanted::packets_at_most:
     case wanted::bytes_at_most:
+    case wanted::link_packets_at_most:
+    case wanted::tcp_probes_at_most:
     case wanted::health_at_most:
       return judge_amount(which);
     case wanted::isolated:
@@ -198,6 +201,13 @@ verdict expectations::judge_amount(item_id which) const {
     seen = seconds > 0 ? static_cast<double>(sent.packets - from.sent.packets) / seconds : 0;
   } else if (item.what == wanted::bytes_at_most) {
     seen = seconds > 0 ? static_cast<double>(sent.bytes - from.sent.bytes) / seconds : 0;
+  } else if (item.what == wanted::link_packets_at_most) {
+    seen = static_cast<double>(take_snapshot().on_links - from.on_links) /
+           std::chrono::duration<double>(scenario_.until - item.moment).count();
+  } else if (item.what == wanted::tcp_probes_at_most) {
+    const snapshot now = take_snapshot();
+    seen = 100.0 * static_cast<double>(now.tcp_probes - from.tcp_probes) /
+           static_cast<double>(now.probes - from.probes);
   } else {
     distribution versions;
     for (node_id node = 1; node <= run_.world.size(); ++node) {
@@ -250,9 +260,11 @@ verdict expectations::judge_isolation(const expectation& item) const {
   return {0, {}, true, {}};
 }
 
-/// Whether a member's view counts: it has run since then, and is neither stalled nor leaving.
+/// Whether a member's view counts: it has run since then, and is neither stalled nor leaving. A
+/// throttled member counts although it is paused most of the time.
 bool expectations::judges(node_id which, time_point since) const {
-  return run_.world.running(which) && !run_.world.hosts.hampered(which) &&
+  return run_.world.running(which) &&
+         (!run_.world.hosts.hampered(which) || run_.world.is_throttled(which)) &&
          !run_.world.at(which).stopping() && started_[which] <= since;
 }
 
@@ -318,6 +330,10 @@ expectations::snapshot expectations::take_snapshot() const {
   snapshot result;
   result.disagreement = run_.rings.integral();
   result.sent = run_.sent.so_far();
+  result.on_links = run_.world.network.counters().on_links;
+  counts counted = run_.counted.all();
+  result.probes = counted["probes"];
+  result.tcp_probes = counted["stream_probes"];
   for (node_id node = 0; node <= run_.world.size(); ++node)
     result.versions.push_back(run_.told.versions(node));
   return result;

@@ -9,6 +9,7 @@
 
 #include "sim/checks/disagreement.hpp"
 #include "sim/checks/run_history.hpp"
+#include "sim/checks/tally.hpp"
 #include "sim/checks/views.hpp"
 #include "sim/language/scenario.hpp"
 #include "sim/world/cluster.hpp"
@@ -30,6 +31,7 @@ struct evidence_of_run {
   run_history& story;
   const disagreement& rings;
   const traffic& sent;
+  const tally& counted;
 };
 
 class expectations final : public observer {
@@ -48,6 +50,9 @@ class expectations final : public observer {
   struct snapshot {
     double disagreement = 0;
     traffic::totals sent;
+    std::uint64_t on_links = 0;
+    std::uint64_t probes = 0;
+    std::uint64_t tcp_probes = 0;
     std::vector<std::uint64_t> versions;  // By node_id.
   };
 

@@ -26,7 +26,9 @@ struct happening {
     loss_out,
     loss_in,
     pause,
-    jerk,  ///< Paused again and again: awake for `awake`, asleep for `asleep`.
+    jerk,      ///< Paused again and again: awake for `awake`, asleep for `asleep`.
+    throttle,  ///< Runs for at most `awake` in each period of `awake` + `asleep`.
+    link,      ///< Puts `link` between `targets` and `other`.
     block,
     heal,
     start,        ///< Of members that were absent.
@@ -49,6 +51,7 @@ struct happening {
   std::optional<base::duration> length;
   base::duration awake{};
   base::duration asleep{};
+  link_options link{};
   ppm loss = 0;
   sim::protocol protocol{};  ///< What a cut stops.
   bool flag = false;
@@ -79,6 +82,8 @@ struct expectation {
     rows_at_most,
     packets_at_most,
     bytes_at_most,
+    link_packets_at_most,
+    tcp_probes_at_most,  ///< In per cent of all probes.
     health_at_most,
     isolated,
   };

@@ -48,6 +48,47 @@ void read_loss(line_reader& line, happening& to) {
   read_length(line, to, false);
 }
 
+void read_latency(line_reader& line, base::duration& shortest, base::duration& longest) {
+  const std::string word = line.take_word("a latency");
+  const auto dots = word.find("..");
+  const auto min = parse_duration(std::string_view(word).substr(0, dots));
+  const auto max =
+      dots == std::string::npos ? min : parse_duration(std::string_view(word).substr(dots + 2));
+  if (!min || !max || *min > *max) {
+    line.fail("\"" + word + "\" is no latency; 1ms and 0.2ms..2ms would be");
+  }
+  shortest = *min;
+  longest = *max;
+}
+
+std::uint64_t read_bandwidth(line_reader& line) {
+  return line.take_number("number of bytes per second", 1000, 1'000'000'000'000);
+}
+
+/// `A | B latency 30ms..40ms`, and perhaps `bandwidth N`.
+void read_link(line_reader& line, happening& to) {
+  to.what = kind::link;
+  to.targets = line.take_nodes();
+  line.expect("|");
+  to.other = line.take_nodes();
+  line.expect("latency");
+  read_latency(line, to.link.latency_min, to.link.latency_max);
+  if (line.accept("bandwidth")) to.link.bandwidth = read_bandwidth(line);
+}
+
+/// `A to 10ms of 100ms for D`.
+void read_throttle(line_reader& line, happening& to) {
+  to.what = kind::throttle;
+  to.targets = line.take_nodes();
+  line.expect("to");
+  to.awake = line.take_duration("quota");
+  line.expect("of");
+  to.asleep = line.take_duration("period") - to.awake;
+  read_length(line, to, true);
+  if (std::min(to.awake, to.asleep) <= base::duration::zero())
+    line.fail("a quota lies between zero and its period");
+}
+
 /// Literal bytes, or a given number of filler bytes that depend on that number.
 void read_metadata(line_reader& line, happening& to) {
   if (!line.accept("of")) {
@@ -92,6 +133,10 @@ happening read_happening(line_reader& line) {
     result.asleep = line.take_duration("duration");
     read_length(line, result, true);
     if (result.awake + result.asleep <= base::duration::zero()) line.fail("that takes no time");
+  } else if (verb == "throttle") {
+    read_throttle(line, result);
+  } else if (verb == "link") {
+    read_link(line, result);
   } else if (verb == "heal") {
     result.what = kind::heal;
   } else if (verb == "start") {
@@ -164,6 +209,14 @@ void read_at_most(line_reader& line, expectation& to) {
     to.what = what == "bytes" ? wanted::bytes_at_most : wanted::packets_at_most;
     line.expect("per");
     line.expect("second");
+    if (what == "packets" && line.accept("on")) {
+      line.expect("links");
+      to.what = wanted::link_packets_at_most;
+    }
+  } else if (what == "percent") {
+    to.what = wanted::tcp_probes_at_most;
+    line.expect("tcp");
+    line.expect("probes");
   } else if (what == "health") {
     to.what = wanted::health_at_most;
   } else if (what == "ring") {
@@ -253,19 +306,6 @@ void read_nodes(line_reader& line, scenario& to) {
   to.formed = line.accept("formed");
 }
 
-void read_latency(line_reader& line, scenario& to) {
-  const std::string word = line.take_word("a latency");
-  const auto dots = word.find("..");
-  const auto min = parse_duration(std::string_view(word).substr(0, dots));
-  const auto max =
-      dots == std::string::npos ? min : parse_duration(std::string_view(word).substr(dots + 2));
-  if (!min || !max || *min > *max) {
-    line.fail("\"" + word + "\" is no latency; 1ms and 0.2ms..2ms would be");
-  }
-  to.profile.network.latency_min = *min;
-  to.profile.network.latency_max = *max;
-}
-
 void read_random(line_reader& line, scenario& to) {
   random_part part;
   const std::string word = line.take_word("a range of sizes");
@@ -304,7 +344,7 @@ void read_setting(const std::string& word, line_reader& line, scenario& to) {
   } else if (word == "seeds") {
     to.seeds = line.take_nodes();
   } else if (word == "latency") {
-    read_latency(line, to);
+    read_latency(line, network.latency_min, network.latency_max);
   } else if (word == "loss") {
     network.loss = line.take_probability("probability");
   } else if (word == "duplicate") {
@@ -312,7 +352,7 @@ void read_setting(const std::string& word, line_reader& line, scenario& to) {
   } else if (word == "reorder") {
     network.reorder = line.take_probability("probability");
   } else if (word == "bandwidth") {
-    network.bandwidth = line.take_number("number of bytes per second", 1000, 1'000'000'000'000);
+    network.bandwidth = read_bandwidth(line);
   } else if (word == "buffer") {
     network.receive_buffer = line.take_number("number of bytes", 1000, 1'000'000'000);
   } else if (word == "datagram") {

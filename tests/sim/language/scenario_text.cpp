@@ -83,6 +83,17 @@ std::string to_text(const happening& from) {
       text.append("jerk ").append(targets).append(" awake ").append(to_string(from.awake));
       text.append(" asleep ").append(to_string(from.asleep));
       break;
+    case kind::throttle:
+      text.append("throttle ").append(targets).append(" to ").append(to_string(from.awake));
+      text.append(" of ").append(to_string(from.awake + from.asleep));
+      break;
+    case kind::link:
+      text.append("link ").append(targets).append(" | ").append(from.other.to_string());
+      text.append(" latency ").append(to_string(from.link.latency_min));
+      text.append("..").append(to_string(from.link.latency_max));
+      if (from.link.bandwidth != 0)
+        text.append(" bandwidth ").append(std::to_string(from.link.bandwidth));
+      break;
     case kind::block:
       text.append("block ").append(targets);
       break;
@@ -155,6 +166,14 @@ std::string to_text(const expectation& from) {
     case wanted::packets_at_most:
       text.append("at most ").append(limit).append(" packets per second");
       return text.append(after(from));
+    case wanted::link_packets_at_most:
+      text.append("at most ").append(limit).append(" packets per second on links");
+      return text.append(after(from));
+    case wanted::tcp_probes_at_most:
+      return text.append("at most ")
+          .append(limit)
+          .append(" percent tcp probes")
+          .append(after(from));
     case wanted::bytes_at_most:
       text.append("at most ").append(limit).append(" bytes per second");
       return text.append(after(from));

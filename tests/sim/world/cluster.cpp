@@ -168,6 +168,34 @@ void cluster::jerk(node_id which, duration awake, duration asleep, duration time
   });
 }
 
+void cluster::throttle(node_id which, duration quota, duration period, duration time) {
+  throttled_until_[which] = world.now() + time;
+  // The periods of different containers begin at different moments.
+  world.after(draw_up_to(period), [=, this, instance = hosts.instance(which)] {
+    run_period(which, instance, quota, period);
+  });
+}
+
+void cluster::run_period(node_id which, std::uint32_t instance, duration quota, duration period) {
+  if (!running(which) || instance != hosts.instance(which) || !is_throttled(which)) return;
+  // The busy threads take an unknown part of the quota, and now and then all of it. Pauses nest, so
+  // one that outlasts the period makes the member miss the next period too.
+  const duration awake = draw_up_to(quota);
+  const duration asleep = period * (random_.chance(1, 8) ? 2 : 1) - awake;
+  world.after(awake, [=, this] { pause(which, asleep); });
+  world.after(period, [=, this] { run_period(which, instance, quota, period); });
+}
+
+bool cluster::is_throttled(node_id which) const {
+  const auto found = throttled_until_.find(which);
+  return found != throttled_until_.end() && world.now() < found->second;
+}
+
+duration cluster::draw_up_to(duration limit) {
+  return duration{
+      1 + static_cast<std::int64_t>(random_.below(static_cast<std::uint64_t>(limit.count())))};
+}
+
 void cluster::block(node_id which, duration time) {
   if (!running(which)) return;
   hosts.block(which);

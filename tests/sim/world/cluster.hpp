@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <lifering/endpoint.hpp>
+#include <map>
 #include <memory>
 #include <span>
 #include <string>
@@ -68,6 +69,10 @@ class cluster final : private stream_user {
   void pause(node_id which, duration time);
   /// Paused again and again, as on a machine that has too much to do.
   void jerk(node_id which, duration awake, duration asleep, duration time);
+  /// Puts the member under a CPU limit that busy threads of its container exhaust: for that `time`,
+  /// it runs for at most `quota` at the start of each `period`.
+  void throttle(node_id which, duration quota, duration period, duration time);
+  bool is_throttled(node_id which) const;
   void block(node_id which, duration time);
   void update(node_id which, swim::update_command change);
   /// Changes the host's address. The member notices at its next address check, or never.
@@ -115,11 +120,14 @@ class cluster final : private stream_user {
   void boot(node_id which, bool moved, std::uint64_t epoch);
   std::span<const std::uint8_t> encode(node_id from, const swim::packet& what, std::size_t limit);
   bool decode(node_id at, std::span<const std::uint8_t> bytes, swim::packet& into);
+  void run_period(node_id which, std::uint32_t instance, duration quota, duration period);
+  duration draw_up_to(duration limit);
   void wake_up(node_id which);
 
   cluster_options options_;
   base::rng random_;
   wire::codec codec_;
+  std::map<node_id, time_point> throttled_until_;
   std::vector<std::unique_ptr<node>> nodes_;  // By node_id; slot 0 is empty.
   std::vector<swim::record_fields> initial_;
   std::vector<observer*> observers_;

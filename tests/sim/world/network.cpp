@@ -36,7 +36,7 @@ void network::send(node_id from, const endpoint& to, std::span<const std::uint8_
     ++counters_.congested;
     return;
   }
-  const duration line = occupy(from, datagram.size());
+  duration line = occupy(from, datagram.size());
   if (target == 0) {
     ++counters_.nobody;
     return;
@@ -51,6 +51,9 @@ void network::send(node_id from, const endpoint& to, std::span<const std::uint8_
     return;
   }
   if (path == passage::refused) return refuse(from, hosts_.address(from), to);
+  const auto on_link = cross_link(from, target, datagram.size());
+  if (!on_link) return;
+  line += *on_link;
   if (is_late) {
     ++counters_.held_back;
     first += options_.latency_max * held_back;
@@ -60,6 +63,31 @@ void network::send(node_id from, const endpoint& to, std::span<const std::uint8_
     ++counters_.duplicated;
     fly(from, to, datagram, line + second);
   }
+}
+
+void network::add_link(const node_set& one, const node_set& other, const link_options& options) {
+  links_.insert(links_.begin(), {{one, other, options}, {other, one, options}});
+}
+
+std::optional<duration> network::cross_link(node_id from, node_id to, std::size_t bytes) {
+  const auto link = std::find_if(links_.begin(), links_.end(), [&](const one_way_link& each) {
+    return each.from.contains(from) && each.to.contains(to);
+  });
+  if (link == links_.end()) return duration::zero();
+  ++counters_.on_links;
+  const auto& [shortest, longest, bandwidth] = link->options;
+  link->busy_until = std::max(link->busy_until, clock_.now());
+  if (link->busy_until - clock_.now() > link_queue) {
+    ++counters_.congested;
+    return std::nullopt;
+  }
+  constexpr std::uint64_t headers = 42;  // Ethernet, IP and UDP.
+  if (bandwidth != 0)
+    link->busy_until +=
+        duration{static_cast<std::int64_t>((bytes + headers) * 1'000'000'000 / bandwidth)};
+  const auto spread = static_cast<std::uint64_t>((longest - shortest).count());
+  return link->busy_until - clock_.now() + shortest +
+         duration{static_cast<std::int64_t>(random_.below(spread + 1))};
 }
 
 void network::make_flows_stale(node_id to, node_id members) {
@@ -161,7 +189,9 @@ void network::refuse(node_id sender, const endpoint& back_to, const endpoint& re
   const duration time = draw_latency();
   const bool is_lost = lost(by, sender);
   if (is_lost || faults_.path(by, sender, protocol::datagrams) == passage::dropped) return;
-  clock_.after(time, [this, sender, refused, back_to] {
+  const auto on_link = cross_link(by, sender, 0);
+  if (!on_link) return;
+  clock_.after(time + *on_link, [this, sender, refused, back_to] {
     if (hosts_.at(back_to) != presence::running) return;
     ++counters_.refused;
     hosts_.deliver(sender, 0, [this, sender, refused] { on_refusal_(sender, refused); });

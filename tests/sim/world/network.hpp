@@ -6,6 +6,7 @@
 #include <functional>
 #include <lifering/endpoint.hpp>
 #include <map>
+#include <optional>
 #include <span>
 #include <vector>
 
@@ -29,6 +30,16 @@ struct network_options {
   friend bool operator==(const network_options&, const network_options&) = default;
 };
 
+/// The connection between two groups of members, such as two regions. All packets between the
+/// groups share it, and each direction has its own queue.
+struct link_options {
+  duration latency_min{};  ///< One way, in addition to the network's latency.
+  duration latency_max{};
+  std::uint64_t bandwidth = 0;  ///< Bytes a second in each direction; 0: without bound.
+
+  friend bool operator==(const link_options&, const link_options&) = default;
+};
+
 struct network_counters {
   std::uint64_t sent = 0;
   std::uint64_t delivered = 0;
@@ -37,16 +48,19 @@ struct network_counters {
   std::uint64_t duplicated = 0;
   std::uint64_t held_back = 0;
   std::uint64_t too_large = 0;
-  std::uint64_t congested = 0;  ///< The sender's queue was full.
+  std::uint64_t congested = 0;  ///< The queue of the sender or a link was full.
   std::uint64_t overrun = 0;    ///< The receiver's socket buffer was full.
   std::uint64_t refused = 0;
-  std::uint64_t nobody = 0;  ///< No host there.
+  std::uint64_t on_links = 0;  ///< Packets offered to links, those of streams included.
+  std::uint64_t nobody = 0;    ///< No host there.
 };
 
 class network {
  public:
   /// A sender's queue holds what it can send in this time; more is dropped.
   static constexpr duration send_queue = std::chrono::milliseconds{250};
+  /// The same for a link. Routers have large buffers, so congestion shows as delay before loss.
+  static constexpr duration link_queue = std::chrono::seconds{1};
 
   using receiver =
       std::function<void(node_id to, const endpoint& from, std::span<const std::uint8_t> datagram)>;
@@ -70,6 +84,9 @@ class network {
     return faults_.path(from, to, protocol::streams) == passage::refused;
   }
   duration draw_latency();
+  /// Offers one packet to the link between two members. Returns the time that it takes there, which
+  /// is zero if there is no link, or nothing if the link's queue is full.
+  std::optional<duration> cross_link(node_id from, node_id to, std::size_t bytes);
   /// Queues bytes on the sender's link; returns the time until they are sent.
   duration occupy(node_id from, std::size_t bytes);
 
@@ -80,7 +97,17 @@ class network {
   /// gone. As conntrack does, it forgets a flow only after 30 s without a packet.
   void make_flows_stale(node_id to, node_id members);
 
+  /// Puts a link between two groups. Where several connect the same members, the latest counts.
+  void add_link(const node_set& one, const node_set& other, const link_options& options);
+
  private:
+  struct one_way_link {
+    node_set from;
+    node_set to;
+    link_options options;
+    time_point busy_until{};
+  };
+
   bool follows_stale_flow(node_id from, node_id to);
 
   struct flight {
@@ -103,6 +130,7 @@ class network {
   network_options options_;
   base::rng random_;
   std::map<std::pair<node_id, node_id>, time_point> stale_flows_;  // Their last packets.
+  std::vector<one_way_link> links_;                                // The latest comes first.
   receiver on_receive_;
   refusal on_refusal_;
   network_counters counters_;

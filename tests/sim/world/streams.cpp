@@ -71,7 +71,9 @@ void streams::handshake(const link& which, unsigned attempt) {
   const node_id target = hosts_.owner(which->to).value_or(0);
   const duration there = network_.draw_latency();
   if (target == 0 || !network_.passes(opener.node, target)) return handshake_again(which, attempt);
-  clock_.after(there, [this, which, attempt] { reach_listener(which, attempt); });
+  const auto on_link = network_.cross_link(opener.node, target, 0);
+  if (!on_link) return handshake_again(which, attempt);
+  clock_.after(there + *on_link, [this, which, attempt] { reach_listener(which, attempt); });
 }
 
 void streams::handshake_again(const link& which, unsigned attempt) {
@@ -85,10 +87,13 @@ void streams::reach_listener(const link& which, unsigned attempt) {
   const presence found = network_.refuses_stream(which->ends[0].node, target)
                              ? presence::refusing
                              : hosts_.at(which->to);
-  const duration back = network_.draw_latency();
+  duration back = network_.draw_latency();
   if (found == presence::silent || !network_.passes(target, which->ends[0].node)) {
     return handshake_again(which, attempt);
   }
+  const auto on_link = network_.cross_link(target, which->ends[0].node, 0);
+  if (!on_link) return handshake_again(which, attempt);
+  back += *on_link;
   if (found == presence::refusing) {
     ++counters_.refused;
     clock_.after(back, [this, which] { end_side(which, 0, make_error_code(errc::unreachable)); });
@@ -139,8 +144,10 @@ void streams::transmit(const link& which, int side, const std::shared_ptr<item>&
   const bool path_back = network_.passes(receiver.node, sender.node);
   for (std::size_t left = what->segments_left; left > 0; --left)
     if (network_.passes(sender.node, receiver.node) && path_back) --what->segments_left;
-  const duration time = line + network_.draw_latency();
-  if (what->segments_left > 0 ||
+  const auto on_link = network_.cross_link(sender.node, receiver.node, bytes);
+  if (on_link) network_.cross_link(receiver.node, sender.node, 0);  // TCP's acknowledgement.
+  const duration time = line + network_.draw_latency() + on_link.value_or(duration::zero());
+  if (what->segments_left > 0 || !on_link ||
       hosts_.at(side == 0 ? which->to : which->from) == presence::silent) {
     what->segments_left = std::max<std::size_t>(what->segments_left, 1);
     ++counters_.retries;
