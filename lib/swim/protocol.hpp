@@ -168,7 +168,6 @@ class protocol {
   /// A call that comes later than this after its deadline means that our process was not running.
   base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
   void notice_lateness();
-  void postpone(base::duration by, base::duration grace);
   void restart_detection(base::duration paused_for);
 
   shared_state shared_;

@@ -43,10 +43,16 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   const base::duration gossip = shared_.gossip_interval();
   const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed >= gossip;
   if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
-  // Overloaded members must not add to the load by comparing views.
-  if (shared_.now < next_compare_ || shared_.now < shared_.overloaded_until) return;
+  if (shared_.now < next_compare_) return;
+  // An overloaded member should not add to the load by comparing views. But under a CPU quota the
+  // overload never ends, so it waits only for so long.
+  differs_since_ = std::min(differs_since_, shared_.now);
+  if ((shared_.now < shared_.overloaded_until || shared_.is_congested()) &&
+      shared_.now - differs_since_ < 10 * shared_.probe_interval())
+    return;
+  differs_since_ = base::never;
   if (next_compare_ < shared_.view_changed) compares_without_change_ = 0;
-  next_compare_ = shared_.now + gossip + shared_.jitter(gossip);
+  next_compare_ = shared_.now + shared_.paced(gossip) + shared_.jitter(gossip);
   // Whole views are exchanged if one side knows at most half as many members as the other, or if
   // several comparisons in a row have changed nothing.
   const std::uint64_t our_members = shared_.table.present();
@@ -80,7 +86,7 @@ void anti_entropy::compare_with(row_id peer) {
     introduce_to(peer);
   awaited_ = peer;
   ++tries_;
-  retry_at_ = shared_.now + shared_.ping_timeout();
+  retry_at_ = shared_.now + shared_.ping_timeout(peer);
 }
 
 base::duration anti_entropy::push_pull_period() noexcept {

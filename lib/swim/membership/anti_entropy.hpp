@@ -30,7 +30,10 @@ class anti_entropy {
   void digest_differs(row_id peer, std::uint64_t their_members);
 
   /// A peer's packet carried the same digest as ours.
-  void digest_agrees() noexcept { awaited_ = no_row; }
+  void digest_agrees() noexcept {
+    awaited_ = no_row;
+    differs_since_ = base::never;
+  }
 
   /// Sends our record and a view_compare to an address that may not know us yet. This is a join by
   /// datagrams, for when TCP is slow or blocked.
@@ -81,6 +84,7 @@ class anti_entropy {
   stream_sessions& streams_;
   base::time_point next_compare_;
   base::time_point next_push_pull_;
+  base::time_point differs_since_ = base::never;  ///< Since when overload has put off a comparison.
   /// When we next ask for a whole view, while shared_state::view_outdated is set.
   base::time_point next_refresh_{};
   row_id awaited_ = no_row;  ///< The peer that owes an answer to our view_compare.

@@ -41,7 +41,7 @@ void disseminator::advance() {
     base::duration interval = shared_.gossip_interval();
     if (waiting()) {
       round();
-      interval = pace(interval);
+      interval = shared_.paced(pace(interval));
     }
     next_round_ += interval;
     if (next_round_ <= shared_.now) next_round_ = shared_.now + interval;

@@ -12,7 +12,7 @@ namespace lifering::swim {
 
 void failure_detector::accuse(row_id id, bool refused, bool unreachable) {
   LIFERING_CHECK(id != shared_.self_row);
-  if (!shared_.running() || shared_.now < grace_until_) return;
+  if (!shared_.running()) return;
   ++shared_.counters.suspicions_raised;
   suspect(id, shared_.table.at(id).incarnation,
           {std::string(shared_.self->name()), shared_.self->epoch, refused, unreachable});
@@ -26,9 +26,7 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
     return;
   }
   if (!known.present()) return;
-  // We have just stalled, so this suspicion may be old, and its refutation may have been dropped
-  // when our socket's buffer was full. We probe the member instead of believing it.
-  if (shared_.now < shared_.stale_until) return shared_.urgent_probes.push_back(id);
+  if (may_be_stale(id)) return shared_.urgent_probes.push_back(id);
   if (exceeds_window(id, item.incarnation) || !accepts_accuser(id, item)) return;
   suspect(id, item.incarnation, {item.accuser, item.accuser_epoch, item.refused, item.unreachable});
 }
@@ -44,7 +42,7 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
     return declare_failed(id, item.incarnation, witnesses_max, item.failures);
   if (by == no_row || by == id) {
     ++shared_.counters.dropped_bad_accuser;
-  } else if (shared_.now < shared_.stale_until) {
+  } else if (may_be_stale(id)) {
     check_for_ourselves(id, item.incarnation);
   } else if (item.witnesses < witnesses_needed(id)) {
     // With too few witnesses the update counts as a suspicion.
@@ -80,6 +78,15 @@ void failure_detector::on_accusing_row(row_id id, const view_row& theirs, row_id
     const record& by = *shared_.table.at(from).subject;
     suspect(id, theirs.incarnation, {std::string(by.name()), by.epoch, false, true});
   }
+}
+
+/// Just after a stall, an accusation may be old, and its refutation may have been dropped when our
+/// socket's buffer was full. We then probe the member instead of believing the accusation. Once our
+/// probe has found the member's port closed we believe accusations again, or a process that stalls
+/// again and again would never collect witnesses.
+bool failure_detector::may_be_stale(row_id id) noexcept {
+  const suspicion* running = find(id);
+  return shared_.now < shared_.stale_until && (running == nullptr || running->refusals() == 0);
 }
 
 /// Whether we count the accuser that an update names. It must be a present member, and must not
@@ -262,18 +269,25 @@ void failure_detector::set_deadline(suspicion& running) {
     running.final_probe =
         running.refusals() < needed ? running.deadline - margin * 3 / 4 : base::never;
   }
-  running.deadline = std::max(running.deadline, grace_until_);
+  running.deadline = std::max(running.deadline, running.not_before);
 }
 
-void failure_detector::postpone(base::duration by, base::duration grace) noexcept {
-  grace_until_ = std::max(grace_until_, shared_.now + grace);
+void failure_detector::postpone(base::duration by) noexcept {
   for (suspicion& running : suspicions_) {
+    if (!running.postponed.allow_another()) continue;
     // The start must not move into the future, because expire() looks for packets that the suspect
     // has sent since the start.
     running.started = std::min(running.started + by, shared_.now);
-    running.deadline = std::max(running.deadline + by, grace_until_);
+    running.deadline += by;
+    running.not_before =
+        std::min(running.deadline, shared_.now + std::min(by, shared_.probe_interval()));
     if (running.final_probe != base::never) running.final_probe += by;
   }
+}
+
+void failure_detector::restart(base::duration paused_for) noexcept {
+  postpone(paused_for + shortest_suspicion());
+  if (silent_stalls_.allow_another()) shared_.heard_any = shared_.now;
 }
 
 void failure_detector::advance() {
@@ -308,6 +322,8 @@ void failure_detector::expire(suspicion& running) {
   const row& known = shared_.table.at(id);
   LIFERING_CHECK(known.state == member_state::suspect);
   const base::time_point latest = running.started + longest_suspicion();
+  // On a slow link, the suspicion and its refutation may both still be on their way.
+  const base::time_point refutation_due = running.started + 2 * shared_.ping_timeout(id);
   if (known.ever_heard && known.heard > running.started &&
       running.extensions++ < suspicion::extensions_max) {
     // The suspect has sent us packets since, so it is running and only its refutation is missing.
@@ -316,6 +332,8 @@ void failure_detector::expire(suspicion& running) {
     request_refutation(id, known.subject, known.incarnation);
     running.started = known.heard;
     running.deadline = shared_.now + shortest_suspicion();
+  } else if (running.refusals() == 0 && shared_.now < refutation_due) {
+    running.deadline = refutation_due;
   } else if (isolated() && !shared_.settings.take_all_when_isolated) {
     if (!std::exchange(isolation_reported_, true)) {
       ++shared_.counters.isolations;
@@ -381,6 +399,7 @@ void failure_detector::on_heard(row_id id) {
     }
   }
   shared_.heard_any = shared_.now;
+  silent_stalls_ = {};
   isolation_reported_ = false;
 }
 

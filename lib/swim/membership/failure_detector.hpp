@@ -58,9 +58,11 @@ class failure_detector {
   /// name. If the member is running, it answers with a higher incarnation or epoch.
   void request_refutation(row_id id, const record_ptr& instance, std::uint64_t incarnation);
 
-  /// Our process did not run for a while. Extends all suspicions by `by`, and neither accuses nor
-  /// fails any member for the next `grace`, in which waiting packets can be read.
-  void postpone(base::duration by, base::duration grace) noexcept;
+  /// Our process did not run for a moment, so the running suspicions last longer by that much.
+  void postpone(base::duration by) noexcept;
+  /// Our process did not run for that long. The running suspicions get the lost time and some more,
+  /// and the silence of all peers meanwhile does not count as isolation.
+  void restart(base::duration paused_for) noexcept;
 
   void advance();
   base::time_point next_deadline() const noexcept;
@@ -76,6 +78,7 @@ class failure_detector {
  private:
   suspicion* find(row_id id) noexcept;
   suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& by);
+  bool may_be_stale(row_id id) noexcept;
   void gossip_suspicion(row_id id, const accuser& by);
   void check_for_ourselves(row_id id, std::uint64_t incarnation);
   void correct(row_id peer, row_id about);
@@ -96,7 +99,7 @@ class failure_detector {
   std::vector<suspicion> suspicions_;  ///< One per suspect row; few enough for linear search.
   std::vector<accusation_count> accusations_;
   base::time_point accusations_until_{};
-  base::time_point grace_until_{};
+  postponements silent_stalls_;  ///< Our stalls since we last heard a peer.
   /// Until this time a partition may be healing. A `failed` update may then come from the other
   /// side of it and be about a healthy member.
   base::time_point merging_until_{};

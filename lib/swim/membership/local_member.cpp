@@ -58,7 +58,7 @@ void local_member::on_accusation(const update& item, row_id from) {
     // `failed` update, so we send it that update.
     if (!is_failure) send_own_row(from);
   } else if (!is_failure && shared_.now < refute_from_) {
-    return;
+    owes_refutation_ = true;
   } else if (item.incarnation < shared_.self->incarnation) {
     // We have refuted this accusation already. But an update is gossiped only a limited number of
     // times, and under heavy loss the refutation may have reached nobody. So we repeat it to this
@@ -74,6 +74,7 @@ void local_member::on_accusation(const update& item, row_id from) {
 void local_member::refute(std::uint64_t accused_incarnation) {
   ++shared_.counters.refutations;
   refuted_ = shared_.now;
+  owes_refutation_ = false;
   shared_.health.worse(1);
   record_fields changed = fields_of(*shared_.self);
   changed.incarnation = accused_incarnation;
@@ -127,7 +128,8 @@ void local_member::after_stall(bool may_be_failed) {
   const base::duration memory = failure_memory(1, shared_.settings.timing.hold_down);
   const bool is_repeated = last_stall_ != base::never && shared_.now - last_stall_ < memory;
   last_stall_ = shared_.now;
-  if (is_repeated) {
+  // A refutation is held back across one stall only, since the stalls may never end.
+  if (is_repeated && !std::exchange(owes_refutation_, false)) {
     // If we refuted at once, we might never hear that we were declared failed again, and would
     // escape the hold-down.
     refute_from_ = shared_.stale_until;
@@ -194,9 +196,7 @@ void local_member::on_newer_instance(const update& item) {
       evidence{theirs->epoch, theirs->incarnation} <= evidence{known->epoch, known->incarnation})
     return;
   conflict_.instance = theirs;
-  if (!known || theirs->epoch != known->epoch) {
-    conflict_.give_up = shared_.now + conflict_pings_max * shared_.probe_interval();
-  }
+  if (!known || theirs->epoch != known->epoch) conflict_.pings_left = conflict_pings_max;
   if (!known) probe_conflict();
 }
 
@@ -210,10 +210,9 @@ void local_member::probe_conflict() {
   const auto interval = shared_.settings.timing.probe_interval;
   // While we hear no peer at all, we may be cut off, and the other instance's silence proves
   // nothing.
-  if (shared_.others() > 0 && shared_.now - shared_.heard_any > 2 * interval) {
-    conflict_.give_up = std::max(conflict_.give_up, shared_.now + interval);
-  }
-  if (shared_.now >= conflict_.give_up) return raise_epoch(conflict_.instance->epoch);
+  const bool is_cut_off = shared_.others() > 0 && shared_.now - shared_.heard_any > 2 * interval;
+  if (conflict_.pings_left == 0 && !is_cut_off) return raise_epoch(conflict_.instance->epoch);
+  conflict_.pings_left = std::max(conflict_.pings_left - 1, 0);
   conflict_.next_ping = shared_.now + interval;
   conflict_.sequence = shared_.next_sequence();
   shared_.send_ping(*conflict_.instance, conflict_.sequence);

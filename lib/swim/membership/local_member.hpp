@@ -55,9 +55,6 @@ class local_member {
   /// Starts a new instance after a leave.
   void rejoin();
 
-  /// Our process did not run for that long. A newer instance of our name, which we are pinging,
-  /// gets that much more time to answer.
-  void postpone(base::duration by) noexcept { conflict_.give_up += by; }
   /// Called after our process has stalled. `may_be_failed` says that the stall was long enough for
   /// the others to have declared us failed.
   void after_stall(bool may_be_failed);
@@ -94,6 +91,7 @@ class local_member {
   /// We refute no suspicion before this time. After repeated stalls we first have to learn whether
   /// we were declared failed, because that would start a hold-down.
   base::time_point refute_from_{};
+  bool owes_refutation_ = false;  ///< We have left a suspicion unanswered for that reason.
 
   // Connectivity.
   bool admitted_ = false;  ///< A peer has said that we are a member.
@@ -106,7 +104,7 @@ class local_member {
     record_ptr instance;
     std::uint64_t sequence = 0;  ///< Of our last ping to it.
     base::time_point next_ping{};
-    base::time_point give_up{};
+    int pings_left = 0;
   } conflict_;
 
   /// How many pings a newer instance of our name gets before we take it for dead. At 40 % packet

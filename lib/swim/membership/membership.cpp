@@ -241,7 +241,7 @@ base::time_point membership::next_deadline() const noexcept {
 
 void membership::postpone() noexcept {
   for (pending_tombstone& each : pending_)
-    each.asked = shared_.now;
+    if (each.postponed.allow_another()) each.asked = shared_.now;
 }
 
 }  // namespace lifering::swim

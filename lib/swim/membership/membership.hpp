@@ -67,6 +67,7 @@ class membership {
     row_id id;
     view_row newer;
     base::time_point asked;
+    postponements postponed{};
   };
 
   shared_state& shared_;

@@ -76,35 +76,65 @@ void prober::start(row_id id, base::time_point give_up) {
   LIFERING_CHECK(id != shared_.self_row);
   if (probes_.size() >= probes_max) return;
   ++shared_.counters.probes;
+  const std::uint64_t timestamp = shared_.next_timestamp();
   probes_.push_back({.target = id,
                      .target_was = shared_.table.at(id).evidence(),
-                     .sequence = shared_.next_sequence(),
-                     .started = shared_.now,
-                     .give_up = give_up,
-                     .next_try = shared_.now + shared_.ping_timeout()});
-  send_ping(probes_.back());
+                     .sequence = timestamp + 1,
+                     .started = shared_.now});
+  plan(probes_.back(), give_up);
+  send_ping(probes_.back(), timestamp);
 }
 
-void prober::send_ping(probe& pending) {
+/// Sets the times of a probe that begins now. It lasts until `give_up`, or longer if the round trip
+/// to its target is so long that there would be no time for a second try and for helpers.
+void prober::plan(probe& pending, base::time_point give_up) {
+  const base::duration timeout = shared_.ping_timeout(pending.target);
+  pending.tries = 0;
+  pending.next_try = shared_.now + timeout;
+  pending.next_round =
+      shared_.now + std::max(timeout, shared_.health.scale(shared_.probe_timeout()));
+  pending.give_up = std::max(give_up, shared_.now + 2 * timeout);
+}
+
+/// We may learn during a probe that the round trip has grown. The probe then gets the times that it
+/// would have got had we known that at its start.
+void prober::allow_for_round_trip(probe& pending) const noexcept {
+  const base::duration timeout = shared_.ping_timeout(pending.target);
+  if (pending.udp_refused) return;
+  pending.next_try = std::max(pending.next_try, pending.started + timeout);
+  pending.next_round = std::max(pending.next_round, pending.started + timeout);
+  pending.give_up = std::max(pending.give_up, pending.started + 2 * timeout);
+}
+
+void prober::send_ping(probe& pending, std::uint64_t timestamp) {
   ++pending.tries;
-  shared_.piggyback(shared_.send_ping(*shared_.table.at(pending.target).subject, pending.sequence),
+  shared_.piggyback(shared_.send_ping(*shared_.table.at(pending.target).subject, timestamp),
                     pending.target);
 }
 
+/// Repeats the direct ping, or tries helpers and TCP, whichever is due.
 void prober::retry(probe& pending) {
-  if (pending.tries >= direct_tries_max) {
-    pending.next_try = base::never;
-    return;
+  const base::duration timeout = shared_.ping_timeout(pending.target);
+  // Repetitions get a probe through random loss, but they would keep a congested link full.
+  const bool is_frugal = shared_.is_congested();
+  if (pending.next_round <= shared_.now) {
+    pending.next_round = base::never;
+    if (!pending.tcp_answered && !pending.udp_refused) {
+      const unsigned helpers = shared_.settings.timing.indirect_probes;
+      try_other_paths(pending, is_frugal ? std::min(helpers, 1u) : helpers);
+      if (pending.rounds < indirect_rounds && !is_frugal) {
+        // The remaining rounds share the remaining time, but each waits for its answers.
+        const auto share = (pending.give_up - shared_.now) / (indirect_rounds - pending.rounds + 1);
+        pending.next_round = shared_.now + std::max(share, timeout);
+      }
+    }
   }
-  const base::duration interval = shared_.health.scale(shared_.probe_interval());
-  const bool is_round =
-      shared_.now - pending.started >= interval * pending.rounds / indirect_rounds;
-  if (is_round && !pending.tcp_answered && !pending.udp_refused) {
-    try_other_paths(pending, shared_.settings.timing.indirect_probes);
-  }
+  if (pending.next_try > shared_.now) return;
+  send_ping(pending, shared_.next_timestamp());
   // The pings are spread over the whole probe, so that a burst of loss does not hit all of them.
-  pending.next_try = shared_.now + std::max(shared_.ping_timeout(), interval / direct_tries_max);
-  send_ping(pending);
+  const base::duration pause =
+      std::max(timeout, shared_.health.scale(shared_.probe_interval()) / direct_tries_max);
+  pending.next_try = pending.tries < direct_tries_max ? shared_.now + pause : base::never;
 }
 
 /// Asks that many helpers for an indirect probe, and pings the target over TCP.
@@ -150,7 +180,8 @@ void prober::ask_helpers(probe& pending, std::size_t wanted) {
 }
 
 void prober::on_ack(const ack& answer, row_id by) {
-  if (probe* pending = find(answer.sequence)) {
+  if (probe* pending = find(answer.sequence, by)) {
+    if (by == pending->target) measure(answer.sequence, by);
     const probe ended = remove(*pending);
     if (is_current(ended)) note_path(ended, by);
     if (!ended.tcp_answered) on_answered(ended, answer.not_a_member);
@@ -161,7 +192,22 @@ void prober::on_ack(const ack& answer, row_id by) {
     send_ack(relays_[i]);
     return end_relay(i);
   }
+  // The ack is too late for its probe, but the next probe of this peer will wait longer.
+  measure(answer.sequence, by);
   ++shared_.counters.dropped_unknown_sequence;
+}
+
+/// Takes the round trip from the ack of a direct ping, unless our own stall has delayed the ack.
+void prober::measure(std::uint64_t sequence, row_id by) {
+  const auto measured = shared_.age_of(sequence);
+  if (!measured || by == no_row || shared_.now < shared_.stale_until) return;
+  if (*measured > shared_.probe_timeout())
+    shared_.congestion.on_late_ack(by, std::min(*measured, 3 * shared_.probe_interval()),
+                                   shared_.now, 20 * shared_.probe_interval());
+  shared_.round_trips.sample(std::min(*measured, shared_.probe_timeout()));
+  shared_.table.mark_round_trip(by, *measured);
+  ++shared_.counters.round_trips;
+  shared_.counters.round_trip_microseconds += to_microseconds(*measured);
 }
 
 /// Records what an ack by UDP says about our path to the target.
@@ -180,13 +226,6 @@ void prober::note_path(const probe& pending, row_id by) {
       ++shared_.counters.tcp_blocked;
     }
   }
-  // After a repeated ping we cannot tell which one the ack answers (Karn's rule).
-  if (pending.rounds > 0) return;
-  const base::duration measured = shared_.now - pending.started;
-  shared_.round_trips.sample(measured);
-  shared_.table.mark_round_trip(by, measured);
-  ++shared_.counters.round_trips;
-  shared_.counters.round_trip_microseconds += to_microseconds(measured);
 }
 
 void prober::on_answered(const probe& pending, bool not_a_member) {
@@ -295,9 +334,13 @@ bool prober::is_current(const probe& pending) const noexcept {
   return known.present() && known.subject->epoch == pending.target_was.epoch;
 }
 
-prober::probe* prober::find(std::uint64_t sequence) noexcept {
-  for (probe& each : probes_)
-    if (each.sequence == sequence) return &each;
+/// The probe that an answer belongs to. `by` is the answer's sender, if that may be the target.
+prober::probe* prober::find(std::uint64_t sequence, row_id by) noexcept {
+  for (probe& each : probes_) {
+    const bool is_repeated_ping =
+        by == each.target && sequence > each.sequence && shared_.age_of(sequence);
+    if ((sequence | 1) == each.sequence || is_repeated_ping) return &each;
+  }
   return nullptr;
 }
 
@@ -370,9 +413,10 @@ void prober::end_relay(std::size_t index) noexcept {
 void prober::advance() {
   for (std::size_t i = probes_.size(); i-- > 0;) {  // Backwards, since probes are removed.
     probe& each = probes_[i];
+    if (is_current(each)) allow_for_round_trip(each);
     if (!is_current(each) || each.give_up <= shared_.now) {
       conclude(each);
-    } else if (each.next_try > shared_.now) {
+    } else if (std::min(each.next_try, each.next_round) > shared_.now) {
       continue;
     } else if (admission_.presumes_alive(each.target)) {
       detector_.on_heard(remove(each).target);
@@ -382,7 +426,7 @@ void prober::advance() {
   }
   advance_relays();
   if (next_turn_ > shared_.now) return;
-  const base::duration interval = shared_.health.scale(shared_.probe_interval());
+  const base::duration interval = shared_.paced(shared_.health.scale(shared_.probe_interval()));
   // A probe lasts until the next turn. If this turn is late, the next one moves too, so that the
   // probe gets its full time.
   const bool in_time = shared_.now - next_turn_ < interval / 8;
@@ -407,7 +451,7 @@ void prober::advance_relays() {
 base::time_point prober::next_deadline() const noexcept {
   base::time_point next = next_turn_;
   for (const probe& each : probes_)
-    next = std::min({next, each.next_try, each.give_up});
+    next = std::min({next, each.next_try, each.next_round, each.give_up});
   for (std::size_t i = 0; i < relays_used_; ++i)
     next = std::min({next, relays_[i].retry_at, relays_[i].nack_at, relays_[i].expires});
   return next;
@@ -419,11 +463,22 @@ void prober::abandon() {
   next_turn_ = turn_after(shared_.jitter(shared_.probe_interval()));
 }
 
+void prober::restart() {
+  relays_used_ = 0;
+  for (probe& each : probes_) {
+    each.host_may_exist = true;
+    if (is_current(each) && each.postponed.allow_another())
+      plan(each, shared_.now + shared_.health.scale(shared_.probe_interval()));
+  }
+}
+
 void prober::postpone(base::duration by) noexcept {
   for (probe& each : probes_) {
+    each.host_may_exist = true;  // We may have missed the host's reaction.
+    if (!each.postponed.allow_another()) continue;
     if (each.next_try != base::never) each.next_try += by;
+    if (each.next_round != base::never) each.next_round += by;
     each.give_up += by;
-    each.host_may_exist = true;
   }
 }
 

@@ -2,6 +2,10 @@
 // comes in time, we repeat the ping, ask other members (helpers) to ping it for us, and ping it
 // over TCP. The member is accused only when all of these paths have failed.
 //
+// The ping is repeated as soon as its ack is overdue by the round trip to that peer, which repairs
+// most packet loss with one packet. Helpers and TCP cost some twenty packets, so they wait for the
+// full probe_timeout, or longer if the peer is known to be slower than that.
+//
 // SWIM picks targets in a shuffled round robin, in which a member can by bad luck go unprobed for
 // many intervals. We do that only every second turn. The other turns go to our successor when all
 // members are ordered in a circle by the hash of their names. So every member is probed at least
@@ -13,6 +17,7 @@
 
 #include "swim/membership/admission.hpp"
 #include "swim/membership/stream_sessions.hpp"
+#include "swim/state/postponements.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
@@ -42,8 +47,11 @@ class prober {
   /// Whether a probe of ours is pending.
   bool busy() const noexcept { return !probes_.empty(); }
 
-  /// Drops all pending probes: our process has stalled, so missing acks mean nothing.
+  /// Drops all pending probes, when we stop.
   void abandon();
+
+  /// Lets pending probes start over: our process has stalled, so missing acks mean nothing.
+  void restart();
 
   /// Gives pending probes that much more time: we were called late.
   void postpone(base::duration by) noexcept;
@@ -52,8 +60,12 @@ class prober {
   struct probe {
     row_id target = no_row;
     evidence target_was{};  ///< The target's row when the probe started.
+    /// Of the requests to helpers and of the ping over TCP. Direct pings carry timestamps instead,
+    /// the first of which is `sequence` - 1.
     std::uint64_t sequence = 0;
     base::time_point started{};
+    postponements postponed{};
+    base::time_point next_round{};  ///< When helpers and TCP are next tried.
     base::time_point give_up{};
     base::time_point next_try{};  ///< When the direct ping is next repeated.
     unsigned tries = 0;
@@ -98,7 +110,10 @@ class prober {
   row_id successor();
   base::time_point turn_after(base::duration pause) const noexcept;
   void start(row_id id, base::time_point give_up);
-  void send_ping(probe& pending);
+  void plan(probe& pending, base::time_point give_up);
+  void allow_for_round_trip(probe& pending) const noexcept;
+  void send_ping(probe& pending, std::uint64_t timestamp);
+  void measure(std::uint64_t sequence, row_id by);
   void retry(probe& pending);
   void try_other_paths(probe& pending, std::size_t helpers);
   void ask_helpers(probe& pending, std::size_t wanted);
@@ -109,7 +124,7 @@ class prober {
   void conclude(probe& pending);
   probe remove(probe& pending) noexcept;
   bool is_current(const probe& pending) const noexcept;
-  probe* find(std::uint64_t sequence) noexcept;
+  probe* find(std::uint64_t sequence, row_id by = no_row) noexcept;
 
   void send_ping(const relay& pending);
   void send_nack(relay& pending);

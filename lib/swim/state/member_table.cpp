@@ -98,7 +98,7 @@ void member_table::mark_heard(row_id id, base::time_point now, std::uint64_t fin
 
 void member_table::mark_round_trip(row_id id, base::duration measured) noexcept {
   const auto microseconds = std::chrono::ceil<std::chrono::microseconds>(measured).count();
-  rows_[id].round_trip = static_cast<std::uint32_t>(microseconds);
+  rows_[id].round_trip = static_cast<std::uint32_t>(std::min<std::int64_t>(microseconds, 1 << 30));
 }
 
 row_id member_table::find_address(const endpoint& address) const noexcept {

@@ -16,7 +16,7 @@ inline std::uint64_t to_microseconds(base::duration value) noexcept {
 }
 
 /// Smoothed round trip and its deviation, as RFC 6298 keeps them for one connection; here over all
-/// peers, so the deviation covers the differences between them.
+/// peers. It is our guess for a peer that we have not measured yet.
 class round_trip {
  public:
   void sample(base::duration measured) noexcept {
@@ -45,6 +45,36 @@ class round_trip {
   base::duration smoothed_{};
   base::duration deviation_{};
   bool measured_ = false;
+};
+
+/// Notices congestion. When a link fills up, the round trips to all peers behind it grow at once.
+/// If we learned that peer by peer, the repeated pings of each failing probe would congest the link
+/// further. So when two different peers answer very late, we expect the same of all for a while.
+/// One late peer says nothing about the others: its process may have been paused.
+class congestion {
+ public:
+  /// A peer's ack has come later than the probe timeout.
+  /// The finding counts for `memory`.
+  void on_late_ack(std::uint32_t peer, base::duration measured, base::time_point now,
+                   base::duration memory) noexcept {
+    if (peer != last_peer_ && now - last_seen_ < memory) {
+      round_trip_ = std::max(round_trip(now) * 7 / 8, measured);
+      until_ = now + memory;
+    }
+    last_peer_ = peer;
+    last_seen_ = now;
+  }
+
+  /// The round trip to expect of any peer; zero if there is no congestion.
+  base::duration round_trip(base::time_point now) const noexcept {
+    return now < until_ ? round_trip_ : base::duration{};
+  }
+
+ private:
+  std::uint32_t last_peer_ = 0;
+  base::time_point last_seen_{};
+  base::duration round_trip_{};
+  base::time_point until_{};
 };
 
 }  // namespace lifering::swim

@@ -34,7 +34,7 @@ shared_state::shared_state(config given, record_fields own, base::rng generator,
              std::min(settings.datagram_budget, size_bound(sender{.name = own.name}))),
       health(settings.local_health_max),
       // Random, so that acks for an earlier process at our address do not match our probes.
-      sequence_(random.next() >> 16) {
+      first_tick_(random.next() >> 17) {
   if (own.epoch == 0) own.epoch = make_epoch(1, epoch_salt(random.next(), own));
   own.incarnation = 1;
   self = intern(make_record(own));
@@ -59,6 +59,26 @@ record_ptr shared_state::intern(record_ptr made) const {
 
 base::duration shared_state::ping_timeout() const noexcept {
   return health.scale(round_trips.timeout(probe_timeout()));
+}
+
+base::duration shared_state::ping_timeout(row_id peer) const noexcept {
+  const std::chrono::microseconds measured(table.at(peer).round_trip);
+  const base::duration expected = std::max<base::duration>(measured, congestion.round_trip(now));
+  if (expected.count() == 0) return ping_timeout();
+  return std::min(2 * expected + health.scale(probe_timeout() / 10), 6 * probe_interval());
+}
+
+std::uint64_t shared_state::next_timestamp() noexcept {
+  last_tick_ = std::max(last_tick_ + 1, first_tick_ + to_microseconds(now - started));
+  return 2 * last_tick_;
+}
+
+std::optional<base::duration> shared_state::age_of(std::uint64_t sequence) const noexcept {
+  const std::uint64_t tick = sequence / 2;
+  if (sequence % 2 != 0 || tick <= first_tick_ || tick > last_tick_) return std::nullopt;
+  const std::chrono::microseconds sent(static_cast<std::int64_t>(tick - first_tick_));
+  // Pings of the same moment have consecutive numbers, which lie slightly in the future.
+  return std::max<base::duration>(now - started - sent, std::chrono::microseconds(1));
 }
 
 base::duration shared_state::jitter(base::duration limit) noexcept {

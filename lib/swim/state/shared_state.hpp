@@ -2,8 +2,10 @@
 // gossip queue, our own record, and the functions that make packets.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <lifering/event.hpp>
+#include <optional>
 #include <string_view>
 #include <vector>
 
@@ -45,6 +47,7 @@ struct shared_state {
   broadcast_queue broadcasts;
   local_health health;
   round_trip round_trips;
+  swim::congestion congestion;
   /// Any part may add members here; the prober probes them out of turn at the end of the call.
   std::vector<row_id> urgent_probes;
   std::vector<blocked_path> blocked_paths;  ///< The latest finding comes last.
@@ -74,6 +77,7 @@ struct shared_state {
 
   bool running() const noexcept { return state == run_state::running; }
   bool active() const noexcept { return running() || state == run_state::leaving; }
+  bool is_congested() const noexcept { return congestion.round_trip(now).count() > 0; }
   bool is_refused() const noexcept { return connectivity == connectivity::refused; }
   bool out_of_ring() const noexcept { return held_down || is_refused(); }
   bool is_self(std::string_view name) const noexcept { return name == self->name(); }
@@ -105,13 +109,29 @@ struct shared_state {
   base::duration gossip_interval() const noexcept { return settings.timing.gossip_interval; }
   /// The time in which gossip brings an update to most members.
   base::duration spread_time() const noexcept { return 2 * gossip_interval(); }
-  /// How long we wait for the ack of a direct ping. It follows the measured round trip, and grows
-  /// when our local health is poor.
+  /// How long we wait for the ack of a direct ping. It follows the round trips to all peers, and
+  /// grows when our local health is poor.
   base::duration ping_timeout() const noexcept;
+  /// The same for a particular peer, from the round trip that we last measured to it. For a distant
+  /// peer or on a congested link this can exceed the option probe_timeout, up to six intervals.
+  base::duration ping_timeout(row_id peer) const noexcept;
+  /// The pause between two rounds of regular work. On a congested network, rounds that follow each
+  /// other faster than their packets travel would only fill the queues further.
+  base::duration paced(base::duration pause) const noexcept {
+    return std::max(pause, 2 * congestion.round_trip(now));
+  }
   /// A random duration in [0, limit).
   base::duration jitter(base::duration limit) noexcept;
 
-  std::uint64_t next_sequence() noexcept { return ++sequence_; }
+  // Sequence numbers. An even one is also the time at which its ping was sent, like TCP's timestamp
+  // option (RFC 7323). So every ack gives a round trip, even if the ping was one of several, or if
+  // its probe has long ended. Requests that may be repeated or relayed get an odd number.
+
+  std::uint64_t next_sequence() noexcept { return next_timestamp() + 1; }
+  /// The sequence number for a ping that is sent once, now, and directly to its target.
+  std::uint64_t next_timestamp() noexcept;
+  /// The time since next_timestamp() returned this number, or nothing if it never did.
+  std::optional<base::duration> age_of(std::uint64_t sequence) const noexcept;
 
   /// Writes our name, epoch and view digest into a packet.
   void fill_sender(packet& onto) const;
@@ -150,7 +170,8 @@ struct shared_state {
  private:
   member_state announced_state(row_id id) const noexcept;
 
-  std::uint64_t sequence_;
+  std::uint64_t first_tick_;  ///< Timestamps count microseconds from this number on.
+  std::uint64_t last_tick_ = first_tick_;
 };
 
 /// Converts a row of a view into an update. The update names no accuser.

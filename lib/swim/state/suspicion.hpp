@@ -13,6 +13,7 @@
 
 #include "base/time.hpp"
 #include "swim/state/member_table.hpp"
+#include "swim/state/postponements.hpp"
 
 namespace lifering::swim {
 
@@ -43,6 +44,10 @@ struct suspicion {
   row_id subject = no_row;
   base::time_point started{};
   base::time_point deadline = base::never;
+  /// After a postponement, further accusers cannot bring the deadline forward beyond this time, so
+  /// that we can first read a refutation that waits in the socket's buffer.
+  base::time_point not_before{};
+  postponements postponed{};
   base::time_point final_probe = base::never;  ///< When the suspect gets a last chance to refute.
   unsigned extensions = 0;  ///< Times that the deadline was put off because the suspect was heard.
   std::vector<accuser> accusers{};  ///< Distinct; the first started the suspicion.
