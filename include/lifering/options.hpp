@@ -45,8 +45,8 @@ struct protocol_options {
   std::chrono::milliseconds probe_interval{500};
 
   /// How long a direct ping may take before other members are asked to try. Below probe_interval;
-  /// set it above the 99th percentile of the round trip. The wait shortens by itself towards four
-  /// times the measured round trip, never below a tenth of this value.
+  /// set it above the 99th percentile of the round trip. The ping itself is repeated sooner, after
+  /// twice the round trip measured to that peer. A peer that is known to be slower gets more time.
   std::chrono::milliseconds probe_timeout{200};
 
   /// How many members are asked for an indirect probe after an unanswered ping. 0 to 16.

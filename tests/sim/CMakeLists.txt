@@ -69,6 +69,8 @@ set(scenarios
   blocked
   broadcast
   broadcast-early
+  cpu-quota
+  cpu-quota-long-period
   crash
   crash-10-of-1000
   deaf
@@ -96,6 +98,8 @@ set(scenarios
   leave
   leave-lossy
   leave-unheard
+  link-delayed
+  link-narrow
   lone-survivor
   loss-20
   lossy-receiver
@@ -141,7 +145,9 @@ set(scenarios
   two
   two-cut
   two-cut-long
+  two-regions
   vanish
+  vanish-far
   vanish-lossy
   vanish-quick
   weight

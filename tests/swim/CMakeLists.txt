@@ -3,7 +3,7 @@
 lifering_test(swim
   SOURCES
     admission_story_test.cpp admission_test.cpp connectivity_test.cpp evidence_test.cpp hearsay_test.cpp
-    founding_test.cpp identity_test.cpp
+    forgery_test.cpp founding_test.cpp identity_test.cpp
     hold_down_test.cpp hostile_test.cpp isolation_test.cpp join_test.cpp lifeguard_test.cpp membership_test.cpp
     metadata_test.cpp name_conflict_test.cpp paper_test.cpp partition_test.cpp prober_test.cpp reconnect_test.cpp
     rejoin_test.cpp stall_test.cpp tombstone_test.cpp update_test.cpp

@@ -21,6 +21,12 @@ update verdict(const fixture& s, std::uint32_t failures, std::uint64_t incarnati
   return item;
 }
 
+/// The machine stalls, which it notices, and is then told that it has failed that many times.
+void stall_and_fail(fixture& s, std::uint32_t failures) {
+  s.skip_to(s.now() + 3s);
+  s.hear(1, verdict(s, failures, s.machine.self()->incarnation));
+}
+
 /// Deaf for so long that it is failed, then well again.
 void fail_once(test_cluster& v, std::size_t member_index) {
   for (std::size_t i = 0; i < v.size(); ++i)
@@ -59,10 +65,10 @@ TEST_CASE("a member refutes its first failure, and holds itself down after the s
           "[swim][hold]") {
   fixture s(5);
   s.run_for(3s);
-  s.hear(1, verdict(s, 1, 1));
+  stall_and_fail(s, 1);
   CHECK(s.machine.self()->incarnation == 2);
   CHECK_FALSE(s.machine.out_of_ring());
-  s.hear(1, verdict(s, 2, 2));
+  stall_and_fail(s, 2);
   CHECK(s.machine.out_of_ring());
   CHECK(s.machine.self()->incarnation == 2);
   CHECK(s.count(event_kind::failed, "m0") == 1);
@@ -80,32 +86,36 @@ TEST_CASE("a member refutes its first failure, and holds itself down after the s
 
 TEST_CASE("a declared failure that was refuted already holds nobody down", "[swim][hold]") {
   fixture s(5);
-  s.hear(1, s.suspect(0, 1));
-  s.hear(1, verdict(s, 1, 1));
-  REQUIRE(s.machine.self()->incarnation >= 2);
-  s.hear(1, verdict(s, 5, 1));
+  stall_and_fail(s, 1);
+  s.skip_to(s.now() + 3s);
+  s.hear(1, s.suspect(0, 1, 2));
+  REQUIRE(s.machine.self()->incarnation == 3);
+  s.hear(1, verdict(s, 5, 2));
   CHECK_FALSE(s.machine.out_of_ring());
 }
 
 TEST_CASE("a held-down member corrects peers that still list it as present", "[swim][hold]") {
   fixture s(5);
   s.run_for(3s);
-  s.hear(1, verdict(s, 2, 1));
+  stall_and_fail(s, 1);
+  stall_and_fail(s, 2);
   REQUIRE(s.machine.out_of_ring());
   s.datagrams.clear();
-  update accusation = s.suspect(0, 2);
+  update accusation = s.suspect(0, 2, 2);
   accusation.epoch = s.machine.self()->epoch;
   s.hear(2, accusation);
   REQUIRE(s.datagrams.size() == 1);
   CHECK(s.actor_at(s.datagrams.front().to) == 2);
   CHECK(fixture::mentions(s.datagrams.front().content, "m0", update_kind::failed) == 1);
-  CHECK(s.machine.self()->incarnation == 1);
+  CHECK(s.machine.self()->incarnation == 2);
 }
 
 TEST_CASE("a change of our own while held down is told at the end, not before", "[swim][hold]") {
   fixture s(5);
   s.run_for(3s);
-  s.hear(1, verdict(s, 2, 1));
+  stall_and_fail(s, 1);
+  s.run_for(3s);  // The refutation is gossiped.
+  stall_and_fail(s, 2);
   s.datagrams.clear();
   update_command change{};
   change.metadata = "new";
@@ -122,9 +132,10 @@ TEST_CASE("with hold_down 0 a declared failure is refuted however often it came"
   config settings = papers();
   settings.timing.hold_down = 0s;
   fixture s(5, settings);
-  s.hear(1, verdict(s, 9, 1));
+  stall_and_fail(s, 8);
+  stall_and_fail(s, 9);
   CHECK_FALSE(s.machine.out_of_ring());
-  CHECK(s.machine.self()->incarnation == 2);
+  CHECK(s.machine.self()->incarnation == 3);
 }
 
 TEST_CASE("a hold-down announcement is accepted only from the member itself", "[swim][hold]") {

@@ -57,9 +57,9 @@ TEST_CASE("a failure with too few witnesses counts only as a suspicion", "[swim]
   CHECK(s.state(8) == member_state::failed);
 }
 
-TEST_CASE("updates beyond the window of incarnations are refused and counted", "[swim][hostile]") {
+TEST_CASE("updates beyond the highest incarnation are refused and counted", "[swim][hostile]") {
   fixture s(9, papers());
-  const std::uint64_t edge = 1 + incarnation_window;
+  const std::uint64_t edge = incarnation_max;
   const std::uint64_t beyond = edge + 1;
   std::uint64_t dropped = 0;
   for (const std::uint64_t incarnation : {beyond, top}) {
@@ -245,9 +245,9 @@ TEST_CASE("no update makes a member publish a record that its peers would refuse
     CHECK(generation_of(epochs.machine.self()->epoch) <= 1 + generation_window);
 
     fixture incarnations(3);
-    incarnations.hear(1, incarnations.suspect(0, 1, incarnation_window + beyond));
-    CHECK((incarnations.machine.self()->incarnation > 1) == (beyond == 0));
-    CHECK(incarnations.machine.self()->incarnation <= 1 + incarnation_window);
+    incarnations.hear(1, incarnations.suspect(0, 1, incarnation_max + beyond));
+    CHECK((generation_of(incarnations.machine.self()->epoch) == 2) == (beyond == 0));
+    CHECK(incarnations.machine.self()->incarnation == 1);
   }
 }
 

@@ -42,13 +42,18 @@ std::size_t count_members_seeing(test_cluster& v, const std::string& name, const
 
 }  // namespace
 
-TEST_CASE("a member stops for a newer instance of its name that answers", "[swim][rival]") {
+TEST_CASE("a member stops for a newer instance of its name that answers, once no peer counts it",
+          "[swim][rival]") {
   running_fixture s(GENERATE(3s, 600s));
   const record_fields rival = rival_of(s);
   s.hear(1, update_of(rival));
   REQUIRE(pings_for(s, rival).size() == 1);
   CHECK(s.count(event_kind::superseded) == 0);
+  s.silence();  // The peers have accepted the newer instance.
   answer_ping(s, rival);
+  s.run_for(1s);
+  CHECK(s.count(event_kind::superseded) == 0);
+  s.run_for(3s);
   CHECK(s.count(event_kind::superseded) == 1);
   CHECK(s.machine.next_deadline() == base::never);
 }
@@ -58,9 +63,14 @@ TEST_CASE("a member stops for a newer instance of its name that answers others o
   running_fixture s(600s);
   const record_fields rival = rival_of(s);
   s.hear(1, update_of(rival));
-  s.run_for(3s);
-  REQUIRE(s.with<ping_request>().size() > 1);
-  const fixture::sent request = s.with<ping_request>().back();
+  s.silence();
+  s.run_for(4s);
+  auto requests = s.with<ping_request>();
+  std::erase_if(requests, [](const auto& each) {
+    return std::get<ping_request>(each.content.body).target != "m0";
+  });
+  REQUIRE(requests.size() > 1);
+  const fixture::sent request = requests.back();
   const auto& asked = std::get<ping_request>(request.content.body);
   CHECK(asked.target_address == rival.address);
   CHECK(asked.target_epoch == rival.epoch);
@@ -112,7 +122,7 @@ TEST_CASE("forged newer instances of its name don't make a member ping more ofte
     rival.epoch = make_epoch(generation_of(s.machine.self()->epoch) + 3 + i, i);
     s.hear(1, update_of(rival));
   }
-  CHECK(s.with<ping>().size() == 1);
+  CHECK(s.with<ping>().size() == 2);  // One to the rival, and one to a peer.
   s.run_for(999ms);
   s.datagrams.clear();
   s.run_for(2ms);

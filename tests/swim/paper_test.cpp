@@ -52,7 +52,9 @@ TEST_CASE("SWIM 3.1: without an ack in time, k others chosen at random are asked
     CHECK(helpers.size() == 3);
     chosen.insert(helpers.begin(), helpers.end());
     s.silent.clear();
-    s.answer_last_ping();
+    const std::size_t helper = s.actor_at(requests.front().to);
+    s.hear(helper,
+           s.saying(helper, ack{std::get<ping_request>(requests.front().content.body).sequence}));
   }
   CHECK(chosen.size() == 9);
 }

@@ -39,6 +39,17 @@ record_ptr outsider(const std::string& name, std::uint8_t host) {
   return make_record(made);
 }
 
+/// Unencrypted datagrams are believed less; forgery_test.cpp covers those.
+void hear_encrypted(fixture& s, const packet& content) {
+  s.give(packet_received{s.part(1)->address, content, true});
+}
+
+void hear_encrypted(fixture& s, const update& item) {
+  packet content = s.from(1);
+  content.updates.push_back(item);
+  hear_encrypted(s, content);
+}
+
 update alive_update(const record_ptr& instance) {
   update item;
   item.subject = instance;
@@ -54,7 +65,7 @@ TEST_CASE("A15 a tombstone that has ended isn't learned again from peers that st
   s.hear(1, s.left(9));
   s.run_for(25s);
   REQUIRE(s.machine.tombstones() == 0);
-  s.hear(1, s.saying(1, telling(s, 9, member_state::left, 25)));
+  hear_encrypted(s, s.saying(1, telling(s, 9, member_state::left, 25)));
   CHECK(s.machine.tombstones() == 0);
 }
 
@@ -64,7 +75,7 @@ TEST_CASE("a tombstone learned from a peer ends when it does there", "[swim][tom
   s.run_for(25s);
   REQUIRE(s.machine.tombstones() == 0);
   const auto told = s.now();
-  s.hear(1, s.saying(1, telling(s, 9, member_state::failed, 15)));
+  hear_encrypted(s, s.saying(1, telling(s, 9, member_state::failed, 15)));
   CHECK(s.machine.tombstones() == 1);
   s.run_to(told + 4900ms);
   CHECK(s.machine.tombstones() == 1);
@@ -118,7 +129,7 @@ TEST_CASE("an unknown instance past the tombstones is admitted once it has answe
   s.run_for(11s);
   const record_ptr instance = outsider("new", 1);
   s.datagrams.clear();
-  s.hear(1, alive_update(instance));
+  hear_encrypted(s, alive_update(instance));
   CHECK(s.count(event_kind::joined, "new") == 0);
   const auto pings = s.with<ping>();
   const auto asked = std::find_if(pings.begin(), pings.end(),
@@ -144,7 +155,7 @@ TEST_CASE("a lost ping to an unknown instance is repeated, and silence ends it",
   s.run_for(11s);
   const record_ptr instance = outsider("new", 1);
   s.datagrams.clear();
-  s.hear(1, alive_update(instance));
+  hear_encrypted(s, alive_update(instance));
   s.run_for(20s);
   const auto pings = s.with<ping>();
   const auto times = std::count_if(pings.begin(), pings.end(),
@@ -157,7 +168,7 @@ TEST_CASE("before any tombstone can have ended an unknown instance joins at once
           "[swim][tombstone]") {
   fixture s(5, with_tombstones_of(10s));
   s.run_for(9s);
-  s.hear(1, alive_update(outsider("new", 1)));
+  hear_encrypted(s, alive_update(outsider("new", 1)));
   CHECK(s.count(event_kind::joined, "new") == 1);
 }
 
@@ -165,7 +176,8 @@ TEST_CASE("the number of candidates for admission is bounded", "[swim][tombstone
   fixture s(5, with_tombstones_of(10s));
   s.run_for(11s);
   for (int i = 0; i < 1100; ++i)
-    s.hear(1, alive_update(outsider("n" + std::to_string(i), static_cast<std::uint8_t>(i % 250))));
+    hear_encrypted(
+        s, alive_update(outsider("n" + std::to_string(i), static_cast<std::uint8_t>(i % 250))));
   CHECK(s.machine.stats().dropped_unanswered == 1100 - 1024);
 }
 

@@ -39,6 +39,7 @@ judged_sender admission::judge(const sender& from, bool holds_key) const noexcep
 judged_sender admission::receive(const packet_received& datagram, bool is_reply) {
   const auto& [source, content, holds_key] = datagram;
   if (!holds_key && !is_member_at(content.from.name, source)) unverified_source_ = source;
+  is_forgeable_ = !holds_key;
   return receive(content, holds_key, is_reply, source);
 }
 
@@ -49,7 +50,13 @@ judged_sender admission::receive(const stream_received& frame) {
 judged_sender admission::receive(const packet& content, bool holds_key, bool is_reply,
                                  const endpoint& source) {
   const sender& from = content.from;
-  judged_sender by = judge(from, holds_key);
+  const auto judge_with_source = [&] {
+    judged_sender judged = judge(from, holds_key);
+    judged.is_proven = holds_key || is_reply || is_member_at(from.name, source);
+    judged.rights.vouches &= judged.is_proven;
+    return judged;
+  };
+  judged_sender by = judge_with_source();
   if (by.state == sender_state::invalid) {
     ++(from.placement != shared_.settings.placement ? shared_.counters.dropped_wrong_placement
        : shared_.is_self(from.name)                 ? shared_.counters.dropped_from_self
@@ -83,7 +90,7 @@ judged_sender admission::receive(const packet& content, bool holds_key, bool is_
                is_new(*item.subject)) {
       // The sender has answered us from the address in its record, which satisfies rule 2.
       if (is_valid(*item.subject)) nominate(item.subject, by, true);
-      by = judge(from, holds_key);
+      by = judge_with_source();
     } else if (!is_alive || passes(item.subject, by)) {
       members_.apply(item, by.row);
     }
@@ -103,6 +110,7 @@ void admission::mark_recipients(std::size_t first) {
     }
   }
   unverified_source_.reset();
+  is_forgeable_ = false;
 }
 
 bool admission::is_member_at(std::string_view name, const endpoint& address) const noexcept {
@@ -131,8 +139,11 @@ bool admission::presumes_alive(row_id id) noexcept {
 /// Whether the record of a present member may go into the table now. If it must be verified first,
 /// it becomes a candidate.
 bool admission::passes(const record_ptr& instance, const judged_sender& by) {
-  if (!is_valid(*instance)) return false;
-  if (!is_new(*instance)) return true;
+  if (!is_valid(*instance, by.is_fetched)) return false;
+  // News of another process with our name can make us stop, so it must come from a member.
+  if (shared_.is_self(instance->name()) && is_forgeable_)
+    return by.rights.vouches || !shared_.epoch_confirmed;
+  if (!is_new(*instance) && !(is_forgeable_ && has_moved(*instance))) return true;
   // A sender cannot vouch for itself: many processes advertise an address that nobody can reach.
   if (by.is(*instance)) {
     nominate(instance, by);
@@ -144,8 +155,12 @@ bool admission::passes(const record_ptr& instance, const judged_sender& by) {
   const bool may_be_forgotten =
       shared_.counters.tombstones_evicted > 0 ||
       shared_.now - shared_.started >= shared_.settings.timing.tombstone_time;
-  if (by.rights.vouches && !(may_be_forgotten && shared_.table.find(instance->name()) == no_row))
-    return true;
+  const bool is_unknown = shared_.table.find(instance->name()) == no_row;
+  // Even a datagram from a member's address may be forged. While the view is quiet, one more ping
+  // costs next to nothing. While many members join, every member would have to ping every other.
+  const bool is_doubtful =
+      is_forgeable_ && shared_.now - shared_.view_changed >= 2 * shared_.probe_interval();
+  if (by.rights.vouches && !is_doubtful && !(may_be_forgotten && is_unknown)) return true;
   // We follow up on what unknown senders tell us, too. While a cluster forms, most of them are
   // about to become members, and their gossip speeds that up.
   if (by.rights.vouches || candidates_.size() < hearsay_max) {
@@ -166,20 +181,26 @@ bool admission::is_new(const record& instance) const noexcept {
   return known.state == member_state::failed && instance.incarnation > known.incarnation;
 }
 
+/// Whether the record gives a present member another address.
+bool admission::has_moved(const record& instance) const noexcept {
+  const row_id id = shared_.find_instance(instance.name(), instance.epoch);
+  if (id == no_row || !shared_.table.at(id).present()) return false;
+  const record& known = *shared_.table.at(id).subject;
+  return instance.incarnation > known.incarnation && instance.address != known.address;
+}
+
 /// Whether the record could be that of a real member. If not, a counter records the reason.
-bool admission::is_valid(const record& instance) {
+bool admission::is_valid(const record& instance, bool is_fetched) {
   const row_id id = shared_.table.find(instance.name());
   if (id == shared_.self_row) return true;  // local_member refutes false records about us.
-  const evidence known = id == no_row ? evidence{} : shared_.table.at(id).evidence();
-  const std::uint64_t incarnation = instance.epoch > known.epoch ? 0 : known.incarnation;
+  const std::uint64_t known_epoch = id == no_row ? 0 : shared_.table.at(id).subject->epoch;
   if (shared_.settings.allows && !shared_.settings.allows(instance.address)) {
     ++shared_.counters.dropped_not_allowed;
   } else if (instance.name().empty() || instance.epoch == 0 || instance.incarnation == 0 ||
              !address_problem(instance.address).empty()) {
     ++shared_.counters.dropped_bad_record;
-  } else if (generation_of(instance.epoch) > generation_of(known.epoch) + generation_window ||
-             (instance.incarnation > incarnation &&
-              instance.incarnation - incarnation > incarnation_window)) {
+  } else if (generation_of(instance.epoch) > highest_generation(known_epoch, is_fetched) ||
+             instance.incarnation > incarnation_max) {
     ++shared_.counters.dropped_beyond_window;
   } else {
     return true;
@@ -231,18 +252,22 @@ void admission::on_record(row_id id) {
 // Views.
 
 bool admission::take(const view_row& theirs, const judged_sender& by) {
-  if (!theirs.subject || theirs.incarnation < theirs.subject->incarnation) {
+  if (!theirs.subject || theirs.incarnation < theirs.subject->incarnation ||
+      theirs.incarnation > incarnation_max) {
     ++shared_.counters.dropped_bad_record;
     return false;
   }
   const row_id id = shared_.table.find(theirs.subject->name());
-  // We take the tombstone of an unknown name only from a sender that may vouch: it takes up room in
-  // the table, and no ping can show whether that member ever existed.
-  const bool has_right =
-      by.rights.vouches || (by.rights.gossips && (theirs.present() || id != no_row));
+  // We take the tombstone of an unknown instance only from a sender that may vouch, and not from an
+  // unencrypted datagram. No ping can show
+  // whether it ever existed, and we would try to reconnect to its address for hours.
+  const bool is_known =
+      shared_.find_instance(theirs.subject->name(), theirs.subject->epoch) != no_row;
+  const bool has_right = (by.rights.vouches && !is_forgeable_) ||
+                         (by.rights.gossips && (theirs.present() || is_known));
   if (!has_right && id != shared_.self_row) return false;
   const bool is_accepted =
-      theirs.present() ? passes(theirs.subject, by) : is_valid(*theirs.subject);
+      theirs.present() ? passes(theirs.subject, by) : is_valid(*theirs.subject, by.is_fetched);
   return is_accepted && members_.merge(theirs, by.row);
 }
 
@@ -271,6 +296,7 @@ std::optional<refusal> admission::check_request(const sender& from,
 void admission::take(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
                      const view_rows& view) {
   judged_sender by = judge(from, false);
+  by.is_fetched = !is_accepted(stream);
   const auto is_own = [&by](const view_row& theirs) {
     return theirs.subject && by.is(*theirs.subject);
   };
@@ -288,10 +314,12 @@ void admission::take(stream_id stream, const endpoint& peer, const sender& from,
   // A candidate that connected to us may vouch only once it has been admitted.
   const candidate* waiting = candidate_on(stream);
   if (!is_accepted(stream)) {
-    by.rights.vouches = true;
+    by.rights.vouches = by.is_fetched = true;
   } else if (waiting != nullptr) {
     if (waiting->at == candidate::step::refused) return;
     by.rights.vouches = !waiting->pending();
+  } else if (by.row != no_row && shared_.address_of(by.row).bytes != peer.bytes) {
+    by.rights.vouches = false;  // It claims a member's name, but connects from another host.
   }
   // We don't gossip the members that we learn of from a large view. Most of the cluster knows them
   // already, and if each of n newcomers repeated all n members, the traffic would grow with n^2.
@@ -322,7 +350,7 @@ void admission::take_own_row(stream_id stream, const endpoint& peer, const recor
   if (address.is_loopback() && !peer.is_loopback()) {
     problem = "it is a loopback address, and the connection is with " + peer.to_string();
   }
-  if (!is_valid(*instance) && problem.empty()) return;
+  if (!is_valid(*instance, !is_accepted(stream)) && problem.empty()) return;
   candidates_.push_back({.instance = instance, .stream = stream, .is_provisional = is_provisional});
   if (!problem.empty()) return refuse_address(candidates_.back(), problem);
   // If we connected to its advertised address, it has answered there.
@@ -355,11 +383,17 @@ void admission::nominate(const record_ptr& instance, const judged_sender& by, bo
       ++shared_.counters.dropped_unanswered;
       return;
     }
-    known = candidates_.insert(known, {.instance = instance, .is_hearsay = is_hearsay});
+    known = candidates_.insert(
+        known, {.instance = instance, .is_hearsay = is_hearsay, .pings_allowed = 0});
   } else if (instance->incarnation > known->instance->incarnation &&
              !(is_hearsay && known->stream)) {
     needs_ping = instance->address != known->instance->address;
     known->instance = instance;
+  }
+  if (!is_forgeable_) {
+    known->pings_allowed = std::max(known->pings_allowed, tries_max);
+  } else if (std::exchange(known->last_named, shared_.now) != shared_.now && !known->stream) {
+    ++known->pings_allowed;  // Once, however often this datagram names the candidate.
   }
   if (!is_hearsay) known->is_hearsay = false;
   if (is_hearsay && by.state == sender_state::member)
@@ -388,6 +422,8 @@ void admission::send_ping(candidate& waiting) {
   ++waiting.tries;
   waiting.next_try = shared_.now + (waiting.is_hearsay ? shared_.ping_timeout() * waiting.tries
                                                        : total * waiting.tries / gap_units);
+  if (waiting.pings_allowed == 0) return;
+  --waiting.pings_allowed;
   const record& target = *waiting.instance;
   packet& sent = shared_.send_ping(target, waiting.sequence);
   // If we hold the candidate as failed, the ping says so. Its application thus learns that it had

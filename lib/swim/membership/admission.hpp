@@ -9,11 +9,14 @@
 //   2. An instance becomes a member only after it has answered at its address, by UDP or TCP. It
 //      must have answered either us or a sender that has the right to vouch for it. The same holds
 //      for a failed member that returns.
+//      Anybody can write a member's name into a packet, so a sender vouches only from its own
+//      address.
 //   3. A name belongs to the instance that answers. A new instance at another address replaces an
 //      alive member only after a probe of that member has failed.
 //   4. Loopback addresses are accepted only while all members run on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
 //      flood a third party by forging its address.
+//      An address that an unencrypted datagram merely names gets one ping for that datagram.
 //   6. Every sender whose packets can be read may ask who we are (see inspector.hpp).
 //   7. An address is no identity. A packet to a member names the process that it is meant for, and
 //      no other process believes it. That other process may belong to another installation, which
@@ -77,6 +80,12 @@ struct judged_sender {
   sender_rights rights{};
   row_id row = no_row;  ///< The sender's row in the table; set only for `tombstone` and `member`.
 
+  /// The packet came from the sender's recorded address, was encrypted, or came on a connection
+  /// that we opened. Otherwise the sender is behind an address translation, or only claims this
+  /// name.
+  bool is_proven = false;
+  bool is_fetched = false;  ///< The packet is part of a view that we have asked for over TCP.
+
   /// Whether the record describes the sender itself.
   bool is(const record& instance) const noexcept {
     return instance.epoch == epoch && instance.name() == name;
@@ -110,6 +119,9 @@ struct candidate {
   std::uint64_t sequence = 0;
   base::time_point next_try{};
   unsigned tries = 0;
+  /// Rule 5: the pings that we may still send. A try that finds none left passes without a ping.
+  unsigned pings_allowed = ~0u;
+  base::time_point last_named{};
   unsigned closed_ports = 0;  ///< Pings that were answered by "port unreachable".
   swim::refusal refusal{};    ///< Why it was refused.
 
@@ -201,8 +213,9 @@ class admission {
   judged_sender receive(const packet& content, bool holds_key, bool is_reply,
                         const endpoint& source);
   bool passes(const record_ptr& instance, const judged_sender& by);
-  bool is_valid(const record& instance);
+  bool is_valid(const record& instance, bool is_fetched = false);
   bool is_new(const record& instance) const noexcept;
+  bool has_moved(const record& instance) const noexcept;
   std::string_view address_problem(const endpoint& address) const;
   void take_own_row(stream_id stream, const endpoint& peer, const record_ptr& instance,
                     bool is_provisional);
@@ -232,7 +245,8 @@ class admission {
   std::vector<unopened_source> unopened_;  ///< The latest comes last.
   /// The source address of the datagram that is being handled, if rule 5 applies to it.
   std::optional<endpoint> unverified_source_;
-  bool spans_hosts_ = false;  ///< A member on another host has been admitted.
+  bool is_forgeable_ = false;  ///< The packet that is being handled is an unencrypted datagram.
+  bool spans_hosts_ = false;   ///< A member on another host has been admitted.
   bool has_decided_ = false;
 
   static constexpr std::size_t candidates_max = 1024;

@@ -44,8 +44,8 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed >= gossip;
   if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
   if (shared_.now < next_compare_) return;
-  // An overloaded member should not add to the load by comparing views. But under a CPU quota the
-  // overload never ends, so it waits only for so long.
+  // An overloaded member or network should not add to the load by comparing views. But under a CPU
+  // quota the overload never ends, so it waits only for so long.
   differs_since_ = std::min(differs_since_, shared_.now);
   if ((shared_.now < shared_.overloaded_until || shared_.is_congested()) &&
       shared_.now - differs_since_ < 10 * shared_.probe_interval())

@@ -27,14 +27,14 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
   }
   if (!known.present()) return;
   if (may_be_stale(id)) return shared_.urgent_probes.push_back(id);
-  if (exceeds_window(id, item.incarnation) || !accepts_accuser(id, item)) return;
+  if (is_too_high(item.incarnation) || !accepts_accuser(id, item)) return;
   suspect(id, item.incarnation, {item.accuser, item.accuser_epoch, item.refused, item.unreachable});
 }
 
 void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   const row& known = shared_.table.at(id);
   const evidence theirs{known.subject->epoch, item.incarnation, member_state::failed};
-  if (theirs <= known.evidence() || exceeds_window(id, item.incarnation)) return;
+  if (theirs <= known.evidence() || is_too_high(item.incarnation)) return;
   if (!known.present()) return shared_.set_row(id, nullptr, item.incarnation, known.state);
   const row_id by = shared_.table.find(item.accuser);
   // A member that is held down (hold_down.hpp) announces its own failure, which needs no witness.
@@ -65,7 +65,6 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
 }
 
 void failure_detector::on_accusing_row(row_id id, const view_row& theirs, row_id from) {
-  if (exceeds_window(id, theirs.incarnation)) return;
   const row& known = shared_.table.at(id);
   request_refutation(id, known.subject, theirs.incarnation);
   if (theirs.state != member_state::failed) return;
@@ -119,10 +118,9 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
   return true;
 }
 
-/// Whether the incarnation is implausibly far above the one we hold; see incarnation_window.
-bool failure_detector::exceeds_window(row_id id, std::uint64_t incarnation) noexcept {
-  LIFERING_CHECK(incarnation >= shared_.table.at(id).incarnation);
-  if (incarnation - shared_.table.at(id).incarnation <= incarnation_window) return false;
+/// Whether the incarnation is above incarnation_max; counts the dropped update if so.
+bool failure_detector::is_too_high(std::uint64_t incarnation) noexcept {
+  if (incarnation <= incarnation_max) return false;
   ++shared_.counters.dropped_beyond_window;
   return true;
 }

@@ -82,7 +82,7 @@ class failure_detector {
   void gossip_suspicion(row_id id, const accuser& by);
   void check_for_ourselves(row_id id, std::uint64_t incarnation);
   void correct(row_id peer, row_id about);
-  bool exceeds_window(row_id id, std::uint64_t incarnation) noexcept;
+  bool is_too_high(std::uint64_t incarnation) noexcept;
   bool accepts_accuser(row_id id, const update& item);
   std::size_t witnesses_needed(row_id id) const noexcept;
   void set_deadline(suspicion& running);

@@ -33,9 +33,10 @@ void local_member::on_update(const update& item, row_id from) {
     shared_.notify(event_kind::evicted, shared_.self_row);
     return raise_epoch(self.epoch);
   }
-  if (item.incarnation > self.incarnation &&
-      item.incarnation - self.incarnation >= incarnation_window) {
+  if (item.incarnation > incarnation_max) {
     ++shared_.counters.dropped_beyond_window;
+  } else if (item.incarnation > incarnation_max / 2 && item.incarnation > self.incarnation) {
+    raise_epoch(self.epoch);
   } else if (item.kind != update_kind::alive) {
     on_accusation(item, from);
   } else if (item.subject && item.incarnation >= self.incarnation && *item.subject != self &&
@@ -51,6 +52,7 @@ void local_member::on_accusation(const update& item, row_id from) {
   const evidence failure{shared_.self->epoch, item.incarnation, member_state::failed};
   if (is_failure && failure > last_eviction_) {
     last_eviction_ = failure;
+    count_failure();
     if (!shared_.out_of_ring()) shared_.notify(event_kind::evicted, shared_.self_row);
   }
   if (shared_.held_down) {
@@ -64,7 +66,8 @@ void local_member::on_accusation(const update& item, row_id from) {
     // times, and under heavy loss the refutation may have reached nobody. So we repeat it to this
     // sender.
     if (shared_.now - refuted_ >= shared_.spread_time()) send_own_row(from);
-  } else if (is_failure && item.failures >= 2 && shared_.settings.timing.hold_down.count() > 0) {
+  } else if (is_failure && std::min(item.failures, failures_) >= 2 &&
+             shared_.settings.timing.hold_down.count() > 0) {
     begin_hold_down(item);
   } else {
     refute(item.incarnation);
@@ -103,12 +106,23 @@ void local_member::return_to_ring() {
   shared_.notify(event_kind::joined, shared_.self_row);
 }
 
+/// Anybody can claim that we have failed many times. So we keep a count of our own, and believe no
+/// higher one. It includes a failure only if we have noticed trouble ourselves since the last.
+void local_member::count_failure() noexcept {
+  if (shared_.held_down) return;
+  if (shared_.now - failed_at_ >= failure_memory(failures_, shared_.settings.timing.hold_down))
+    failures_ = 0;
+  if (!std::exchange(had_trouble_, false)) return;
+  ++failures_;
+  failed_at_ = shared_.now;
+}
+
 void local_member::begin_hold_down(const update& failure) {
   ++shared_.counters.hold_downs;
   leave_ring(failure.incarnation);
   shared_.held_down = true;
   relapsed_ = false;
-  failures_ = failure.failures;
+  failures_ = std::min(failures_, failure.failures);
   hold_until_ = shared_.now + hold_time(failures_, shared_.settings.timing.hold_down);
   shared_.table.mark_failures(shared_.self_row, failures_, shared_.now);
   shared_.gossip.put(shared_.self_row, gossip_class::failure, shared_.update_of(shared_.self_row));
@@ -119,10 +133,12 @@ void local_member::begin_hold_down(const update& failure) {
 void local_member::extend_hold_down() {
   LIFERING_CHECK(shared_.held_down);
   if (!std::exchange(relapsed_, true)) ++failures_;
+  failed_at_ = shared_.now;
   hold_until_ = shared_.now + hold_time(failures_, shared_.settings.timing.hold_down);
 }
 
 void local_member::after_stall(bool may_be_failed) {
+  on_trouble();
   if (shared_.held_down) extend_hold_down();
   if (!may_be_failed) return;
   const base::duration memory = failure_memory(1, shared_.settings.timing.hold_down);
@@ -144,6 +160,7 @@ void local_member::on_answer(bool is_member) noexcept {
   if (is_member) {
     shared_.epoch_confirmed = admitted_ = true;
     denials_ = 0;
+    counted_at_ = shared_.now;
   } else {
     if (denials_++ == 0) denied_since_ = shared_.now;
     last_denial_ = shared_.now;
@@ -151,6 +168,7 @@ void local_member::on_answer(bool is_member) noexcept {
 }
 
 void local_member::update_connectivity() {
+  epoch_before_input_ = shared_.self->epoch;
   const connectivity before = shared_.connectivity;
   // A denial is an ack that says that its sender does not count us as a member. News of our join
   // takes time to spread, so we conclude that we are refused only if the denials go on for a while.
@@ -183,7 +201,9 @@ void local_member::update_connectivity() {
 //
 // A higher epoch usually belongs to a process that ended before we started, remembered by members
 // that we could not reach then. So we stop only for an instance that answers a ping, and otherwise
-// raise our epoch. Of two running instances only the one with the lower epoch stops.
+// raise our epoch. Of two running instances only the one with the lower epoch stops, and only once
+// its own peers no longer count it as a member. A forger can answer a ping, but it cannot keep our
+// peers from acknowledging our probes.
 
 void local_member::on_newer_instance(const update& item) {
   const record_ptr& theirs = item.subject;
@@ -196,7 +216,10 @@ void local_member::on_newer_instance(const update& item) {
       evidence{theirs->epoch, theirs->incarnation} <= evidence{known->epoch, known->incarnation})
     return;
   conflict_.instance = theirs;
-  if (!known || theirs->epoch != known->epoch) conflict_.pings_left = conflict_pings_max;
+  if (!known || theirs->epoch != known->epoch) {
+    conflict_.pings_left = conflict_pings_max;
+    conflict_.has_answered = false;
+  }
   if (!known) probe_conflict();
 }
 
@@ -207,6 +230,7 @@ bool local_member::has_conflict() const noexcept {
 /// Pings the newer instance of our name, directly and through a helper. If it has stayed silent for
 /// long enough, we take the name over by raising our epoch.
 void local_member::probe_conflict() {
+  if (must_give_way()) return stop_for(conflict_.instance);
   const auto interval = shared_.settings.timing.probe_interval;
   // While we hear no peer at all, we may be cut off, and the other instance's silence proves
   // nothing.
@@ -217,6 +241,7 @@ void local_member::probe_conflict() {
   conflict_.sequence = shared_.next_sequence();
   shared_.send_ping(*conflict_.instance, conflict_.sequence);
   if (shared_.others() == 0) return;
+  shared_.urgent_probes.push_back(shared_.random_peer());  // Asks whether we are still a member.
   shared_.datagram(shared_.random_peer())
       .set_ping_request(conflict_.sequence, *conflict_.instance,
                         static_cast<std::uint32_t>(interval.count()));
@@ -224,8 +249,13 @@ void local_member::probe_conflict() {
 
 bool local_member::on_ack(std::uint64_t sequence) {
   if (!has_conflict() || sequence != conflict_.sequence) return false;
-  stop_for(conflict_.instance);
+  conflict_.has_answered = true;
+  if (must_give_way()) stop_for(conflict_.instance);
   return true;
+}
+
+bool local_member::must_give_way() const noexcept {
+  return conflict_.has_answered && shared_.now - counted_at_ > 3 * shared_.probe_interval();
 }
 
 void local_member::on_name_in_use(const record_ptr& holder) {
@@ -248,17 +278,20 @@ const record& local_member::name_holder() const noexcept {
 
 /// Whether this epoch is so far above ours that peers would reject the one after it (see
 /// generation_window). Counts the dropped update if so.
-bool local_member::exceeds_window(std::uint64_t epoch) noexcept {
-  if (generation_of(epoch) - generation_of(shared_.self->epoch) < generation_window) return false;
+bool local_member::exceeds_window(std::uint64_t epoch, bool is_fetched) noexcept {
+  if (generation_of(epoch) < highest_generation(epoch_before_input_, is_fetched)) return false;
   ++shared_.counters.dropped_beyond_window;
   return true;
 }
 
-void local_member::raise_epoch(std::uint64_t remembered) {
-  if (!shared_.running() || remembered < shared_.self->epoch || exceeds_window(remembered)) return;
+void local_member::raise_epoch(std::uint64_t remembered, bool is_fetched) {
+  if (!shared_.running() || remembered < shared_.self->epoch ||
+      exceeds_window(remembered, is_fetched))
+    return;
   record_fields next = fields_of(*shared_.self);
   next.epoch = make_epoch(generation_of(remembered) + 1, salt_of(shared_.self->epoch));
   next.incarnation = next.broadcasts = 0;
+  failures_ = 0;
   const bool was_held_down = std::exchange(shared_.held_down, false);
   publish(std::move(next), gossip_class::refutation);
   if (was_held_down && !shared_.out_of_ring()) shared_.notify(event_kind::joined, shared_.self_row);

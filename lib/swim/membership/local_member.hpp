@@ -26,15 +26,15 @@ class local_member {
 
   /// Continues as a new instance whose epoch is above `remembered`, the epoch that the cluster
   /// remembers for our name. Does nothing if ours is higher already.
-  void raise_epoch(std::uint64_t remembered);
+  /// `is_fetched` is as in highest_generation().
+  void raise_epoch(std::uint64_t remembered, bool is_fetched = false);
   /// Called for a ping whose target is not this instance. Returns true if it was meant for an
   /// earlier instance of our name; the caller then answers with our record, so that the sender
   /// learns of the restart. If no member has confirmed our epoch yet, it is first raised above the
   /// target's.
   bool succeeds_target(const ping& request);
 
-  /// Returns true if the ack answers our ping to a newer instance of our name. That instance is
-  /// evidently running, so we stop.
+  /// Returns true if the ack answers our ping to a newer instance of our name.
   bool on_ack(std::uint64_t sequence);
 
   /// A member has refused us because `holder` has our name and answers probes. We stop, unless
@@ -55,6 +55,8 @@ class local_member {
   /// Starts a new instance after a leave.
   void rejoin();
 
+  /// A probe of ours got no answer at all, which may be our own fault.
+  void on_trouble() noexcept { had_trouble_ = true; }
   /// Called after our process has stalled. `may_be_failed` says that the stall was long enough for
   /// the others to have declared us failed.
   void after_stall(bool may_be_failed);
@@ -68,23 +70,30 @@ class local_member {
   void send_own_row(row_id to);
   void leave_ring(std::uint64_t incarnation);
   void return_to_ring();
+  void count_failure() noexcept;
   void begin_hold_down(const update& failure);
   void extend_hold_down();
   void on_newer_instance(const update& item);
   bool has_conflict() const noexcept;
   void probe_conflict();
+  bool must_give_way() const noexcept;
   void stop_for(record_ptr holder);
-  bool exceeds_window(std::uint64_t epoch) noexcept;
+  bool exceeds_window(std::uint64_t epoch, bool is_fetched = false) noexcept;
 
   shared_state& shared_;
   const failure_detector& detector_;
   base::time_point refuted_{};  ///< When we last refuted an accusation.
   /// The latest `failed` update about us that we have reported to the application.
   evidence last_eviction_{};
+  /// The window of generations counts from this epoch, so that the updates of one packet cannot
+  /// raise ours step by step.
+  std::uint64_t epoch_before_input_ = shared_.self->epoch;
 
   // Hold-down.
   base::time_point hold_until_{};
-  unsigned failures_ = 0;
+  std::uint32_t failures_ = 0;    ///< Our recent failures, by our own count.
+  base::time_point failed_at_{};  ///< When the last of them happened.
+  bool had_trouble_ = false;  ///< Since then we have stalled, or a probe of ours went unanswered.
   /// We are held down, are stalled or cut off again, and have counted that as one more failure.
   bool relapsed_ = false;
   base::time_point last_stall_ = base::never;
@@ -94,8 +103,9 @@ class local_member {
   bool owes_refutation_ = false;  ///< We have left a suspicion unanswered for that reason.
 
   // Connectivity.
-  bool admitted_ = false;  ///< A peer has said that we are a member.
-  unsigned denials_ = 0;   ///< Consecutive answers that said that we are not a member.
+  bool admitted_ = false;          ///< A peer has said that we are a member.
+  unsigned denials_ = 0;           ///< Consecutive answers that said that we are not a member.
+  base::time_point counted_at_{};  ///< When a peer last said that we are a member.
   base::time_point denied_since_{};
   base::time_point last_denial_{};
 
@@ -105,6 +115,7 @@ class local_member {
     std::uint64_t sequence = 0;  ///< Of our last ping to it.
     base::time_point next_ping{};
     int pings_left = 0;
+    bool has_answered = false;
   } conflict_;
 
   /// How many pings a newer instance of our name gets before we take it for dead. At 40 % packet

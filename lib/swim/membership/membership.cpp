@@ -100,7 +100,8 @@ void membership::apply_left(row_id id, std::uint64_t incarnation) {
   if (known.state == member_state::left) return;
   const bool was_present = known.present();
   detector_.dismiss(id);
-  shared_.set_row(id, nullptr, std::max(known.incarnation, incarnation), member_state::left);
+  shared_.set_row(id, nullptr, std::clamp(incarnation, known.incarnation, incarnation_max),
+                  member_state::left);
   ++shared_.counters.updates_new;
   if (was_present) shared_.notify(event_kind::left, id);
   shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));

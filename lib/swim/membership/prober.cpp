@@ -310,6 +310,7 @@ void prober::conclude(probe& pending) {
   // A helper that sent neither an ack nor a nack suggests that we are the one who cannot hear
   // (Lifeguard IV-A).
   if (!ended.udp_refused) {
+    local_.on_trouble();
     shared_.counters.nacks_missed += ended.helpers - ended.nacks;
     shared_.health.worse(ended.helpers - ended.nacks);
   }

@@ -166,7 +166,7 @@ void stream_sessions::on_reply(session& at, const packet& content, const judged_
              reply && is_exchange && at.reached == stage::opening) {
     at.reached = stage::receiving;
     if (!shared_.epoch_confirmed && reply->remembered_epoch > shared_.self->epoch) {
-      local_.raise_epoch(reply->remembered_epoch);
+      local_.raise_epoch(reply->remembered_epoch, true);
     }
   } else if (const auto* rows = std::get_if<view_rows>(&content.body);
              rows && at.reached == stage::receiving) {

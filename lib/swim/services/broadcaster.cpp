@@ -34,13 +34,19 @@ broadcaster::progress& broadcaster::progress_of(row_id id) {
 
 void broadcaster::on_record(row_id id, bool unknown) {
   const record& subject = *shared_.table.at(id).subject;
-  if (subject.broadcasts == 0) return;
+  if (subject.broadcasts == 0 && !progress_.contains(id)) return;
   progress& of = progress_of(id);
+  // The number never falls, unless the previous record was forged. The origin is yet to use the
+  // numbers in between, so we must not count them as delivered.
+  if (subject.broadcasts < of.sent) {
+    of.delivered = std::min(of.delivered, subject.broadcasts);
+    of.later = 0;
+  }
   // A member that has just started does not pull broadcasts from before its time.
   const base::duration recent = 20 * shared_.probe_interval();
   const bool newcomer = unknown && shared_.now - shared_.started < recent;
   if (newcomer) of.skip_to(subject.broadcasts);
-  of.sent = std::max(of.sent, subject.broadcasts);
+  of.sent = subject.broadcasts;
   if (of.sent > window) of.skip_to(of.sent - window);
   schedule_pull(of);
 }
@@ -48,13 +54,15 @@ void broadcaster::on_record(row_id id, bool unknown) {
 void broadcaster::on_broadcast(const broadcast& heard) {
   if (shared_.is_self(heard.origin)) return;
   const row_id id = shared_.find_instance(heard.origin, heard.origin_epoch);
-  if (id == no_row) {
+  // A number that the origin's record does not cover yet may be forged, and would then displace the
+  // real broadcast with that number.
+  if (id == no_row || heard.sequence > shared_.table.at(id).subject->broadcasts) {
     ++shared_.counters.broadcasts_early;  // We will pull it when the origin's record has arrived.
     return;
   }
   progress& of = progress_of(id);
   if (!mark_delivered(of, heard.sequence)) return;
-  of.sent = std::max(of.sent, heard.sequence);
+  of.pulls = 0;
   schedule_pull(of);
   ++shared_.counters.broadcasts_delivered;
   // A stream, or a peer with a higher limit, can bring a broadcast that is too large for us to
@@ -122,7 +130,7 @@ void broadcaster::pull(row_id id, progress& of) {
       broadcast_pull{std::string(stored.subject->name()), of.epoch, of.delivered};
 }
 
-void broadcaster::on_pull(row_id by, const broadcast_pull& asked) {
+void broadcaster::on_pull(row_id by, const broadcast_pull& asked, bool is_proven) {
   packet* answer = nullptr;
   std::size_t datagrams = 0;
   for (const broadcast_queue::entry& kept : shared_.broadcasts.kept()) {
@@ -133,6 +141,7 @@ void broadcaster::on_pull(row_id by, const broadcast_pull& asked) {
       answer = &shared_.datagram(by);
     }
     answer->broadcasts.push_back(kept.content);
+    if (!is_proven) return;
   }
 }
 

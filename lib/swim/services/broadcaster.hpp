@@ -23,7 +23,9 @@ class broadcaster {
   bool send(const std::string& payload);
 
   void on_broadcast(const broadcast& heard);
-  void on_pull(row_id by, const broadcast_pull& asked);
+  /// A request that may be forged (see judged_sender::is_proven) is answered with one broadcast
+  /// only.
+  void on_pull(row_id by, const broadcast_pull& asked, bool is_proven);
 
   /// A record was accepted; `unknown` if its name was not in the table before.
   void on_record(row_id id, bool unknown);
@@ -39,7 +41,7 @@ class broadcaster {
     std::uint64_t epoch = 0;
     std::uint64_t delivered = 0;  ///< All sequence numbers up to this one were delivered.
     std::uint64_t later = 0;      ///< Bit i is set if number `delivered` + 1 + i was delivered too.
-    std::uint64_t sent = 0;       ///< The last number that the origin is known to have sent.
+    std::uint64_t sent = 0;       ///< The number in the origin's latest record.
     unsigned pulls = 0;
     base::time_point pull_at = base::never;
 

@@ -6,6 +6,9 @@
 // no timers for it. Instead a `failed` update carries the number of the instance's recent failures,
 // and the member itself delays its refutation.
 //
+// The member believes that number only as far as it has noticed trouble itself, so that forged
+// updates cannot hold a healthy member down.
+//
 // A new instance starts with no failures, since a restart is not flapping. Failures of many members
 // at once do not count either. They point to a partition, and if both sides of it held themselves
 // down, no member would remain.

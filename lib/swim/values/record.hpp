@@ -188,10 +188,21 @@ constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt)
   return (generation << epoch_salt_bits) | salt_of(salt);
 }
 
-/// We drop an update whose generation or incarnation is more than this above the one that we hold.
-/// Otherwise a single forged or corrupt packet could claim the highest possible number, which the
-/// member could never exceed to refute it.
+// A forged or corrupt packet must not be able to claim a number that its subject cannot exceed to
+// refute it. So both numbers of an instance have limits, and higher ones are dropped.
+
+/// A member that is accused with an incarnation in the upper half of this range does not refute
+/// with a higher one. It takes the next epoch, where incarnations begin at 1 again.
+inline constexpr std::uint64_t incarnation_max = std::uint64_t{1} << 48;
+
+/// How far one packet may raise the generation of a name.
 inline constexpr std::uint64_t generation_window = std::uint64_t{1} << 24;
-inline constexpr std::uint64_t incarnation_window = std::uint64_t{1} << 24;
+
+/// The highest generation that we accept for a name whose epoch we know as `known` (0 if unknown).
+/// A view that we have fetched from a peer of our choice may go far beyond the window. Otherwise a
+/// newcomer could never learn of a member whose generation a forger had once pushed up.
+constexpr std::uint64_t highest_generation(std::uint64_t known, bool is_fetched) noexcept {
+  return is_fetched ? std::uint64_t{1} << 31 : generation_of(known) + generation_window;
+}
 
 }  // namespace lifering::swim

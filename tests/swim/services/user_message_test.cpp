@@ -191,7 +191,10 @@ TEST_CASE("a reliable message to an address that leads to ourselves is said to b
   moved.id = command_id{1};
   moved.address = alias;
   v.command(1, moved);
-  REQUIRE(v.run_until([&] { return v.same_view(); }, 1s));
+  // Only an encrypted packet is believed without an answer from the new address.
+  const packet news = v.machine(1).updates_within(1400);
+  v.command(0, packet_received{v.at(1).address, news, true});
+  REQUIRE(v.same_view());
   v.at(0).done.clear();
   send(v, 0, "m2", true, "hello", 900);
   REQUIRE(v.run_until([&] { return !v.at(0).done.empty(); }, 100ms));

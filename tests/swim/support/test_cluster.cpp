@@ -129,6 +129,7 @@ void test_cluster::deliver(std::size_t to, std::function<void()> what) {
 
 void test_cluster::send(std::size_t from, const endpoint& to, const packet& content) {
   const std::size_t target = by_address(to);
+  if (target == nobody && outside) outside(from, to, content);
   if (target == nobody || is_cut(from, target)) return;
   if ((filter && !filter(from, target, content)) || (mismatch && mismatch(from, target))) return;
   LIFERING_CHECK(size_bound(content) <= settings_.datagram_budget);

@@ -94,6 +94,8 @@ class test_cluster {
 
   /// Sees every packet on its way; false drops it.
   std::function<bool(std::size_t from, std::size_t to, const packet&)> filter;
+  /// Sees the datagrams to addresses that no member has.
+  std::function<void(std::size_t from, const endpoint& to, const packet&)> outside;
   /// Whether a firewall turns streams away, and says so.
   std::function<bool(std::size_t from, std::size_t to)> refuses_stream;
   /// Chooses the member that answers at a shared address; by default the newest.
