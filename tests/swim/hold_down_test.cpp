@@ -214,7 +214,7 @@ TEST_CASE("a process that is stopped again and again is held down as well", "[sw
 }
 
 TEST_CASE("a cut through the middle, again and again, holds nobody down", "[swim][hold]") {
-  test_cluster v(8);
+  test_cluster v(8, {}, GENERATE(1u, 2u, 6u, 7u));
   v.form();
   for (int round = 0; round < 3; ++round) {
     for (std::size_t a = 0; a < 4; ++a) {

@@ -367,13 +367,15 @@ void failure_detector::declare_failed(row_id id, std::uint64_t incarnation, std:
 std::uint32_t failure_detector::count_failure(row_id id) const {
   const base::duration first = shared_.settings.timing.hold_down;
   if (first.count() == 0) return 0;
-  std::size_t lately = 1;
+  // Suspects count too, the subject among them. In a partition they are about to fail, and the first
+  // of them would otherwise look like a single failure.
+  std::size_t lately = suspicions_.size();
   for (row_id other = 0; other < shared_.table.id_limit(); ++other) {
     const row& each = shared_.table.at(other);
     lately +=
         each.state == member_state::failed && shared_.now - each.since < failure_memory(1, first);
   }
-  if (!is_single_failure(lately, shared_.table.present() - 1)) return 0;
+  if (!is_single_failure(lately, shared_.table.present() - suspicions_.size())) return 0;
   const row& known = shared_.table.at(id);
   const bool again = shared_.now - known.failed_at < failure_memory(known.failures, first);
   return (again ? known.failures : 0u) + 1;
