@@ -59,7 +59,7 @@ class generator {
   std::uint64_t number() {
     const auto kind = below(256);
     if (kind < 240) return (kind + 1) % 8;
-    return (kind < 248 ? incarnation_window : ~std::uint64_t{0}) - kind % 2;
+    return (kind < 248 ? incarnation_max : ~std::uint64_t{0}) - kind % 2;
   }
   std::uint32_t number32() { return static_cast<std::uint32_t>(number()); }
 
