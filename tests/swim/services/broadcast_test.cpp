@@ -111,6 +111,10 @@ TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagr
   };
   packet made;
   made.from = {.name = name, .epoch = peer->epoch, .incarnation = peer->incarnation};
+  record_fields announced = fields_of(*peer);
+  announced.broadcasts = 2;
+  ++announced.incarnation;
+  made.updates.emplace_back().subject = make_record(announced);
   made.broadcasts = {{name, peer->epoch, 1, std::string(1400, 'x')},
                      {name, peer->epoch, 2, std::string(largest, 'x')}};
   v.inject(0, peer->address, made);
