@@ -17,10 +17,10 @@
 #include <list>
 #include <memory>
 #include <optional>
-#include <set>
 #include <sstream>
 #include <string>
 #include <utility>  // Boost 1.74 uses std::exchange without including it.
+#include <vector>
 // Boost comes second for that reason.
 #include <boost/asio.hpp>
 #include <boost/beast/core.hpp>
@@ -45,12 +45,16 @@ using response = http::response<http::string_body>;
 inline constexpr std::size_t buffer_size = 16 << 10;  ///< Also the limit for a message's header.
 inline constexpr std::ptrdiff_t header_lines_max = 128;
 inline constexpr std::size_t body_max = 1 << 20;  ///< Of a request.
-inline constexpr std::size_t uploads_max = 16;    ///< Requests with bodies over `buffer_size`.
 inline constexpr std::ptrdiff_t hops_max = 8;     ///< Proxies that a request may pass.
 
 inline constexpr auto header_timeout = 5s;     ///< Includes the idle time before a request.
 inline constexpr auto transfer_timeout = 30s;  ///< For a request's body, or a piece of a response.
 inline constexpr auto stop_timeout = 20s;      ///< For the requests that are under way at the end.
+
+// Which clients count as stalled. They are disconnected only when others need what they hold.
+inline constexpr std::size_t rate_min = 32 << 10;  ///< In bytes per second.
+inline constexpr auto credit_max = 500ms;          ///< The pause that a faster client can earn.
+inline constexpr auto stall_time = 50ms;           ///< How far a client may fall behind.
 
 /// A client needs up to two descriptors, and idle connections to servers a quarter of one. So a
 /// quarter of the process's descriptors is always left for other purposes, such as gossip.
@@ -137,8 +141,16 @@ struct client : connection {
   }
   void stop_waiting() { waiting_since = steady_clock::time_point::max(); }
 
+  /// Forgives as much waiting as these bytes take at `rate_min`, so a trickle doesn't hide a stall.
+  /// The deadline stays.
+  void count_progress(std::size_t bytes) {
+    const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / rate_min);
+    waiting_since = std::min(waiting_since + earned, steady_clock::now() + credit_max);
+  }
+
   awaitable<void> send(std::string bytes) {
     start_waiting(transfer_timeout);
+    count_progress(bytes.size());
     co_await asio::async_write(stream, asio::buffer(bytes), use_awaitable);
     stop_waiting();
   }
@@ -153,47 +165,64 @@ struct client : connection {
   }
 
   steady_clock::time_point waiting_since = steady_clock::now();
+  std::size_t charged = 0;  ///< The bytes of its request that count against the upload budget.
   unsigned version = 11;
   bool is_head = false;
   bool keep_alive = false;
 };
 
-/// Limits how many clients hold something, such as a connection. A plain limit would let a few slow
-/// clients lock all others out. So when the quota is full, a newcomer displaces the holder that has
-/// kept us waiting for longest, once that wait exceeds `grace`.
-class quota {
- public:
-  quota(std::size_t size, steady_clock::duration grace) : size_(size), grace_(grace) {}
+/// Disconnects and removes the client that has stalled for longest. False if none has stalled.
+/// Without this, a few slow clients could use up a limit and lock all others out.
+inline bool displace_stalled(std::vector<client*>& clients) {
+  const auto slowest = std::ranges::min_element(clients, {}, &client::waiting_since);
+  if ((*slowest)->waiting_since >= steady_clock::now() - stall_time) return false;
+  (*slowest)->stream.close();
+  clients.erase(slowest);
+  return true;
+}
 
-  /// False if the newcomer was disconnected meanwhile, or has waited in vain.
-  awaitable<bool> enter(client& newcomer) {
-    const auto deadline = steady_clock::now() + transfer_timeout;
-    while (holders_.size() >= size_) {
-      const auto now = steady_clock::now();
-      if (now > deadline || !newcomer.stream.socket().is_open()) co_return false;
-      const auto slowest = std::ranges::min_element(holders_, {}, &client::waiting_since);
-      if ((*slowest)->waiting_since < now - grace_) {
-        (*slowest)->stream.close();
-        holders_.erase(slowest);
-      } else {
-        co_await sleep_for(grace_ / 10);
-      }
+/// Limits the memory for request bodies. A client is charged for the bytes that it has sent beyond
+/// the first `buffer_size`, not for those that it has announced. The oldest uploads may go on even
+/// when the budget is used up, or else it could fill with halves of bodies and none would finish.
+class upload_budget {
+ public:
+  /// Waits until the client, which has sent `received` bytes of a body, may send another piece.
+  /// False if it was disconnected or the deadline has passed.
+  awaitable<bool> wait_for_room(client& peer, std::size_t received,
+                                steady_clock::time_point deadline) {
+    if (received <= buffer_size) co_return true;
+    if (peer.charged == 0) uploads_.push_back(&peer);
+    peer.charged = received - buffer_size;
+    // The time that the client waits for us is not held against it.
+    const auto behind = steady_clock::now() - peer.waiting_since;
+    peer.stop_waiting();
+    while (!has_room_for(peer)) {
+      if (steady_clock::now() > deadline || !peer.stream.socket().is_open()) co_return false;
+      if (!displace_stalled(uploads_)) co_await sleep_for(stall_time);
     }
-    holders_.insert(&newcomer);
+    peer.waiting_since = steady_clock::now() - behind;
     co_return true;
   }
 
-  void leave(client& holder) { holders_.erase(&holder); }
-
-  void disconnect_all() {
-    for (client* holder : holders_)
-      holder->stream.close();
+  void release(client& peer) {
+    if (std::exchange(peer.charged, 0) != 0) std::erase(uploads_, &peer);
   }
 
  private:
-  std::size_t size_;
-  steady_clock::duration grace_;
-  std::set<client*> holders_;
+  static constexpr std::size_t exempt = 16;  ///< How many of the oldest uploads never wait.
+  /// In bytes, for all other uploads together. Their growing buffers can take twice as much.
+  static constexpr std::size_t budget = 8 << 20;
+
+  bool has_room_for(const client& peer) const {
+    std::size_t used = 0;
+    for (std::size_t i = 0; i < uploads_.size(); ++i) {
+      if (i < exempt && uploads_[i] == &peer) return true;
+      if (i >= exempt) used += uploads_[i]->charged;
+    }
+    return used < budget;
+  }
+
+  std::vector<client*> uploads_;  ///< The oldest first.
 };
 
 /// Runs `io` on a thread of its own, and serves from construction on.
@@ -214,7 +243,10 @@ class server {
   ~server() {
     asio::post(io_, [this] { acceptor_.close(); });
     if (running_.wait_for(stop_timeout) == std::future_status::ready) return;
-    asio::post(io_, [this] { connections_.disconnect_all(); });
+    asio::post(io_, [this] {
+      for (client* peer : clients_)
+        peer->stream.close();
+    });
     running_.wait();
   }
 
@@ -228,12 +260,14 @@ class server {
         continue;
       }
       auto peer = std::make_shared<client>(std::move(socket));
-      const bool admitted = co_await connections_.enter(*peer);
-      if (!admitted) continue;
+      while (clients_.size() >= clients_max_) {
+        if (!displace_stalled(clients_)) co_await sleep_for(stall_time / 10);
+      }
+      clients_.push_back(peer.get());
       // An exception means that the connection is broken or has timed out. It just ends.
       asio::co_spawn(io_, converse(*peer), [this, peer](const std::exception_ptr&) {
-        connections_.leave(*peer);
-        uploads_.leave(*peer);
+        std::erase(clients_, peer.get());
+        uploads_.release(*peer);
       });
     }
   }
@@ -259,7 +293,7 @@ class server {
       } else {
         co_await handle_(peer, asked);
       }
-      uploads_.leave(peer);
+      uploads_.release(peer);
     } while (peer.keep_alive);
 
     // Closing with unread input would reset the connection, which can destroy the last response.
@@ -289,13 +323,13 @@ class server {
     beast::flat_buffer& content = parser.get().body();
     content.max_size(body_max);
     peer.start_waiting(transfer_timeout);
-    for (bool is_upload = false; !parser.is_done();) {
-      if (!is_upload && content.size() > buffer_size) {
-        is_upload = co_await uploads_.enter(peer);
-        if (!is_upload) throw bad_message(http::status::service_unavailable, "too many uploads");
-        peer.start_waiting(transfer_timeout);
-      }
+    const auto deadline = steady_clock::now() + transfer_timeout;
+    while (!parser.is_done()) {
+      const std::size_t received = content.size();
+      const bool has_room = co_await uploads_.wait_for_room(peer, received, deadline);
+      if (!has_room) throw bad_message(http::status::service_unavailable, "too many uploads");
       co_await peer.read_piece(parser);
+      peer.count_progress(content.size() - received);
     }
     peer.stop_waiting();
     peer.keep_alive = parser.keep_alive() && acceptor_.is_open();
@@ -307,8 +341,9 @@ class server {
   asio::io_context& io_;
   tcp::acceptor acceptor_;
   handler handle_;
-  quota connections_{clients_max(), 50ms};
-  quota uploads_{uploads_max, 500ms};
+  std::size_t clients_max_ = clients_max();
+  std::vector<client*> clients_;
+  upload_budget uploads_;
   std::future<void> running_;
 };
 

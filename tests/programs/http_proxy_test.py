@@ -260,6 +260,33 @@ class Limits(Deployment):
             list(pool.map(self.connect, [upload[:-1]] * 100))
         self.assertEqual(self.talk(upload), OK)
 
+    def expect_steady_uploads_to_finish(self, count, piece):
+        """Each client sends 16 pieces, with pauses between them."""
+        def upload(_):
+            with self.connect(f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {16 * piece}||{'x' * piece}") as client:
+                for _ in range(15):
+                    time.sleep(0.06)
+                    client.sendall(bytes(piece))
+                return client.recv(100)
+
+        with ThreadPoolExecutor(count) as pool:
+            self.assertEqual(list(pool.map(upload, range(count))), [OK] * count)
+
+    def test_steady_uploads_finish_although_they_need_more_memory_than_there_is(self):
+        self.start()
+        self.expect_steady_uploads_to_finish(60, MIB // 16)
+
+    def test_steady_uploads_finish_although_they_need_more_connections_than_there_are(self):
+        self.start(files=96)
+        self.expect_steady_uploads_to_finish(40, 16384)
+
+    def test_stalled_uploads_are_charged_only_for_what_they_have_sent(self):
+        self.start()
+        upload = f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {MIB}||"
+        stalled = [self.connect(upload + "x" * 17 * 1024) for _ in range(300)]
+        self.assertEqual(self.talk(upload + "x" * MIB), OK)
+        self.assertEqual(select.select(stalled, [], [], 0)[0], [], "the upload had to wait for others to be displaced")
+
     def test_a_response_of_any_size_passes_in_bounded_memory(self):
         self.start()
         self.service.answer = lambda _: [crlf(f"HTTP/1.1 200 OK|Content-Length: {100 * MIB}||")] + [bytes(MIB)] * 100
