@@ -12,9 +12,11 @@
 // the next. A POST or PATCH that may have arrived is not repeated; it gets 502.
 // Sessions: `X-Session: new` opens one, and the answer has its id in that header. Requests with the
 // id go to the same instance even after the tenant has moved, until a DELETE or ten idle seconds.
+// Only the tenant that opened a session can use it, and a tenant may have 256 on an instance.
 // Restarts: on SIGTERM an instance gives its tenants away, waits until all routers know that and
 // its sessions have ended, and only then stops listening. No request fails.
 //
+// X-Tenant is believed as it comes, so whatever authenticates your clients must set it.
 // This file has the routing. The handling of HTTP, with its limits, is in http_proxy.hpp.
 #include <signal.h>
 
@@ -26,6 +28,7 @@
 #include <lifering/monitor.hpp>
 #include <map>
 #include <mutex>
+#include <random>
 #include <set>
 
 #include "http_proxy.hpp"
@@ -97,10 +100,13 @@ class instance {
 
  private:
   static constexpr std::size_t sessions_max = 10'000;
+  static constexpr std::ptrdiff_t sessions_per_tenant_max = 256;
+  static constexpr std::size_t tenant_size_max = 256;  ///< Each session stores its tenant's name.
 
   web::response answer(const web::request& request) {
     const lifering::member self = cluster_.self();
-    auto response = text_response(status::ok, self.name + ' ' + std::string(request["X-Tenant"]));
+    const std::string tenant(request["X-Tenant"]);
+    auto response = text_response(status::ok, self.name + ' ' + tenant);
     response.set("X-Instance", self.name);
     std::string id(request["X-Session"]);
     if (id.empty()) return response;
@@ -108,30 +114,52 @@ class instance {
     const std::lock_guard lock(mutex_);
     expire_sessions();
     if (id == "new") {
-      if (last_used_.size() == sessions_max) {
+      if (tenant.size() > tenant_size_max) {
+        return text_response(status::bad_request, "X-Tenant may have 256 bytes in a session");
+      }
+      if (sessions_of(tenant) == sessions_per_tenant_max || last_used_.size() == sessions_max) {
         return text_response(status::service_unavailable, "too many sessions");
       }
-      // Routers read the name; the epoch keeps the ids of a restarted instance apart.
-      id = std::to_string(self.epoch) + '-' + std::to_string(++opened_) + '@' + self.name;
-    } else if (last_used_.erase(id) == 0) {
+      id = random_id() + '@' + self.name;  // Routers read the name.
+    } else if (last_used_.erase({tenant, id}) == 0) {
       return text_response(status::gone, "the session has ended");
     }
-    if (request.method() != verb::delete_) last_used_[id] = steady_clock::now();
+    if (request.method() != verb::delete_) last_used_[{tenant, id}] = steady_clock::now();
     if (last_used_.empty()) no_sessions_.notify_all();
     response.set("X-Session", id);
     return response;
   }
 
+  std::ptrdiff_t sessions_of(const std::string& tenant) const {
+    const auto first = last_used_.lower_bound({tenant, ""});
+    const auto is_of_another = [&](const auto& session) { return session.first.first != tenant; };
+    return std::distance(first, std::find_if(first, last_used_.end(), is_of_another));
+  }
+
+  /// 128 bits that nobody can guess.
+  std::string random_id() {
+    std::string id;
+    while (id.size() < 32)
+      id += "0123456789abcdef"[random_() % 16];
+    return id;
+  }
+
+  /// This visits all sessions, so it acts at most once a second.
   void expire_sessions() {
-    const auto oldest = steady_clock::now() - session_idle_time;
+    const auto now = steady_clock::now();
+    if (now < next_expiry_) return;
+    next_expiry_ = now + 1s;
+    const auto oldest = now - session_idle_time;
     std::erase_if(last_used_, [oldest](const auto& session) { return session.second < oldest; });
   }
 
   const lifering::cluster& cluster_;
   std::mutex mutex_;
   std::condition_variable no_sessions_;
-  std::map<std::string, steady_clock::time_point> last_used_;  ///< By session id.
-  std::uint64_t opened_ = 0;
+  /// By tenant and session id.
+  std::map<std::pair<std::string, std::string>, steady_clock::time_point> last_used_;
+  steady_clock::time_point next_expiry_;
+  std::random_device random_;
 };
 
 /// Chooses an instance for each request. It needs no lock, since one thread serves all clients.

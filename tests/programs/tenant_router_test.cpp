@@ -138,6 +138,23 @@ TEST_CASE("a session ends on the instance where it began, which drains until the
   CHECK(service.ask("GET", "acme", session) == "410");
 }
 
+TEST_CASE("a tenant can neither use nor crowd out the sessions of another", "[examples]") {
+  const deployment service(1, {"--timeout", "60000"});
+  const std::string session = service.send("GET", "acme", "new").get_header_value("X-Session");
+  CHECK(service.ask("GET", "mallory", session) == "410");
+  CHECK(service.ask("DELETE", "mallory", session) == "410");
+  CHECK(service.ask("GET", "acme", session) == "1");
+
+  int opened = 0;
+  while (opened < 1000 && service.ask("GET", "mallory", "new") == "1")
+    ++opened;
+  CHECK(opened >= 256);  // More if some have expired meanwhile.
+  CHECK(opened < 1000);
+  CHECK(service.ask("GET", "acme", "new") == "1");
+  CHECK(service.ask("GET", "zenith", "new") == "1");
+  CHECK(service.ask("GET", std::string(257, 'x'), "new") == "400");
+}
+
 TEST_CASE("tenant_router moves on from an instance that is killed or frozen", "[examples]") {
   deployment service(2, {"--timeout", "3000"});
   const std::string home = service.ask("GET", "acme");
