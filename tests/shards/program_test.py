@@ -242,6 +242,39 @@ def memory():
         expect_memory_within(128, instances)
 
 
+def slow_clients():
+    """While memory is short, clients that send no value are disconnected together, and slow but steady ones are served."""
+    value = "x" * 1_000_000
+    store = f"set big 0 0 {len(value)}\r\n"
+
+    def send_slowly():
+        with socket.create_connection(client_address(0), PATIENCE) as connection:
+            connection.sendall(store.encode())
+            for _ in range(20):
+                connection.sendall(b"x" * 50_000)
+                time.sleep(0.1)
+            connection.sendall(b"\r\n")
+            expect(connection.recv(100), b"STORED\r\n")
+
+    def read_slowly():
+        with socket.create_connection(client_address(0), PATIENCE) as connection:
+            connection.sendall(b"get" + b" big" * 8 + b"\r\nquit\r\n")
+            stream, size = connection.makefile("rb"), 0
+            for _ in range(30):
+                size += len(stream.read(50_000))
+                time.sleep(0.1)
+            expect((size + len(stream.read())) // len(value), 8)
+
+    with Instances("--memory", "64", count=1), ThreadPoolExecutor(16) as pool, contextlib.ExitStack() as stack:
+        for sent in ("", "x" * 5000) * 400:  # One after the other, they would take longer than PATIENCE.
+            stack.enter_context(socket.create_connection(client_address(0))).sendall((store + sent).encode())
+        expect(talk(0, f"{store}{value}\r\n"), "STORED\r\n")
+        expect(count_values("get big\r\n"), 1)
+        eventually(lambda: stat(0, "curr_connections") < 10)
+        for client in [pool.submit(kind) for kind in [read_slowly] * 2 + [send_slowly] * 12]:
+            client.result()
+
+
 def fragmentation():
     """Entries that stay in use leave gaps between them, into which later and larger values don't fit."""
     def store(count, size):

@@ -17,6 +17,18 @@ constexpr std::uint32_t small_value = 2048;
 constexpr std::size_t operation_overhead = 1024;  ///< The key, its copies and the reply's header.
 constexpr std::size_t small_operation = small_value + operation_overhead;
 
+/// A client that moves fewer bytes per second falls behind. The largest value then takes 8 s.
+constexpr std::uint64_t transfer_rate_min = 128 << 10;
+/// The system receives at least this much of a value for us while we don't read.
+constexpr std::uint64_t unread_data_min = 32 << 10;
+
+/// Moves the beginning of a wait forward by the time that `bytes` take at the lowest rate.
+void count_progress(session::time_point& since, std::size_t bytes) {
+  if (since == session::time_point::max()) return;
+  const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / transfer_rate_min);
+  since = std::min(since + earned, std::chrono::steady_clock::now());
+}
+
 /// The answer to a command that the cluster couldn't execute.
 std::string cluster_failure(const command& asked, std::error_code error) {
   // A retrieval is a miss, since clients would take an error for the failure of this instance.
@@ -49,8 +61,18 @@ void session::shut_down() {
   socket_.cancel(ignored);
 }
 
-session::time_point session::idle_loan_since() const {
-  return borrowed_ == 0 ? time_point::max() : std::min(receiving_since_, writing_since_);
+bool session::stalled_before(time_point limit) {
+  if (borrowing_ && receiving_since_ < limit) {
+    // Clients that send no value are found while they are in the queue, and so all at once.
+    // Otherwise each in its turn would get the memory and keep it unused.
+    std::error_code ignored;
+    const std::uint64_t expected = operations_.front().asked.data_size;
+    return input_.size() + socket_.available(ignored) < std::min(expected, unread_data_min);
+  }
+  if (borrowed_ == 0) return false;
+  // The system wakes a writer only when much has been read, so we look for smaller progress.
+  if (writing_since_ < limit) proceed();
+  return std::min(receiving_since_, writing_since_) < limit;
 }
 
 // The session ends when no asynchronous call is left that holds it.
@@ -256,11 +278,13 @@ void session::wait_for_room() {
   }
   operation& first = operations_.front();
   const std::size_t missing = first.asked.room + operation_overhead - first.reserved;
+  if (first.asked.stores()) receiving_since_ = std::chrono::steady_clock::now();
   home_.borrow(missing, [this, self = shared_from_this(), &first, missing] {
     borrowing_ = false;
     borrowed_ += missing;
     held_ += missing;
     first.reserved += missing;
+    if (shutting_down_ && first.asked.stores()) return;  // Its value would never be read.
     execute(first);
     proceed();
   });
@@ -288,6 +312,7 @@ void session::read() {
     closing_ = closing_ || error;
     const std::size_t of_value = std::min(size, to_receive_);
     to_receive_ -= of_value;
+    count_progress(receiving_since_, of_value);
     input_ = {buffer_.data(), input_.size() + size - of_value};
     proceed();
   };
@@ -297,9 +322,11 @@ void session::read() {
 
 // Returns whether it has made room.
 bool session::write() {
-  if (output_.empty() || writing_) return false;
+  if (output_.empty()) return false;
   std::error_code error;
-  output_.erase(0, socket_.write_some(asio::buffer(output_), error));
+  const std::size_t written = socket_.write_some(asio::buffer(output_), error);
+  output_.erase(0, written);
+  count_progress(writing_since_, written);
   if (output_.empty()) {
     if (output_.capacity() > small_operation) output_.shrink_to_fit();
     release(std::exchange(output_held_, 0));
@@ -310,8 +337,8 @@ bool session::write() {
     shut_down();
     return false;
   }
-  writing_ = true;
   writing_since_ = std::min(writing_since_, std::chrono::steady_clock::now());
+  if (std::exchange(writing_, true)) return false;
   socket_.async_wait(client_socket::wait_write, [this, self = shared_from_this()](std::error_code) {
     writing_ = false;
     proceed();

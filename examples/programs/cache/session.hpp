@@ -36,8 +36,9 @@ class session : public std::enable_shared_from_this<session> {
   void proceed();
   /// Takes no further command, and no longer waits for the client.
   void shut_down();
-  /// Since when borrowed memory has been waiting for the client to read or send; else max().
-  time_point idle_loan_since() const;
+  /// Whether the client holds borrowed memory, or waits for some, and has been failing to read or
+  /// to send since before `limit`. Bytes that it does read or send make up for some of that time.
+  bool stalled_before(time_point limit);
 
  private:
   enum class stage : std::uint8_t { needs_memory, receiving, running, done };

@@ -51,7 +51,7 @@ void worker::watch_slow_clients() {
     const auto patience = waiters_.empty() ? patience_while_slowed : patience_while_blocked;
     const auto deadline = std::chrono::steady_clock::now() - patience;
     for (session* each : sessions) {
-      if (each->idle_loan_since() < deadline) each->shut_down();
+      if (each->stalled_before(deadline)) each->shut_down();
     }
     if (!waiters_.empty()) watch_slow_clients();
   });

@@ -23,7 +23,8 @@ using executor = asio::io_context::executor_type;
 /// not at all, and only while half is free. A session waits for memory only for its oldest command.
 /// So those who wait hold at most half between them, and can't block each other.
 ///
-/// When memory is short, clients that hold some but don't read or don't send are disconnected.
+/// When memory is short, clients that hold some or wait for some, but don't read or don't send,
+/// are disconnected.
 class alignas(64) worker {
  public:
   /// Half of this holds the largest value.
