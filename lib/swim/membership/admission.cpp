@@ -156,11 +156,7 @@ bool admission::passes(const record_ptr& instance, const judged_sender& by) {
       shared_.counters.tombstones_evicted > 0 ||
       shared_.now - shared_.started >= shared_.settings.timing.tombstone_time;
   const bool is_unknown = shared_.table.find(instance->name()) == no_row;
-  // Even a datagram from a member's address may be forged. While the view is quiet, one more ping
-  // costs next to nothing. While many members join, every member would have to ping every other.
-  const bool is_doubtful =
-      is_forgeable_ && shared_.now - shared_.view_changed >= 2 * shared_.probe_interval();
-  if (by.rights.vouches && !is_doubtful && !(may_be_forgotten && is_unknown)) return true;
+  if (by.rights.vouches && !is_doubtful() && !(may_be_forgotten && is_unknown)) return true;
   // We follow up on what unknown senders tell us, too. While a cluster forms, most of them are
   // about to become members, and their gossip speeds that up.
   if (by.rights.vouches || candidates_.size() < hearsay_max) {
@@ -179,6 +175,15 @@ bool admission::is_new(const record& instance) const noexcept {
   const row& known = shared_.table.at(id);
   if (instance.epoch != known.subject->epoch) return instance.epoch > known.subject->epoch;
   return known.state == member_state::failed && instance.incarnation > known.incarnation;
+}
+
+/// Whether to treat the packet at hand as possibly forged, even if it comes from a member's
+/// address. In a quiet cluster that costs next to nothing. While many members join it would be too
+/// slow: every member would have to ping every other, and under packet loss a few pings are not
+/// enough.
+bool admission::is_doubtful() const noexcept {
+  const base::time_point last_change = std::max(shared_.view_changed, shared_.view_differed);
+  return is_forgeable_ && shared_.now - last_change >= 2 * shared_.probe_interval();
 }
 
 /// Whether the record gives a present member another address.
@@ -390,10 +395,12 @@ void admission::nominate(const record_ptr& instance, const judged_sender& by, bo
     needs_ping = instance->address != known->instance->address;
     known->instance = instance;
   }
-  if (!is_forgeable_) {
+  if (!is_doubtful()) {
     known->pings_allowed = std::max(known->pings_allowed, tries_max);
   } else if (std::exchange(known->last_named, shared_.now) != shared_.now && !known->stream) {
-    ++known->pings_allowed;  // Once, however often this datagram names the candidate.
+    // Once, however often this datagram names the candidate. A datagram has only one sender, so
+    // that one can have more pings, which a join under packet loss needs.
+    known->pings_allowed += is_hearsay ? 1 : 4;
   }
   if (!is_hearsay) known->is_hearsay = false;
   if (is_hearsay && by.state == sender_state::member)

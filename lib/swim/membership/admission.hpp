@@ -16,7 +16,8 @@
 //   4. Loopback addresses are accepted only while all members run on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
 //      flood a third party by forging its address.
-//      An address that an unencrypted datagram merely names gets one ping for that datagram.
+//      While the view is quiet, an address that an unencrypted datagram merely names gets one
+//      ping for that datagram, or four if the sender gives it as its own.
 //   6. Every sender whose packets can be read may ask who we are (see inspector.hpp).
 //   7. An address is no identity. A packet to a member names the process that it is meant for, and
 //      no other process believes it. That other process may belong to another installation, which
@@ -215,6 +216,7 @@ class admission {
   bool passes(const record_ptr& instance, const judged_sender& by);
   bool is_valid(const record& instance, bool is_fetched = false);
   bool is_new(const record& instance) const noexcept;
+  bool is_doubtful() const noexcept;
   bool has_moved(const record& instance) const noexcept;
   std::string_view address_problem(const endpoint& address) const;
   void take_own_row(stream_id stream, const endpoint& peer, const record_ptr& instance,

@@ -66,9 +66,10 @@ struct shared_state {
   bool view_outdated = false;
   std::uint64_t ring_fingerprint = 0;
 
-  base::time_point started = now;       ///< When this machine was made.
-  base::time_point heard_any = now;     ///< When the last packet of a present member arrived.
-  base::time_point view_changed = now;  ///< When the view digest last changed.
+  base::time_point started = now;        ///< When this machine was made.
+  base::time_point heard_any = now;      ///< When the last packet of a present member arrived.
+  base::time_point view_differed = now;  ///< When a peer's digest last differed from ours.
+  base::time_point view_changed = now;   ///< When the view digest last changed.
   /// Until this time, the packets that we read may have waited throughout a stall and be out of
   /// date.
   base::time_point stale_until = now;
