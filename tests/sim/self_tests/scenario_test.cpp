@@ -157,7 +157,8 @@ TEST_CASE("a drawn scenario is written as text that reads back the same", "[sim]
     CHECK(read.expectations == drawn.expectations);
     CHECK(read.profile.network == drawn.profile.network);
     CHECK(read.until == drawn.until);
-    CHECK(read.profile.machine.timing == drawn.profile.machine.timing);
+    CHECK((read.profile.machine.timing ==
+           drawn.profile.machine.timing));  // Printing them would need lib/cluster.
   }
 }
 
