@@ -86,6 +86,7 @@ TEST_CASE("a listener gets only the kind of event that it takes, until it is rem
 TEST_CASE("every value can be written to a stream", "[first use]") {
   using namespace lifering;
   CHECK(printed(endpoint::v4({10, 0, 0, 1}, 80)) == "10.0.0.1:80");
+  CHECK(printed(control_address()).empty());
   CHECK(printed(weight(2.5)) == "2.5");
   CHECK(printed(member_phase::draining) == "draining");
   CHECK(printed(leave_report{2, {"a", "b\n"}}) == R"({acknowledged: 2, lagging: ["a", "b\x0a"]})");
@@ -97,5 +98,5 @@ TEST_CASE("every value can be written to a stream", "[first use]") {
                             question, incoming_query, query_result, service_report, metric,
                             peer_status, ring_agreement, inspection, rejection, log_level,
                             protocol_options, limit_options, health_options, errc, result<>,
-                            std::optional<member>, std::vector<member>, control_address>());
+                            std::optional<member>, std::vector<member>>());
 }

@@ -280,22 +280,14 @@ TEST_CASE("A family without a route doesn't wear a member down that is heard ove
   REQUIRE(both.completion(both.join({four.address()})));
   REQUIRE(run_until(context, [&] { return four.present() == 2 && both.present() == 2; }));
 
-  // A member is told of where no route leads; documentation addresses are nobody's.
-  wire::codec friendly("test");
-  swim::packet gossip;
-  gossip.from.name = "four";
-  gossip.from.epoch = four.driver().protocol().self()->epoch;
+  // The view has a member to which no route leads; documentation addresses are nobody's.
   swim::record_fields far;
   far.name = "far";
   far.epoch = 1;
   far.incarnation = 1;
   far.address = *endpoint::parse("[2001:db8::9]:7946");
-  gossip.updates.emplace_back().subject = swim::make_record(far);
-  std::vector<std::uint8_t> bytes;
-  friendly.encode(gossip, bytes);
-  asio::ip::udp::socket socket(context, asio::ip::udp::v4());
-  const endpoint to = endpoint::v4({127, 0, 0, 1}, both.driver().local_address().port);
-  socket.send_to(asio::buffer(bytes), to_asio<asio::ip::udp>(to, false));
+  const base::time_point now(std::chrono::steady_clock::now().time_since_epoch());
+  both.driver().protocol().adopt_view(now, std::vector{swim::make_record(far)});
   REQUIRE(both.hears(event_kind::failed, "far"));
   if (both.driver().count().send_errors == 0) {
     WARN("this host has a route to 2001:db8::/32, so nothing was tried");

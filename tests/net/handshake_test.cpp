@@ -44,7 +44,7 @@ TEST_CASE("An instance that is not known changes nothing before it has echoed a 
     outsider.send(ours, asked);
     CHECK(run_until(all.context, [&] { return ours.driver().count().dropped_repeated == 1; }));
   }
-  SECTION("what it says beside the echo counts, and is passed on with our own echoes") {
+  SECTION("what it says beside the echo counts, but our echo tells it to no other non-member") {
     outsider.send(ours, outsider.ping_of("outsider", 9, ours, {0, challenge}));
     got = outsider.await();
     REQUIRE(got);
@@ -60,7 +60,7 @@ TEST_CASE("An instance that is not known changes nothing before it has echoed a 
       CHECK(got->size <= request.size());
       const bool tells = std::any_of(got->packet.updates.begin(), got->packet.updates.end(),
                                      [](const auto& u) { return u.subject_name() == "invented"; });
-      CHECK(tells == (room == 1000));
+      CHECK_FALSE(tells);  // The asker may belong to another installation with the same key.
     }
   }
   SECTION("another number doesn't") {

@@ -27,8 +27,8 @@ class quiet_cluster {
     machine_.adopt_view(now_, peers_);
   }
 
-  /// Allocations inside the machine while it probes and is probed for a while. With `lossy` every
-  /// third of its pings stays without an answer until helpers give one.
+  /// Allocations inside the machine while it probes and is probed for a while. With `lossy`, four
+  /// pings in a row of every twelve get no answer, so that helpers are needed despite repetitions.
   std::size_t run(base::duration time, bool lossy) {
     std::size_t inside = 0;
     const base::time_point end = now_ + time;
@@ -89,7 +89,7 @@ class quiet_cluster {
       if (!sent) continue;
       const packet& content = out_.packet_at(sent->packet);
       if (const auto* asked = std::get_if<ping>(&content.body)) {
-        if (!lossy || ++pings_ % 3 != 0) acks_.emplace_back(sent->to, asked->sequence);
+        if (!lossy || ++pings_ % 12 >= 4) acks_.emplace_back(sent->to, asked->sequence);
       } else if (const auto* request = std::get_if<ping_request>(&content.body)) {
         acks_.emplace_back(sent->to, request->sequence);
       }
