@@ -278,6 +278,11 @@ void engine::run(std::shared_ptr<net::driver> driver) {
     if (self->unavailable()) return;
     self->driver_->start();
     self->tick();
+    if (const auto expected = self->options_.bootstrap_expect; expected > 1) {
+      self->log_(log_level::info,
+                 "Owning no keys until " + std::to_string(expected) +
+                     " members have met (bootstrap_expect), or a running cluster is joined.");
+    }
     if (!self->options_.seeds.empty()) self->join_in_background();
   });
   tick_due_ = steady_now();

@@ -78,6 +78,9 @@ std::string_view reason_not_ready(const cluster& of) {
     return to_string(now);
   for (const auto& [name, report] : monitor(of).service_reports())
     if (!report.available) return "not able to serve requests";
+  if (self.phase == member_phase::joining &&
+      of.members().size() < monitor(of).settings().bootstrap_expect)
+    return "joining: fewer members are present than bootstrap_expect";
   return self.phase == member_phase::serving ? "" : to_string(self.phase);
 }
 

@@ -34,6 +34,7 @@ lifering_test(process
   LABELS process
   WAITS)
 runs_programs(process_test hello_cluster)
+target_compile_definitions(process_test PRIVATE $<$<BOOL:${LIFERING_CONTROL}>:LIFERING_CONTROL>)
 
 # Boost.Beast takes long to compile, so the trees with sanitizers leave the router out.
 if(TARGET tenant_router AND TARGET PkgConfig::lifering_httplib AND NOT LIFERING_SANITIZE)

@@ -5,6 +5,7 @@ import itertools
 import os
 import random
 import shutil
+import select
 import signal
 import socket
 import struct
@@ -60,12 +61,13 @@ class Instances(dict):
         self.count = count
         self.options = ["--peer-timeout", "60000", "--threads", "2", *options]
 
-    def start(self, n, *more, files=None):
+    def start(self, n, *more, files=None, wait=True):
         command = f"--name {n} --cluster test --clients {HOST}:1130{n} --peers {HOST}:1131{n} --bind {HOST}:1132{n}"
         command += "".join(f" --join {HOST}:1132{other}" for other in self if other != n)
         limit = ["prlimit", f"--nofile={files}"] if files else []
         self[n] = subprocess.Popen([*limit, sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE)
-        expect(self[n].stdout.readline(), b"ready\n")
+        if wait:
+            expect(self[n].stdout.readline(), b"ready\n")
 
     def __enter__(self):
         try:
@@ -405,6 +407,16 @@ def failures():
         expect(hits(2, "a"), 0)
         eventually(lambda: hits(2, "b") == 500)
         expect(stat(2, "resets"), 1)
+
+
+def bootstrap_expect():
+    """An instance says that it is ready only when the expected instances have met."""
+    with Instances("--bootstrap-expect", "2", count=0) as instances:
+        instances.start(0, wait=False)
+        expect(select.select([instances[0].stdout], [], [], 1)[0], [])
+        instances.start(1)
+        expect(instances[0].stdout.readline(), b"ready\n")
+        expect(talk(0, "set k 0 0 1\r\nv\r\n"), "STORED\r\n")
 
 
 def drain():

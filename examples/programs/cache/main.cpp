@@ -65,8 +65,14 @@ int run(const memcache::arguments& given) {
   {
     memcache::server clients(given.clients, given.threads, node, items, given.memory);
     join(cluster, given.member);
-    for (bool ready = false; carries_on(cluster, signals, ready ? 500ms : 0ms);) {
-      if (ready || !node.wait_balanced(200ms)) continue;
+    // With --bootstrap-expect or --no-serve-alone there may be no cluster yet that could serve.
+    const auto awaits_cluster = [&] {
+      const auto joining = lifering::member_phase::joining;
+      return cluster.self().phase == joining && given.member.options.phase != joining;
+    };
+    for (bool ready = false;
+         carries_on(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
+      if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
       clients.start();
       lifering::monitor(cluster).report_service("clients", std::nullopt);
       programs::notify_service_manager("READY=1");

@@ -1,6 +1,7 @@
 #include "common/member_flags.hpp"
 
 #include <chrono>
+#include <cstdlib>
 #include <filesystem>
 #include <lifering/cluster.hpp>
 #include <memory>
@@ -236,6 +237,12 @@ void complete(member_settings& settings) {
                         error.what());
     }
   }
+  // `lifering` sends this variable. Whoever sets it for a whole pod expects the member to ask for
+  // it.
+  lifering::options& options = settings.options;
+  const char* token = std::getenv("LIFERING_CONTROL_TOKEN");
+  if (token != nullptr && options.control_token.empty() && !options.control.text().empty())
+    options.control_token = token;
   if (const auto found = settings.options.validate()) throw usage_error(found->text);
   if (settings.logs_json) settings.options.log = json_log(settings.options.name);
 }
