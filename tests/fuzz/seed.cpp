@@ -15,12 +15,12 @@ void run(bytes_view input) {
     LIFERING_CHECK(!seed->address || !seed->is_service);
     LIFERING_CHECK(seed->host.find_first_of(":/ \n") == std::string::npos);
   }
-  if (const auto network = net::network::parse(text)) {
-    endpoint inside;
-    inside.bytes = network->bytes;
-    LIFERING_CHECK(network->prefix <= 128);
-    // An IPv6 network may begin where IPv4 is kept, and doesn't mean it.
-    LIFERING_CHECK(network->contains(inside) || (inside.is_v4() && network->prefix < 96));
+  if (const std::vector<std::string> texts{std::string(text)}; !base::allow_list::validate(texts)) {
+    // A network contains the address that it is written with. The exception is an IPv6 network that
+    // is written with an IPv4-mapped address, since it never admits IPv4.
+    const auto address = endpoint::parse(text.substr(0, text.find('/')));
+    const bool is_mapped = address && address->is_v4() && text.find(':') != text.npos;
+    LIFERING_CHECK(base::allow_list(texts).allows(address.value()) || is_mapped);
   }
   if (const auto given = net::advertise_text::parse(text)) {
     LIFERING_CHECK(given->host.empty() == given->address.has_value());
