@@ -211,19 +211,19 @@ TEST_CASE("a non-member can't invent members", "[flood][invented]") {
   CHECK(stand("invented", with_profile(), "dropped_bad_sender") < 8);
 }
 
-TEST_CASE(
-    "a cluster that isn't encrypted keeps its members among those invented in a member's name",
-    "[flood][invented]") {
+TEST_CASE("a member's name alone doesn't let a forger invent members", "[flood][invented]") {
   auto all = form_cluster(4, with_profile());
   const auto epoch = all[0]->ask("members")["members"][0]["epoch"].number();
-  // Without encryption any sender can pose as a member. What bounds the harm is the limit of
-  // members, 16384: a row, its record and its node of the ring take less than 4 KiB of memory.
+  // Without encryption any sender can use a member's name. But it doesn't send from that member's
+  // address, so the members that it invents would have to answer a ping, and never do.
   flood under_way(all, "invented-by:n0:" + std::to_string(static_cast<std::uint64_t>(epoch)));
   under_way.go_on();
   CHECK(all[1]->ask("send-reliably n2 hello").has("ok"));
   CHECK(under_way.is_on());
   CHECK(under_way.end_among_invented() < 64);
-  CHECK(all[1]->stat("dropped_member_limit") > 0);
+  CHECK(all[1]->stat("dropped_unanswered") > 0);
+  for (const auto& each : all)
+    CHECK(each->member_count() == 4);
   for (const auto& each : all)
     check_stories(all, each->name(), {"joined"});
 }
