@@ -140,10 +140,11 @@ void agent::on_event(const lifering::event& event) {
     notify_service_manager(ready + "STATUS=" + std::string(to_string(now->connectivity)));
   }
   // A member that takes keys while it is alone has founded a cluster, perhaps long after its join.
+  // The ring may also consist of one other member, while our first probe of it is under way.
   if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
     const lifering::monitor member(cluster_);
     if (!member.settings().serve_alone && ring->members == 1 &&
-        member.connectivity() == lifering::connectivity::alone)
+        ring->after.find(member.settings().name) != nullptr && cluster_.members().size() == 1)
       notify_service_manager("READY=1");
   }
   ready_.wait();
@@ -184,11 +185,13 @@ void agent::join() {
   // The library logs why a join failed, and keeps trying.
   lifering::async_join(cluster_, seeds_,
                        [alone = lifering::monitor(cluster_).settings().serve_alone](
-                           const lifering::result<>& joined) {
+                           const lifering::result<std::size_t>& joined) {
                          // The first member of a cluster finds nobody to join, and must start all
-                         // the same.
-                         if (joined || (alone && joined.error == lifering::errc::no_seed_answered))
-                           notify_service_manager("READY=1");
+                         // the same. Any other member is ready when its connectivity is `joined`.
+                         const bool first =
+                             joined ? joined.value == 0
+                                    : alone && joined.error == lifering::errc::no_seed_answered;
+                         if (first) notify_service_manager("READY=1");
                        });
 }
 
