@@ -12,6 +12,7 @@
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <utility>
 #include <vector>
 
 namespace lifering {
@@ -49,6 +50,23 @@ struct metric {
 /// yourself.
 LIFERING_API std::string to_prometheus(std::span<const metric> metrics,
                                        std::string_view labels = {});
+
+/// One counter or gauge of a library that is built on a cluster, such as a cache or a balancer; see
+/// monitor::add_collector().
+struct service_metric {
+  /// Prometheus' name without `lifering_` in front and without `_total` at the end, such as
+  /// "cache_hits". The status page groups the metrics by the first word of their names.
+  std::string name;
+  std::string help;  ///< One sentence that says what the metric counts.
+  /// Names and values that tell the metrics of one name apart, such as {"cache", "users"}. A value
+  /// may have any bytes.
+  std::vector<std::pair<std::string, std::string>> labels{};
+  bool counter = true;  ///< True if the value only grows, false for a gauge.
+  double value = 0;     ///< Times are in seconds.
+};
+
+/// Formats metrics in Prometheus' text format 0.0.4. Metrics of one name must be adjacent.
+LIFERING_API std::string to_prometheus(std::span<const service_metric> metrics);
 
 /// What we know about one peer from its packets. Each optional field is empty until it is known.
 struct peer_status {
@@ -115,6 +133,7 @@ struct rejection {
 };
 
 LIFERING_API std::string to_string(const metric& row);
+LIFERING_API std::string to_string(const service_metric& row);
 LIFERING_API std::string to_string(const peer_status& peer);
 LIFERING_API std::string to_string(const ring_agreement& agreement);
 LIFERING_API std::string to_string(const inspection& found);

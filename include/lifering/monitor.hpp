@@ -30,6 +30,9 @@ struct service_report {
   /// `draining` means "I have seen the drain, and have handed all my data over". A report that
   /// still says `serving` is thereby recognised as older than the drain.
   std::optional<member_phase> settled_in{};
+
+  /// The members for which a move of data is waiting at the moment. `lifering status` names them.
+  member_names waiting_for{};
 };
 
 LIFERING_API std::string to_string(const service_report& report);
@@ -135,6 +138,15 @@ class LIFERING_API monitor {
 
   /// The current reports, by the name of the service.
   std::map<std::string, service_report> service_reports() const;
+
+  /// Registers a function that appends a service's metrics to a list. The control address serves
+  /// them in /metrics and shows them on the status page. The function is called by
+  /// service_metrics(), on that caller's thread, and never twice at once. It must not add or remove
+  /// a collector. Call remove() on the result before you destroy what the function uses.
+  listener add_collector(std::function<void(std::vector<service_metric>&)> collect) const;
+
+  /// Calls all collectors, and returns their metrics, sorted by name.
+  std::vector<service_metric> service_metrics() const;
 
   /// Writes a line to this member's log, if its level is enabled. Never waits for the log's sink.
   void log(log_level level, std::string_view line) const;

@@ -611,6 +611,25 @@ std::map<std::string, service_report> engine::service_reports() const {
   return service_reports_;
 }
 
+listener engine::add_collector(collector collect) {
+  const std::lock_guard lock(collectors_->mutex);
+  const std::uint64_t id = ++collectors_->last_id;
+  collectors_->by_id.emplace(id, std::move(collect));
+  return listener([table = collectors_, id] {
+    const std::lock_guard removing(table->mutex);
+    table->by_id.erase(id);
+  });
+}
+
+std::vector<service_metric> engine::service_metrics() const {
+  std::vector<service_metric> all;
+  const std::lock_guard lock(collectors_->mutex);
+  for (const auto& [id, collect] : collectors_->by_id)
+    collect(all);
+  std::ranges::stable_sort(all, {}, &service_metric::name);
+  return all;
+}
+
 // --- Health ---
 
 void engine::report_health(bool good) {

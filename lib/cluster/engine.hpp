@@ -106,6 +106,9 @@ class engine : public std::enable_shared_from_this<engine> {
   measurements measure() const;
   void report_service(const std::string& name, std::optional<service_report> report);
   std::map<std::string, service_report> service_reports() const;
+  using collector = std::function<void(std::vector<service_metric>&)>;
+  listener add_collector(collector collect);
+  std::vector<service_metric> service_metrics() const;
   std::vector<rejection> rejections() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
@@ -205,6 +208,15 @@ class engine : public std::enable_shared_from_this<engine> {
   std::atomic<bool> abandoned_{false};
   std::atomic<base::time_point> tick_due_{base::never};  ///< When tick() should run next.
   log_queue log_queue_;
+
+  /// Shared with the handles of add_collector(), which may outlive the engine. The mutex is held
+  /// while a collector runs, so that its removal waits for it.
+  struct collector_table {
+    std::mutex mutex;
+    std::map<std::uint64_t, collector> by_id;
+    std::uint64_t last_id = 0;
+  };
+  const std::shared_ptr<collector_table> collectors_ = std::make_shared<collector_table>();
 
   mutable std::mutex mutex_;  ///< Held to write this group, and to read it off the strand.
   std::condition_variable lifecycle_changed_;

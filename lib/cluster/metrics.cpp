@@ -1,6 +1,9 @@
 // Collects the metrics of all layers, and formats them for Prometheus.
 #include <algorithm>
+#include <array>
+#include <charconv>
 #include <lifering/metrics.hpp>
+#include <utility>
 
 #include "base/counter.hpp"
 #include "cluster/measurements.hpp"
@@ -161,6 +164,37 @@ std::string escaped(std::string_view text, bool in_quotes) {
   return result;
 }
 
+std::string heading(const std::string& name, std::string_view help, bool counter) {
+  return "# HELP " + name + ' ' + escaped(help, false) + "\n# TYPE " + name +
+         (counter ? " counter\n" : " gauge\n");
+}
+
+/// Prometheus refuses a whole page for one label that is not UTF-8. A label may be a client's key,
+/// so all bytes that are not ASCII are written as %XX.
+std::string ascii_only(std::string_view text) {
+  constexpr std::string_view digits = "0123456789ABCDEF";
+  std::string result;
+  for (const char c : text) {
+    const auto byte = static_cast<unsigned char>(c);
+    if (byte < 0x80 && c != '%') {
+      result += c;
+    } else {
+      result += {'%', digits[byte >> 4], digits[byte & 15]};
+    }
+  }
+  return result;
+}
+
+std::string labels_and_value(const service_metric& row) {
+  std::string text;
+  for (const auto& [name, value] : row.labels)
+    text += (text.empty() ? '{' : ',') + name + "=\"" + escaped(ascii_only(value), true) + '"';
+  text += text.empty() ? " " : "} ";
+  std::array<char, 32> number{};
+  return text.append(number.data(),
+                     std::to_chars(number.data(), number.data() + number.size(), row.value).ptr);
+}
+
 }  // namespace
 
 std::string to_prometheus(std::span<const metric> metrics, std::string_view labels) {
@@ -175,8 +209,7 @@ std::string to_prometheus(std::span<const metric> metrics, std::string_view labe
     if (is_time) name.replace(name.size() - time_suffix.size(), time_suffix.size(), "_seconds");
     if (row.counter) name += "_total";
     if (row.name != previous) {
-      text += "# HELP " + name + ' ' + escaped(row.help, false) + '\n';
-      text += "# TYPE " + name + (row.counter ? " counter\n" : " gauge\n");
+      text += heading(name, row.help, row.counter);
       previous = row.name;
     }
     std::string in_braces(labels);
@@ -189,6 +222,21 @@ std::string to_prometheus(std::span<const metric> metrics, std::string_view labe
     text += ' ' + (is_time ? as_seconds(row.value) : std::to_string(row.value)) + '\n';
   }
   return text;
+}
+
+std::string to_prometheus(std::span<const service_metric> metrics) {
+  std::string text;
+  std::string_view previous;
+  for (const service_metric& row : metrics) {
+    const std::string name = "lifering_" + row.name + (row.counter ? "_total" : "");
+    if (std::exchange(previous, row.name) != row.name) text += heading(name, row.help, row.counter);
+    text += name + labels_and_value(row) + '\n';
+  }
+  return text;
+}
+
+std::string to_string(const service_metric& row) {
+  return row.name + labels_and_value(row);
 }
 
 }  // namespace lifering

@@ -111,6 +111,14 @@ std::map<std::string, service_report> monitor::service_reports() const {
   return engine::of(*cluster_).service_reports();
 }
 
+listener monitor::add_collector(std::function<void(std::vector<service_metric>&)> collect) const {
+  return engine::of(*cluster_).add_collector(std::move(collect));
+}
+
+std::vector<service_metric> monitor::service_metrics() const {
+  return engine::of(*cluster_).service_metrics();
+}
+
 void monitor::log(log_level level, std::string_view line) const {
   engine::of(*cluster_).log()(level, line);
 }

@@ -24,6 +24,7 @@ constexpr route routes[] = {
     {"GET", "/owner", get_owner},
     {"GET", "/events", get_events},
     {"GET", "/metrics", get_metrics},
+    {"GET", "/services", get_services},
     {"GET", "/ready", get_ready},
     {"POST", "/drain", post_drain},
     {"POST", "/ready", post_ready},

@@ -61,6 +61,7 @@ response get_ring(context& on, const request& asked);
 response get_owner(context& on, const request& asked);
 response get_events(context& on, const request& asked);
 response get_metrics(context& on, const request& asked);
+response get_services(context& on, const request& asked);
 response get_ready(context& on, const request& asked);
 
 // changes.cpp

@@ -169,7 +169,22 @@ response get_metrics(context& on, const request&) {
       "lifering_ring_info{fingerprint=\"" +
       fingerprint_text(on.cluster.ring().fingerprint()) + "\"} 1\n";
   return {.content_type = "text/plain; version=0.0.4; charset=utf-8",
-          .body = to_prometheus(monitor(on.cluster).stats()) + ring_info};
+          .body = to_prometheus(monitor(on.cluster).stats()) + ring_info +
+                  to_prometheus(monitor(on.cluster).service_metrics())};
+}
+
+response get_services(context& on, const request&) {
+  auto rows = json::array();
+  for (const service_metric& each : monitor(on.cluster).service_metrics()) {
+    auto labels = json::object();
+    for (const auto& [name, value] : each.labels)
+      labels[name] = value;
+    rows.push_back({{"name", each.name},
+                    {"help", each.help},
+                    {"labels", std::move(labels)},
+                    {"value", each.value}});
+  }
+  return reply({{"metrics", std::move(rows)}});
 }
 
 response get_ready(context& on, const request&) {

@@ -246,6 +246,28 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(readiness().status == 503);
 }
 
+TEST_CASE("the metrics of services are served until their collector is removed") {
+  lifering::cluster member(controlled(""));
+  const control::handler handle(member);
+  const auto collect = [&member](const std::string& cache) {
+    return lifering::monitor(member).add_collector([cache](auto& metrics) {
+      metrics.push_back({"cache_hits", "Hits.", {{"cache", cache}}, true, 1234567});
+      metrics.push_back({"cache_fill", "Used share.", {}, false, 0.25});
+    });
+  };
+  const auto first = collect("users");
+  CHECK_THAT(handle({"GET", "/metrics"}).body,
+             Contains("# TYPE lifering_cache_fill gauge\nlifering_cache_fill 0.25\n"));
+  CHECK_THAT(handle({"GET", "/services"}).body, Contains(R"("labels":{"cache":"users"})"));
+  collect("a\"\xff");
+  CHECK_THAT(handle({"GET", "/metrics"}).body,
+             Contains("# TYPE lifering_cache_hits_total counter\n"
+                      "lifering_cache_hits_total{cache=\"users\"} 1234567\n"
+                      "lifering_cache_hits_total{cache=\"a\\\"%FF\"} 1234567\n"));
+  first.remove();
+  CHECK_THAT(handle({"GET", "/metrics"}).body, !Contains("users"));
+}
+
 TEST_CASE("on the application's executor, a change is answered when it is made") {
   asio::io_context context;
   lifering::cluster member(context, controlled());

@@ -1,4 +1,4 @@
-// The table of members and the list of events.
+// The tables of members and of services, and the list of events.
 
 const rowsFolded = 20;
 const eventLinesMax = 10;
@@ -39,6 +39,30 @@ function showMembers({ members, self, now, fingerprint }, expanded) {
   byId('expand').hidden = rows.length <= rowsFolded;
   byId('expand').setAttribute('aria-expanded', expanded);
   show('expand', expanded ? 'Show fewer' : `Show all ${rows.length} members`);
+}
+
+// The first word of a metric's name, such as "cache", names its section. Within a section, the metrics that have the same
+// label names make one table, with a column for each metric and a row for each combination of label values.
+function showServices(metrics) {
+  const groupBy = (items, keyOf) =>
+    items.reduce((groups, item) => groups.set(keyOf(item), [...groups.get(keyOf(item)) ?? [], item]), new Map());
+  const titleOf = text => text.charAt(0).toUpperCase() + text.slice(1).replaceAll('_', ' ');
+  const numberOf = metric => metric?.value?.toLocaleString('en', { maximumFractionDigits: 2 }) ?? '';
+  const tableOf = (section, cells) => {
+    const shown = [...groupBy(cells, m => m.name).values()].map(([first]) => first);
+    const rows = [...groupBy(cells, m => JSON.stringify(m.labels)).values()];
+    return html('div', { class: 'scrolls', role: 'region', 'aria-label': titleOf(section), tabindex: 0 }, html('table', {},
+      html('thead', {}, html('tr', {},
+        Object.keys(cells[0].labels).map(label => html('th', { scope: 'col' }, titleOf(label))),
+        shown.map(({ name, help }) =>
+          html('th', { scope: 'col', class: 'number', title: help }, titleOf(name.slice(section.length + 1)))))),
+      html('tbody', {}, rows.map(row => html('tr', {},
+        Object.values(row[0].labels).map(value => html('th', { scope: 'row' }, value)),
+        shown.map(({ name }) => html('td', { class: 'number' }, numberOf(row.find(m => m.name === name)))))))));
+  };
+  show('services', [...groupBy(metrics, m => m.name.split('_')[0])].map(([section, all]) => [
+    html('h2', {}, titleOf(section)),
+    [...groupBy(all, m => Object.keys(m.labels).join()).values()].map(cells => tableOf(section, cells))]));
 }
 
 function verbOf({ kind, phase, restarted }, phaseBefore) {

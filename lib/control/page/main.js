@@ -5,7 +5,7 @@ const answerTimeoutMs = 5000;
 const eventsMax = 200;
 const settleSeconds = 3;  // Rings differ while an update travels. Only a difference that lasts is a fault.
 
-const state = { view: null, answeredAt: 0, stale: false, events: [], lookup: null, expanded: false };
+const state = { view: null, answeredAt: 0, stale: false, events: [], lookup: null, metrics: [], expanded: false };
 
 // If the page's URL contains a password, fetch() refuses relative URLs. So they are resolved against a URL without one.
 const addressOf = path => new URL(path, location.origin + location.pathname);
@@ -57,17 +57,18 @@ function render() {
   showRing(view.members, lookup?.owners ?? []);
   showEvents(state.events, view);
   showMembers(view, state.expanded);
+  showServices(state.metrics);
 }
 
 async function load() {
   const key = byId('key').value;
-  const [listing, ring, lookup] =
-    await Promise.all([get('members'), get('ring'), key ? get(`owner?${new URLSearchParams({ key })}`) : null]);
+  const [listing, ring, { metrics }, lookup] = await Promise.all(
+    [get('members'), get('ring'), get('services'), key ? get(`owner?${new URLSearchParams({ key })}`) : null]);
   if (lookup && lookup.key === state.lookup?.key) {
     const { owner, previous } = state.lookup;
     lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: listing.now };
   }
-  Object.assign(state, { view: makeView(listing, ring, state.view), lookup, answeredAt: Date.now() });
+  Object.assign(state, { view: makeView(listing, ring, state.view), lookup, metrics, answeredAt: Date.now() });
 }
 
 let loading = false, outdated = false;
