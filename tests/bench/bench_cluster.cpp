@@ -2,10 +2,11 @@
 // as a program on hashicorp/memberlist does; bench_cluster.sh runs both and puts them side by side.
 //
 //     bench_cluster [-n 100] [-idle 15] [-kills 3] [-mute 0] [-mass 0] [-port 20000] [-limit 120]
-//     [-encryption 0]
+//     [-encryption 0] [-trace 0]
 //
 // All members join the first; with `-encryption 1` every packet is encrypted, by the keys of one
-// keyring, as an application shares it among the clusters that it is in. One JSON object a line:
+// keyring, as an application shares it among the clusters that it is in. `-trace 2` prints the
+// progress of the joins and the members' counters on stderr, every 2 s. One JSON object a line:
 //
 //     join   seconds from the first join to the moment when every member lists all n, and how many
 //            rings each has published by then, its own first one included
@@ -38,6 +39,7 @@
 #include <string>
 #include <string_view>
 #include <thread>
+#include <utility>
 #include <vector>
 
 namespace {
@@ -53,6 +55,7 @@ struct plan {
   unsigned mass = 0;
   unsigned port = 20000;
   unsigned limit = 120;     ///< Seconds, for anything that is waited for.
+  unsigned trace = 0;       ///< Seconds between the lines of trace(), or 0 for none.
   unsigned encryption = 0;  ///< Whether packets are encrypted.
 };
 
@@ -155,6 +158,7 @@ class testbed {
     bool ended = false;
   };
 
+  void trace(double seconds);
   void end_member(std::size_t index);
   void await_loss(const char* what, const std::vector<std::string>& victims,
                   clock_type::time_point since);
@@ -167,6 +171,7 @@ class testbed {
   std::vector<std::unique_ptr<mute_host>> mutes_;
   std::set<std::string> ended_;
   std::size_t next_;
+  std::map<std::string, std::uint64_t> traced_;  ///< The sum of each counter at the last trace().
 };
 
 std::shared_ptr<lifering::keyring> keys_with(std::string_view key) {
@@ -219,9 +224,14 @@ bool testbed::join() {
     });
   };
   bool all = complete();
+  double next_trace = plan_.trace;
   while (!all && seconds_since(since) < plan_.limit) {
     std::this_thread::sleep_for(milliseconds(1));
     all = complete();
+    if (plan_.trace != 0 && (all || seconds_since(since) >= next_trace)) {
+      next_trace += plan_.trace;
+      trace(seconds_since(since));
+    }
   }
   const double took = seconds_since(since);
   std::uint64_t rings = 0;
@@ -235,6 +245,23 @@ bool testbed::join() {
       static_cast<double>(rings) / plan_.n);
   std::fflush(stdout);
   return all;
+}
+
+/// Prints how many members a member knows on average, and what all counters have gained.
+void testbed::trace(double seconds) {
+  std::map<std::string, std::uint64_t> sums;
+  double known = 0;
+  for (const auto& each : members_) {
+    known += each.sees->present();
+    for (const auto& row : lifering::monitor(*each.cluster).stats())
+      if (row.counter) sums[std::string(row.name) + std::string(row.reason)] += row.value;
+  }
+  std::fprintf(stderr, "%.1f s: members know %.0f;", seconds, known / plan_.n);
+  for (const auto& [name, sum] : sums) {
+    const auto gained = static_cast<unsigned long long>(sum - std::exchange(traced_[name], sum));
+    if (gained != 0) std::fprintf(stderr, " %s %llu", name.c_str(), gained);
+  }
+  std::fputc('\n', stderr);
 }
 
 void testbed::idle() {
@@ -328,7 +355,8 @@ bool read_plan(int argc, char** argv, plan& plan) {
       {"-n", &plan.n},         {"-idle", &plan.idle},
       {"-kills", &plan.kills}, {"-mute", &plan.mute},
       {"-mass", &plan.mass},   {"-port", &plan.port},
-      {"-limit", &plan.limit}, {"-encryption", &plan.encryption}};
+      {"-limit", &plan.limit}, {"-encryption", &plan.encryption},
+      {"-trace", &plan.trace}};
   for (int i = 1; i < argc; i += 2) {
     const std::string_view word = argv[i];
     const std::string_view value = i + 1 < argc ? argv[i + 1] : "";
@@ -338,7 +366,7 @@ bool read_plan(int argc, char** argv, plan& plan) {
         value.empty()) {
       std::fprintf(stderr,
                    "bench_cluster: %s wants a whole number after one of -n -idle -kills "
-                   "-mute -mass -port -limit -encryption\n",
+                   "-mute -mass -port -limit -encryption -trace\n",
                    argv[i]);
       return false;
     }
