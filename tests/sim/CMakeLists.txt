@@ -90,6 +90,7 @@ set(scenarios
   join-lossy-20
   join-lossy-40
   join-overloaded
+  join-stalled
   join-refused-streams
   join-slow-seed
   join-slow-seed-lossy
@@ -154,10 +155,10 @@ set(scenarios
   zone-restarts)
 if(LIFERING_SANITIZE)
   # These check measurements; other scenarios cover the same code.
-  list(REMOVE_ITEM scenarios crash-10-of-1000 flip-flop idle-1000 join-overloaded lossy-senders one-change-1000)
+  list(REMOVE_ITEM scenarios crash-10-of-1000 flip-flop idle-1000 join-overloaded join-stalled lossy-senders one-change-1000)
 endif()
 set(long_scenarios
-  blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded lossy-receiver lossy-senders loss-20 one-change-1000
+  blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled lossy-receiver lossy-senders loss-20 one-change-1000
   partition-half partition-three troubled)
 
 # The scenarios are sorted into folders by topic, and their names are unique.

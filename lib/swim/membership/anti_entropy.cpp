@@ -38,12 +38,19 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   // A refused member gets no gossip, so this is how it follows the cluster.
   if ((!shared_.epoch_confirmed && !shared_.is_refused()) || shared_.view_outdated) return;
   ++shared_.counters.digest_mismatches;
+  const std::uint64_t our_members = shared_.table.present();
+  if (our_members > their_members + mass_join_size) return;  // It will fetch our view.
+  const bool is_far_behind = shared_.is_large() && their_members > our_members + mass_join_size / 2;
   // While gossip is spreading an update, views differ for a moment and need no repair. So we wait
   // until things are quiet, but only briefly, because on a lossy network they never are.
   const base::duration gossip = shared_.gossip_interval();
   const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed >= gossip;
   if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
   if (shared_.now < next_compare_) return;
+  // In a mass start the peers' views are still growing, so only a much larger one is fetched at
+  // once.
+  if (is_far_behind && shared_.is_in_mass_start() && 2 * their_members > 3 * our_members)
+    return catch_up_with(peer);
   // An overloaded member or network should not add to the load by comparing views. But under a CPU
   // quota the overload never ends, so it waits only for so long.
   differs_since_ = std::min(differs_since_, shared_.now);
@@ -53,9 +60,9 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   differs_since_ = base::never;
   if (next_compare_ < shared_.view_changed) compares_without_change_ = 0;
   next_compare_ = shared_.now + shared_.paced(gossip) + shared_.jitter(gossip);
+  if (is_far_behind) return catch_up_with(peer);
   // Whole views are exchanged if one side knows at most half as many members as the other, or if
   // several comparisons in a row have changed nothing.
-  const std::uint64_t our_members = shared_.table.present();
   const bool far_apart =
       2 * their_members <= our_members || 2 * our_members <= their_members || shared_.is_refused();
   // A refused member keeps applying for admission, and that exchange brings it no view.
@@ -63,14 +70,28 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   if ((far_apart || ++compares_without_change_ % 4 == 0) && streams_.exchanges() < exchanges_max) {
     const endpoint address = shared_.address_of(peer);
     const std::uint32_t process = shared_.process_of(peer);
-    const auto done = [this, address, process](const stream_outcome& how) {
-      // A firewall that refuses TCP may still let datagrams through.
-      if (how.error == errc::unreachable) introduce_to(address, process);
-    };
-    if (streams_.exchange(address, process, done)) return;
+    if (streams_.exchange(address, process, introduce_if_refused(address, process))) return;
   }
   tries_ = 0;
   compare_with(peer);
+}
+
+/// Fetches the view of a peer that knows many more members than we do. A row costs much less
+/// on a stream than in a comparison by datagrams. We don't send our view, which the peer mostly
+/// has; later comparisons bring it the rest.
+void anti_entropy::catch_up_with(row_id peer) {
+  const endpoint address = shared_.address_of(peer);
+  const std::uint32_t process = shared_.process_of(peer);
+  if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return;
+  streams_.fetch_view(address, process, introduce_if_refused(address, process));
+}
+
+/// A firewall that refuses TCP may still let datagrams through.
+stream_sessions::completion anti_entropy::introduce_if_refused(const endpoint& address,
+                                                               std::uint32_t process) {
+  return [this, address, process](const stream_outcome& how) {
+    if (how.error == errc::unreachable) introduce_to(address, process);
+  };
 }
 
 void anti_entropy::send_compare(row_id peer) {
@@ -128,6 +149,7 @@ void anti_entropy::compare_with_random_peer() {
 }
 
 void anti_entropy::after_stall(bool may_be_failed) {
+  if (shared_.is_in_mass_start()) return;  // The next call will be late too.
   if (!may_be_failed) return compare_with_random_peer();
   if (shared_.others() > 0) exchange_whole_views(shared_.random_peer());
 }

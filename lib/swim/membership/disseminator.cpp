@@ -54,11 +54,6 @@ void disseminator::round() {
   if (wanted == 0) return;
   targets_.clear();
   carried_ = 0;
-  // While we are overloaded, a large backlog of joins gets no rounds of its own, which would add to
-  // the load. It still travels on probes and acks, and in any round that other news causes.
-  const std::size_t joins = shared_.gossip.size(gossip_class::join);
-  const bool has_only_joins = joins == shared_.gossip.size() + shared_.broadcasts.waiting();
-  if (has_only_joins && joins > mass_join_size && shared_.now < shared_.overloaded_until) return;
   for (std::size_t draws = 0; targets_.size() < wanted && draws < 8 * wanted; ++draws) {
     const row_id drawn = shared_.random_peer();
     if (std::ranges::find(targets_, drawn) == targets_.end()) {

@@ -51,7 +51,8 @@ void membership::insert(const record_ptr& theirs) {
     arrivals_.push_back(shared_.now);
   }
   shared_.notify(event_kind::joined, id);
-  shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
+  if (!shared_.is_in_mass_start())
+    shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
   on_record_(id, true);
 }
 

@@ -19,6 +19,15 @@ stream_sessions::session* stream_sessions::open(const endpoint& to, purpose what
 }
 
 bool stream_sessions::exchange(const endpoint& with, std::uint32_t addressee, completion done) {
+  return begin_exchange(with, addressee, std::move(done), false);
+}
+
+bool stream_sessions::fetch_view(const endpoint& from, std::uint32_t addressee, completion done) {
+  return begin_exchange(from, addressee, std::move(done), true);
+}
+
+bool stream_sessions::begin_exchange(const endpoint& with, std::uint32_t addressee, completion done,
+                                     bool own_row_only) {
   session* made =
       open(with, purpose::exchange, std::move(done), shared_.settings.timing.stream_timeout);
   if (made == nullptr) return false;
@@ -29,7 +38,7 @@ bool stream_sessions::exchange(const endpoint& with, std::uint32_t addressee, co
   request.from.addressee = addressee;
   request.body = sync_request{join, !shared_.epoch_confirmed};
   if (join || !shared_.is_refused()) {
-    send_view(made->stream);
+    send_view(made->stream, own_row_only);
     // While the members refuse us, we only fetch their view. If we sent our own row, they would
     // refuse this exchange too.
   } else {
@@ -228,11 +237,12 @@ void stream_sessions::serve_message(session& at, const judged_sender& by,
 // Exchanges.
 
 /// Our own row comes first, so that the peer's admission sees it before the rows that we vouch for.
-void stream_sessions::send_view(stream_id stream) {
+void stream_sessions::send_view(stream_id stream, bool own_row_only) {
   LIFERING_CHECK(shared_.self_row == 0);
   view_rows* part = nullptr;
   std::size_t used = 0;
-  for (row_id id = 0; id < (shared_.view_outdated ? 1 : shared_.table.id_limit()); ++id) {
+  const std::size_t rows = own_row_only || shared_.view_outdated ? 1 : shared_.table.id_limit();
+  for (row_id id = 0; id < rows; ++id) {
     if (!shared_.table.at(id).subject) continue;
     view_row row = shared_.row_of(id);
     const std::size_t bytes = size_bound(row);

@@ -84,6 +84,13 @@ void gossip_queue::remove(row_id subject) noexcept {
   drop(list_of(*item), item);
 }
 
+void gossip_queue::clear(gossip_class kind) noexcept {
+  for (list& level : lists_[static_cast<std::size_t>(kind)]) {
+    while (!level.empty())
+      drop(level, level.begin());
+  }
+}
+
 std::size_t gossip_queue::take(std::size_t budget, unsigned limit, row_id except,
                                std::vector<update>& out) {
   if (limit < limit_) drop_spent(limit);  // The limit falls when the cluster shrinks.

@@ -37,6 +37,7 @@ class gossip_queue {
   bool add_accuser(row_id subject, const accuser& by);
 
   void remove(row_id subject) noexcept;
+  void clear(gossip_class kind) noexcept;
   void clear() noexcept { drop_spent(0); }
 
   /// Appends updates of at most `budget` bytes in all to `out` and counts them as sent. Entries

@@ -69,15 +69,28 @@ struct shared_state {
   base::time_point started = now;        ///< When this machine was made.
   base::time_point heard_any = now;      ///< When the last packet of a present member arrived.
   base::time_point view_differed = now;  ///< When a peer's digest last differed from ours.
+  std::size_t peer_view_size = 0;        ///< How many members the last peer that we heard knows.
   base::time_point view_changed = now;   ///< When the view digest last changed.
   /// Until this time, the packets that we read may have waited throughout a stall and be out of
   /// date.
   base::time_point stale_until = now;
   /// A timer fired late, so this process is overloaded. Optional work waits until this time.
   base::time_point overloaded_until = now;
+  /// See is_in_mass_start().
+  base::time_point mass_start_until = now;
 
   bool running() const noexcept { return state == run_state::running; }
   bool active() const noexcept { return running() || state == run_state::leaving; }
+  /// Whether the cluster has more than `mass_join_size` members, even if we don't know them yet.
+  bool is_large() const noexcept {
+    return std::max(table.present(), peer_view_size) > mass_join_size;
+  }
+  /// Whether we are one of many members that are starting, and that overload their machine with it.
+  /// Probes then fail for lack of processor time, and the gossip about the false suspicions and
+  /// about the joins would keep the machine overloaded. So we probe less often, take no silence for
+  /// a failure, and learn the members from whole views. This ends two minutes after our start at
+  /// the latest (see protocol::continue_mass_start()).
+  bool is_in_mass_start() const noexcept { return now < mass_start_until; }
   bool is_congested() const noexcept { return congestion.round_trip(now).count() > 0; }
   bool is_refused() const noexcept { return connectivity == connectivity::refused; }
   bool out_of_ring() const noexcept { return held_down || is_refused(); }
@@ -119,7 +132,7 @@ struct shared_state {
   /// The pause between two rounds of regular work. On a congested network, rounds that follow each
   /// other faster than their packets travel would only fill the queues further.
   base::duration paced(base::duration pause) const noexcept {
-    return std::max(pause, 2 * congestion.round_trip(now));
+    return std::max(is_in_mass_start() ? 4 * pause : pause, 2 * congestion.round_trip(now));
   }
   /// A random duration in [0, limit).
   base::duration jitter(base::duration limit) noexcept;
