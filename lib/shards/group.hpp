@@ -40,6 +40,8 @@ class group {
   void update_self(const std::string& address, std::uint32_t weight, bool leaving);
   /// Lets this node found a group if none of the discovered nodes belongs to one.
   void allow_founding(bool allowed = true) { may_found_ = allowed; }
+  /// While this is set, the lease is renewed without a break, even if no request needs it.
+  void keep_lease(bool wanted) { keeps_lease_ = wanted; }
   /// We have dialed one of addresses(), and that session has answered.
   void connected(session_id to);
   void disconnected(session_id to);
@@ -87,6 +89,8 @@ class group {
   /// We were ousted by a group from which we had seceded, so it lacks our writes since then.
   bool lost_secession() const { return lost_secession_; }
   bool has_lease() const { return shared_.now < lease_until_; }
+  /// Until then, nobody else takes over from this session. It is instant::max() in a group of one.
+  instant lease_until() const { return lease_until_; }
   /// For a request that needs a lease: true if we have none, and either most peers are silent or
   /// requests have been asking for `peer_timeout`.
   bool lease_is_overdue();
@@ -175,6 +179,7 @@ class group {
   instant unchallenged_until_{};  ///< Until then, nobody can have fenced us.
   std::set<session_id> ended_during_lease_;
   bool may_found_ = false;
+  bool keeps_lease_ = false;
   bool written_ = false;
   bool ousted_ = false;
   bool lost_secession_ = false;
