@@ -22,3 +22,5 @@ if(lifering_httplib_FOUND AND nlohmann_json_FOUND)
 else()
   message(STATUS "ring_from_consul left out: it needs pkg-config, cpp-httplib and nlohmann-json")
 endif()
+
+add_subdirectory(guide)
