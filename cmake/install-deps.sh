@@ -5,6 +5,7 @@
 #   cmake/install-deps.sh build test     and what the short test run needs
 #   cmake/install-deps.sh build test all and what everything else is tested with
 #
+# With --check it installs nothing, and fails if a package is missing.
 # Where the packages come from elsewhere, LIFERING_DEPS=present makes this script trust that they are there.
 set -euo pipefail
 
@@ -16,14 +17,17 @@ test=(catch2 ccache)
 all=(
   chromium clang curl libbenchmark-dev libclang-rt-14-dev prometheus python3 spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables nginx-light qemu-user
+  doxygen doxygen-awesome-css libsqlite3-dev
   libboost-dev libmemcached-tools python3-pymemcache
 )
 
 say() { echo "lifering: $*" >&2; }
 
 wanted=()
+only_check=false
 for group in "$@"; do
   case $group in
+    --check) only_check=true ;;
     build) wanted+=("${build[@]}") ;;
     test) wanted+=("${test[@]}") ;;
     all) wanted+=("${all[@]}") ;;
@@ -53,6 +57,8 @@ for package in "${wanted[@]}"; do
 done
 if ((${#missing[@]} == 0)); then
   exit 0
+elif $only_check; then
+  exit 1
 fi
 
 as_root=()

@@ -284,10 +284,34 @@ EOF
   while sleep 0.5; do :; done
 }
 
-bash "$root/cmake/install-deps.sh" build
+# --- Installing and building, behind one line of progress ---
+
+# quietly TITLE COMMAND...: runs the command with its output in $log, and prints that log only if the command fails. On a
+# terminal, it keeps rewriting one line with the title, the build's count of steps and the time.
+quietly() {
+  local title=$1 line steps=
+  shift
+  if ! "$@" 2>&1 | tee -a "$log" | while read -r -t 1 line || (($? > 128)); do
+    [[ ! $line =~ ^\[[0-9]+/[0-9]+\] ]] || steps=" ${BASH_REMATCH[0]}"
+    [[ ! -t 1 ]] || printf '\r\033[K%s%s, %d s' "$title" "$steps" "$SECONDS"
+  done; then
+    echo
+    cat "$log"
+    echo "$title failed. The output above is also in $log."
+    exit 1
+  fi
+}
+
 cd "$root"
-cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}
-cmake --build --preset demo --target lifering-agent ${stay:+lifering-cli}
+log=$root/build/demo/demo.log
+mkdir -p "${log%/*}" && : >"$log"
+[[ -t 1 ]] || echo "Installing and building, which takes a few minutes the first time. The log is $log."
+# If sudo will need a password, it must ask before the progress line can overwrite its prompt.
+((EUID == 0)) || bash cmake/install-deps.sh --check build || sudo -v || true
+quietly "Installing packages" bash cmake/install-deps.sh build
+quietly "Configuring" cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}
+quietly "Building" cmake --build --preset demo --target lifering-agent ${stay:+lifering-cli}
+[[ ! -t 1 ]] || printf '\r\033[KInstalled and built in %d s.\n' "$SECONDS"
 
 minute_is_up=$((SECONDS + 55))
 work=$(mktemp -d "${TMPDIR:-/tmp}/lifering-demo.XXXXXX")

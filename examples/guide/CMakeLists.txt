@@ -18,3 +18,29 @@ endfunction()
 
 # testing.md
 guide_program(service_test)
+
+# embedding.md
+guide_program(on_your_asio)
+guide_program(route_request)
+
+# security.md
+guide_program(encrypted)
+
+# other-uses.md
+guide_program(rack_replicas)
+guide_program(one_hop_dht)
+if(LIFERING_COMPAT)
+  guide_program(cdn_origin LINKS lifering::compat)
+endif()
+find_package(SQLite3 QUIET)
+if(SQLite3_FOUND)
+  lifering_program(reshard SOURCES ../reshard.cpp LINKS SQLite::SQLite3)
+  set_property(GLOBAL APPEND PROPERTY LIFERING_GUIDE_PROGRAMS reshard)
+else()
+  message(STATUS "reshard left out: it needs SQLite")
+endif()
+
+# tutorial.md, which has a test of its own. greeter/CMakeLists.txt is the reader's file.
+if(LIFERING_CONTROL AND lifering_httplib_FOUND)
+  lifering_program(greeter SOURCES greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
+endif()

@@ -1,4 +1,4 @@
-# Prometheus rules for one scrape job per cluster. README.md says what to do about each alert.
+# Prometheus rules for one scrape job per cluster. ../guide/runbook.md says what to do about each alert.
 groups:
   - name: lifering
     rules:

@@ -16,7 +16,7 @@ lifering_test(control
 if(NOT LIFERING_SANITIZE)
   set(files ${PROJECT_SOURCE_DIR}/examples/operations)
   lifering_add_test(control.runbook
-    COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/runbook.sh ${files}/README.md ${PROJECT_SOURCE_DIR}/lib)
+    COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/runbook.sh ${PROJECT_SOURCE_DIR}/examples/guide/runbook.md ${PROJECT_SOURCE_DIR}/lib)
   find_program(LIFERING_PROMTOOL promtool)
   if(LIFERING_PROMTOOL)
     lifering_add_test(control.alerts COMMAND ${LIFERING_PROMTOOL} test rules ${files}/alerts_test.yml)

@@ -16,3 +16,17 @@ get_property(programs GLOBAL PROPERTY LIFERING_GUIDE_PROGRAMS)
 foreach(program IN LISTS programs)
   lifering_add_test(guide.${program} COMMAND ${pages} run $<TARGET_FILE:${program}> LABELS long WAITS)
 endforeach()
+
+lifering_add_test(guide.page_checks_can_fail COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/checks_test.py LABELS long)
+
+if(TARGET greeter)
+  lifering_add_test(guide.tutorial COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/tutorial_test.py $<TARGET_FILE:greeter>
+    LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+
+  # The reader's folder, with the tutorial's CMakeLists.txt. Configuring it shows that its packages and targets exist.
+  lifering_add_test(guide.tutorial_project LABELS long
+    COMMAND sh -ec [[
+      folder=$(mktemp -d) && trap 'rm -r "$folder"' EXIT
+      ln -s "$1"/examples/guide/greeter/* "$folder" && ln -s "$1" "$folder/lifering"
+      "$0" -S "$folder" -B "$folder/build" -G Ninja]] ${CMAKE_COMMAND} ${PROJECT_SOURCE_DIR})
+endif()

@@ -1,0 +1,36 @@
+#include <array>
+#include <chrono>
+#include <iostream>
+#include <lifering/cluster.hpp>
+#include <lifering/keyring.hpp>
+#include <lifering/testing.hpp>
+#include <memory>
+#include <string>
+
+std::string new_key() {
+  std::array<char, lifering::key_text_size> text{};
+  lifering::generate_key(text);
+  return {text.begin(), text.end()};
+}
+
+lifering::options with_key(lifering::options options, const std::string& key) {
+  options.keys = std::make_shared<lifering::keyring>();
+  options.keys->add(key);  // In production: options.keys->add_file(path).or_throw();
+  return options;
+}
+
+int main() {
+  lifering::testing::network network;
+  const std::string key = new_key();
+  lifering::cluster a(with_key(network.options("a"), key));
+  lifering::cluster b(with_key(network.options("b"), key));
+  lifering::cluster intruder(with_key(network.options("intruder"), new_key()));
+  a.start();
+  b.start();
+  intruder.start();
+
+  const bool b_joined = lifering::testing::eventually([&] { return a.ring().size() == 2; });
+  std::cout << "b was " << (b_joined ? "admitted" : "refused") << '\n';
+  const auto attempt = intruder.join({}, std::chrono::seconds(2));
+  std::cout << "the intruder was " << (attempt ? "admitted" : "refused") << '\n';
+}

@@ -1,0 +1,59 @@
+#include <iostream>
+#include <lifering/cluster.hpp>
+#include <lifering/messenger.hpp>
+#include <lifering/testing.hpp>
+#include <map>
+#include <optional>
+#include <string>
+
+class dht_node {
+ public:
+  explicit dht_node(const lifering::options& options) : cluster_(options) {
+    // Listeners run one at a time, so the table needs no lock.
+    messages_.on_query("put", [this](const lifering::incoming_query& query) {
+      const auto equals = query.payload.find('=');
+      table_[query.payload.substr(0, equals)] = query.payload.substr(equals + 1);
+      query.respond("stored on " + cluster_.self().name);
+    });
+    messages_.on_query("get", [this](const lifering::incoming_query& query) {
+      const auto found = table_.find(query.payload);
+      query.respond(found == table_.end() ? "not found" : found->second);
+    });
+    cluster_.start();
+  }
+
+  std::size_t nodes() const { return cluster_.ring().size(); }
+  std::string get(const std::string& key) { return ask_owner(key, "get", key); }
+  std::string put(const std::string& key, const std::string& value) {
+    return ask_owner(key, "put", key + '=' + value);
+  }
+
+ private:
+  // The one hop: the owner is computed locally, and asked directly.
+  std::string ask_owner(const std::string& key, std::string topic, std::string payload) {
+    const std::string owner = cluster_.owner(key).value().name;
+    auto replies = messages_.query({topic, payload, {owner}}).or_throw();
+    return replies.answers.contains(owner) ? replies.answers[owner] : "no answer";
+  }
+
+  std::map<std::string, std::string> table_;
+  lifering::cluster cluster_;
+  lifering::messenger messages_{cluster_};
+};
+
+int main() {
+  lifering::testing::network network;
+  const auto options_for = [&](const char* name) {
+    auto options = network.options(name);
+    options.protocol.tolerated_outage =
+        std::chrono::minutes(1);  // Entries don't follow their keys.
+    return options;
+  };
+  dht_node a(options_for("a")), b(options_for("b")), c(options_for("c"));
+  if (!lifering::testing::eventually([&] { return a.nodes() + b.nodes() + c.nodes() == 9; }))
+    return 1;
+
+  std::cout << "a puts apple: " << a.put("apple", "red") << '\n';
+  std::cout << "b gets apple: " << b.get("apple") << '\n';
+  std::cout << "c gets lemon: " << c.get("lemon") << '\n';
+}

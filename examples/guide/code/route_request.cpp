@@ -1,0 +1,32 @@
+// The first example of the README, with what it needs to run.
+#include <iostream>
+#include <lifering/cluster.hpp>
+#include <string>
+
+void reject_for_now() {
+  std::cout << "rejected, since the key has no owner\n";
+}
+void serve(const std::string& key) {
+  std::cout << "served " << key << '\n';
+}
+void forward_once(const std::string& key, const std::string& address) {
+  std::cout << "forwarded " << key << " to " << address << '\n';
+}
+
+void handle(const lifering::cluster& cluster, const std::string& key, bool was_forwarded) {
+  const auto owner = cluster.owner(key);
+  if (!owner) {
+    reject_for_now();  // No instance takes keys at the moment.
+  } else if (owner->name == cluster.self().name || was_forwarded) {
+    serve(key);
+  } else {
+    forward_once(key, owner->service);  // Mark the request, so that the receiver serves it.
+  }
+}
+
+int main() {
+  lifering::cluster cluster({.name = "shop-1", .cluster = "shop", .bind = "127.0.0.1:0"});
+  handle(cluster, "user:42", false);
+  cluster.start();
+  handle(cluster, "user:42", false);
+}

@@ -1,0 +1,10 @@
+cmake_minimum_required(VERSION 3.25)
+project(greeter LANGUAGES CXX)
+
+add_subdirectory(lifering)
+
+find_package(PkgConfig REQUIRED)
+pkg_check_modules(httplib REQUIRED IMPORTED_TARGET cpp-httplib)
+
+add_executable(greeter greeter.cpp)
+target_link_libraries(greeter PRIVATE lifering::lifering lifering::control PkgConfig::httplib)

@@ -1,0 +1,48 @@
+"""Shows that the checks of the pages can fail."""
+
+import pathlib
+import tempfile
+import unittest
+
+import pages
+
+
+class PageChecks(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.root = pathlib.Path(folder.name)
+        (self.root / "x.cpp").write_text("int a;\n  int b;\nint c;\n")
+
+    def show(self, comment, text, language="cpp"):
+        (self.root / "README.md").write_text(f"{comment}\n```{language}\n{text}```\n")
+
+    def test_true_blocks_pass(self):
+        for comment, text in [("<!-- file: x.cpp -->", "int a;\n  int b;\nint c;\n"),
+                              ("<!-- excerpt: x.cpp -->", "int b;\nint c;\n"),
+                              ("<!-- excerpt: x.cpp -->", "int a;\n// ...\nint c;\n")]:
+            self.show(comment, text)
+            self.assertEqual(pages.check(self.root), [])
+
+    def test_stale_blocks_fail(self):
+        for comment, text in [("<!-- file: x.cpp -->", "int a;\n"),
+                              ("<!-- file: gone.cpp -->", "int a;\n"),
+                              ("<!-- excerpt: x.cpp -->", "int a;\nint c;\n"),
+                              ("<!-- excerpt: x.cpp -->", "int c;\n// ...\nint a;\n"),
+                              ("<!-- except: x.cpp -->", "int a;\n"),
+                              ("Code from nowhere:", "int a;\n")]:
+            self.show(comment, text)
+            self.assertEqual(len(pages.check(self.root)), 1, (comment, text))
+
+    def test_output_is_compared(self):
+        echo = pathlib.Path("/bin/echo")
+        self.show("<!-- output: echo hello -->", "hello\n", "text")
+        self.assertEqual(pages.run(self.root, echo), [])
+        self.show("<!-- output: echo hello -->", "goodbye\n", "text")
+        self.assertEqual(len(pages.run(self.root, echo)), 1)
+        self.show("<!-- output: another_program -->", "hello\n", "text")
+        self.assertEqual(len(pages.run(self.root, echo)), 1)
+
+
+if __name__ == "__main__":
+    unittest.main()

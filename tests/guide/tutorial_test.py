@@ -1,0 +1,84 @@
+"""Follows the tutorial: starts its three processes, kills and restarts one, and compares the answers with the page.
+
+    tutorial_test.py GREETER
+
+The tutorial has fixed ports, so this script runs itself in a network namespace of its own.
+"""
+
+import contextlib
+import os
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+TUTORIAL = ROOT / "examples/guide/tutorial.md"
+
+
+def eventually(read, expected, what):
+    deadline = time.monotonic() + 60
+    while (got := read()) != expected:
+        assert time.monotonic() < deadline, f"{what}: expected {expected!r}, but got {got!r}"
+        time.sleep(0.05)
+
+
+def get(address):
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}", timeout=20) as reply:
+            return reply.read().decode().strip()
+    except OSError as error:
+        return str(error)
+
+
+def expect_answers(session, ports):
+    """Waits until each of these ports gives the answers of a `console` block."""
+    exchanges = re.findall(r"^\$ curl (\S+)\n(.*)$", session, re.M)
+    assert exchanges
+    for address, answer in exchanges:
+        for port in ports:
+            asked = address.replace(":8001/", f":{port}/")
+            eventually(lambda: get(asked), answer, asked)
+
+
+def follow(greeter):
+    with_three, after_crash, after_restart = re.findall(r"^```console\n(.*?)^```", TUTORIAL.read_text(), re.M | re.S)
+    with contextlib.ExitStack() as stack:
+        events = stack.enter_context(tempfile.NamedTemporaryFile("a"))
+
+        def start(number):
+            process = stack.enter_context(subprocess.Popen([greeter, str(number)], stdout=events))
+            stack.callback(process.kill)
+            return process
+
+        def expect_event(line):
+            eventually(lambda: line in pathlib.Path(events.name).read_text(), True, line)
+
+        third = [start(number) for number in (1, 2, 3)][-1]
+        expect_answers(with_three, (8001, 8002, 8003))
+        eventually(lambda: "<title>" in get("127.0.0.1:9001/"), True, "the status page")
+
+        third.kill()
+        expect_event("greeter-3 failed")
+        expect_answers(after_crash, (8001, 8002))
+
+        third = start(3)
+        expect_answers(after_restart, (8001, 8002, 8003))
+        third.terminate()
+        assert third.wait(60) == 0
+        expect_event("greeter-3 left")
+
+
+if __name__ == "__main__":
+    if sys.argv[-1] == "--inside":
+        follow(sys.argv[1])
+        sys.exit()
+    namespace = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
+    namespace += ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+    if subprocess.run([*namespace, "true"]).returncode != 0:
+        print("SKIPPED: this test needs a network namespace and iproute2")
+    else:
+        sys.exit(subprocess.run([*namespace, sys.executable, "-B", *sys.argv, "--inside"]).returncode)
