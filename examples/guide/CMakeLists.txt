@@ -21,7 +21,6 @@ guide_program(service_test)
 
 # embedding.md
 guide_program(on_your_asio)
-guide_program(route_request)
 
 # security.md
 guide_program(encrypted)
@@ -44,3 +43,6 @@ endif()
 if(LIFERING_CONTROL AND lifering_httplib_FOUND)
   lifering_program(greeter SOURCES greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
 endif()
+
+# The README shows parts of this program, but not its output.
+lifering_program(route_request SOURCES code/route_request.cpp)

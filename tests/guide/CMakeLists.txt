@@ -30,3 +30,21 @@ if(TARGET greeter)
       ln -s "$1"/examples/guide/greeter/* "$folder" && ln -s "$1" "$folder/lifering"
       "$0" -S "$folder" -B "$folder/build" -G Ninja]] ${CMAKE_COMMAND} ${PROJECT_SOURCE_DIR})
 endif()
+
+lifering_add_test(guide.readme_example COMMAND route_request LABELS long
+  PROPERTIES PASS_REGULAR_EXPRESSION "served user:42.*rejected, since the key has no owner")
+
+# Fails on a public name without a comment, and on a dead link.
+if(LIFERING_DOXYGEN AND LIFERING_STYLESHEET)
+  set(make_site ${PROJECT_SOURCE_DIR}/cmake/docs/make_site.py)
+  lifering_add_test(guide.site LABELS long
+    COMMAND ${python} ${make_site} ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/docs ${PROJECT_VERSION} ${LIFERING_STYLESHEET}
+    PROPERTIES FIXTURES_SETUP site)
+  lifering_add_test(guide.site_checks_can_fail LABELS long
+    COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/site_checks_test.py ${make_site} ${LIFERING_STYLESHEET})
+  lifering_add_test(guide.search LABELS long
+    COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/search_test.py ${PROJECT_BINARY_DIR}/docs/html
+    PROPERTIES FIXTURES_REQUIRED site SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+else()
+  message(STATUS "Tests of the documentation site left out: they need Doxygen and doxygen-awesome-css")
+endif()

@@ -13,14 +13,6 @@ lifering_add_test(package.include_check_can_fail
   COMMAND ${CMAKE_COMMAND} -D CHECK=${checks}/check_includes.cmake -D SCRATCH=${scratch}/includes
     -P ${here}/check_includes_test.cmake)
 
-lifering_add_test(package.readme_shows_hello_cluster
-  COMMAND ${CMAKE_COMMAND} -D README=${PROJECT_SOURCE_DIR}/README.md
-    -D PROGRAM=${PROJECT_SOURCE_DIR}/examples/hello_cluster.cpp -P ${checks}/check_readme.cmake)
-lifering_add_test(package.readme_check_can_fail
-  COMMAND ${CMAKE_COMMAND} -D README=${PROJECT_SOURCE_DIR}/README.md
-    -D PROGRAM=${here}/consumer/consumer.cpp -P ${checks}/check_readme.cmake
-  PROPERTIES PASS_REGULAR_EXPRESSION "differs from")
-
 # --- The installed copy, static and shared ---
 #
 # Builds run under `nice`: they use every processor that is idle, and delay no other test.

@@ -2,6 +2,7 @@
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <string>
+#include <vector>
 
 void reject_for_now() {
   std::cout << "rejected, since the key has no owner\n";
@@ -25,8 +26,17 @@ void handle(const lifering::cluster& cluster, const std::string& key, bool was_f
 }
 
 int main() {
-  lifering::cluster cluster({.name = "shop-1", .cluster = "shop", .bind = "127.0.0.1:0"});
+  const std::string gossip_address = "127.0.0.1:0";
+  const std::vector<std::string> seeds;
+
+  lifering::cluster cluster({.name = "shop-1",  // Unique, and the same after a restart.
+                             .cluster = "shop",
+                             .bind = gossip_address,
+                             .seeds = seeds,  // Addresses or DNS names of other instances.
+                             .service = "10.0.0.1:8080"});
+  cluster.start();  // Joins in the background.
+
   handle(cluster, "user:42", false);
-  cluster.start();
+  cluster.drain();
   handle(cluster, "user:42", false);
 }

@@ -1,0 +1,52 @@
+"""Types a newcomer's questions into the site's search, in Chromium. One of the first three results must have the answer.
+
+    search_test.py SITE_FOLDER
+"""
+
+import pathlib
+import shutil
+import sys
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "control"))
+from browser import Browser, eventually
+
+# A question, and a part of the title of a section that answers it.
+QUESTIONS = [
+    ("Which ports must I open in the firewall?", "Ports and firewalls"),
+    ("How do I turn on encryption?", "Security"),
+    ("rotate the key", "Rotate the key"),
+    ("What happens in a network partition?", "Which part do I need?"),
+    ("Can I use Boost.Asio?", "Boost.Asio"),
+    ("use my own logger", "Your logger"),
+    ("Which threads does it start?", "Threads"),
+    ("How do I simulate a crash in a unit test?", "Test your service"),
+    ("Kubernetes readiness probe", "Kubernetes"),
+    ("What is a seed?", "Seeds"),
+    ("How fast is a failure detected?", "How fast failures are detected"),
+    ("rolling restart", "Rolling restarts"),
+    ("compare with etcd", "Compared with other systems"),
+    ("replicas in different racks", "Replicas over racks"),
+    ("FetchContent", "Add it to your build"),
+    ("Why is a member missing?", "Why is a member missing?"),
+    ("graceful shutdown on SIGTERM", "Signals and shutdown"),
+    ("broadcast a message to all members", "messenger"),
+    ("probe_interval", "::probe_interval"),
+    ("leave", "cluster::leave"),
+]
+
+if not shutil.which("chromium"):
+    print("SKIPPED: Chromium isn't installed")
+    sys.exit()
+
+with Browser() as browser:
+    browser.open((pathlib.Path(sys.argv[1]).resolve() / "index.html").as_uri())
+    eventually(lambda: browser.evaluate("document.querySelector('#site-search') !== null"))
+    missed = []
+    for question, answer in QUESTIONS:
+        titles = browser.evaluate(f"""
+            field.value = {question!r};
+            field.dispatchEvent(new Event("input"));
+            [...document.querySelectorAll("#site-results a")].slice(0, 3).map((link) => link.firstChild.textContent)""")
+        if not any(answer in title for title in titles):
+            missed.append(f"{question!r} finds {titles}, but not {answer!r}")
+    sys.exit("\n".join(missed) or None)
