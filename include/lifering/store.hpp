@@ -141,7 +141,8 @@ struct LIFERING_API options {
   ///
   /// Empty means the cluster's IP address and its port plus 1000, so 8946 by default; a second node
   /// of the same member needs another port. If the cluster's port is 0 or above 64535, the system
-  /// chooses.
+  /// chooses. If the cluster runs on a `transport`, such as testing::network, so does the node; see
+  /// transport::another_port().
   std::string bind{};
 
   /// The `IP:PORT` at which other nodes can reach this one. Empty means the address in `bind`; if

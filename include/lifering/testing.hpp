@@ -27,8 +27,9 @@
 
 namespace lifering::testing {
 
-/// Carries the gossip and the messages of members, without delay. Your service's own connections do
-/// not pass through it. Thread-safe. It may be destroyed before or after its members.
+/// Carries the gossip and the messages of members, and the traffic of <lifering/shards.hpp>,
+/// without delay. Your service's own connections do not pass through it. Thread-safe. It may be
+/// destroyed before or after its members.
 class LIFERING_API network {
  public:
   network();
@@ -50,7 +51,8 @@ class LIFERING_API network {
   /// Throws std::system_error with errc::unknown_member for a name that was never attached.
   void partition(const std::vector<std::string>& names);
 
-  /// Ends all partitions. It does not change the packet loss.
+  /// Ends all partitions, and resets the connections that have lost bytes in them. It does not
+  /// change the packet loss.
   void heal();
 
   /// Drops this share of all datagrams at random, from 0 (none, the default) to 1 (all). As with

@@ -117,6 +117,15 @@ class LIFERING_API transport {
   /// up.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
+  /// Makes a new transport for another port of the same member. Each node of <lifering/shards.hpp>
+  /// needs one for its connections, and calls this from its constructor, on any thread. If the
+  /// result is null, the node uses TCP sockets.
+  ///
+  /// The node calls open() with the address that it would like, in which port 0 stands for any free
+  /// port. It sends no datagrams. Its streams have no deadline, so a stream that can no longer
+  /// deliver its bytes must sooner or later fail with an error.
+  virtual std::shared_ptr<transport> another_port() { return nullptr; }
+
   /// The member stops. This is the last call, made once after a successful open(), when all streams
   /// have been closed.
   virtual void close() = 0;

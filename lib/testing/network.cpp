@@ -11,45 +11,6 @@
 
 namespace lifering::testing {
 
-struct network::state {
-  struct host {
-    std::shared_ptr<transport::listener> listener;  ///< Null while no member runs here.
-    std::size_t part = 0;  ///< Hosts reach each other if they are in the same part.
-  };
-
-  /// Where a packet ends up: nothing if it is cut off, and null if no member listens there.
-  std::optional<std::shared_ptr<transport::listener>> route(const endpoint& from,
-                                                            const endpoint& to) {
-    const std::lock_guard lock(mutex);
-    if (hosts[from].part != hosts[to].part) return std::nullopt;
-    return hosts[to].listener;
-  }
-
-  /// The first of 10.0.0.1, 10.0.0.2, ... that no name has. The caller holds the mutex.
-  endpoint unused_address() const {
-    for (unsigned number = 1;; ++number) {
-      const auto next = endpoint::v4(
-          {10, 0, static_cast<std::uint8_t>(number >> 8), static_cast<std::uint8_t>(number)}, 7946);
-      if (std::ranges::none_of(addresses, [&](const auto& each) { return each.second == next; }))
-        return next;
-    }
-  }
-
-  bool loses_datagram() {
-    const std::lock_guard lock(mutex);
-    return std::bernoulli_distribution(loss)(random);
-  }
-
-  std::mutex mutex;  ///< Guards all that follows. It is never held while a member is called.
-  std::map<std::string, endpoint> addresses;  ///< By the member's name.
-  std::map<endpoint, host> hosts;
-  std::size_t last_part = 0;
-  double loss = 0;
-  std::minstd_rand random;
-};
-
-namespace {
-
 /// One direction of a connection. It buffers without limit, so a write never waits.
 class pipe {
  public:
@@ -94,11 +55,80 @@ class pipe {
   transport_stream::completion reader_;
 };
 
+struct network::state {
+  struct host {
+    std::shared_ptr<transport::listener> listener;  ///< Null while no member runs here.
+    std::size_t part = 0;            ///< Hosts reach each other if they are in the same part.
+    std::optional<endpoint> member;  ///< The address of the member that this port belongs to.
+  };
+
+  /// The caller holds the mutex.
+  bool is_cut(const endpoint& from, const endpoint& to) {
+    const auto part = [&](const endpoint& at) { return hosts[hosts[at].member.value_or(at)].part; };
+    return part(from) != part(to);
+  }
+
+  /// Where a packet ends up: nothing if it is cut off, and null if no member listens there.
+  std::optional<std::shared_ptr<transport::listener>> route(const endpoint& from,
+                                                            const endpoint& to) {
+    const std::lock_guard lock(mutex);
+    if (is_cut(from, to)) return std::nullopt;
+    return hosts[to].listener;
+  }
+
+  /// Whether bytes get from one host into `out` at the other. If not, that connection is broken.
+  bool carries(const endpoint& from, const endpoint& to, const std::shared_ptr<pipe>& out) {
+    const std::lock_guard lock(mutex);
+    if (!is_cut(from, to)) return true;
+    broken.push_back(out);
+    return false;
+  }
+
+  /// Tells the readers of all broken connections, as a reset by TCP would.
+  void reset_broken(std::unique_lock<std::mutex> lock) {
+    const auto pipes = std::exchange(broken, {});
+    lock.unlock();
+    for (const auto& each : pipes) {
+      if (const auto held = each.lock())
+        held->end(std::make_error_code(std::errc::connection_reset));
+    }
+  }
+
+  /// The first of 10.0.0.1, 10.0.0.2, ... that no name has. The caller holds the mutex.
+  endpoint unused_address() const {
+    for (unsigned number = 1;; ++number) {
+      const auto next = endpoint::v4(
+          {10, 0, static_cast<std::uint8_t>(number >> 8), static_cast<std::uint8_t>(number)}, 7946);
+      if (std::ranges::none_of(addresses, [&](const auto& each) { return each.second == next; }))
+        return next;
+    }
+  }
+
+  /// Counts through the ports from 49152 on, as a system does. The caller holds the mutex.
+  std::uint16_t unused_port() { return static_cast<std::uint16_t>(49152 + ports_used++ % 16384); }
+
+  bool loses_datagram() {
+    const std::lock_guard lock(mutex);
+    return std::bernoulli_distribution(loss)(random);
+  }
+
+  std::mutex mutex;  ///< Guards all that follows. It is never held while a member is called.
+  std::map<std::string, endpoint> addresses;  ///< By the member's name.
+  std::map<endpoint, host> hosts;
+  std::vector<std::weak_ptr<pipe>> broken;
+  std::size_t last_part = 0;
+  unsigned ports_used = 0;
+  double loss = 0;
+  std::minstd_rand random;
+};
+
+namespace {
+
 /// One end of a connection.
 class memory_stream final : public transport_stream {
  public:
   memory_stream(std::shared_ptr<pipe> in, std::shared_ptr<pipe> out,
-                std::function<bool()> is_connected)
+                std::function<bool(const std::shared_ptr<pipe>&)> is_connected)
       : in_(std::move(in)), out_(std::move(out)), is_connected_(std::move(is_connected)) {}
   ~memory_stream() override { close(); }
 
@@ -122,24 +152,31 @@ class memory_stream final : public transport_stream {
 
  private:
   /// Once a partition has swallowed bytes, nothing more may arrive, or the stream would have a gap.
-  bool gets_through() { return intact_ = intact_ && is_connected_(); }
+  bool gets_through() { return intact_ = intact_ && is_connected_(out_); }
 
   const std::shared_ptr<pipe> in_;
   const std::shared_ptr<pipe> out_;
-  const std::function<bool()> is_connected_;
+  const std::function<bool(const std::shared_ptr<pipe>&)> is_connected_;
   bool intact_ = true;
 };
 
 class memory_transport final : public transport {
  public:
-  memory_transport(std::shared_ptr<network::state> shared, const endpoint& address)
-      : network_(std::move(shared)), address_(address) {}
+  memory_transport(std::shared_ptr<network::state> shared, const endpoint& member,
+                   bool is_further_port = false)
+      : network_(std::move(shared)), member_(member), is_further_port_(is_further_port) {}
 
-  result<endpoint> open(const endpoint&, std::shared_ptr<listener> ours) override {
+  std::shared_ptr<transport> another_port() override {
+    return std::make_shared<memory_transport>(network_, member_, true);
+  }
+
+  result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> ours) override {
     const std::lock_guard lock(network_->mutex);
-    auto& listening = network_->hosts[address_].listener;
-    if (listening) return {{errc::address_in_use, address_.to_string() + " is taken"}};
-    listening = listener_ = std::move(ours);
+    if (is_further_port_) address_.port = bind.port != 0 ? bind.port : network_->unused_port();
+    auto& host = network_->hosts[address_];
+    if (host.listener) return {{errc::address_in_use, address_.to_string() + " is taken"}};
+    host.listener = listener_ = std::move(ours);
+    host.member = member_;
     return {{}, address_};
   }
 
@@ -156,9 +193,9 @@ class memory_transport final : public transport {
     if (!*receiver) return done(std::make_error_code(std::errc::connection_refused), nullptr);
     const auto there = std::make_shared<pipe>();
     const auto back = std::make_shared<pipe>();
-    const auto is_connected = [weak = std::weak_ptr(network_), from = address_, to] {
+    const auto is_connected = [weak = std::weak_ptr(network_), from = address_, to](auto& out) {
       const auto shared = weak.lock();
-      return shared && shared->route(from, to);
+      return shared && shared->carries(from, to, out);
     };
     (*receiver)->stream_accepted(address_,
                                  std::make_shared<memory_stream>(there, back, is_connected));
@@ -172,7 +209,9 @@ class memory_transport final : public transport {
 
  private:
   const std::shared_ptr<network::state> network_;
-  const endpoint address_;
+  const endpoint member_;
+  const bool is_further_port_;
+  endpoint address_ = member_;
   std::shared_ptr<listener> listener_;
 };
 
@@ -202,7 +241,7 @@ options network::attach(lifering::options given) {
 }
 
 void network::partition(const std::vector<std::string>& names) {
-  const std::lock_guard lock(state_->mutex);
+  std::unique_lock lock(state_->mutex);
   for (const auto& name : names) {
     if (state_->addresses.contains(name)) continue;
     throw_if(problem{errc::unknown_member,
@@ -211,12 +250,14 @@ void network::partition(const std::vector<std::string>& names) {
   ++state_->last_part;
   for (const auto& name : names)
     state_->hosts[state_->addresses.at(name)].part = state_->last_part;
+  state_->reset_broken(std::move(lock));  // The new part may join hosts that were apart.
 }
 
 void network::heal() {
-  const std::lock_guard lock(state_->mutex);
+  std::unique_lock lock(state_->mutex);
   for (auto& [address, host] : state_->hosts)
     host.part = 0;
+  state_->reset_broken(std::move(lock));
 }
 
 void network::lose_packets(double share) {

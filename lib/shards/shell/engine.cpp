@@ -64,8 +64,8 @@ engine::engine(cluster& members, store& entries, options given)
       ours_{monitor(members).settings().cluster, std::move(given),
             monitor(members).settings().keys},
       bound_(bind_address(members, ours_.settings)),
-      network_(io_, bound_, base::allow_list(monitor(members).settings().allow), ours_, *this) {
-  bound_.port = network_.port();
+      network_(io_, monitor(members).settings(), bound_, ours_, *this) {
+  bound_ = network_.address();
   address_ = own_address();
   cluster_.update({.services = {{settings().name, address_}}});
   start_session();

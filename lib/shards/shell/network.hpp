@@ -1,4 +1,4 @@
-// TCP connections between nodes. Runs on one thread.
+// The connections between nodes. Runs on one thread.
 //
 // Two nodes have two connections, and each node sends its messages on the one that it has dialed.
 // So nothing has to be resolved when both dial at once. Pings and pongs go the opposite way, on the
@@ -6,7 +6,6 @@
 #pragma once
 
 #include <asio/io_context.hpp>
-#include <asio/ip/tcp.hpp>
 #include <lifering/endpoint.hpp>
 #include <list>
 #include <map>
@@ -17,6 +16,7 @@
 
 #include "base/allow_list.hpp"
 #include "shards/framing.hpp"
+#include "shards/shell/streams.hpp"
 
 namespace lifering::shards::detail {
 
@@ -39,10 +39,10 @@ class network {
   };
 
   /// Throws std::system_error if it can't listen there.
-  network(asio::io_context& io, const endpoint& bind, base::allow_list allow,
+  network(asio::io_context& io, const lifering::options& member, const endpoint& bind,
           const credentials& ours, listener& events);
 
-  std::uint16_t port() const { return acceptor_.local_endpoint().port(); }
+  endpoint address() const { return port_->address(); }
 
   /// Keeps connections to exactly these addresses, and closes those that are overdue or whose key
   /// is out of use. To be called regularly.
@@ -56,19 +56,17 @@ class network {
   struct connection;
   using connection_ptr = std::shared_ptr<connection>;
 
-  void accept();
+  void on_accepted(const endpoint& from, std::shared_ptr<stream> accepted);
   void dial_missing();
   void read(const connection_ptr& link);
   void on_read(const connection_ptr& link, std::size_t size);
   void write(const connection_ptr& link);
   void close(connection_ptr link);
 
-  asio::io_context& io_;
   const base::allow_list allow_;
   const credentials& ours_;
   listener& events_;
-  asio::ip::tcp::acceptor acceptor_;
-  bool accepting_ = false;
+  const std::unique_ptr<stream_port> port_;
   std::set<std::string> wanted_;
   std::list<connection_ptr> connections_;          ///< The oldest first.
   std::map<session_id, connection_ptr> outgoing_;  ///< Dialed, and past the handshake.

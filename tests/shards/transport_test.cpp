@@ -1,0 +1,107 @@
+// shards::node on the in-memory network of <lifering/testing.hpp>.
+#include <lifering/testing.hpp>
+#include <optional>
+
+#include "loopback.hpp"
+#include "register_store.hpp"
+#include "support/catch.hpp"
+
+namespace lifering_test {
+namespace {
+
+struct node_in_memory {
+  node_in_memory(lifering::testing::network& network, std::string name, shards::options settings)
+      : member(network.options(std::move(name))) {
+    member.start();
+    node.emplace(member, entries, std::move(settings));
+  }
+
+  lifering::cluster member;
+  register_store entries;
+  std::optional<shards::node> node;
+};
+
+/// Three nodes, each of which holds every entry.
+struct three_in_memory {
+  explicit three_in_memory(std::chrono::milliseconds lease)
+      : a(network, "a", with(lease)), b(network, "b", with(lease)), c(network, "c", with(lease)) {
+    REQUIRE(lifering::testing::eventually([&] { return a.member.ring().size() == 3; }, patience));
+    REQUIRE(a.node->wait_balanced(patience));
+    REQUIRE(b.node->wait_balanced(patience));
+    REQUIRE(c.node->wait_balanced(patience));
+  }
+
+  std::string key_of(const std::string& name) const {
+    std::string key = "k";
+    REQUIRE(lifering::testing::eventually([&] { return a.node->owner(key += 'k') == name; }));
+    return key;
+  }
+
+  static shards::options with(std::chrono::milliseconds lease) {
+    auto made = patient(3);
+    made.lease = lease;
+    return made;
+  }
+
+  lifering::testing::network network;
+  node_in_memory a, b, c;
+};
+
+/// Repeats a write that may fail while the owner changes.
+bool write_eventually(shards::node& through, const std::string& key, const std::string& value) {
+  return lifering::testing::eventually([&] { return !!through.write(key, value); }, patience);
+}
+
+TEST_CASE("a partition of the in-memory network cuts off a node, which rejoins when it heals") {
+  three_in_memory world(std::chrono::milliseconds{500});
+  const std::string key = world.key_of("c");
+  REQUIRE(write_eventually(*world.a.node, key, "before"));
+
+  world.network.partition({"c"});
+  REQUIRE(write_eventually(*world.a.node, key, "during"));
+  CHECK(!world.c.node->read(key, "", std::chrono::milliseconds{100}));
+
+  world.network.heal();
+  lifering::result<std::string> seen;
+  REQUIRE(lifering::testing::eventually([&] { return !!(seen = world.c.node->read(key, "")); },
+                                        patience));
+  CHECK(seen.value != "before");
+  CHECK(world.c.node->stats().resets != 0);
+}
+
+TEST_CASE("requests go on after a partition that is too short for gossip to notice") {
+  three_in_memory world(patience / 2);
+  const std::string key = world.key_of("c");
+  world.network.partition({"c"});
+  static_cast<void>(world.a.node->write(key, "swallowed", std::chrono::milliseconds{20}));
+  world.network.heal();
+  CHECK(write_eventually(*world.a.node, key, "after"));
+}
+
+TEST_CASE("nodes in memory hand over when they leave, and are replaced when they stop") {
+  three_in_memory world(patience / 2);
+  const std::string key = world.key_of("c");
+  const std::string value(300'000, 'v');
+  REQUIRE(write_eventually(*world.a.node, key, value));
+  CHECK(world.c.node->leave(patience));
+  world.b.member.stop();
+  CHECK(lifering::testing::eventually(
+      [&] {
+        return world.a.node->stats().nodes == 1 && world.a.node->read(key, "").value == value;
+      },
+      patience));
+}
+
+TEST_CASE("a member in memory has a port for each of its nodes") {
+  lifering::testing::network network;
+  node_in_memory a(network, "a", {.bind = "0.0.0.0:9000"});
+  CHECK(a.member.self().services["shards"] == "10.0.0.1:9000");
+  register_store entries;
+  CHECK_THROWS_WITH(shards::node(a.member, entries, {.name = "second", .bind = "0.0.0.0:9000"}),
+                    Catch::Matchers::ContainsSubstring("10.0.0.1:9000 is taken"));
+  shards::node second(a.member, entries, {.name = "second"});
+  CHECK(second.write("key", "value", patience));
+}
+
+}  // namespace
+}  // namespace lifering_test
