@@ -85,6 +85,8 @@ class Pages:
     def heading(self, page, match):
         level, title = match.groups()
         label = self.ids[page] if level == "#" else f"{self.ids[page]}_{anchor_of(title)}"
+        if label == "index":  # Doxygen names the main page itself.
+            return match[0]
         return f"{level[1:] or level} {title.replace('`', '')} {{#{label}}}"
 
     def prose(self, page, text):
@@ -107,9 +109,9 @@ class Pages:
 
 def escaped(comment):
     """Keeps Doxygen from taking the plain text of a comment for commands or HTML."""
-    parts = re.split(r"(`[^`]*`)", comment)
+    parts = re.split(r"(`[^`]*`)", re.sub(r"`(::[^`]*)`", r"\1", comment))
     for i in range(0, len(parts), 2):
-        parts[i] = re.sub(r"[\\@<>#%&]", r"\\\g<0>", parts[i]).replace('"', "&quot;")
+        parts[i] = re.sub(r"[\\@<>#%&]|(?<![\w>])::", r"\\\g<0>", parts[i]).replace('"', "&quot;")
         parts[i] = re.sub(r"\\<lifering/(\w+\.hpp)\\>", r"\1", parts[i])
     return "".join(parts)
 
@@ -137,6 +139,8 @@ def declarations_of(lines):
             return
         declaration += line
         depth += code.count("{") + code.count("(") - code.count("}") - code.count(")")
+        if depth < 0:  # These were enumerators.
+            return
         if depth == 0 and code.endswith((";", "}")):
             yield declaration
             declaration = ""
@@ -147,18 +151,26 @@ def standard_comment(declaration):
     for pattern, comment in [(r"operator==", "Compares all fields."),
                              (r"operator<=>", "Orders by the fields, in the order of their declaration."),
                              (r"\bto_string\(", "The value as text, for people and logs. `std::cout << value` prints the same."),
+                             (r"\((\w+)&& other\) noexcept", "Takes over from `other`, which may then only be destroyed or assigned to."),
                              (r"\bnames_of\(", "How the values of the enumeration are written as text.")]:
         if re.search(pattern, declaration):
             return [comment]
     return None
 
 
+def public_part(code):
+    """Leaves out what users can't name, and what Doxygen 1.9.4 can't parse."""
+    code = re.sub(r"^#(define|if|el|endif|undef).*\n", "", code, flags=re.M)
+    code = re.sub(r"^( *) (private|protected):\n.*?^(?=\1};|\1 public:)", "", code, flags=re.M | re.S)
+    code = re.sub(r"^template <>\nstruct std::.*\n", "", code, flags=re.M)
+    return re.sub(r"\b(\w+) : \1<void> {", r"\1 {", code)  # A template that derives from its own specialization.
+
+
 def doxygen_header(name, text):
     """Makes the leading comment the file's documentation, and repeats a comment for the adjacent declarations that share it."""
     overview, _, body = text.partition("#pragma once\n")
     out = f"/// @file {name}\n" + doxygen_comment([line[3:] for line in overview.splitlines()])
-    body = re.sub(r"^#(define|if|el|endif|undef).*\n", "", body, flags=re.M)
-    lines, i = body.splitlines(keepends=True), 0
+    lines, i = public_part(body).splitlines(keepends=True), 0
     while i < len(lines):
         comment = []
         while re.match(r"\s*///(?!<)", lines[i]):

@@ -185,10 +185,12 @@ namespace lifering {
 /// members on one execution context share.
 class executor {
  public:
+  /// From any Asio executor.
   template <class Executor>
   requires std::is_convertible_v<Executor, asio::any_io_executor> executor(Executor given)
       : inner_(std::move(given)) {}
 
+  /// From an execution context, such as asio::io_context, which must outlive the cluster.
   template <class Context>
   requires std::is_base_of_v<asio::execution_context, Context> executor(Context& context)
       : executor(context.get_executor()) {}

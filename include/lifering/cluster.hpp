@@ -82,6 +82,7 @@ using member_names = std::vector<std::string>;
 class listener {
  public:
   listener() = default;
+  /// Makes a handle whose remove() calls `remover`. For libraries that have listeners too.
   explicit listener(std::function<void()> remover) : remover_(std::move(remover)) {}
 
   /// Unregisters the function. If another thread is running it, waits until it has returned, so
@@ -98,9 +99,9 @@ class listener {
 /// The argument of cluster::update(): `{.weight = 2, .metadata = "version=7"}`. A field that you
 /// leave out keeps its current value. See `member` for the meanings and the limits.
 struct member_update {
-  std::optional<lifering::weight> weight{};
-  std::optional<std::string> metadata{};
-  std::optional<std::string> service{};
+  std::optional<lifering::weight> weight{};  ///< The new share of the keys.
+  std::optional<std::string> metadata{};     ///< The new metadata.
+  std::optional<std::string> service{};      ///< The new service address.
   /// The entries to add or replace. An entry with an empty address is removed. Others stay.
   service_map services{};
 };

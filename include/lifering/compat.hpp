@@ -16,7 +16,7 @@
 //   - Adding or removing one node may move keys between other nodes. This happens with weighted
 //     ketama, envoy_ring, maglev, and every method that takes a hash modulo the number of servers.
 //   - A node may get no keys at all, if its weight is rounded down to no points.
-//   - Every change rebuilds the whole ring, which is slower. lib/compat/README.md has measurements.
+//   - Every change rebuilds the whole ring, which is slower; see examples/guide/placements.md.
 //
 // Keys. Pass exactly the bytes that the other system hashes. If it first cuts a part out of a URI,
 // picks a header or changes the case, you must do the same. An empty key has no owner here, even if
@@ -80,6 +80,7 @@ struct server_id {
 /// Beware of large weights: a server has 160 points for each unit of weight, so weight=1000000
 /// would fill the memory. A ring refuses more than 67,108,864 points.
 struct LIFERING_API nginx {
+  /// The forms of nginx's `hash` directive.
   enum class methods : std::uint8_t {
     consistent,  ///< `hash KEY consistent`: a circle of points.
 
@@ -87,7 +88,7 @@ struct LIFERING_API nginx {
     /// servers moves most keys.
     modulo,
   };
-  methods method = methods::consistent;
+  methods method = methods::consistent;  ///< The form to agree with.
   friend constexpr auto names_of(methods) { return std::array{"consistent", "modulo"}; }
 
   /// The number of points of a server of weight 1, from 1 to 65536. nginx always uses 160. In the
@@ -98,6 +99,7 @@ struct LIFERING_API nginx {
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< For nodes whose `server` line differs from their name.
 
+  /// These settings as a placement, for a hash_ring or for `options::placement`.
   placement_options placement() const;
 };
 
@@ -113,6 +115,7 @@ struct LIFERING_API nginx {
 /// server then becomes the first in the list of replicas, and with zones it may push another server
 /// out of that list.
 struct LIFERING_API haproxy {
+  /// The hash functions that the other system offers.
   enum class hashes : std::uint8_t {
     sdbm,
     djb2,
@@ -120,7 +123,7 @@ struct LIFERING_API haproxy {
     crc32,
     none,  ///< Since HAProxy 2.9. The key is read as a decimal number.
   };
-  hashes hash = hashes::sdbm;
+  hashes hash = hashes::sdbm;  ///< The hash function to use.
   friend constexpr auto names_of(hashes) {
     return std::array{"sdbm", "djb2", "wt6", "crc32", "none"};
   }
@@ -141,7 +144,7 @@ struct LIFERING_API haproxy {
     guid,       ///< Since HAProxy 3.4. The server's GUID, as text.
     id32,       ///< Since HAProxy 3.4. All 32 bits of the server's number, with the bytes swapped.
   };
-  keys key = keys::id;
+  keys key = keys::id;  ///< The value of `hash-key`.
   friend constexpr auto names_of(keys) {
     return std::array{"id", "addr", "addr-port", "guid", "id32"};
   }
@@ -157,13 +160,14 @@ struct LIFERING_API haproxy {
     /// members, and take each server's `id` from haproxy_numbers().
     name,
   };
-  numbers number = numbers::position;
+  numbers number = numbers::position;  ///< How servers are numbered.
   friend constexpr auto names_of(numbers) { return std::array{"position", "name"}; }
 
   std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000. HAProxy allows 0 to 256.
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< Numbers, addresses or GUIDs, depending on `key`.
 
+  /// These settings as a placement, for a hash_ring or for `options::placement`.
   placement_options placement() const;
 };
 
@@ -180,11 +184,12 @@ LIFERING_API std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(
 /// the number of a server's points depends on all servers, so adding or removing one also moves
 /// some keys between the others.
 struct LIFERING_API ketama {
+  /// The memcached clients that can be matched.
   enum class clients : std::uint8_t {
     libmemcached,
     twemproxy,  ///< It sorts the servers by itself, so `order` must be empty.
   };
-  clients client = clients::libmemcached;
+  clients client = clients::libmemcached;  ///< The client to agree with.
   friend constexpr auto names_of(clients) { return std::array{"libmemcached", "twemproxy"}; }
 
   /// For libmemcached: true means the behavior KETAMA_WEIGHTED. False means CONSISTENT, in which
@@ -197,6 +202,7 @@ struct LIFERING_API ketama {
   distributions distribution = distributions::ketama;
   friend constexpr auto names_of(distributions) { return std::array{"ketama", "modula"}; }
 
+  /// The hash functions that the other system offers.
   enum class hashes : std::uint8_t {
     /// The client's default. For libmemcached that is md5 if `weighted` is set, and otherwise
     /// one_at_a_time. For twemproxy it is fnv1a_64.
@@ -248,6 +254,7 @@ struct LIFERING_API ketama {
   std::vector<std::string> order;
   std::vector<server_id> ids;  ///< "HOST:PORT", or the names in twemproxy's configuration.
 
+  /// These settings as a placement, for a hash_ring or for `options::placement`.
   placement_options placement() const;
 };
 
@@ -268,17 +275,19 @@ struct LIFERING_API envoy_ring {
   /// maximum_ring_size, up to 8388608. gRPC's default is 4096. If there are more servers than this,
   /// some get no point and no requests.
   std::uint64_t maximum = 8'388'608;
+  /// The hash functions that the other system offers.
   enum class hashes : std::uint8_t {
     xxhash64,
     murmur2,  ///< Envoy's MURMUR_HASH_2. It is used for both points and keys.
   };
-  hashes hash = hashes::xxhash64;
+  hashes hash = hashes::xxhash64;  ///< The hash function to use.
   friend constexpr auto names_of(hashes) { return std::array{"xxhash64", "murmur2"}; }
 
   std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000.
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< For nodes whose name is not the string that Envoy hashes.
 
+  /// These settings as a placement, for a hash_ring or for `options::placement`.
   placement_options placement() const;
 };
 
@@ -298,22 +307,23 @@ struct LIFERING_API maglev {
   std::uint32_t unit = 1;      ///< Multiplies the weights, 1 to 1000.
   std::vector<server_id> ids;  ///< As for envoy_ring.
 
+  /// These settings as a placement, for a hash_ring or for `options::placement`.
   placement_options placement() const;
 };
 
 /// The placement of Redis Cluster. The CRC-16 of a key selects one of 16384 slots, and each node
 /// owns ranges of slots.
 struct LIFERING_API redis_slots {
-  static constexpr std::uint32_t count = 16384;
+  static constexpr std::uint32_t count = 16384;  ///< The number of slots.
 
   /// If true, and a key contains a {tag}, only the tag is hashed. Redis always does this.
   bool tags = true;
 
   /// Slots `first` to `last` belong to `node`.
   struct range {
-    std::uint32_t first;
-    std::uint32_t last;
-    std::string node;
+    std::uint32_t first;  ///< The first slot.
+    std::uint32_t last;   ///< The last slot, which is included.
+    std::string node;     ///< The node's name in the ring.
 
     friend bool operator==(const range&, const range&) = default;
   };
@@ -328,6 +338,7 @@ struct LIFERING_API redis_slots {
 
   std::vector<std::string> order;  ///< Node names in the order in which slots are spread.
 
+  /// These settings as a placement, for a hash_ring or for `options::placement`.
   placement_options placement() const;
 };
 
@@ -340,25 +351,28 @@ struct LIFERING_API redis_slots {
 struct LIFERING_API kafka {
   std::uint32_t partitions = 0;  ///< The topic's partitions, 1 to 1000000. Must be set.
 
+  /// How a producer hashes a key to a partition.
   enum class partitioners : std::uint8_t {
     murmur2,     ///< The Java client, kafkajs from 2.0 on, librdkafka's murmur2 and murmur2_random.
     consistent,  ///< librdkafka's consistent and consistent_random, its default: CRC-32.
     fnv1a,       ///< librdkafka's fnv1a, as in Sarama.
   };
-  partitioners hash = partitioners::murmur2;
+  partitioners hash = partitioners::murmur2;  ///< The producers' partitioner.
   friend constexpr auto names_of(partitioners) {
     return std::array{"murmur2", "consistent", "fnv1a"};
   }
 
+  /// How partitions are given to consumers.
   enum class assignments : std::uint8_t {
     /// Each node gets consecutive partitions. If they can't be divided evenly, the first nodes get
     /// one more.
     range,
     round_robin,  ///< Partition p goes to node p modulo the number of nodes.
   };
-  assignments assign = assignments::range;
+  assignments assign = assignments::range;  ///< The consumers' assignor.
   friend constexpr auto names_of(assignments) { return std::array{"range", "round_robin"}; }
 
+  /// These settings as a placement, for a hash_ring or for `options::placement`.
   placement_options placement() const;
 };
 

@@ -37,7 +37,7 @@ LIFERING_API extern const char LIFERING_LAYOUT;
 [[gnu::used, gnu::retain]] static const char* const reference = &LIFERING_LAYOUT;
 }  // namespace lifering::needs_a_lifering
 
-// The library normally keeps its copy of Asio private. A few builds can't (cmake/README.md lists
+// The library normally keeps its copy of Asio private. A few builds can't (the guide lists
 // them), and a program with another version of Asio would then crash, so we refuse to compile it.
 #if defined(LIFERING_ASIO_IS_SHARED) && __has_include(<asio/version.hpp>)
 #include <asio/version.hpp>

@@ -9,7 +9,7 @@
 //     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready  /status  /why?target=  /keys
 //     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=  /keys/rotate  /phase
 //
-// lib/control/README.md describes all routes, their JSON and the server's limits.
+// examples/guide/http.md describes all routes, their JSON and the server's limits.
 //
 // Who may use the built-in server:
 //   - A Unix socket has mode 0660 less the umask. Whoever can connect may do everything.
@@ -57,6 +57,7 @@ namespace control {
 
 struct context;
 
+/// An HTTP request, as your server has parsed it.
 struct request {
   std::string method;  ///< "GET", "HEAD" or "POST".
   /// The route, such as "/members": without the query, and without any prefix that your server
@@ -70,6 +71,7 @@ struct request {
   std::string caller{};
 };
 
+/// The answer that your server should send.
 struct response {
   /// The HTTP status. 503 means that a later attempt may succeed, and 4xx that it will not. With
   /// both, the body is {"error": message}.

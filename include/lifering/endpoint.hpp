@@ -28,7 +28,7 @@ struct LIFERING_API endpoint {
   /// The IPv4 address a.b.c.d given as four bytes in network order.
   static endpoint v4(std::array<std::uint8_t, 4> address, std::uint16_t port);
 
-  bool is_v4() const noexcept;
+  bool is_v4() const noexcept;           ///< Whether this is an IPv4 address.
   bool is_unspecified() const noexcept;  ///< 0.0.0.0 or ::
   bool is_loopback() const noexcept;     ///< 127.0.0.0/8 or ::1
   bool is_multicast() const noexcept;    ///< 224.0.0.0/4 or ff00::/8

@@ -92,7 +92,7 @@ inline std::string to_string(errc code) {
 /// An invalid setting, as found by the `validate()` functions. They let a program check its
 /// configuration without an exception; using the same setting would throw this code and text.
 struct problem {
-  errc code{};
+  errc code{};       ///< The kind of problem.
   std::string text;  ///< An error message that names the value and says what would be right.
 };
 
@@ -113,17 +113,19 @@ struct [[nodiscard]] result<void> {
   std::error_code error{};  ///< Empty on success. Usually an `errc`, else an error of the system.
   std::string message{};    ///< Explains the error to a person. Empty on success.
 
+  /// True on success.
   explicit operator bool() const noexcept { return !error; }
 
   /// Throws std::system_error if there is an error. The exception's what() is `message`.
   LIFERING_API void or_throw() const;
 };
 
-/// An outcome with a value. The value can be read after an error too: it then holds what was
+/// An outcome with a value. It also has `error`, `message` and the conversion to bool of
+/// `result<void>`. The value can be read after an error too: it then holds what was
 /// achieved, such as the members that had not agreed in time, or is default-constructed.
 template <class Value>
 struct [[nodiscard]] result : result<void> {
-  Value value{};
+  Value value{};  ///< What the operation has produced.
 
   /// Returns the value on success, and otherwise throws std::system_error.
   Value or_throw() const& {

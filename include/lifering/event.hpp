@@ -44,7 +44,7 @@ enum class event_kind : std::uint8_t {
 
 /// A change of one member.
 struct member_event {
-  event_kind kind{};
+  event_kind kind{};                           ///< What happened.
   std::uint64_t number = 0;                    ///< Counts the events of all kinds, from 1.
   std::chrono::system_clock::time_point time;  ///< When this process learned of the change.
   std::uint32_t merged = 0;  ///< How many earlier events about this member were merged into it.

@@ -88,6 +88,7 @@ class LIFERING_API keyring {
   /// Changes the mode. Throws for `accept` and `require` if the keyring has no key.
   void set_mode(encryption_mode mode);
 
+  /// The current mode.
   encryption_mode mode() const;
 
   /// The ids of all keys, beginning with that of the primary key.

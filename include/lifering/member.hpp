@@ -68,8 +68,8 @@ struct member {
   /// member itself raises it, when it refutes a suspicion or changes one of the fields below.
   std::uint64_t incarnation = 0;
 
-  member_state state = member_state::alive;
-  member_phase phase = member_phase::serving;
+  member_state state = member_state::alive;    ///< Whether it is alive, suspected or gone.
+  member_phase phase = member_phase::serving;  ///< Whether it takes keys.
 
   /// The member's gossip address (UDP and TCP on one port).
   endpoint address;
@@ -105,6 +105,7 @@ struct member {
 /// changes. Copies share it, so copying is cheap, and any number of threads may read it.
 class LIFERING_API member_list {
  public:
+  /// The types that a standard container has.
   using value_type = member;
   using iterator = std::vector<member>::const_iterator;
 
@@ -113,6 +114,7 @@ class LIFERING_API member_list {
   /// `members` must be sorted by name. Otherwise an assertion ends the process.
   explicit member_list(std::vector<member> members);
 
+  /// Access as in a constant std::vector. Each call takes constant time.
   iterator begin() const noexcept { return members_->begin(); }
   iterator end() const noexcept { return members_->end(); }
   std::size_t size() const noexcept { return members_->size(); }

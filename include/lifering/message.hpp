@@ -26,9 +26,9 @@ enum class message_kind : std::uint8_t {
 /// as an event. They are not ordered with events, so a message may come just before the `joined`
 /// event of its sender. Messages of different kinds may overtake each other.
 struct message {
-  std::string from;  ///< The name of the sending member.
-  message_kind kind{};
-  std::string payload;
+  std::string from;                            ///< The name of the sending member.
+  message_kind kind{};                         ///< How it was sent.
+  std::string payload;                         ///< The bytes that were sent.
   std::chrono::system_clock::time_point time;  ///< When the message arrived here.
 };
 
@@ -46,9 +46,9 @@ struct question {
 /// A question as a query listener receives it. The asker repeats a question until it has our reply.
 /// The listeners still get it only once, unless 256 other questions arrive between two repetitions.
 struct incoming_query {
-  std::string from;  ///< The name of the asking member.
-  std::string topic;
-  std::string payload;
+  std::string from;     ///< The name of the asking member.
+  std::string topic;    ///< The topic of the question.
+  std::string payload;  ///< The bytes that were sent.
   /// The longest answer, in bytes. For a longer one, respond() throws errc::message_too_large.
   std::size_t answer_max = 0;
 

@@ -26,6 +26,7 @@ namespace lifering {
 /// returns errc::stopped.
 class LIFERING_API messenger {
  public:
+  /// Refers to a cluster object, which need not have been started.
   explicit messenger(cluster& member) noexcept : cluster_(&member) {}
 
   /// Registers a function that is called for every message. While there is none, messages are

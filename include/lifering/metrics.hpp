@@ -42,7 +42,7 @@ struct metric {
   std::string_view reason;  ///< The label that tells metrics of one name apart, or empty.
   std::string_view help;    ///< Says what the metric counts.
   bool counter = true;      ///< True if the value only grows, false for a gauge.
-  std::uint64_t value = 0;
+  std::uint64_t value = 0;  ///< The count or the level, in the unit that the name gives.
 };
 
 /// Formats metrics in Prometheus' text format 0.0.4, with the prefix `lifering_` and times in
@@ -70,7 +70,7 @@ LIFERING_API std::string to_prometheus(std::span<const service_metric> metrics);
 
 /// What we know about one peer from its packets. Each optional field is empty until it is known.
 struct peer_status {
-  std::string name;
+  std::string name;                                       ///< The peer's name.
   std::optional<std::chrono::milliseconds> heard_ago{};   ///< Time since its latest packet.
   std::optional<std::chrono::microseconds> round_trip{};  ///< Measured by a direct ping.
   std::optional<std::uint64_t> fingerprint{};             ///< Of the ring that it last reported.
@@ -113,12 +113,12 @@ struct inspection {
   bool udp_arrived = false;    ///< The process says that it got a datagram of ours.
 
   // What the process says about itself, if it has answered.
-  std::string name{};
-  std::uint64_t epoch = 0;
-  endpoint advertised{};
-  std::uint64_t members = 0;  ///< Present members in its view.
-  bool same_placement = false;
-  std::string join_problem{};  ///< The last seed that it failed to join, and why. Needs TCP.
+  std::string name{};           ///< Its member's name.
+  std::uint64_t epoch = 0;      ///< See member::epoch.
+  endpoint advertised{};        ///< The address at which it tells peers to reach it.
+  std::uint64_t members = 0;    ///< Present members in its view.
+  bool same_placement = false;  ///< Whether its `options::placement` equals ours.
+  std::string join_problem{};   ///< The last seed that it failed to join, and why. Needs TCP.
 };
 
 /// A sender that this member has turned away. If `name` is empty, we know only the source address

@@ -42,6 +42,7 @@ LIFERING_API std::string to_string(const service_report& report);
 /// listeners and errors apply here too. Only wait_for() and forget() wait for the network.
 class LIFERING_API monitor {
  public:
+  /// Refers to a cluster object, which need not have been started.
   explicit monitor(const cluster& member) noexcept : cluster_(&member) {}
 
   // This member.

@@ -150,6 +150,7 @@ struct health_options {
   std::chrono::milliseconds good_for{10000};
 };
 
+/// How important a log line is, in rising order. As `options::level`, `off` silences the log.
 enum class log_level : std::uint8_t { debug, info, warning, error, off };
 
 LIFERING_API std::string_view to_string(log_level level) noexcept;
@@ -173,9 +174,11 @@ using log_sink = std::function<void(log_level, std::string_view)>;
 class LIFERING_API control_address {
  public:
   control_address() = default;
+  /// From `IP:PORT` or the path of a Unix socket. The text is checked by cluster::start().
   control_address(std::string text);
   control_address(const char* text) : control_address(std::string(text)) {}
 
+  /// The address as it was given, or empty.
   const std::string& text() const noexcept { return text_; }
 
   /// Internal. cluster::start() calls it to start the HTTP server, which runs while `server` lives.
@@ -192,6 +195,7 @@ inline std::string to_string(const control_address& address) {
   return address.text();
 }
 
+/// All settings of a member. `name` and `cluster` are required; the others have defaults.
 struct LIFERING_API options {
   // Identity and addresses.
 
@@ -314,7 +318,7 @@ struct LIFERING_API options {
   /// 0.5 MB each with the default placement. 0 (none) to 1 h.
   std::chrono::milliseconds previous_owner_time{10000};
 
-  health_options health{};
+  health_options health{};  ///< When an unhealthy application gives its keys away.
 
   /// What we do when no peer answers any more. If false, we assume that the fault is ours, keep the
   /// ring as it is, and declare no peer failed. If true, we declare all peers failed after the

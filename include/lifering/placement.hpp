@@ -90,9 +90,11 @@ using hash_function = std::uint32_t (*)(std::string_view bytes);
 class LIFERING_API foreign_placement {
  public:
   foreign_placement() = default;  ///< No foreign placement.
+  /// Internal. The functions of <lifering/compat.hpp> call it.
   explicit foreign_placement(std::shared_ptr<const ring_detail::foreign_rule> rule) noexcept
       : rule_(std::move(rule)) {}
 
+  /// Whether this object holds a placement.
   explicit operator bool() const noexcept { return rule_ != nullptr; }
 
   /// The system's name and those parameters that differ from their defaults, such as
@@ -100,6 +102,7 @@ class LIFERING_API foreign_placement {
   /// placement.
   std::string_view text() const noexcept;
 
+  /// Internal.
   const ring_detail::foreign_rule* rule() const noexcept { return rule_.get(); }
 
   friend bool operator==(const foreign_placement& a, const foreign_placement& b) noexcept {
@@ -117,7 +120,7 @@ class LIFERING_API foreign_placement {
 /// A default-constructed object means `classic`, which is also the default of a hash_ring. The
 /// default of a cluster is `slots()`.
 struct LIFERING_API placement_options {
-  placement_kind kind = placement_kind::classic;
+  placement_kind kind = placement_kind::classic;  ///< The algorithm.
 
   /// For `classic` and `mixed`: the number of points (virtual nodes) of a node of weight 1, up to
   /// 65536. 0 means 150. Other nodes have points in proportion to their weights, and at least one.

@@ -93,6 +93,7 @@ enum class diff_by : std::uint8_t {
 template <class Result>
 class node_function {
  public:
+  /// Refers to `callable`, which must outlive this object.
   template <class Callable>
   requires std::is_invocable_r_v<Result, Callable&, const ring_node&> &&
       (!std::is_same_v<std::remove_cvref_t<Callable>, node_function>)
@@ -102,6 +103,7 @@ class node_function {
           return (*static_cast<std::remove_reference_t<Callable>*>(context))(node);
         }) {}
 
+  /// Calls the callable.
   Result operator()(const ring_node& node) const { return call_(context_, node); }
 
  private:
@@ -242,6 +244,7 @@ class LIFERING_API ring_table {
   /// Returns the node of that name, or null. Takes logarithmic time.
   const ring_node* find(std::string_view name) const noexcept LIFERING_LIFETIMEBOUND;
 
+  /// The number of nodes, including those of weight 0, and whether there is none.
   std::size_t size() const noexcept { return nodes().size(); }
   bool empty() const noexcept { return nodes().empty(); }
 
@@ -260,6 +263,7 @@ class LIFERING_API ring_table {
   /// has version 0.
   std::uint64_t version() const noexcept;
 
+  /// The algorithm and the parameters with which the ring is computed.
   const placement_options& placement() const noexcept;
 
   /// For each node, in the order of nodes(), the exact number of tokens that it owns. There are
@@ -358,11 +362,12 @@ class LIFERING_API ring_snapshot : public ring_table {
 /// A range of tokens that has changed its owner: from `from` to `to`, both included, with `from <=
 /// to`. `old_owner` or `new_owner` is null if the range had no owner in that state.
 struct moved_range {
-  std::uint32_t from;
-  std::uint32_t to;
-  const ring_node* old_owner;
-  const ring_node* new_owner;
+  std::uint32_t from;          ///< The first token.
+  std::uint32_t to;            ///< The last token.
+  const ring_node* old_owner;  ///< The owner in the earlier state.
+  const ring_node* new_owner;  ///< The owner in the later state.
 
+  /// The number of tokens in the range.
   std::uint64_t size() const noexcept { return std::uint64_t{to} - from + 1; }
 };
 
@@ -488,6 +493,7 @@ class LIFERING_API hash_ring {
   std::size_t points() const noexcept;
   std::uint64_t fingerprint() const noexcept;
 
+  /// The algorithm and the parameters with which the ring is computed.
   const placement_options& placement() const noexcept;
 
  private:

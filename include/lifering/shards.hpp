@@ -134,6 +134,7 @@ auto initiate(std::remove_reference_t<CompletionToken>& token, asio::any_io_exec
 ///     (the store's response exceeds `value_size_max`).
 class LIFERING_API node {
  public:
+  /// The unit of all timeouts.
   using milliseconds = std::chrono::milliseconds;
 
   /// Opens the node's TCP port and publishes its address in member::services. The cluster must have

@@ -21,6 +21,7 @@ namespace lifering::shards {
 /// shard move between members together.
 using shard_id = std::uint32_t;
 
+/// The largest key, in bytes.
 inline constexpr std::size_t key_size_max = 65535;
 /// The limit for a request and for a response, in bytes.
 inline constexpr std::size_t value_size_max = std::size_t{16} << 20;
@@ -84,18 +85,22 @@ class LIFERING_API store {
 /// those would evict them.
 class LIFERING_API memory_store : public store {
  public:
+  /// The clock of expiry times.
   using clock = std::chrono::steady_clock;
+  /// The expiry time of an entry that does not expire.
   static constexpr clock::time_point never = clock::time_point::max();
 
+  /// A stored value, with the time at which it expires.
   struct entry {
-    std::string_view value;  ///< Valid until the store is next changed.
-    clock::time_point expires = never;
+    std::string_view value;             ///< Valid until the store is next changed.
+    clock::time_point expires = never;  ///< When the entry expires.
   };
 
+  /// How full the store is.
   struct usage {
-    std::size_t entries = 0;
-    std::size_t bytes = 0;  ///< Keys, values and 80 bytes for each entry.
-    std::uint64_t evictions = 0;
+    std::size_t entries = 0;      ///< The number of stored entries.
+    std::size_t bytes = 0;        ///< Keys, values and 80 bytes for each entry.
+    std::uint64_t evictions = 0;  ///< Entries that were removed to make room.
   };
 
   /// `bytes_max` is the limit for `usage::bytes`.
@@ -192,11 +197,11 @@ struct LIFERING_API options {
 
 /// A node's state, and its counters since it was constructed.
 struct status {
-  bool serving = false;   ///< A majority has answered it within `options::lease`.
-  bool balanced = false;  ///< All nodes agree on the set of nodes, and `shards_moving` is 0.
-  std::size_t nodes = 0;  ///< The number of nodes of the service, including this one.
-  std::size_t shards_owned = 0;
-  std::size_t shards_held = 0;    ///< Shards of which it is the owner or a backup.
+  bool serving = false;          ///< A majority has answered it within `options::lease`.
+  bool balanced = false;         ///< All nodes agree on the set of nodes, and `shards_moving` is 0.
+  std::size_t nodes = 0;         ///< The number of nodes of the service, including this one.
+  std::size_t shards_owned = 0;  ///< The number of shards that this node owns.
+  std::size_t shards_held = 0;   ///< Shards of which it is the owner or a backup.
   std::size_t shards_moving = 0;  ///< Shards that still have to move to this node or away from it.
 
   std::uint64_t entries_sent = 0;      ///< Entries sent while copying shards.

@@ -81,6 +81,7 @@ class weight {
     return from_thousandths(value);
   }
 
+  /// The weight times 1000.
   constexpr std::uint32_t thousandths() const noexcept { return thousandths_; }
 
   /// A node of weight 0 is known to the ring and owns no key.

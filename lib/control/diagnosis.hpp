@@ -13,7 +13,7 @@
 namespace lifering::control {
 
 struct finding {
-  std::string cause;  ///< Such as "wrong_key"; README.md lists them.
+  std::string cause;  ///< Such as "wrong_key"; examples/guide/http.md lists them.
   /// Where the fault must be repaired: "here" (the host of this member), "there" (the host of the
   /// examined process), "between" the two, or "unknown".
   std::string side;
