@@ -91,6 +91,7 @@ class Pages:
 
     def prose(self, page, text):
         text = re.sub(r"^<!--.*-->\n", "", text, flags=re.M)
+        text = re.sub(r"\*\*(.+?)\*\*", r"<b>\1</b>", text, flags=re.S)  # Doxygen misses ** next to punctuation.
         text = HEADING.sub(lambda match: self.heading(page, match), text)
         return LINK.sub(lambda match: self.link(page, match), text)
 
@@ -203,7 +204,7 @@ def sections_of(page):
     if not title or 'class="textblock"' not in markup and 'class="memdoc"' not in markup:
         return
     title = re.sub(r" (Class|Struct|File|Namespace)( Template)? Reference.*", "", text_of(title[1]))
-    overview = re.search(r'<div class="textblock">(.*?)(<h2 class="groupheader">|<!-- contents -->)', markup, re.S)
+    overview = re.search(r'<div class="textblock">(.*?)(<h2 class="groupheader">|<table class="memberdecls">|<!-- contents -->)', markup, re.S)
     parts = re.split(r'<h\d><a class="anchor" id="([^"]+)"></a>(.*?)</h\d>', overview[1] if overview else "", flags=re.S)
     yield [page.name, title, text_of(parts[0])]
     for anchor, heading, text in zip(parts[1::3], parts[2::3], parts[3::3]):

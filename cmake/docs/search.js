@@ -15,7 +15,8 @@ function wordsOf(text) {
 
 let indexed;
 
-// Returns the best sections for a query, ranked by BM25. A word in a title counts as several in the text.
+// Returns the best sections for a query, ranked by BM25. A word in a title counts as several in the text, and a
+// section whose name is the query counts double.
 function searchSite(query) {
   indexed ??= siteSections.map(([url, title, text]) => ({url, title, text, titleWords: wordsOf(title), words: wordsOf(text)}));
   const scores = indexed.map(() => 0);
@@ -26,8 +27,9 @@ function searchSite(query) {
     const rarity = Math.log(1 + indexed.length / (1 + counts.filter(Boolean).length));
     counts.forEach((found, i) => { scores[i] += rarity * found / (found + 1.2); });
   }
-  const name = "::" + query.trim().replace(/\(\)$/, "");
-  return indexed.map((section, i) => ({section, score: scores[i] * (section.title.endsWith(name) ? 2 : 1)}))
+  const exact = query.trim().replace(/\(\)$/, "").toLowerCase();
+  const isNamed = ({title}) => ["::", "› "].some((before) => title.toLowerCase().endsWith(before + exact));
+  return indexed.map((section, i) => ({section, score: scores[i] * (isNamed(section) ? 2 : 1)}))
     .filter(({score}) => score > 0).sort((a, b) => b.score - a.score).slice(0, 12).map(({section}) => section);
 }
 
