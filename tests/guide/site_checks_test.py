@@ -23,7 +23,10 @@ def complaints(declarations, prose):
 
 GOOD = "/// Two functions.\nvoid one();\nvoid two();\n"
 assert (found := complaints(GOOD, "[A](#part) [B](../../include/lifering/x.hpp)")) is None, found
-for code in ["void bare();", "struct bare {};", "/// A type.\nstruct type {\n  int bare;\n};", "enum class bare { one };"]:
+for code in ["void bare();",
+             "struct bare {\n  int field;  ///< A field.\n};",
+             "/// A type.\nstruct type {\n  int bare;\n};",
+             "enum class bare { one };"]:
     assert "bare" in (complaints(GOOD + "\n" + code, "") or ""), code
 assert "gone.md" in complaints(GOOD, "[A](gone.md)")
 assert "#nowhere" in complaints(GOOD, "[A](#nowhere)")
