@@ -29,6 +29,7 @@ set(rules
   "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
   "include/lifering/shards.hpp   : std public"
+  "include/lifering/ownership.hpp : std public"
   "include                       : std value"
   "lib/base                      : std impure system value base spdlog"
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"

@@ -34,5 +34,6 @@
 
 // Likewise for lifering::shards, which includes Asio.
 #if defined(LIFERING_SHARDS)
+#include <lifering/ownership.hpp>
 #include <lifering/shards.hpp>
 #endif

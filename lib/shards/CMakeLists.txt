@@ -12,4 +12,5 @@ lifering_layer(shards
 lifering_companion(shards LINKS lifering::sodium)
 target_sources(lifering-shards
   PRIVATE $<TARGET_OBJECTS:lifering_shards_machine>
-  PUBLIC FILE_SET HEADERS FILES ${PROJECT_SOURCE_DIR}/include/lifering/store.hpp)
+  PUBLIC FILE_SET HEADERS FILES ${PROJECT_SOURCE_DIR}/include/lifering/ownership.hpp
+    ${PROJECT_SOURCE_DIR}/include/lifering/store.hpp)
