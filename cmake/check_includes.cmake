@@ -28,6 +28,7 @@ set(rules
   "include/lifering/keyring.hpp  : std impure value"
   "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
+  "include/lifering/routing.hpp  : std public"
   "include/lifering/shards.hpp   : std public"
   "include                       : std value"
   "lib/base                      : std impure system value base spdlog"
@@ -74,7 +75,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers config endpoint error event hash keyring member message metrics options placement ring store transport weight)
+set(value_headers claims config endpoint error event hash keyring member message metrics options placement ring store transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

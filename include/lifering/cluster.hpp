@@ -21,8 +21,8 @@
 // computes a consistent-hash *ring* from that view. Lookups read the ring and send nothing.
 //
 // What you can rely on:
-//   - The ring depends only on the names, weights and zones of the serving members. Members with
-//     equal views therefore name the same owner for every key, on any machine.
+//   - The ring depends only on the names, weights, zones and pins of the serving members. Members
+//     with equal views therefore name the same owner for every key, on any machine.
 //   - When a member joins or goes, only the keys that it gains or had change their owner. No key
 //     moves when a member is merely suspected, or restarts under its name before it is declared
 //     failed.
@@ -39,6 +39,7 @@
 // Other headers:
 //   <lifering/messenger.hpp>  messages and queries between members
 //   <lifering/monitor.hpp>    metrics, health, connectivity and tools for operators
+//   <lifering/routing.hpp>    pins, dedicated members, and the events of named rings
 //   <lifering/asio.hpp>       running on your io_context, and asynchronous operations
 //   <lifering/testing.hpp>    a network in memory, for the tests of your service
 //   <lifering/error.hpp>      which errors are returned and which are thrown
@@ -219,6 +220,16 @@ class LIFERING_API cluster {
   /// only while you hold the view. Release it before the cluster object is destroyed.
   ring_view ring() const noexcept;
 
+  /// The *named ring* of a service: the ring of the serving members that have this name in
+  /// member::services. Other members never move its keys. It has the cluster's placement, unless
+  /// the service has its own number of segments, as lifering::shards does. The empty name gives the
+  /// main ring, and a name that nobody offers an empty ring.
+  ///
+  /// The first call for a name builds the ring, which takes a lock and some milliseconds. From then
+  /// on the ring is kept up to date, and a call costs what ring() does, plus comparing the name.
+  /// Throws too_many_rings for the 65th name, so don't pass names from a request unchecked.
+  ring_view ring(std::string_view service) const;
+
   /// The member that owns a key, with its addresses. Returns nothing for an empty key, and when no
   /// member owns keys, as before start(). Copies the member, which takes about 200 ns. If you need
   /// only the name, ring() is faster.
@@ -254,10 +265,10 @@ class LIFERING_API cluster {
   /// Gives our keys to the other members, by changing our phase to `draining`. We stay a member.
   void drain();
 
-  /// Waits until every present member has confirmed that it has the same ring as we do, including
-  /// the effect of our earlier calls. After drain() and a successful agreed(), for example, no
-  /// member routes new requests to us. Costs at least one ping to each member. A member that is
-  /// alone succeeds at once.
+  /// Waits until every present member has confirmed that it has the same rings as we do, with all
+  /// named rings and pins, and including the effect of our earlier calls. After drain() and a
+  /// successful agreed(), for example, no member routes new requests to us. Costs at least one ping
+  /// to each member. A member that is alone succeeds at once.
   ///
   /// Errors: timed_out, and the value then names the members that have not confirmed; stopped after
   /// a leave.

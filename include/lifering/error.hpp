@@ -74,6 +74,12 @@ enum class errc {
 
   // A member refused a message.
   not_listening,  ///< The receiving application has no message listener.
+
+  // Pins, claims and named rings.
+  invalid_claim,    ///< A pinned key or a claimed segment is outside its range.
+  too_many_claims,  ///< The member's record has no room for more pins or claims.
+  pin_conflict,     ///< Another key of the same segment is pinned to another member.
+  too_many_rings,   ///< This member uses 64 named rings already.
 };
 
 /// The category of errc; its name is "lifering". Safe from any thread.

@@ -15,6 +15,8 @@
 //     serving stale data.
 //   - start() causes a ring event, if we own keys, and then a connectivity event. There is no
 //     `joined` about ourselves. Changes of our own metadata, weight or phase come as `updated`.
+//   - The events of named rings go only to routing::on_change(). They follow the main ring's event
+//     of the same change, are merged like it, and have the number 0.
 #pragma once
 
 #include <chrono>
@@ -32,7 +34,7 @@ namespace lifering {
 /// What happened to a member. The last three kinds are always about this process.
 enum class event_kind : std::uint8_t {
   joined,      ///< It is present now. Before, it was unknown, had failed or had left.
-  updated,     ///< It has restarted, or has a new address, service, metadata, weight or phase.
+  updated,     ///< It has restarted, or a field of its `member` other than `state` has changed.
   suspected,   ///< It has missed probes. It is still present, and keeps its keys.
   recovered,   ///< It was suspected, and has shown that it is alive.
   failed,      ///< It was declared dead, and its keys have moved to other members.
@@ -72,6 +74,8 @@ struct ring_event {
   /// How many rings between these two were skipped because `limits.ring_queue` was full. If it is
   /// not 0, any key may have moved away and back, and `moved` is the sum of all steps, at most 1.
   std::uint32_t merged = 0;
+
+  std::string service{};  ///< The service of a named ring, or empty for the main ring.
 };
 
 /// Our connectivity has changed. The first such event, at start(), says `alone`.

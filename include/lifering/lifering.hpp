@@ -4,6 +4,7 @@
 // Most programs need only <lifering/cluster.hpp>, and those without a network <lifering/ring.hpp>.
 #pragma once
 
+#include <lifering/claims.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/config.hpp>
 #include <lifering/endpoint.hpp>
@@ -19,6 +20,7 @@
 #include <lifering/options.hpp>
 #include <lifering/placement.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/routing.hpp>
 #include <lifering/transport.hpp>
 #include <lifering/weight.hpp>
 

@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <lifering/claims.hpp>
 #include <lifering/config.hpp>
 #include <lifering/endpoint.hpp>
 #include <lifering/weight.hpp>
@@ -82,7 +83,8 @@ struct member {
   /// passes this text on, so it may have any form. Up to 255 bytes, or empty.
   std::string service;
 
-  /// Further addresses, so that libraries beside the application can each publish their own.
+  /// Further addresses by name, for the member's roles and for libraries beside the application.
+  /// An entry also puts the member into the named ring of that service; see cluster::ring().
   service_map services{};
 
   /// The rack or availability zone of the member. owners() prefers members of different zones for
@@ -92,6 +94,13 @@ struct member {
   /// Up to 512 bytes that the application chooses. To share more, put a version number here and let
   /// other members ask for the rest with a query.
   std::string metadata;
+
+  /// The member's pins and claims; see <lifering/claims.hpp>. Only the entry of the main ring says
+  /// whether the member is `dedicated`, and that applies to all rings.
+  claim_map claims{};
+
+  /// The claims with which the member takes part in a named ring, or in the main ring.
+  LIFERING_API ring_claims claims_on(std::string_view ring = {}) const;
 
   /// Whether the member is alive or suspected, and not failed or left.
   bool present() const noexcept {

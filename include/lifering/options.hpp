@@ -17,6 +17,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <lifering/claims.hpp>
 #include <lifering/config.hpp>
 #include <lifering/error.hpp>
 #include <lifering/member.hpp>
@@ -272,6 +273,19 @@ struct LIFERING_API options {
 
   /// Set it to `joining` if the application must warm up: we then own no keys until ready().
   member_phase phase = member_phase::serving;
+
+  /// Slow start: whenever we begin to serve, as after start() or ready(), we take a tenth of our
+  /// weight, and raise it in equal steps until we have all of it after this time. Keys move only to
+  /// us meanwhile, and pins apply at once. member::weight shows the current step. 0 (off), or
+  /// 100 ms to 1 day.
+  std::chrono::milliseconds warm_up{0};
+
+  /// The keys that are pinned to this member from its start, such as `{{"big-tenant"}}`; see
+  /// <lifering/claims.hpp>. routing::pin() and unpin() can change them while the process runs.
+  std::vector<pinned_key> pins{};
+
+  /// Whether this member takes only the keys that are pinned to it, on every ring.
+  bool dedicated = false;
 
   /// Whether we own keys before we have joined another member. True suits a cache, which is useful
   /// without peers. Choose false if a member that can't reach its seeds must not take all keys. Our

@@ -1,8 +1,8 @@
 // Placements: the rules that assign keys to nodes, and their parameters.
 //
 // Every placement hashes a key to a 32-bit token, and divides the circle of all 2^32 tokens among
-// the nodes. The result depends only on the names, weights and zones of the nodes. It does not
-// depend on the order in which they joined, on earlier nodes, or on the machine.
+// the nodes. The result depends only on the names, weights, zones and claims of the nodes. It does
+// not depend on the order in which they joined, on earlier nodes, or on the machine.
 //
 // Processes that are to agree on owners must use the same placement with the same parameters.
 // placement_options::id() tells whether they do.
@@ -152,9 +152,14 @@ struct LIFERING_API placement_options {
   /// For `foreign`: the other system's placement, made by <lifering/compat.hpp>.
   foreign_placement foreign{};
 
-  static placement_options classic();  ///< With 150 points for each node.
-  static placement_options mixed();    ///< With 150 points for each node.
-  static placement_options slots();    ///< With 2^18 segments.
+  /// For `slots`: also accepts `segments` from 1 to 9. So few segments give very uneven shares, and
+  /// suit only a service with a small, fixed number of shards.
+  bool allow_few_segments = false;
+
+  static placement_options classic();                  ///< With 150 points for each node.
+  static placement_options mixed();                    ///< With 150 points for each node.
+  static placement_options slots();                    ///< With 2^18 segments.
+  static placement_options slots(std::uint32_t bits);  ///< With 2^`bits` segments, however few.
 
   /// Returns the first invalid parameter, with a message that names its value and the valid values.
   /// Returns nothing if all are valid.

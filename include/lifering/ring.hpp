@@ -36,6 +36,7 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <lifering/claims.hpp>
 #include <lifering/config.hpp>
 #include <lifering/error.hpp>
 #include <lifering/placement.hpp>
@@ -56,8 +57,8 @@ class snapshot;
 class ring_writer;
 }  // namespace ring_detail
 
-/// A node of the ring. The names and weights of the nodes decide who owns a key. Their zones only
-/// influence which nodes hold the key's other replicas.
+/// A node of the ring. The names, weights and claims of the nodes decide who owns a key. Their
+/// zones only influence which nodes hold the key's other replicas.
 struct ring_node {
   std::string name;           ///< Any 1 to 255 bytes. The ring hashes this name.
   lifering::weight weight{};  ///< Its relative share of the keys. With 0 it owns none.
@@ -68,6 +69,8 @@ struct ring_node {
   /// leaves the fingerprint as it is, but it does make a new state, and diff() reports the restart.
   std::uint64_t epoch = 0;
 
+  ring_claims claims{};  ///< Its exceptions to the hash; see <lifering/claims.hpp>.
+
   friend bool operator==(const ring_node&, const ring_node&) = default;
 };
 
@@ -76,6 +79,15 @@ struct ring_node {
 inline bool same_instance(const ring_node* a, const ring_node* b) noexcept {
   return a == nullptr || b == nullptr ? a == b : a->epoch == b->epoch && a->name == b->name;
 }
+
+/// A segment whose owner is decided by a pin or by claims instead of the hash.
+struct claimed_segment {
+  std::uint32_t segment = 0;  ///< Its number; see ring_table::segment().
+  bool pinned = false;        ///< Whether a pin decides it. It then has exactly one claimant.
+
+  /// The nodes that serve it, the owner first. If there are several, the segment is *shared*.
+  std::span<const ring_node* const> claimants{};
+};
 
 /// Decides whether diff() counts a node that has restarted as the same owner as before.
 enum class diff_by : std::uint8_t {
@@ -172,6 +184,25 @@ class LIFERING_API ring_table {
   /// Whether the node of that name owns the key.
   bool owns(std::string_view name, std::string_view key) const noexcept;
 
+  // Pins and claims; see <lifering/claims.hpp>. All other functions take them into account too.
+
+  /// Returns the node to which a request for this key should go. That is owner(), unless several
+  /// nodes share the key's segment. Then it is the claimant at position `request_number` modulo
+  /// their count, so pass a random number, or a counter of this key's requests. Takes logarithmic
+  /// time in the number of claimed segments.
+  const ring_node* route(std::string_view key,
+                         std::uint64_t request_number) const noexcept LIFERING_LIFETIMEBOUND;
+
+  /// Returns the number of the key's segment, which is the top `placement().segments` bits of its
+  /// token. Only the placement `slots` has segments (checked).
+  std::uint32_t segment(std::string_view key) const noexcept;
+
+  /// All pinned and claimed segments, in ascending order.
+  std::span<const claimed_segment> claims() const noexcept LIFERING_LIFETIMEBOUND;
+
+  /// Returns the entry of claims() for that segment, or null. Takes logarithmic time.
+  const claimed_segment* claim_of(std::uint32_t segment) const noexcept LIFERING_LIFETIMEBOUND;
+
   // Replicas.
 
   /// Writes the key's preference list to `out`: the distinct nodes that should hold its replicas,
@@ -180,7 +211,8 @@ class LIFERING_API ring_table {
   /// a prefix of a longer one.
   ///
   /// Without zones, the nodes are listed in the order in which they follow the key on the circle
-  /// (`classic`, `mixed`), or in the order of their scores (`slots`).
+  /// (`classic`, `mixed`), or in the order of their scores (`slots`). The claimants of the key's
+  /// segment come before all others. A node that takes only its pins or claims is in no other list.
   ///
   /// With zones, that order is rearranged so that the replicas are spread over the zones as evenly
   /// as possible: first comes the best node of every zone, then the second best of every zone, and
@@ -251,9 +283,9 @@ class LIFERING_API ring_table {
   /// The memory that this state occupies, in bytes, including its nodes.
   std::size_t bytes() const noexcept;
 
-  /// A 64-bit hash of the placement and of every node's name, weight and zone. It is the same on
-  /// every machine. Two rings with equal fingerprints give the same owner and the same replicas for
-  /// every key, unless the hashes collide, which has a probability of 2^-64.
+  /// A 64-bit hash of the placement and of every node's name, weight, zone and claims. It is the
+  /// same on every machine. Two rings with equal fingerprints give the same owner and the same
+  /// replicas for every key, unless the hashes collide, which has a probability of 2^-64.
   std::uint64_t fingerprint() const noexcept;
 
   /// The number of changes that the hash_ring had gone through when this state was made. A new ring
@@ -324,6 +356,7 @@ class LIFERING_API ring_view : public ring_table {
 
  private:
   friend class hash_ring;
+  friend class ring_detail::snapshot;
   ring_view(const ring_detail::snapshot* state, std::atomic<const void*>* hazard) noexcept
       : ring_table(state), hazard_(hazard) {}
 
@@ -349,6 +382,7 @@ class LIFERING_API ring_snapshot : public ring_table {
 
  private:
   friend class ring_table;
+  friend class ring_detail::snapshot;
   explicit ring_snapshot(std::shared_ptr<const ring_detail::snapshot> state) noexcept
       : ring_table(state.get()), owner_(std::move(state)) {}
 
@@ -448,7 +482,8 @@ class LIFERING_API hash_ring {
   hash_ring(hash_ring&&) noexcept;
   hash_ring& operator=(hash_ring&&) noexcept;
 
-  // Changes. An invalid node is refused with errc::empty_name, name_too_long or zone_too_long.
+  // Changes. An invalid node is refused with errc::empty_name, name_too_long, zone_too_long
+  // or invalid_claim, and claims under a placement other than `slots` with invalid_placement.
   // Weights that would need more points than a ring can have are refused with too_many_points.
 
   /// Adds a node. Throws errc::duplicate_node if the ring already has a node of that name.
@@ -496,6 +531,7 @@ class LIFERING_API hash_ring {
 
 /// Short descriptions for logs and test reports. `std::cout << value` prints the same text.
 LIFERING_API std::string to_string(const ring_node& node);
+LIFERING_API std::string to_string(const claimed_segment& claimed);
 LIFERING_API std::string to_string(const ring_table& ring);
 LIFERING_API std::string to_string(const moved_range& range);
 LIFERING_API std::string to_string(const ring_diff& difference);

@@ -44,6 +44,10 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::too_many_members, "the cluster is at its limit of members"},
     {errc::wrong_key, "the peer holds no key of ours, or only one side encrypts its packets"},
     {errc::not_listening, "the application of that member takes no messages"},
+    {errc::invalid_claim, "a pinned key or a claimed segment is outside its range"},
+    {errc::too_many_claims, "the member's record has no room for more pins or claims"},
+    {errc::pin_conflict, "another key of that segment is pinned to another member"},
+    {errc::too_many_rings, "this member uses as many named rings as it can"},
 };
 
 class category final : public std::error_category {

@@ -88,6 +88,10 @@ ring_view cluster::ring() const noexcept {
   return engine_->publisher().ring();
 }
 
+ring_view cluster::ring(std::string_view service) const {
+  return engine_->publisher().ring(service);
+}
+
 std::optional<member> cluster::owner(std::string_view key) const {
   auto first = owners(key, 1);
   return first.empty() ? std::nullopt : std::optional(std::move(first.front()));

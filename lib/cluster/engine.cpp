@@ -117,6 +117,7 @@ engine::engine(lifering::options given, std::optional<asio::any_io_executor> exe
       log_(log_queue_.input(), options_.level),
       status_log_(log_),
       health_(options_.health),
+      warm_up_(options_.warm_up),
       requested_role_{options_.phase, options_.weight},
       role_(effective_role()) {
   state_.self = with_own_role(swim::make_record(initial_record(options_)));
@@ -216,6 +217,12 @@ void engine::end_start() {
 std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
   std::shared_ptr<void> control_server;  // Opened first, so that it misses no event.
   if (auto found = options_.control.open(owner, control_server)) return found;
+  {  // Our first record has the first step of a slow start already.
+    warm_up_.advance(role_.phase == member_phase::serving, steady_now());
+    role_ = effective_role();
+    const std::lock_guard lock(mutex_);
+    state_.self = with_own_role(state_.self);
+  }
   auto settings = driver_options(towards);
   if (const auto given = net::advertise_text::parse(options_.advertise)) {
     endpoint address;
@@ -253,9 +260,10 @@ void engine::run(std::shared_ptr<net::driver> driver) {
                     [this](base::time_point when) {
                       schedule(timers_->ring, when, [](engine& e) { e.publisher_->advance(); });
                     },
-                    [this](const ring_table& ring) {
-                      driver_->protocol().set_ring_fingerprint(ring.fingerprint());
-                      announced_ring_version_ = ring.version();
+                    [this](const ring_table& ring, std::uint64_t services_digest) {
+                      driver_->protocol().set_ring_fingerprint(ring.fingerprint() +
+                                                               services_digest);
+                      announced_rings_ = {ring.version(), services_digest};
                     },
                     inline_build_max});
   const auto& protocol = driver_->protocol();
@@ -269,11 +277,12 @@ void engine::run(std::shared_ptr<net::driver> driver) {
   batch first;
   first.members = state_.members;
   first.ring_changes = roster_.take_ring_changes();
+  first.services_digest = roster_.services_digest();
   first.connectivity_events.push_back({0, system_clock::now(), connectivity::alone});
   first.urgent = true;
   publisher_->publish_now(std::move(first));
-  driver_->protocol().set_ring_fingerprint(
-      publisher_->ring().fingerprint());  // Even if it is empty.
+  driver_->protocol().set_ring_fingerprint(publisher_->ring().fingerprint() +
+                                           roster_.services_digest());  // Even if it is empty.
   asio::post(driver_->get_strand(), [self = shared_from_this()] {
     if (self->unavailable()) return;
     self->driver_->start();
@@ -395,7 +404,7 @@ void engine::close() {
   tick_due_ = base::never;
   publisher_->close();
   inspections_.clear();
-  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health})
+  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health, &timers_->warm_up})
     timer->cancel();
   refresh_measurements();
   // Posted, so that it runs after the completions that the ring builder's thread has posted.
@@ -559,16 +568,41 @@ void engine::update(swim::command_id id, const member_update& change) {
         [this, id](const swim::completed& done) { finish(id, to_outcome(done)); });
 }
 
+void engine::change_claims(const claim_change& change, std::function<void(outcome)> done) {
+  auto changed = swim::fields_of(*driver_->protocol().self());
+  const claim_map before = changed.claims;
+  if (const auto found = apply_claim_change(options_, change, changed))
+    return done({found->code, found->text});
+  const auto when_published = [this, done](const swim::completed& ended) {
+    batch_.when_published.push_back(std::bind_front(done, to_outcome(ended)));
+  };
+  if (changed.claims == before) return when_published({});
+  swim::update_command command{};
+  command.id = new_id();
+  command.claims = std::move(changed.claims);
+  issue(std::move(command), when_published);
+}
+
 // --- Our role ---
 
 /// The role that the application asked for, except that we don't serve while we are leaving, are
-/// unhealthy, or have yet to join and must not serve alone.
+/// unhealthy, or have yet to join and must not serve alone, and that our weight is lower while we
+/// warm up.
 engine::role engine::effective_role() const {
   role result = requested_role_;
   if (result.phase != member_phase::serving) return result;
+  result.weight = warm_up_.part_of(result.weight);
   if (leaving_ || health_.unhealthy()) result.phase = member_phase::draining;
   if (!may_own_keys()) result.phase = member_phase::joining;
   return result;
+}
+
+void engine::advance_warm_up(bool is_serving) {
+  warm_up_.advance(is_serving, steady_now());
+  const auto deadline = warm_up_.next_deadline();
+  // The task is empty because every task ends with commit(), which calls this function again.
+  if (next_weight_step_.exchange(deadline) != deadline && deadline != base::never)
+    schedule(timers_->warm_up, deadline, [](engine&) {});
 }
 
 /// If the record is our own, returns it with `role_`, which the protocol may not have been told
@@ -652,6 +686,7 @@ void engine::advance_health() {
 // --- Queries and inspections ---
 
 void engine::on_query(const swim::query_received& query) {
+  if (query.topic == pin_topic) return on_pin_request(query);
   if (!dispatcher_->takes_queries())
     return pass_on(swim::answer_command{query.ticket, std::nullopt});
   const auto max = state_.query_payload_max;
@@ -662,6 +697,20 @@ void engine::on_query(const swim::query_received& query) {
     to->send(std::move(payload));
   };
   dispatcher_->push(incoming_query{query.from, query.topic, query.payload, max, respond});
+}
+
+/// The answer is sent after our rings have changed, so it carries their new fingerprint. The asker
+/// can then call agreed() without a race.
+void engine::on_pin_request(const swim::query_received& query) {
+  const auto reply = std::make_shared<responder>(weak_from_this(), query.ticket);
+  const auto change = read_pin_request(query.payload);
+  if (!change) return;
+  post([reply, change = *change, from = query.from](engine& e) {
+    e.log_(log_level::info, "Changing our pins at the request of " + base::quoted(from) + '.');
+    e.change_claims(change, [reply, max = e.state_.query_payload_max](const outcome& done) {
+      reply->send(done.reason.substr(0, max));
+    });
+  });
 }
 
 void engine::inspect(const endpoint& address, inspection_handler done) {
@@ -744,6 +793,7 @@ void engine::commit() {
   batch next = std::exchange(batch_, {});
   next.members = roster_.publish();
   next.ring_changes = roster_.take_ring_changes();
+  next.services_digest = roster_.services_digest();
   if (next.members == state_.members && next.can_wait()) return;
   {
     const std::lock_guard lock(mutex_);
@@ -763,6 +813,8 @@ void engine::collect_connectivity() {
 /// The protocol reports no effect when we refute a suspicion, leave or rejoin. And a new role must
 /// be in our own ring before it is gossiped, or peers would send us requests that we don't expect.
 void engine::collect_own_record() {
+  if (options_.warm_up.count() > 0)
+    advance_warm_up(effective_role().phase == member_phase::serving);
   const auto old_role = std::exchange(role_, effective_role());
   if (role_ != old_role) {
     batch_.when_published.push_back(
@@ -851,10 +903,10 @@ void engine::refresh_peers() {
         return peer.agreement == swim::peer_agreement::agrees;
       });
   const std::lock_guard lock(mutex_);
-  if (!all_agree || peers_ring_version_ != announced_ring_version_) agreed_since_ = base::never;
+  if (!all_agree || peers_compared_with_ != announced_rings_) agreed_since_ = base::never;
   if (all_agree) agreed_since_ = std::min(agreed_since_, steady_now());
   peers_ = std::move(peers);
-  peers_ring_version_ = announced_ring_version_;
+  peers_compared_with_ = announced_rings_;
 }
 
 engine::published_state engine::state() const {
@@ -897,8 +949,10 @@ ring_agreement engine::agreement() const {
     if (peer == result.peers.end() || peer->name != name) continue;
     if (report.heard) peer->heard_ago = duration_cast<milliseconds>(now - *report.heard);
     if (report.round_trip) peer->round_trip = duration_cast<microseconds>(*report.round_trip);
-    if (report.heard) peer->fingerprint = report.fingerprint;
-    if (report.agreement == swim::peer_agreement::unknown || peers_ring_version_ != ring.version())
+    // This gives the fingerprint of the peer's main ring, if it knows the same services as we do.
+    if (report.heard) peer->fingerprint = report.fingerprint - peers_compared_with_.services_digest;
+    if (report.agreement == swim::peer_agreement::unknown ||
+        peers_compared_with_.version != ring.version())
       continue;
     peer->agrees = report.agreement == swim::peer_agreement::agrees;
     ++(*peer->agrees ? result.agreeing : result.differing);

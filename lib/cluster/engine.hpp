@@ -21,6 +21,7 @@
 #include <vector>
 
 #include "base/log.hpp"
+#include "cluster/claim_change.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/publisher.hpp"
 #include "cluster/events/roster.hpp"
@@ -31,6 +32,7 @@
 #include "cluster/measurements.hpp"
 #include "cluster/peers_file.hpp"
 #include "cluster/status_log.hpp"
+#include "cluster/warm_up.hpp"
 #include "net/driver.hpp"
 
 namespace lifering::cluster_detail {
@@ -99,6 +101,7 @@ class engine : public std::enable_shared_from_this<engine> {
   published_state state() const;
 
   std::uint64_t evictions() const noexcept { return evictions_; }
+  bool warming_up() const noexcept { return next_weight_step_.load() != base::never; }
   std::chrono::milliseconds protocol_lag() const noexcept;
   std::vector<member> tombstones() const;
   std::vector<member> missing() const;
@@ -124,6 +127,8 @@ class engine : public std::enable_shared_from_this<engine> {
 
   /// Changes our own record, unless the result breaks a limit.
   void update(swim::command_id id, const member_update& change);
+  /// Likewise for our claims. Calls `done` when our rings show the change, or with the error.
+  void change_claims(const claim_change& change, std::function<void(outcome)> done);
   void request_phase(member_phase phase) { requested_role_.phase = phase; }
   void report_health(bool good);
 
@@ -145,6 +150,14 @@ class engine : public std::enable_shared_from_this<engine> {
     member_phase phase;
     lifering::weight weight;
     friend bool operator==(const role&, const role&) = default;
+  };
+
+  /// Identifies one state of all rings. The fingerprint that the protocol sends to the peers is the
+  /// main ring's plus `services_digest`, so that agreed() covers the named rings too.
+  struct ring_state {
+    std::uint64_t version = 0;  ///< Of the main ring.
+    std::uint64_t services_digest = 0;
+    friend bool operator==(const ring_state&, const ring_state&) = default;
   };
 
   engine(lifering::options given, std::optional<asio::any_io_executor> executor,
@@ -174,6 +187,7 @@ class engine : public std::enable_shared_from_this<engine> {
   }
   swim::record_ptr with_own_role(swim::record_ptr record) const;
   void announce(role value);
+  void advance_warm_up(bool is_serving);
   void advance_health();
 
   // The protocol's effects.
@@ -188,6 +202,7 @@ class engine : public std::enable_shared_from_this<engine> {
 
   // Queries and inspections.
   void on_query(const swim::query_received& query);
+  void on_pin_request(const swim::query_received& query);
   void on_inspection_ended(const swim::inspection_ended& ended);
 
   const fork_detector process_;
@@ -206,7 +221,8 @@ class engine : public std::enable_shared_from_this<engine> {
   std::atomic<std::uint64_t> next_id_{1};
   std::atomic<std::uint64_t> evictions_{0};
   std::atomic<bool> abandoned_{false};
-  std::atomic<base::time_point> tick_due_{base::never};  ///< When tick() should run next.
+  std::atomic<base::time_point> tick_due_{base::never};          ///< When tick() should run next.
+  std::atomic<base::time_point> next_weight_step_{base::never};  ///< Of `options::warm_up`.
   log_queue log_queue_;
 
   /// Shared with the handles of add_collector(), which may outlive the engine. The mutex is held
@@ -230,7 +246,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::vector<swim::view_row> unreplaced_;  ///< Those in whose place no new member has joined.
   std::vector<swim::peer_observation> peers_;
   std::vector<rejection> rejections_;
-  std::uint64_t peers_ring_version_ = 0;  ///< The ring that `peers_` were compared with.
+  ring_state peers_compared_with_;
   base::time_point agreed_since_ = base::never;
 
   // Set up by start(), and used on the strand only from then on.
@@ -238,8 +254,8 @@ class engine : public std::enable_shared_from_this<engine> {
   status_log status_log_;
   std::shared_ptr<net::driver> driver_;
   struct timers {
-    explicit timers(const net::driver::strand& on) : tick(on), ring(on), health(on) {}
-    net::io::timer tick, ring, health;
+    explicit timers(const net::driver::strand& on) : tick(on), ring(on), health(on), warm_up(on) {}
+    net::io::timer tick, ring, health, warm_up;
   };
   std::optional<timers> timers_;
   std::unique_ptr<peers_file> peers_file_;
@@ -249,6 +265,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::map<swim::command_id, continuation> continuations_;  ///< Of the protocol's pending commands.
   std::map<swim::command_id, inspection_handler> inspections_;
   health_rule health_;
+  warm_up_rule warm_up_;
   std::optional<swim::command_id> background_join_;  ///< For `options::seeds`. It may have ended.
   bool has_joined_ = false;  ///< This instance has joined or founded a cluster.
   struct pending_leave {
@@ -260,9 +277,9 @@ class engine : public std::enable_shared_from_this<engine> {
   bool superseded_ = false;
   bool announcing_role_ = false;
   lifering::connectivity collected_connectivity_ =
-      connectivity::alone;                    ///< The last one that was put into a batch.
-  std::uint64_t announced_ring_version_ = 0;  ///< The ring whose fingerprint the protocol has.
-  role requested_role_;                       ///< What the application has asked for.
+      connectivity::alone;      ///< The last one that was put into a batch.
+  ring_state announced_rings_;  ///< The rings whose fingerprint the protocol has.
+  role requested_role_;         ///< What the application has asked for.
   role role_;  ///< Our role in the roster. The protocol is told only after the ring is published.
 };
 

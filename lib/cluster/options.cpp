@@ -134,6 +134,7 @@ void check_tokens(const options& given, option_checks& check) {
 void check_delays(const options& given, option_checks& check) {
   check.range("ring_gather", given.ring_gather, 0ms, 10s);
   check.range("previous_owner_time", given.previous_owner_time, 0ms, 1h);
+  check.zero_or_range("warm_up", given.warm_up, 100ms, 24h);
   check.range("health.bad_for", given.health.bad_for, 0ms, 24h);
   check.range("health.good_for", given.health.good_for, 0ms, 24h);
 }

@@ -5,6 +5,7 @@
 #include <cstdint>
 
 #include "net/dns/seed.hpp"
+#include "ring/claims.hpp"
 #include "swim/values/message.hpp"
 #include "wire/encryption/cipher.hpp"
 #include "wire/encryption/vouchers.hpp"
@@ -45,6 +46,20 @@ std::size_t datagram_needed(const options& given, swim::record_fields record) {
          given.cluster.size() + envelope_max + encryption;
 }
 
+std::optional<problem> check_own_claims(const options& given, const swim::record_fields& record) {
+  for (const auto& [ring, claims] : record.claims) {
+    if (ring.size() > swim::service_max)
+      return too_long(errc::invalid_claim, "name of the ring", ring.size(), swim::service_max);
+    // The placement of a named ring depends on its members, so we assume the most permissive one.
+    const auto placement = ring.empty() ? given.placement : placement_options::slots(22);
+    if (auto found = ring_detail::check_claims(placement, {.name = given.name, .claims = claims}))
+      return found;
+  }
+  const std::size_t size = swim::encoded_claims_size(record.claims);
+  if (size <= swim::claims_max) return std::nullopt;
+  return too_long(errc::too_many_claims, "list of pins and claims", size, swim::claims_max);
+}
+
 }  // namespace
 
 swim::record_fields initial_record(const options& given) {
@@ -57,6 +72,11 @@ swim::record_fields initial_record(const options& given) {
   record.service = given.service;
   record.services = given.services;
   record.metadata = given.metadata;
+  for (const pinned_key& pin : given.pins) {
+    auto& keys = record.claims[pin.ring].pins;
+    if (std::ranges::count(keys, pin.key) == 0) keys.push_back(pin.key);
+  }
+  if (given.dedicated) record.claims[""].dedicated = true;
   return record;
 }
 
@@ -79,10 +99,11 @@ std::optional<problem> check_record(const options& given, const swim::record_fie
                        std::to_string(swim::services_max) +
                        " would do, with names of 1 to 255 bytes and addresses of up to 255"};
   }
+  if (auto found = check_own_claims(given, record)) return found;
   const auto needed = datagram_needed(given, record);
   if (needed <= given.limits.datagram) return std::nullopt;
   return problem{if_too_large, "limits.datagram is " + std::to_string(given.limits.datagram) +
-                                   ", which this member's name, zone, service addresses and "
+                                   ", which this member's name, zone, service addresses, pins and "
                                    "metadata don't fit in; at least " +
                                    std::to_string(needed) + " would be right"};
 }
@@ -97,6 +118,13 @@ std::optional<problem> apply_update(const options& given, const member_update& c
   }
   return check_record(given, record,
                       change.metadata ? errc::metadata_too_large : errc::service_too_long);
+}
+
+std::optional<problem> apply_claim_change(const options& given, const claim_change& change,
+                                          swim::record_fields& record) {
+  change.edit(record.claims[change.ring]);
+  if (record.claims[change.ring] == ring_claims{}) record.claims.erase(change.ring);
+  return check_record(given, record, errc::too_many_claims);
 }
 
 problem too_long(errc code, std::string_view what, std::size_t size, std::size_t max) {

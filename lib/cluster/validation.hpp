@@ -8,6 +8,7 @@
 #include <string>
 #include <string_view>
 
+#include "cluster/claim_change.hpp"
 #include "swim/values/record.hpp"
 
 namespace lifering::cluster_detail {
@@ -23,6 +24,10 @@ std::optional<problem> check_record(const options& given, const swim::record_fie
 /// Applies the metadata and service addresses of `change` to `record`, and checks the result.
 std::optional<problem> apply_update(const options& given, const member_update& change,
                                     swim::record_fields& record);
+
+/// Likewise for a change of the claims.
+std::optional<problem> apply_claim_change(const options& given, const claim_change& change,
+                                          swim::record_fields& record);
 
 /// A problem whose message gives the size of a value and its limit.
 problem too_long(errc code, std::string_view what, std::size_t size, std::size_t max);

@@ -1,7 +1,7 @@
 lifering_layer(ring
   SOURCES
-    equal_ranks.cpp foreign.cpp hash_ring.cpp placement.cpp point_table.cpp preference.cpp rendezvous.cpp
-    ring_table.cpp slots.cpp snapshot.cpp virtual_nodes.cpp
+    claims.cpp equal_ranks.cpp foreign.cpp hash_ring.cpp placement.cpp point_table.cpp preference.cpp
+    rendezvous.cpp ring_table.cpp slots.cpp snapshot.cpp virtual_nodes.cpp
     hashing/crc32.cpp hashing/crc32_arm.cpp hashing/crc32_x86.cpp
     publication/asymmetric_fence.cpp publication/hazard_pointers.cpp
   USES base)

@@ -4,6 +4,7 @@
 
 #include "base/check.hpp"
 #include "ring/change_time.hpp"
+#include "ring/claims.hpp"
 #include "ring/placement_rule.hpp"
 
 namespace lifering {
@@ -80,6 +81,12 @@ placement_options placement_options::slots() {
   return {.kind = placement_kind::slots};
 }
 
+placement_options placement_options::slots(std::uint32_t bits) {
+  return {.kind = placement_kind::slots,
+          .segments = bits,
+          .allow_few_segments = bits < ring_detail::hashed_bits_min};
+}
+
 std::optional<problem> placement_options::validate() const {
   using ring_detail::invalid_placement;
   if (ring_detail::find_placement(kind) == nullptr) {
@@ -103,6 +110,9 @@ std::optional<problem> placement_options::validate() const {
 
 std::optional<problem> placement_options::validate(std::span<const ring_node> nodes) const {
   if (auto found = validate()) return found;
+  for (const ring_node& node : nodes) {
+    if (auto found = ring_detail::check_claims(*this, node)) return found;
+  }
   return ring_detail::rule_of(*this).validate(*this, ring_detail::sorted_by_name(nodes));
 }
 

@@ -17,7 +17,8 @@ namespace {
 ///
 /// To spread replicas over zones, the nodes are visited in rounds. Round 0 has the first node of
 /// each zone, round 1 the second node of each zone, and so on. Within a round, the nodes keep the
-/// table's order.
+/// table's order. The claimants of the token's segment come before all rounds, and count for their
+/// zones.
 class preference_reader {
  public:
   /// `likely` is the number of nodes that the caller expects to look at.
@@ -26,6 +27,10 @@ class preference_reader {
       : state_(state), token_(token), likely_(likely), skip_(skip) {
     short_storage_[0] = state.table().owner_at(token);
     size_ = short_storage_[0] == no_node ? 0 : state.candidates();
+    if (const claimed_segment* claimed = state.claim_at(token)) claimants_ = claimed->claimants;
+    for (const ring_node* claimant : claimants_)
+      unhashed_ += state.is_hashed(*claimant) ? 0U : 1U;
+    size_ += unhashed_;
   }
   preference_reader(const preference_reader&) = delete;
   preference_reader& operator=(const preference_reader&) = delete;
@@ -48,13 +53,23 @@ class preference_reader {
     // used.
     likely_ = std::max(likely_, std::min(2 * likely_, short_size));
     std::size_t known_rounds = 0;
-    for (std::uint32_t round = 0; state_.zones_larger_than(round) > 0; ++round) {
-      std::size_t missing = state_.zones_larger_than(round);
+    for (; known_rounds < claimants_.size(); ++known_rounds) {
+      if (known_rounds == numbers_.size()) read_more();
+      rounds_[known_rounds] = round_of(known_rounds);
+      if (rounds_[known_rounds] != never && visit(numbers_[known_rounds])) return;
+    }
+    // The snapshot's zones don't include claimants that avoid the hash. Each of those can add one
+    // round, and one node to a round.
+    const auto has_round = [this](std::uint32_t round) {
+      return state_.zones_larger_than(round - std::min(round, unhashed_)) > 0;
+    };
+    for (std::uint32_t round = 0; has_round(round); ++round) {
+      std::size_t missing = state_.zones_larger_than(round) + unhashed_;
       for (std::size_t i = 0; i < size_ && missing > 0; ++i) {
         if (i == numbers_.size()) read_more();
         if (i == known_rounds) rounds_[known_rounds++] = round_of(i);
         if (rounds_[i] != round) continue;
-        if (visit(numbers_[i])) return;
+        if (i >= claimants_.size() && visit(numbers_[i])) return;
         --missing;
       }
     }
@@ -92,9 +107,24 @@ class preference_reader {
       rounds_ = long_storage_.data() + wanted;
     }
     numbers_ = {wanted > short_size ? long_storage_.data() : short_storage_.data(), wanted};
-    state_.table().preference_list(token_, numbers_);
+    state_.table().preference_list(token_, numbers_.first(std::min(wanted, size_ - unhashed_)));
+    if (!claimants_.empty()) put_claimants_first();
     // The longer list must begin with the nodes that we already had.
     LIFERING_CHECK(numbers_[known - 1] == last_known);
+  }
+
+  /// `numbers_` holds a prefix of the hash's list. Moves the claimants to the front, and drops the
+  /// nodes that no longer fit.
+  void put_claimants_first() {
+    const auto is_claimant = [this](node_number number) {
+      return std::ranges::find(claimants_, state_.by_number()[number]) != claimants_.end();
+    };
+    std::ranges::remove_if(numbers_.first(std::min(numbers_.size(), size_ - unhashed_)),
+                           is_claimant);
+    const std::size_t leading = std::min(claimants_.size(), numbers_.size());
+    std::shift_right(numbers_.begin(), numbers_.end(), static_cast<std::ptrdiff_t>(leading));
+    for (std::size_t i = 0; i < leading; ++i)
+      numbers_[i] = state_.number_of(*claimants_[i]);
   }
 
   const snapshot& state_;
@@ -102,6 +132,8 @@ class preference_reader {
   std::size_t likely_;
   const node_filter* skip_;
   std::size_t size_;  ///< The length of the whole list.
+  std::span<const ring_node* const> claimants_;
+  std::uint32_t unhashed_ = 0;  ///< How many claimants are not in the hash's list.
 
   // `numbers_` and `rounds_` point to the first and the second half of one of these two buffers.
   // The vector is used only for lists that don't fit in the array.

@@ -37,6 +37,28 @@ bool ring_table::owns(std::string_view name, std::string_view key) const noexcep
   return node != nullptr && node->name == name;
 }
 
+const ring_node* ring_table::route(std::string_view key,
+                                   std::uint64_t request_number) const noexcept {
+  if (key.empty()) return nullptr;
+  const std::uint32_t at = token(key);
+  const claimed_segment* claimed = state_->claim_at(at);
+  if (claimed == nullptr) return owner_at(at);
+  return claimed->claimants[static_cast<std::size_t>(request_number % claimed->claimants.size())];
+}
+
+std::uint32_t ring_table::segment(std::string_view key) const noexcept {
+  LIFERING_CHECK(placement().kind == placement_kind::slots);
+  return token(key) >> (32 - placement().segments);
+}
+
+std::span<const claimed_segment> ring_table::claims() const noexcept {
+  return state_->claims().all();
+}
+
+const claimed_segment* ring_table::claim_of(std::uint32_t segment) const noexcept {
+  return state_->claims().find(segment);
+}
+
 std::span<const ring_node* const> ring_table::nodes() const noexcept {
   return state_->nodes();
 }

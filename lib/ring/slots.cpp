@@ -16,13 +16,13 @@
 #include "base/check.hpp"
 #include "base/containers/pages.hpp"
 #include "base/text.hpp"
+#include "ring/claims.hpp"
 #include "ring/placement_rule.hpp"
 #include "ring/rendezvous.hpp"
 
 namespace lifering::ring_detail {
 namespace {
 
-constexpr std::uint32_t segment_bits_min = 10;
 constexpr std::uint32_t segment_bits_max = 22;
 
 /// With fewer nodes than this, all of equal weight, it is faster to skip the bids and to score
@@ -252,6 +252,7 @@ class segments_rule final : public placement_rule {
  public:
   std::optional<problem> validate(const placement_options& options) const override {
     using std::to_string;
+    const std::uint32_t segment_bits_min = options.allow_few_segments ? 1 : hashed_bits_min;
     if (options.segments < segment_bits_min || options.segments > segment_bits_max) {
       return invalid_placement("segments is " + to_string(options.segments) + "; use " +
                                to_string(segment_bits_min) + " to " + to_string(segment_bits_max) +
@@ -313,7 +314,8 @@ class segments_rule final : public placement_rule {
     const auto build_with = [&]<class Number>(Number) -> built_table {
       const auto table =
           std::make_shared<table_with_lookups<segment_table<Number>, key_hash<true>>>(
-              key_hash<true>{options}, options.segments, nodes, previous, changes);
+              key_hash<true>{options}, std::max(options.segments, hashed_bits_min), nodes, previous,
+              changes);
       return {table, table->moved()};
     };
     return is_narrow(nodes.size()) ? build_with(std::uint16_t{}) : build_with(std::uint32_t{});

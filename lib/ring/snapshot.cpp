@@ -20,7 +20,7 @@ void check_length(const ring_node& node, const char* field, std::size_t size, st
                              std::to_string(max)});
 }
 
-void sort_and_check(std::vector<ring_node>& nodes) {
+void sort_and_check(std::vector<ring_node>& nodes, const placement_options& placement) {
   // char_traits<char> compares as unsigned char, so the order is the same on every machine.
   const auto by_name = [](const ring_node& a, const ring_node& b) { return a.name < b.name; };
   const auto unsorted = std::is_sorted_until(nodes.begin(), nodes.end(), by_name);
@@ -32,6 +32,7 @@ void sort_and_check(std::vector<ring_node>& nodes) {
       throw_if(problem{errc::empty_name, "a node's name is empty; use 1 to 255 bytes"});
     check_length(node, "name", node.name.size(), name_bytes_max, errc::name_too_long);
     check_length(node, "zone", node.zone.size(), zone_bytes_max, errc::zone_too_long);
+    throw_if(check_claims(placement, node));
     if (i > 0 && node.name == nodes[i - 1].name) {
       throw_if(problem{errc::duplicate_node,
                        "node " + base::quoted(node.name) + " is given twice; name each node once"});
@@ -71,18 +72,63 @@ snapshot::snapshot(placement_options placement, std::vector<ring_node> nodes, st
   for (const ring_node& node : nodes_) {
     by_number_.push_back(&node);
     digests += hash64{2}.add(node.name).add(node.weight.thousandths()).add(node.zone).value();
+    digests += digest_of_claims(node);
+    hashes_all_ = hashes_all_ && (node.weight.owns_nothing() || avoids_hash(node));
   }
   fingerprint_ = hash64{4}.add(placement_.id()).add(digests).add(nodes_.size()).value();
 }
 
+/// The nodes as the placement is to see them. A node that avoids the hash is replaced by one of
+/// weight 0, which is stored in `stand_ins`.
+std::vector<const ring_node*> snapshot::hashed_nodes(std::vector<ring_node>& stand_ins) const {
+  const auto is_replaced = [this](const ring_node& node) { return !is_hashed(node); };
+  stand_ins.reserve(static_cast<std::size_t>(std::ranges::count_if(nodes_, is_replaced)));
+  std::vector<const ring_node*> seen;
+  seen.reserve(nodes_.size());
+  for (const ring_node& node : nodes_) {
+    if (is_replaced(node)) stand_ins.push_back({node.name, *weight::from_thousandths(0)});
+    seen.push_back(is_replaced(node) ? &stand_ins.back() : &node);
+  }
+  return seen;
+}
+
+/// Corrects `moved_`, which the placement has counted for its own tables.
+void snapshot::count_moves_of_claims(const snapshot& previous, const node_changes& changes) {
+  const unsigned shift = 32 - placement_.segments;
+  const auto moved = [&](const owner_table& before, const owner_table& after,
+                         std::uint32_t segment) {
+    const std::uint32_t token = segment << shift;
+    const bool is_same = changes.same_name[before.owner_at(token)] == after.owner_at(token);
+    return is_same ? 0 : std::uint64_t{1} << shift;
+  };
+  if (placement_.segments < hashed_bits_min) {  // The placement's segments are not ours.
+    moved_ = 0;
+    for (std::uint32_t segment = 0; segment < table_->size(); ++segment)
+      moved_ += moved(*previous.table_, *table_, segment);
+    return;
+  }
+  const auto recount = [&](std::uint32_t segment) {
+    moved_ += moved(*previous.table_, *table_, segment);
+    moved_ -= moved(*previous.hashed_, *hashed_, segment);
+  };
+  for (const claimed_segment& each : claims_.all())
+    recount(each.segment);
+  for (const claimed_segment& each : previous.claims_.all()) {
+    if (claims_.find(each.segment) == nullptr) recount(each.segment);
+  }
+}
+
 void snapshot::adopt(built_table built) {
   LIFERING_CHECK(built.table != nullptr && built.moved <= std::uint64_t{1} << 32);
-  table_ = std::move(built.table);
+  table_ = hashed_ = std::move(built.table);
+  claims_ = claim_list(nodes(), *hashed_, placement_.segments);
+  if (!claims_.all().empty() || placement_.segments < hashed_bits_min)
+    table_ = table_with_claims(placement_, hashed_, nodes(), claims_);
   moved_ = built.moved;
   std::unordered_map<std::string_view, std::size_t> zone_sizes;
   for (node_number number = 1; number <= nodes_.size(); ++number) {
     const ring_node& node = *by_number_[number];
-    if (node.weight.owns_nothing() || !table_->is_candidate(number)) continue;
+    if (node.weight.owns_nothing() || !is_hashed(node) || !table_->is_candidate(number)) continue;
     ++candidates_;
     weights_ += node.weight.thousandths();
     const std::size_t size_before = zone_sizes[node.zone]++;
@@ -99,15 +145,18 @@ std::shared_ptr<const snapshot> snapshot::make_empty(const placement_options& pl
 
 std::shared_ptr<const snapshot> snapshot::successor(std::vector<ring_node> nodes,
                                                     std::uint64_t version) const {
-  sort_and_check(nodes);
+  sort_and_check(nodes, placement_);
   if (nodes == nodes_) return shared_from_this();
   const std::shared_ptr<snapshot> next{new snapshot(placement_, std::move(nodes), version)};
-  const node_changes changes = changes_between(this->nodes(), next->nodes());
-  built_table built{table_};  // The table can be shared if only zones or epochs differ.
+  std::vector<ring_node> old_stand_ins;
+  std::vector<ring_node> new_stand_ins;
+  const auto hashed = next->hashed_nodes(new_stand_ins);
+  const node_changes changes = changes_between(hashed_nodes(old_stand_ins), hashed);
+  built_table built{hashed_};  // The table can be shared if only zones, epochs or claims differ.
   if (next->nodes_.size() > points_max) {
     built = {};
   } else if (!changes.added.empty() || next->nodes_.size() != nodes_.size()) {
-    built = rule_of(placement_).build(placement_, next->nodes(), table_.get(), changes);
+    built = rule_of(placement_).build(placement_, hashed, hashed_.get(), changes);
   }
   if (built.table == nullptr) {
     throw_if(problem{errc::too_many_points, "these nodes would need more than " +
@@ -115,6 +164,8 @@ std::shared_ptr<const snapshot> snapshot::successor(std::vector<ring_node> nodes
                                                 " points; use fewer nodes or smaller weights"});
   }
   next->adopt(std::move(built));
+  if (table_ != hashed_ || next->table_ != next->hashed_)
+    next->count_moves_of_claims(*this, changes);
   return next;
 }
 
@@ -129,9 +180,12 @@ std::size_t snapshot::bytes() const noexcept {
   const auto on_heap = [](const std::string& text) {
     return text.capacity() > std::string{}.capacity() ? text.capacity() + 1 : 0;
   };
-  std::size_t sum = sizeof *this + table_->bytes();
+  std::size_t sum = sizeof *this + table_->bytes() + claims_.bytes();
   for (const ring_node& node : nodes_) {
     sum += sizeof node + sizeof &node + on_heap(node.name) + on_heap(node.zone);
+    sum += node.claims.segments.capacity() * sizeof(std::uint32_t);
+    for (const std::string& key : node.claims.pins)
+      sum += sizeof key + on_heap(key);
   }
   return sum;
 }

@@ -2,6 +2,7 @@
 // for them. The public classes ring_view and ring_snapshot both refer to one of these.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <lifering/ring.hpp>
@@ -9,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ring/claims.hpp"
 #include "ring/placement_rule.hpp"
 
 namespace lifering::ring_detail {
@@ -26,6 +28,26 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   snapshot(const snapshot&) = delete;
   snapshot& operator=(const snapshot&) = delete;
 
+  /// The public forms of a snapshot. as_view() takes over a pin of a `publication`.
+  ring_snapshot keep() const { return ring_snapshot{shared_from_this()}; }
+  static ring_view as_view(const snapshot* state, std::atomic<const void*>* hazard) noexcept {
+    return {state, hazard};
+  }
+
+  const claim_list& claims() const noexcept { return claims_; }
+
+  /// The claim on the segment of this token, or null.
+  const claimed_segment* claim_at(std::uint32_t token) const noexcept {
+    return claims_.all().empty() ? nullptr : claims_.find(token >> (32 - placement_.segments));
+  }
+
+  /// Whether the node gets segments from the hash, if it has a weight.
+  bool is_hashed(const ring_node& node) const noexcept { return hashes_all_ || !avoids_hash(node); }
+
+  node_number number_of(const ring_node& node) const noexcept {
+    return static_cast<node_number>(&node - nodes_.data() + 1);
+  }
+
   const owner_table& table() const noexcept { return *table_; }
   const placement_options& placement() const noexcept { return placement_; }
 
@@ -37,8 +59,8 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The number of the node of that name, or no_node.
   node_number find(std::string_view name) const noexcept;
 
-  /// The number of candidates, which are the nodes that appear in preference lists, and the sum of
-  /// their weights in thousandths.
+  /// The number of candidates, which are the nodes that the hash puts into preference lists,
+  /// and the sum of their weights in thousandths.
   std::size_t candidates() const noexcept { return candidates_; }
   std::uint64_t weights() const noexcept { return weights_; }
 
@@ -55,7 +77,9 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
 
  private:
   snapshot(placement_options placement, std::vector<ring_node> nodes, std::uint64_t version);
+  std::vector<const ring_node*> hashed_nodes(std::vector<ring_node>& stand_ins) const;
   void adopt(built_table built);
+  void count_moves_of_claims(const snapshot& previous, const node_changes& changes);
 
   // A lookup reads only these two fields. They come first so that they share a cache line.
   std::shared_ptr<const owner_table> table_;
@@ -63,6 +87,10 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
 
   placement_options placement_;
   std::vector<ring_node> nodes_;  ///< Sorted by name, as unsigned bytes.
+  /// The placement's table, which knows no claims. It is `table_` itself if there are none.
+  std::shared_ptr<const owner_table> hashed_;
+  claim_list claims_;
+  bool hashes_all_ = true;  ///< Every node with a weight avoids the hash, so none of them may.
   std::uint64_t version_;
   std::uint64_t fingerprint_ = 0;
   std::uint64_t moved_ = 0;

@@ -35,6 +35,8 @@ constexpr text_accessors accessors_of(swim::text_field field) noexcept {
       return {&pb::Record::services, &pb::Record::mutable_services};
     case swim::text_field::metadata:
       return {&pb::Record::metadata, &pb::Record::mutable_metadata};
+    case swim::text_field::claims:
+      return {&pb::Record::claims, &pb::Record::mutable_claims};
   }
   return {};
 }

@@ -30,6 +30,10 @@ listener_id dispatcher::on_event(std::function<void(const event&)> listener) {
   return add(event_listeners_, std::move(listener));
 }
 
+listener_id dispatcher::on_ring(std::function<void(const ring_event&)> listener) {
+  return add(ring_listeners_, std::move(listener));
+}
+
 listener_id dispatcher::on_message(std::function<void(const message&)> listener) {
   return add(message_listeners_, std::move(listener));
 }
@@ -40,22 +44,23 @@ listener_id dispatcher::on_query(std::function<void(const incoming_query&)> list
 
 void dispatcher::remove_listener(listener_id id) {
   unique_lock lock(mutex_);
-  const auto removed = std::tuple(event_listeners_.extract(id), message_listeners_.extract(id),
-                                  query_listeners_.extract(id));
+  const auto removed = std::tuple(event_listeners_.extract(id), ring_listeners_.extract(id),
+                                  message_listeners_.extract(id), query_listeners_.extract(id));
   progressed_.wait(lock, [&] { return called_listener_ != id || !is_calling_elsewhere(); });
   // Destroying the listener runs code of the application, which must not happen under the lock.
   lock.unlock();
 }
 
-void dispatcher::push(std::vector<member_change> members, std::optional<ring_event> ring,
+void dispatcher::push(std::vector<member_change> members, std::vector<ring_event> rings,
                       std::span<const connectivity_event> connectivity_events) {
   const std::lock_guard lock(mutex_);
-  if (closed_ || event_listeners_.empty()) return;
+  if (closed_ || (event_listeners_.empty() && ring_listeners_.empty())) return;
   for (auto& change : members) {
     if (change.kind == event_kind::evicted) message_is_next_ = false;
     events_.push(std::move(change));
   }
-  if (ring) events_.push(std::move(*ring));
+  for (auto& change : rings)
+    events_.push(std::move(change));
   for (const auto& each : connectivity_events)
     events_.push(each);
   schedule();
@@ -125,7 +130,9 @@ void dispatcher::deliver_some() {
       deliver(lock, message_listeners_, first);
     } else if (const auto first = events_.pop()) {
       ++counts_.delivered;
-      deliver(lock, event_listeners_, *first);
+      const auto* ring = std::get_if<ring_event>(&*first);
+      if (ring == nullptr || ring->service.empty()) deliver(lock, event_listeners_, *first);
+      if (ring != nullptr) deliver(lock, ring_listeners_, *ring);
     } else {
       message_is_next_ = false;
       break;

@@ -38,12 +38,14 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
              std::function<void(const std::string&)> on_exception);
 
   listener_id on_event(std::function<void(const event&)> listener);
+  /// These listeners get the events of all rings. Those of on_event() get only the main ring's.
+  listener_id on_ring(std::function<void(const ring_event&)> listener);
   listener_id on_message(std::function<void(const message&)> listener);
   listener_id on_query(std::function<void(const incoming_query&)> listener);
   void remove_listener(listener_id id);
 
   /// Queues the events of one batch, in the order of the arguments.
-  void push(std::vector<member_change> members, std::optional<ring_event> ring = {},
+  void push(std::vector<member_change> members, std::vector<ring_event> rings = {},
             std::span<const connectivity_event> connectivity_events = {});
 
   /// Queues a message, or drops it if the queue is full or there is no listener.
@@ -113,6 +115,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   mutable std::mutex mutex_;  ///< Guards all that follows.
   std::condition_variable progressed_;
   listeners<event> event_listeners_;
+  listeners<ring_event> ring_listeners_;
   listeners<message> message_listeners_;
   listeners<incoming_query> query_listeners_;
   std::uint64_t last_listener_ = 0;

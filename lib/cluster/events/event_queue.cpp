@@ -34,6 +34,8 @@ std::optional<event_kind> kind_between(const swim::record_ptr& before, const swi
 }  // namespace
 
 event_queue::merge_key event_queue::key_of(const entry& value) {
+  if (const auto* ring = std::get_if<ring_event>(&value))
+    return {value.index(), event_kind{}, ring->service};
   const auto* change = std::get_if<member_change>(&value);
   if (change == nullptr) return {value.index(), event_kind{}, {}};
   return {value.index(), is_notice(change->kind) ? change->kind : event_kind{},
@@ -100,11 +102,11 @@ void event_queue::push(connectivity_event change) {
 std::optional<event> event_queue::pop() {
   if (entries_.empty()) return std::nullopt;
   entry first = take(entries_.begin());
-  const auto number = ++last_number_;
   if (auto* ring = std::get_if<ring_event>(&first)) {
-    ring->number = number;
+    if (ring->service.empty()) ring->number = ++last_number_;
     return std::move(*ring);
   }
+  const auto number = ++last_number_;
   if (const auto* own = std::get_if<connectivity_event>(&first))
     return connectivity_event{number, own->time, own->connectivity};
   const auto& [kind, time, before, after, merged] = std::get<member_change>(first);

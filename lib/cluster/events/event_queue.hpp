@@ -40,8 +40,8 @@ constexpr bool is_notice(event_kind kind) noexcept {
 /// In a full queue, a connectivity event replaces the previous one. Ring events hold whole rings,
 /// so they are merged when those exceed a limit in bytes.
 ///
-/// Events are numbered when they leave the queue, so merging leaves no gap in the numbers. Not
-/// thread-safe.
+/// Events are numbered when they leave the queue, so merging leaves no gap in the numbers. Those
+/// of named rings get no number, because most listeners don't see them. Not thread-safe.
 class event_queue {
  public:
   event_queue(std::size_t events_max, std::size_t ring_bytes_max)
@@ -64,7 +64,8 @@ class event_queue {
   using entry = std::variant<member_change, ring_event, connectivity_event>;
   using position = std::list<entry>::iterator;
 
-  /// Events with equal keys can be merged: {type of entry, kind of notice, member's name}.
+  /// Events with equal keys can be merged: {type of entry, kind of notice, name of the member or
+  /// of the ring}.
   using merge_key = std::tuple<std::size_t, event_kind, std::string_view>;
   static merge_key key_of(const entry& value);
 

@@ -22,6 +22,7 @@ void append(auto& to, auto& from) {
 
 void gather(batch& earlier, batch later) {
   earlier.members = std::move(later.members);
+  earlier.services_digest = later.services_digest;
   earlier.ring_changes += later.ring_changes;
   earlier.urgent = earlier.urgent || later.urgent;
   append(earlier.changes, later.changes);
@@ -55,14 +56,19 @@ member_list publisher::members() const {
   return result;
 }
 
-std::vector<member> publisher::owners(std::string_view key, std::size_t n) const {
+std::vector<member> publisher::owners(std::string_view key, std::size_t n,
+                                      std::string_view service) const {
   std::vector<member> result;
+  if (!service.empty()) ring(service);  // If it has to be built, that happens without the lock.
   // Under the lock the ring is that of `records_`, or already that of `incoming_`.
   const std::lock_guard lock(mutex_);
-  const auto view = ring_.view();
+  const auto view = ring(service);
+  const auto is_listed = [&](const swim::record_ptr& found) {
+    return found && (service.empty() || swim::to_member(*found).services.contains(service));
+  };
   for (const ring_node* node : view.owners(key, n)) {
     auto found = find_member(*records_, node->name);
-    if (!found && incoming_) found = find_member(*incoming_, node->name);
+    if (!is_listed(found) && incoming_) found = find_member(*incoming_, node->name);
     if (found) result.push_back(swim::to_member(*found));
   }
   return result;
@@ -84,9 +90,14 @@ std::optional<member> publisher::previous_owner(std::string_view key) const {
 }
 
 bool publisher::wait_for(std::size_t n, std::chrono::milliseconds timeout) const {
+  return wait_until([n](const record_list& members) { return members.size() >= n; }, timeout);
+}
+
+bool publisher::wait_until(const std::function<bool(const record_list&)>& condition,
+                           std::chrono::milliseconds timeout) const {
   std::unique_lock lock(mutex_);
-  changed_.wait_for(lock, timeout, [&] { return disconnected_ || records_->size() >= n; });
-  return records_->size() >= n;
+  changed_.wait_for(lock, timeout, [&] { return disconnected_ || condition(*records_); });
+  return condition(*records_);
 }
 
 publisher::counts publisher::count() const {
@@ -124,6 +135,10 @@ base::time_point publisher::due() const {
 }
 
 void publisher::submit(batch next) {
+  // A change of the services causes a build only if somebody uses a named ring.
+  if (std::exchange(submitted_services_, next.services_digest) != next.services_digest &&
+      named_.in_use())
+    ++next.ring_changes;
   const auto now = environment_->now();
   if (next.ring_changes > 0) last_ring_change_ = now;
   const bool too_soon = next.ring_changes > 0 && next.can_wait() && now < due();
@@ -197,7 +212,10 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
 
 /// Runs on the strand or on the builder's thread, never on both at once.
 void publisher::publish(batch& next) {
-  auto ring = next.ring_changes > 0 ? publish_ring(next) : std::nullopt;
+  std::vector<ring_event> rings;
+  if (auto main = next.ring_changes > 0 ? publish_ring(next) : std::nullopt)
+    rings.push_back(std::move(*main));
+  publish_named_rings(next, rings);
   std::optional<member_list> old;  // Freed outside of the lock.
   {
     const std::lock_guard lock(mutex_);
@@ -209,7 +227,7 @@ void publisher::publish(batch& next) {
     ++counts_.publications;
     changed_.notify_all();
   }
-  environment_->events->push(std::move(next.changes), std::move(ring), next.connectivity_events);
+  environment_->events->push(std::move(next.changes), std::move(rings), next.connectivity_events);
 }
 
 std::optional<ring_event> publisher::publish_ring(batch& next) {
@@ -227,7 +245,8 @@ std::optional<ring_event> publisher::publish_ring(batch& next) {
   }
   ring_change change;
   try {
-    change = ring_.assign(ring_nodes(*next.members));
+    placement_options placement = ring_.placement();
+    change = ring_.assign(ring_nodes(*next.members, {}, placement));
   } catch (const std::system_error& refused) {
     next.error = refused.code();
   } catch (const std::bad_alloc&) {
@@ -243,13 +262,25 @@ std::optional<ring_event> publisher::publish_ring(batch& next) {
                     .after = ring_.snapshot()};
 }
 
+void publisher::publish_named_rings(batch& next, std::vector<ring_event>& events) try {
+  {
+    const std::lock_guard lock(mutex_);
+    incoming_ = next.members;
+  }
+  named_.update(next.members, events);
+} catch (const std::system_error& refused) {
+  next.error = refused.code();
+} catch (const std::bad_alloc&) {
+  next.error = std::make_error_code(std::errc::not_enough_memory);
+}
+
 void publisher::conclude(const batch& done) {
   if (done.error)
     environment_->log(log_level::error, "The ring stays as it was: " + done.error.message());
-  if (done.ring_changes > 0) {
-    environment_->on_ring(ring_.view());
-    if (done.can_wait()) start_gathering(environment_->now() - build_began_);
-  }
+  if (std::exchange(concluded_services_, done.services_digest) != done.services_digest ||
+      done.ring_changes > 0)
+    environment_->on_ring(ring_.view(), done.services_digest);
+  if (done.ring_changes > 0 && done.can_wait()) start_gathering(environment_->now() - build_began_);
   for (const auto& each : done.when_published)
     each();
 }

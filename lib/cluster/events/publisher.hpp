@@ -18,6 +18,7 @@
 #include "base/log.hpp"
 #include "base/time.hpp"
 #include "cluster/events/dispatcher.hpp"
+#include "cluster/events/named_rings.hpp"
 #include "cluster/events/roster.hpp"
 
 namespace lifering::cluster_detail {
@@ -27,7 +28,8 @@ struct batch {
   roster::list members;  ///< The present members after the changes.
   std::vector<member_change> changes;
   std::vector<connectivity_event> connectivity_events;
-  std::size_t ring_changes = 0;  ///< How many changes affect the ring.
+  std::size_t ring_changes = 0;       ///< How many changes affect the ring.
+  std::uint64_t services_digest = 0;  ///< roster::services_digest() after the changes.
   /// Called on the strand once the batch is published. They must not call submit().
   std::vector<std::function<void()>> when_published;
   bool urgent = false;      ///< Concerns our own member, so `ring_gather` doesn't delay it.
@@ -47,17 +49,26 @@ class publisher : public std::enable_shared_from_this<publisher> {
   explicit publisher(const options& given)
       : gather_(given.ring_gather),
         history_time_(given.previous_owner_time),
-        ring_(given.placement) {}
+        ring_(given.placement),
+        named_(given.placement) {}
 
   // For readers; the functions of lifering::cluster with the same names document these.
 
   ring_view ring() const noexcept { return ring_.view(); }
+  ring_view ring(std::string_view service) const {
+    return service.empty() ? ring_.view() : named_.view(service);
+  }
   lifering::connectivity connectivity() const noexcept { return connectivity_; }
   roster::list records() const;
   member_list members() const;
-  std::vector<member> owners(std::string_view key, std::size_t n) const;
+  std::vector<member> owners(std::string_view key, std::size_t n,
+                             std::string_view service = {}) const;
   std::optional<member> previous_owner(std::string_view key) const;
   bool wait_for(std::size_t n, std::chrono::milliseconds timeout) const;
+
+  /// Waits until the published members satisfy `condition`, which is called under the lock.
+  bool wait_until(const std::function<bool(const record_list&)>& condition,
+                  std::chrono::milliseconds timeout) const;
 
   struct counts {
     std::uint64_t publications = 0;
@@ -72,9 +83,10 @@ class publisher : public std::enable_shared_from_this<publisher> {
     asio::strand<asio::any_io_executor> strand;
     std::shared_ptr<dispatcher> events;
     base::logger log;
-    std::function<base::time_point()> now;           ///< Called from any thread.
-    std::function<void(base::time_point)> wake_at;   ///< Asks for a call of advance() at that time.
-    std::function<void(const ring_table&)> on_ring;  ///< Called on the strand with each new ring.
+    std::function<base::time_point()> now;          ///< Called from any thread.
+    std::function<void(base::time_point)> wake_at;  ///< Asks for a call of advance() at that time.
+    /// Called on the strand when the main ring or the digest of the services has changed.
+    std::function<void(const ring_table&, std::uint64_t services_digest)> on_ring;
     /// A build that is estimated to take longer than this runs on the thread of ring_builder.
     std::chrono::microseconds inline_build_max{1000};
   };
@@ -119,11 +131,13 @@ class publisher : public std::enable_shared_from_this<publisher> {
   static void build_pending(std::shared_ptr<publisher> self);
   void publish(batch& next);
   std::optional<ring_event> publish_ring(batch& next);
+  void publish_named_rings(batch& next, std::vector<ring_event>& events);
   void conclude(const batch& done);
 
   const base::duration gather_;
   const base::duration history_time_;
   hash_ring ring_;
+  mutable named_rings named_;
   std::optional<environment> environment_;
   std::atomic<lifering::connectivity> connectivity_{connectivity::alone};
 
@@ -141,7 +155,9 @@ class publisher : public std::enable_shared_from_this<publisher> {
   counts counts_;
 
   // Used on the strand only.
-  bool handed_over_ = false;  ///< From hand_to_builder() until that build is concluded.
+  bool handed_over_ = false;              ///< From hand_to_builder() until that build is concluded.
+  std::uint64_t submitted_services_ = 0;  ///< The services digest of the last submitted batch.
+  std::uint64_t concluded_services_ = 0;  ///< Likewise for the last batch that was published.
   base::time_point build_began_{};
   base::time_point last_ring_change_{};
   base::time_point earliest_due_{};  ///< due() lies between this time and the next.

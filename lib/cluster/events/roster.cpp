@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/check.hpp"
+#include "ring/claims.hpp"
 
 namespace lifering::cluster_detail {
 namespace {
@@ -12,11 +13,39 @@ bool in_ring(const swim::record* subject) noexcept {
   return subject != nullptr && subject->present() && subject->phase == member_phase::serving;
 }
 
+/// A member of which only the services and the claims are filled in. Most records have neither.
+member services_and_claims(const swim::record& of) {
+  member result;
+  swim::from_text(of.text(swim::text_field::services), result.services);
+  swim::from_text(of.text(swim::text_field::claims), result.claims);
+  return result;
+}
+
+/// The member's term in roster::services_digest().
+std::uint64_t digest_of_services(const swim::record* subject) {
+  if (!in_ring(subject) || subject->text(swim::text_field::services).empty()) return 0;
+  const member parts = services_and_claims(*subject);
+  std::uint64_t sum = 0;
+  for (const auto& [service, address] : parts.services) {
+    const ring_node node{.name = std::string(subject->name()), .claims = parts.claims_on(service)};
+    ring_detail::hash64 term{8};
+    term.add(node.name).add(service).add(node.claims.segment_bits);
+    sum += term.add(ring_detail::digest_of_claims(node)).value();
+  }
+  return sum;
+}
+
+bool have_same_main_claims(const swim::record& a, const swim::record& b) {
+  return a.text(swim::text_field::claims) == b.text(swim::text_field::claims) ||
+         services_and_claims(a).claims_on() == services_and_claims(b).claims_on();
+}
+
 /// Whether this change of a member changes the ring. `before` is null for a new member.
-bool changes_ring(const swim::record* before, const swim::record* after) noexcept {
+bool changes_ring(const swim::record* before, const swim::record* after) {
   if (in_ring(before) != in_ring(after)) return true;
-  return in_ring(after) && (before->weight != after->weight || before->zone() != after->zone() ||
-                            before->epoch != after->epoch);
+  return in_ring(after) &&
+         (before->weight != after->weight || before->zone() != after->zone() ||
+          before->epoch != after->epoch || !have_same_main_claims(*before, *after));
 }
 
 }  // namespace
@@ -33,6 +62,7 @@ swim::record_ptr roster::apply(swim::record_ptr subject) {
   const bool known = position != members.end() && (*position)->name() == subject->name();
   swim::record_ptr before = known ? *position : nullptr;
   if (changes_ring(before.get(), subject.get())) ++ring_changes_;
+  services_digest_ += digest_of_services(subject.get()) - digest_of_services(before.get());
   if (subject->present()) {
     if (known) {
       *position = std::move(subject);
@@ -57,13 +87,28 @@ std::size_t roster::take_ring_changes() noexcept {
   return std::exchange(ring_changes_, 0);
 }
 
-std::vector<ring_node> ring_nodes(const record_list& members) {
+std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
+                                  placement_options& placement) {
   std::vector<ring_node> nodes;
   nodes.reserve(members.size());
+  unsigned fewest_bits = 0;
   for (const auto& each : members) {
-    if (in_ring(each.get()))
-      nodes.push_back(
-          {std::string(each->name()), each->weight, std::string(each->zone()), each->epoch});
+    if (!in_ring(each.get())) continue;
+    ring_claims claims;
+    if (!service.empty() || !each->text(swim::text_field::claims).empty()) {
+      const member parts = services_and_claims(*each);
+      if (!service.empty() && !parts.services.contains(service)) continue;
+      claims = parts.claims_on(service);
+    }
+    const unsigned bits = std::exchange(claims.segment_bits, 0);
+    if (bits != 0 && (fewest_bits == 0 || bits < fewest_bits)) fewest_bits = bits;
+    nodes.push_back({std::string(each->name()), each->weight, std::string(each->zone()),
+                     each->epoch, std::move(claims)});
+  }
+  if (!service.empty() && fewest_bits != 0) placement = placement_options::slots(fewest_bits);
+  for (ring_node& node : nodes) {
+    if (ring_detail::check_claims(placement, node)) node.claims.segments.clear();
+    if (ring_detail::check_claims(placement, node)) node.claims = {};
   }
   return nodes;
 }

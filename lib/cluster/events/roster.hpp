@@ -1,6 +1,7 @@
 // The list of present members, kept up to date from the changes that the protocol reports.
 #pragma once
 
+#include <cstdint>
 #include <lifering/ring.hpp>
 #include <memory>
 #include <string_view>
@@ -27,19 +28,29 @@ class roster {
   list publish();
 
   /// Returns how many changes since the last call affect the ring, and resets that count. A change
-  /// affects the ring if it adds or removes a serving member, or changes its weight, zone or epoch.
+  /// affects the ring if it adds or removes a serving member, or changes its weight, zone, epoch
+  /// or claims on the main ring.
   std::size_t take_ring_changes() noexcept;
+
+  /// A hash of what decides the named rings but not the main ring: which serving members offer
+  /// which services, and their claims on those. It is 0 if there are no services. Members whose
+  /// main rings and digests are equal have equal named rings, without building any of them.
+  std::uint64_t services_digest() const noexcept { return services_digest_; }
 
  private:
   list published_ = std::make_shared<const record_list>();
   std::shared_ptr<record_list> draft_;  ///< The next list; null until something changes.
   std::size_t ring_changes_ = 0;
+  std::uint64_t services_digest_ = 0;
 };
 
 /// The member of that name, or null.
 swim::record_ptr find_member(const record_list& in, std::string_view name);
 
-/// The ring nodes of the serving members.
-std::vector<ring_node> ring_nodes(const record_list& members);
+/// The nodes of a service's named ring, or of the main ring if `service` is empty. `placement` is
+/// the cluster's, and is replaced if the service asks for its own number of segments. Claims that
+/// don't suit the placement are left out, since a cluster can't refuse its members' records.
+std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
+                                  placement_options& placement);
 
 }  // namespace lifering::cluster_detail

@@ -138,6 +138,7 @@ struct update_command {
   std::optional<std::string> service;
   std::optional<endpoint> address{};  ///< A new address of the same instance.
   std::optional<service_map> services{};
+  std::optional<claim_map> claims{};  ///< Replaces the claims on all rings.
 };
 
 /// Mark a failed member as left, here and everywhere, so that no member tries to reconnect to it.

@@ -31,12 +31,71 @@ std::string to_text(const service_map& value) {
   return text;
 }
 
+// The first byte of a ring's claims holds `segment_bits` and these flags.
+constexpr unsigned dedicated_flag = 0x80;
+constexpr unsigned claims_only_flag = 0x40;
+constexpr std::size_t segment_bytes = 3;
+
+/// wire/record.proto describes the format.
+std::string to_text(const claim_map& value) {
+  std::string text;
+  const auto add_byte = [&text](std::size_t byte) {
+    LIFERING_CHECK(byte <= 0xff);
+    text += static_cast<char>(byte);
+  };
+  for (const auto& [ring, claims] : value) {
+    add_byte(ring.size());
+    text += ring;
+    add_byte(claims.segment_bits | (claims.dedicated ? dedicated_flag : 0) |
+             (claims.claims_only ? claims_only_flag : 0));
+    add_byte(claims.segments.size() * segment_bytes);
+    for (const std::uint32_t segment : claims.segments) {
+      for (const std::uint32_t byte : {segment >> 16, (segment >> 8) & 0xff, segment & 0xff})
+        add_byte(byte);
+    }
+    for (const std::string& key : claims.pins) {
+      add_byte(key.size());
+      text += key;
+    }
+    add_byte(0);
+  }
+  return text;
+}
+
 /// Removes one length byte and that many bytes from the front of `text`, and returns the latter.
 std::optional<std::string_view> take_counted(std::string_view& text) noexcept {
   if (text.empty() || static_cast<unsigned char>(text.front()) >= text.size()) return std::nullopt;
   const auto taken = text.substr(1, static_cast<unsigned char>(text.front()));
   text.remove_prefix(1 + taken.size());
   return taken;
+}
+
+/// Removes the claims on one ring from the front of `text`. False if they are malformed.
+bool take_claims(std::string_view& text, ring_claims& claims) {
+  if (text.empty()) return false;
+  const unsigned first = static_cast<unsigned char>(text.front());
+  text.remove_prefix(1);
+  claims.dedicated = (first & dedicated_flag) != 0;
+  claims.claims_only = (first & claims_only_flag) != 0;
+  claims.segment_bits = first & ~(dedicated_flag | claims_only_flag);
+  const auto segments = take_counted(text);
+  if (claims.segment_bits > named_ring_bits_max || !segments ||
+      segments->size() % segment_bytes != 0 ||
+      segments->size() / segment_bytes > claimed_segments_max) {
+    return false;
+  }
+  for (std::size_t at = 0; at < segments->size(); at += segment_bytes) {
+    std::uint32_t segment = 0;
+    for (const char byte : segments->substr(at, segment_bytes))
+      segment = segment << 8 | static_cast<unsigned char>(byte);
+    if (at > 0 && segment <= claims.segments.back()) return false;
+    claims.segments.push_back(segment);
+  }
+  for (auto key = take_counted(text); key; key = take_counted(text)) {
+    if (key->empty()) return true;
+    claims.pins.emplace_back(*key);
+  }
+  return false;
 }
 
 }  // namespace
@@ -56,6 +115,26 @@ bool from_text(std::string_view text, service_map& value) {
     previous = *name;
   }
   return true;
+}
+
+bool from_text(std::string_view text, claim_map& value) {
+  value.clear();
+  while (!text.empty()) {
+    const auto ring = take_counted(text);
+    if (!ring || (!value.empty() && *ring <= value.rbegin()->first)) return false;
+    if (!take_claims(text, value[std::string(*ring)])) return false;
+  }
+  return true;
+}
+
+std::size_t encoded_claims_size(const claim_map& claims) noexcept {
+  std::size_t sum = 0;
+  for (const auto& [ring, each] : claims) {
+    sum += 4 + ring.size() + each.segments.size() * segment_bytes;
+    for (const std::string& key : each.pins)
+      sum += 1 + key.size();
+  }
+  return sum;
 }
 
 bool within_limits(const service_map& services) noexcept {
@@ -174,3 +253,11 @@ std::uint64_t digest_of(std::uint64_t name_hash, std::uint64_t epoch,
 }
 
 }  // namespace lifering::swim
+
+lifering::ring_claims lifering::member::claims_on(std::string_view ring) const {
+  const auto found = claims.find(ring);
+  ring_claims result = found != claims.end() ? found->second : ring_claims{};
+  const auto main = claims.find(std::string_view{});
+  result.dedicated = main != claims.end() && main->second.dedicated;
+  return result;
+}

@@ -24,6 +24,8 @@ inline constexpr std::size_t service_max = 255;
 /// pair.
 inline constexpr std::size_t services_max = 512;
 inline constexpr std::size_t metadata_max = 512;
+/// The limit for the encoded claims on all rings together; `claim_map` says how they are counted.
+inline constexpr std::size_t claims_max = 1000;
 inline constexpr std::size_t unknown_fields_max = 1024;
 static_assert(services_max < unknown_fields_max, "older members relay it as an unknown field");
 
@@ -40,7 +42,7 @@ struct record_fields : member {
 // computing sizes all loop over this description. If you add a field to `member`, for_each_text()
 // stops compiling until it lists the field, and wire/record.cpp until wire/record.proto has it.
 
-enum class text_field : std::uint8_t { name, zone, service, services, metadata };
+enum class text_field : std::uint8_t { name, zone, service, services, metadata, claims };
 
 struct text_description {
   text_field field;
@@ -55,24 +57,29 @@ inline constexpr std::array text_descriptions{
     text_description{text_field::service, service_max, 8},
     text_description{text_field::services, services_max, 17},
     text_description{text_field::metadata, metadata_max, 9},
+    text_description{text_field::claims, claims_max, 18},
 };
 
 /// Calls `visit(description, value)` for each text field of a `member` or a `const member`.
 template <class Member, class Visit>
 void for_each_text(Member& of, Visit visit) {
   [[maybe_unused]] auto& [name, epoch, incarnation, state, phase, address, weight, service,
-                          services, zone, metadata] = of;
+                          services, zone, metadata, claims] = of;
   const auto visit_all = [&](auto&... values) {
     static_assert(sizeof...(values) == text_descriptions.size());
     auto description = text_descriptions.begin();
     (visit(*description++, values), ...);
   };
-  visit_all(name, zone, service, services, metadata);
+  visit_all(name, zone, service, services, metadata, claims);
 }
 
 /// Sets a field from the text in which it is stored and sent. False if the text is malformed.
 bool from_text(std::string_view text, std::string& value);
 bool from_text(std::string_view text, service_map& value);
+bool from_text(std::string_view text, claim_map& value);
+
+/// The size of the text in which the claims are stored and sent.
+std::size_t encoded_claims_size(const claim_map& claims) noexcept;
 
 /// Whether no service name is empty, and `service_max` and `services_max` are kept.
 bool within_limits(const service_map& services) noexcept;

@@ -58,7 +58,9 @@ struct publishing {
            return now;
          },
          [this](lifering::base::time_point when) { due_at = when; },
-         [this](const lifering::ring_table& ring) { last_fingerprint = ring.fingerprint(); }});
+         [this](const lifering::ring_table& ring, std::uint64_t) {
+           last_fingerprint = ring.fingerprint();
+         }});
   }
 
   /// A batch in which these members join.

@@ -123,7 +123,8 @@ TEST_CASE("only members that serve are nodes", "[roster]") {
   for (const auto& each : {joining, draining, observer, suspect})
     apply(names, each);
 
-  const auto nodes = ring_nodes(*names.publish());
+  auto placement = lifering::placement_options::slots();
+  const auto nodes = ring_nodes(*names.publish(), {}, placement);
   REQUIRE(nodes.size() == 2);
   CHECK(nodes[0].name == "observer");
   CHECK(nodes[0].weight.owns_nothing());

@@ -1,0 +1,111 @@
+// Deciding where keys go in a running cluster: pins, dedicated members, and named rings.
+//
+//     lifering::routing routing(cluster);
+//     routing.pin("big-tenant", "app-7").or_throw();  // app-7 now owns this key,
+//     routing.dedicate("app-7").or_throw();           // and no key that is not pinned to it.
+//
+//     lifering::routing history(cluster, "history");  // The members that offer this service.
+//     if (const auto owner = history.owner(key)) send_to(owner->services.at("history"));
+//
+// <lifering/claims.hpp> has the rules for pins, and cluster::ring() describes named rings.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <lifering/claims.hpp>
+#include <lifering/cluster.hpp>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+namespace lifering {
+
+/// One pin, as routing::pins() lists it.
+struct pin_status {
+  std::string key;            ///< The pinned key.
+  std::string member;         ///< The member to which it is pinned.
+  std::uint32_t segment = 0;  ///< The key's segment, all of whose keys move with it.
+
+  /// The member that owns the key now, or empty if none does. It differs from `member` while that
+  /// is not serving or has the weight 0, and if another member has pinned the same segment.
+  std::string owner;
+};
+
+/// A short description for logs and test reports.
+LIFERING_API std::string to_string(const pin_status& pin);
+
+/// One ring of a cluster object: the main ring, or the named ring of a service. It is only a
+/// reference to that object, which must outlive it. The rules of `cluster` for threads, listeners
+/// and errors apply here too.
+///
+/// A pin is stored in the record of the member to which the key is pinned, and nowhere else. So it
+/// has no effect while that member is drained or failed, and ends with that member's process. Use
+/// `options::pins` and `options::dedicated` for what is to survive a restart.
+///
+/// pin(), unpin() and dedicate() may be called on any member. They ask the members concerned, and
+/// wait until our own ring shows the change; cluster::agreed() then waits for all others. Their
+/// errors, besides those listed: unknown_member; invalid_placement if the ring's placement is not
+/// `slots`; timed_out, after which the change may still take effect.
+class LIFERING_API routing {
+ public:
+  /// Refers to the named ring of that service, or to the main ring if `service` is empty.
+  explicit routing(cluster& member, std::string service = {}) noexcept
+      : cluster_(&member), service_(std::move(service)) {}
+
+  // Reading.
+
+  /// As cluster::owner() and cluster::owners(), but on this ring.
+  std::optional<member> owner(std::string_view key) const;
+  std::vector<member> owners(std::string_view key, std::size_t n) const;
+
+  /// Registers a function that is called for every later change of this ring. It is the only way to
+  /// get the events of a named ring, since cluster::on_event() reports only the main ring.
+  listener on_change(std::function<void(const ring_event&)> function) const;
+
+  /// The pins of all present members on this ring, sorted by key and member.
+  std::vector<pin_status> pins() const;
+
+  // Pins.
+
+  /// Pins a key, and with it the key's segment, to a member. A key that is pinned elsewhere moves
+  /// directly from there to the new member.
+  ///
+  /// Errors: pin_conflict if another key of the same segment is pinned to another member;
+  /// too_many_claims if the member's record is full; unknown_member also if the member doesn't
+  /// offer this ring's service. Throws empty_key, and invalid_claim if the key is too long.
+  result<> pin(std::string_view key, std::string_view member,
+               std::chrono::milliseconds timeout = default_timeout) const;
+
+  /// Removes a key's pin, so that the key goes back to the member that the hash chooses. It is no
+  /// error if the key is not pinned.
+  result<> unpin(std::string_view key, std::chrono::milliseconds timeout = default_timeout) const;
+
+  /// Makes a member take only what is pinned to it, or ends that. It applies to all rings alike.
+  result<> dedicate(std::string_view member, bool dedicated = true,
+                    std::chrono::milliseconds timeout = default_timeout) const;
+
+  // For libraries that are built on a cluster. The first two change this member, and return when
+  // cluster::update() would. They return too_many_claims, and change nothing, if our record would
+  // become too large. They throw invalid_claim for a value outside its range.
+
+  /// Replaces our ring_claims::segments and ring_claims::claims_only on this ring, and leaves our
+  /// pins alone. The segments may be in any order. Throws invalid_placement unless the ring's
+  /// placement is `slots`.
+  result<> claim(std::vector<std::uint32_t> segments, bool claims_only = false) const;
+
+  /// Sets our ring_claims::segment_bits for this ring, which must be a named ring.
+  result<> set_segment_bits(unsigned bits) const;
+
+  /// Whether `options::warm_up` is still raising our weight. Takes no lock.
+  bool warming_up() const noexcept;
+
+ private:
+  cluster* cluster_;
+  std::string service_;
+};
+
+}  // namespace lifering

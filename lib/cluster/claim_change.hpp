@@ -1,0 +1,32 @@
+// One change of a member's own claims, and the form in which another member asks for it.
+#pragma once
+
+#include <cstddef>
+#include <functional>
+#include <lifering/claims.hpp>
+#include <optional>
+#include <string>
+#include <string_view>
+
+namespace lifering::cluster_detail {
+
+/// Edits the claims that this member has on one ring.
+struct claim_change {
+  std::string ring;
+  std::function<void(ring_claims&)> edit;
+};
+
+/// The topic of the query with which one member asks another to change its pins. The answer is
+/// empty on success, and otherwise the error message.
+inline constexpr std::string_view pin_topic = "lifering.pin";
+
+/// The first byte of such a query. The length of the ring's name follows in one byte, then that
+/// name, and then the key.
+enum class pin_verb : char { pin = 'p', unpin = 'u', dedicate = 'd', undedicate = 'n' };
+
+std::string pin_request(pin_verb verb, std::string_view ring, std::string_view key);
+
+/// Returns nothing if the request is malformed.
+std::optional<claim_change> read_pin_request(std::string_view request);
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,225 @@
+// The functions of lifering::routing. Only a member itself writes its record, so the functions for
+// pins send a query to that member, whose engine answers it.
+#include <algorithm>
+#include <lifering/messenger.hpp>
+#include <lifering/routing.hpp>
+#include <tuple>
+
+#include "cluster/claim_change.hpp"
+#include "cluster/request.hpp"
+#include "cluster/validation.hpp"
+#include "ring/claims.hpp"
+
+namespace lifering {
+namespace cluster_detail {
+
+std::string pin_request(pin_verb verb, std::string_view ring, std::string_view key) {
+  return std::string{static_cast<char>(verb), static_cast<char>(ring.size())}.append(ring).append(
+      key);
+}
+
+std::optional<claim_change> read_pin_request(std::string_view request) {
+  if (request.size() < 2) return std::nullopt;
+  const auto verb = static_cast<pin_verb>(request[0]);
+  const std::size_t ring_size = static_cast<unsigned char>(request[1]);
+  if (request.size() < 2 + ring_size) return std::nullopt;
+  const std::string key(request.substr(2 + ring_size));
+  switch (verb) {
+    case pin_verb::pin:
+    case pin_verb::unpin:
+      return claim_change{std::string(request.substr(2, ring_size)), [=](ring_claims& claims) {
+                            if (verb == pin_verb::unpin) std::erase(claims.pins, key);
+                            if (verb == pin_verb::pin && std::ranges::count(claims.pins, key) == 0)
+                              claims.pins.push_back(key);
+                          }};
+    case pin_verb::dedicate:
+    case pin_verb::undedicate:
+      return claim_change{
+          {}, [verb](ring_claims& claims) { claims.dedicated = verb == pin_verb::dedicate; }};
+  }
+  return std::nullopt;
+}
+
+namespace {
+
+milliseconds time_left(base::time_point deadline) {
+  return bounded(std::chrono::ceil<milliseconds>(deadline - steady_now()));
+}
+
+result<> require_slots(const ring_table& ring) {
+  if (ring.placement().kind == placement_kind::slots) return {};
+  return {errc::invalid_placement, "the placement is " + ring.placement().text() +
+                                       "; only slots supports pins, claims and dedicated members"};
+}
+
+/// Asks a member to change its claims, and waits until our own ring shows the change.
+result<> ask_member(cluster& asker, const std::string& name, const std::string& request,
+                    base::time_point deadline) {
+  if (!asker.members().find(name))
+    return {errc::unknown_member, "no present member is called " + base::quoted(name)};
+  const auto replies =
+      messenger(asker).query({std::string(pin_topic), request, {name}}, time_left(deadline));
+  if (!replies) return {replies.error, replies.message};
+  if (replies.value.answers.empty())
+    return {errc::timed_out, base::quoted(name) + " did not answer in time"};
+  // The caller has checked everything else that the member checks.
+  if (const std::string& refusal = replies.value.answers.begin()->second; !refusal.empty())
+    return {errc::too_many_claims, base::quoted(name) + " refuses: " + refusal};
+
+  // Our view has the change when applying it once more would make no difference.
+  const claim_change change = *read_pin_request(request);
+  const auto shows_change = [&](const record_list& members) {
+    const auto found = find_member(members, name);
+    if (!found) return true;  // Its claims have gone with it.
+    const ring_claims known = swim::to_member(*found).claims_on(change.ring);
+    ring_claims changed = known;
+    change.edit(changed);
+    return changed == known;
+  };
+  if (engine::of(asker).publisher().wait_until(shows_change, time_left(deadline))) return {};
+  return {errc::timed_out, base::quoted(name) + " has made the change, but our ring lacks it yet"};
+}
+
+/// Removes a key's pin from all members but `keeper`.
+result<> unpin_elsewhere(cluster& asker, const std::string& ring, std::string_view key,
+                         std::string_view keeper, base::time_point deadline) {
+  for (const pin_status& each : routing(asker, ring).pins()) {
+    if (each.key != key || each.member == keeper) continue;
+    auto done = ask_member(asker, each.member, pin_request(pin_verb::unpin, ring, key), deadline);
+    if (!done && done.error != errc::unknown_member) return done;
+  }
+  return {};
+}
+
+result<> change_own_claims(engine& on, claim_change change) {
+  if (!is_running(on)) return {errc::stopped, "the cluster object was stopped"};
+  // On the application's executor we don't wait for the outcome, so the change is checked here too.
+  auto changed = swim::fields_of(*on.state().self);
+  if (const auto found = apply_claim_change(on.options(), change, changed)) {
+    if (found->code != errc::too_many_claims) throw_if(found);
+    return {found->code, found->text};
+  }
+  return run_locally(on,
+                     [change = std::move(change)](engine& e, swim::command_id id) {
+                       e.change_claims(change, [&e, id](outcome done) { e.complete(id, done); });
+                     })
+      .as<void>();
+}
+
+}  // namespace
+}  // namespace cluster_detail
+
+using cluster_detail::engine;
+using cluster_detail::pin_verb;
+using std::chrono::milliseconds;
+
+std::optional<member> routing::owner(std::string_view key) const {
+  auto first = owners(key, 1);
+  return first.empty() ? std::nullopt : std::optional(std::move(first.front()));
+}
+
+std::vector<member> routing::owners(std::string_view key, std::size_t n) const {
+  return engine::of(*cluster_).publisher().owners(key, n, service_);
+}
+
+listener routing::on_change(std::function<void(const ring_event&)> function) const {
+  cluster_->ring(service_);  // A named ring has events only once it has been asked for.
+  auto& listeners = engine::of(*cluster_).dispatcher();
+  auto filtered = [service = service_, function = std::move(function)](const ring_event& change) {
+    if (function && change.service == service) function(change);
+  };
+  return make_listener(listeners, listeners.on_ring(std::move(filtered)));
+}
+
+std::vector<pin_status> routing::pins() const {
+  std::vector<pin_status> all;
+  const member_list members = cluster_->members();
+  const ring_view ring = cluster_->ring(service_);
+  if (!cluster_detail::require_slots(ring)) return all;
+  for (const member& each : members) {
+    for (const std::string& key : each.claims_on(service_).pins) {
+      const ring_node* owner = ring.owner(key);
+      all.push_back({key, each.name, ring.segment(key), owner != nullptr ? owner->name : ""});
+    }
+  }
+  std::ranges::stable_sort(all, {}, &pin_status::key);
+  return all;
+}
+
+result<> routing::pin(std::string_view key, std::string_view member, milliseconds timeout) const {
+  const auto deadline = cluster_detail::steady_now() + cluster_detail::bounded(timeout);
+  const std::string name(member);
+  if (key.empty()) throw_if(problem{errc::empty_key, "an empty key can't be pinned"});
+  throw_if(ring_detail::check_claims(placement_options::slots(),
+                                     {.name = name, .claims = {.pins = {std::string(key)}}}));
+  cluster_detail::is_running(engine::of(*cluster_));
+  const member_list members = cluster_->members();
+  if (const auto* target = members.find(name);
+      !service_.empty() && (target == nullptr || !target->services.contains(service_))) {
+    return {errc::unknown_member, "no member called " + base::quoted(name) +
+                                      " offers the service " + base::quoted(service_)};
+  }
+  const ring_snapshot ring = cluster_->ring(service_).keep();
+  if (auto suitable = cluster_detail::require_slots(ring); !suitable) return suitable;
+  for (const pin_status& other : pins()) {
+    if (other.segment != ring.segment(key) || other.key == key || other.member == name) continue;
+    return {errc::pin_conflict, base::quoted(key) + " is in one segment with " +
+                                    base::quoted(other.key) + ", which is pinned to " +
+                                    base::quoted(other.member) + "; unpin that key first"};
+  }
+  // The new pin comes first, so that the key doesn't visit a third member on its way.
+  auto pinned = cluster_detail::ask_member(
+      *cluster_, name, cluster_detail::pin_request(pin_verb::pin, service_, key), deadline);
+  return pinned ? cluster_detail::unpin_elsewhere(*cluster_, service_, key, name, deadline)
+                : pinned;
+}
+
+result<> routing::unpin(std::string_view key, milliseconds timeout) const {
+  const auto deadline = cluster_detail::steady_now() + cluster_detail::bounded(timeout);
+  if (!is_running(engine::of(*cluster_))) return {errc::stopped, "the cluster object was stopped"};
+  return cluster_detail::unpin_elsewhere(*cluster_, service_, key, {}, deadline);
+}
+
+result<> routing::dedicate(std::string_view member, bool dedicated, milliseconds timeout) const {
+  const auto deadline = cluster_detail::steady_now() + cluster_detail::bounded(timeout);
+  cluster_detail::is_running(engine::of(*cluster_));
+  if (auto suitable = cluster_detail::require_slots(cluster_->ring()); !suitable) return suitable;
+  const auto verb = dedicated ? pin_verb::dedicate : pin_verb::undedicate;
+  return cluster_detail::ask_member(*cluster_, std::string(member),
+                                    cluster_detail::pin_request(verb, {}, {}), deadline);
+}
+
+result<> routing::claim(std::vector<std::uint32_t> segments, bool claims_only) const {
+  auto& on = engine::of(*cluster_);
+  std::ranges::sort(segments);
+  segments.erase(std::unique(segments.begin(), segments.end()), segments.end());
+  const ring_node self{.name = on.options().name,
+                       .claims = {.segments = segments, .claims_only = claims_only}};
+  throw_if(ring_detail::check_claims(cluster_->ring(service_).placement(), self));
+  return change_own_claims(on, {service_, [=](ring_claims& claims) {
+                                  claims.segments = segments;
+                                  claims.claims_only = claims_only;
+                                }});
+}
+
+result<> routing::set_segment_bits(unsigned bits) const {
+  if (service_.empty() || bits > named_ring_bits_max) {
+    throw_if(problem{errc::invalid_claim, "the ring " + base::quoted(service_) + " can't have 2^" +
+                                              std::to_string(bits) +
+                                              " segments; a named ring can have up to 2^" +
+                                              std::to_string(named_ring_bits_max)});
+  }
+  return change_own_claims(engine::of(*cluster_),
+                           {service_, [bits](ring_claims& claims) { claims.segment_bits = bits; }});
+}
+
+bool routing::warming_up() const noexcept {
+  return engine::of(*cluster_).warming_up();
+}
+
+std::string to_string(const pin_status& pin) {
+  return base::quoted(pin.key) + " is pinned to " + base::quoted(pin.member) +
+         (pin.owner == pin.member ? "" : ", but owned by " + base::quoted(pin.owner));
+}
+
+}  // namespace lifering

@@ -1,0 +1,47 @@
+// The slow start of `options::warm_up`.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <lifering/weight.hpp>
+
+#include "base/time.hpp"
+
+namespace lifering::cluster_detail {
+
+/// Raises a weight in equal steps. It begins at a tenth when the member begins to serve, and is
+/// complete `length` later.
+class warm_up_rule {
+ public:
+  explicit warm_up_rule(base::duration length) noexcept : step_time_(length / (steps - 1)) {}
+
+  /// Tells the rule whether the member is serving at this time. A member that stops serving begins
+  /// at the first step again.
+  void advance(bool is_serving, base::time_point now) noexcept {
+    began_ = is_serving ? std::min(began_, now) : base::never;
+    step_ = steps;
+    if (is_serving && step_time_.count() > 0)
+      step_ = std::min<std::int64_t>(1 + (now - began_) / step_time_, steps);
+  }
+
+  /// When the weight rises next, or never if the member is not warming up.
+  base::time_point next_deadline() const noexcept {
+    return step_ == steps ? base::never : began_ + step_ * step_time_;
+  }
+
+  /// The part of the weight that applies now. A weight above 0 stays above 0.
+  weight part_of(weight full) const noexcept {
+    const auto part = static_cast<std::uint32_t>(full.thousandths() * step_ / steps);
+    return full.owns_nothing() ? full
+                               : *weight::from_thousandths(std::max(part, weight::thousandths_min));
+  }
+
+ private:
+  static constexpr std::int64_t steps = 10;
+
+  const base::duration step_time_;
+  base::time_point began_ = base::never;
+  std::int64_t step_ = steps;
+};
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,168 @@
+#include "ring/claims.hpp"
+
+#include <algorithm>
+#include <functional>
+#include <tuple>
+
+#include "base/containers/pages.hpp"
+#include "base/text.hpp"
+
+namespace lifering {
+namespace ring_detail {
+namespace {
+
+/// `Number` is the unsigned type in which the table stores a node number.
+template <class Number>
+class claimed_table : public owner_table {
+ public:
+  claimed_table(unsigned bits, std::shared_ptr<const owner_table> hashed, node_span nodes,
+                const claim_list& claims)
+      : shift_(32 - bits), owners_(std::size_t{1} << bits), hashed_(std::move(hashed)) {
+    for (std::uint32_t segment = 0, end = 1U << bits; segment < end; ++segment)
+      owners_[segment] = static_cast<Number>(hashed_->owner_at(segment << shift_));
+    for (const claimed_segment& each : claims.all())
+      owners_[each.segment] = static_cast<Number>(each.claimants.front() - nodes.front() + 1);
+  }
+
+  node_number owner_at(std::uint32_t token) const noexcept final {
+    return owners_[token >> shift_];
+  }
+
+  void preference_list(std::uint32_t token, std::span<node_number> list) const final {
+    hashed_->preference_list(token >> shift_ << shift_, list);
+  }
+
+  std::vector<point> arcs() const final {
+    std::vector<point> arcs(size());
+    for (std::uint32_t segment = 0; segment < arcs.size(); ++segment)
+      arcs[segment] = {((segment + 1) << shift_) - 1, owners_[segment]};
+    return arcs;
+  }
+
+  std::size_t size() const noexcept final { return std::size_t{1} << (32 - shift_); }
+  std::size_t bytes() const noexcept final {
+    return sizeof *this + size() * sizeof(Number) + hashed_->bytes();
+  }
+
+ private:
+  unsigned shift_;  ///< A token shifted right by this many bits is its segment.
+  base::pages<Number> owners_;
+  std::shared_ptr<const owner_table> hashed_;
+};
+
+}  // namespace
+
+std::optional<problem> check_claims(const placement_options& placement, const ring_node& node) {
+  using std::to_string;
+  const ring_claims& claims = node.claims;
+  if (claims == ring_claims{}) return std::nullopt;
+  const auto invalid = [&](const std::string& what, errc code = errc::invalid_claim) {
+    return problem{code, base::quoted(node.name) + ' ' + what};
+  };
+  if (placement.kind != placement_kind::slots) {
+    return invalid("has pins or claims or is dedicated, but the placement is " + placement.text() +
+                       "; only slots supports that",
+                   errc::invalid_placement);
+  }
+  for (const std::string& key : claims.pins) {
+    if (key.empty() || key.size() > pinned_key_max) {
+      return invalid("pins a key of " + to_string(key.size()) + " bytes; use 1 to " +
+                     to_string(pinned_key_max));
+    }
+  }
+  const auto& segments = claims.segments;
+  if (segments.size() > claimed_segments_max) {
+    return invalid("claims " + to_string(segments.size()) + " segments; claim at most " +
+                   to_string(claimed_segments_max));
+  }
+  if (std::ranges::adjacent_find(segments, std::greater_equal{}) != segments.end())
+    return invalid("claims segments out of order; list each once, in ascending order");
+  if (!segments.empty() && segments.back() >> placement.segments != 0) {
+    return invalid("claims segment " + to_string(segments.back()) + "; the last segment is " +
+                   to_string((1U << placement.segments) - 1));
+  }
+  return std::nullopt;
+}
+
+std::uint64_t digest_of_claims(const ring_node& node) noexcept {
+  const ring_claims& claims = node.claims;
+  if (claims.pins.empty() && claims.segments.empty() && !avoids_hash(node)) return 0;
+  std::uint64_t pins = 0;  // A sum, because the order of the pins has no meaning.
+  for (const std::string& key : claims.pins)
+    pins += hash64{5}.add(key).value();
+  hash64 digest{6};
+  digest.add(node.name).add(pins).add(claims.dedicated).add(claims.claims_only);
+  for (const std::uint32_t segment : claims.segments)
+    digest.add(segment);
+  return digest.value();
+}
+
+claim_list::claim_list(node_span nodes, const owner_table& hashed, std::uint32_t segment_bits) {
+  // Sorting these puts the pins of a segment before its claims, and each kind in the order of a
+  // hash. The pointer breaks ties by name, because the nodes lie sorted in one array.
+  std::vector<std::tuple<std::uint32_t, bool, std::uint64_t, const ring_node*>> bids;
+  for (const ring_node* node : nodes) {
+    if (node->weight.owns_nothing()) continue;
+    const auto bid = [&](std::uint32_t segment, bool is_pin) {
+      bids.emplace_back(segment, !is_pin, hash64{7}.add(node->name).add(segment).value(), node);
+    };
+    for (const std::string& key : node->claims.pins)
+      bid(hashed.token(key) >> (32 - segment_bits), true);
+    if (node->claims.dedicated) continue;
+    for (const std::uint32_t segment : node->claims.segments)
+      bid(segment, false);
+  }
+  std::ranges::sort(bids);
+  claimants_.reserve(bids.size());  // The spans below must not be invalidated.
+  for (const auto& [segment, is_claim, order, node] : bids) {
+    if (segments_.empty() || segments_.back().segment != segment) {
+      segments_.push_back({segment, !is_claim, {}});
+    } else if (segments_.back().pinned) {
+      continue;
+    }
+    claimants_.push_back(node);
+    auto& claimants = segments_.back().claimants;
+    claimants = std::span{claimants_}.last(claimants.size() + 1);
+  }
+}
+
+const claimed_segment* claim_list::find(std::uint32_t segment) const noexcept {
+  const auto at = std::ranges::lower_bound(segments_, segment, {}, &claimed_segment::segment);
+  return at != segments_.end() && at->segment == segment ? &*at : nullptr;
+}
+
+std::size_t claim_list::bytes() const noexcept {
+  return claimants_.capacity() * sizeof(void*) + segments_.capacity() * sizeof(claimed_segment);
+}
+
+std::shared_ptr<const owner_table> table_with_claims(const placement_options& placement,
+                                                     std::shared_ptr<const owner_table> hashed,
+                                                     node_span nodes, const claim_list& claims) {
+  const auto build_with = [&]<class Number>(Number) -> std::shared_ptr<const owner_table> {
+    return std::make_shared<table_with_lookups<claimed_table<Number>, key_hash<true>>>(
+        key_hash<true>{placement}, placement.segments, std::move(hashed), nodes, claims);
+  };
+  return nodes.size() <= 0xffff ? build_with(std::uint16_t{}) : build_with(std::uint32_t{});
+}
+
+}  // namespace ring_detail
+
+std::string to_string(const ring_claims& claims) {
+  return std::to_string(claims.pins.size()) + " pins and " +
+         std::to_string(claims.segments.size()) + " claimed segments" +
+         (claims.dedicated ? ", dedicated" : "") + (claims.claims_only ? ", claims only" : "");
+}
+
+std::string to_string(const pinned_key& pin) {
+  return base::quoted(pin.key) + (pin.ring.empty() ? "" : " on the ring " + base::quoted(pin.ring));
+}
+
+std::string to_string(const claimed_segment& claimed) {
+  std::string text = "segment " + std::to_string(claimed.segment) +
+                     (claimed.pinned ? " pinned to" : " claimed by");
+  for (const ring_node* node : claimed.claimants)
+    text += ' ' + base::quoted(node->name);
+  return text;
+}
+
+}  // namespace lifering

@@ -1,0 +1,58 @@
+// Pins and claims, whose rules are in <lifering/claims.hpp>.
+//
+// The placement builds its table from names and weights alone, and knows nothing of claims. A
+// snapshot that has claims looks keys up in a copy of that table, in which the claimed segments are
+// overwritten. So a lookup costs the same with and without claims.
+#pragma once
+
+#include <cstdint>
+#include <lifering/ring.hpp>
+#include <memory>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "ring/placement_rule.hpp"
+
+namespace lifering::ring_detail {
+
+/// The placement `slots` builds no table with fewer than 2^10 segments. In a ring with fewer, each
+/// segment has the preference list that its first token has in a ring with 2^10.
+inline constexpr std::uint32_t hashed_bits_min = 10;
+
+/// Returns what is wrong with a node's claims under this placement, or nothing.
+std::optional<problem> check_claims(const placement_options& placement, const ring_node& node);
+
+/// A hash of all of a node's claims that can decide an owner, or 0 if it has none.
+std::uint64_t digest_of_claims(const ring_node& node) noexcept;
+
+/// Whether the node asks to get no segments from the hash.
+inline bool avoids_hash(const ring_node& node) noexcept {
+  return node.claims.dedicated || node.claims.claims_only;
+}
+
+/// The claimed segments of one snapshot, with their claimants.
+class claim_list {
+ public:
+  claim_list() = default;
+  /// `hashed` is the placement's table for these nodes, and gives the tokens of pinned keys.
+  claim_list(node_span nodes, const owner_table& hashed, std::uint32_t segment_bits);
+  claim_list(claim_list&&) = default;
+  claim_list& operator=(claim_list&&) = default;
+
+  std::span<const claimed_segment> all() const noexcept { return segments_; }
+  const claimed_segment* find(std::uint32_t segment) const noexcept;
+  std::size_t bytes() const noexcept;
+
+ private:
+  std::vector<const ring_node*> claimants_;
+  std::vector<claimed_segment> segments_;  ///< Sorted. Their spans point into `claimants_`.
+};
+
+/// Makes the table of a `slots` ring from the placement's table and the claims of `nodes`, which
+/// must lie in one array. Its preference_list() is that of `hashed`, without regard to the claims.
+std::shared_ptr<const owner_table> table_with_claims(const placement_options& placement,
+                                                     std::shared_ptr<const owner_table> hashed,
+                                                     node_span nodes, const claim_list& claims);
+
+}  // namespace lifering::ring_detail
