@@ -34,7 +34,7 @@ struct dispatching {
     subject.name = name;
     std::vector<detail::member_change> changes;
     changes.push_back({kind, {}, {}, lifering::swim::make_record(subject)});
-    made->push(std::move(changes), std::nullopt);
+    made->push(std::move(changes));
   }
 
   void run() {

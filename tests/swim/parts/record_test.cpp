@@ -18,6 +18,7 @@ record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service
   made.service.assign(service, 's');
   if (service != 0) made.services = {{std::string(service, 'k'), made.service}};
   made.metadata.assign(metadata, 'm');
+  if (metadata != 0) made.claims = {{"", {.pins = {"key"}, .segments = {7, 70000}}}};
   made.unknown_fields.assign(unknown, 'u');
   return made;
 }
