@@ -11,6 +11,7 @@ endfunction()
 # tenants.md
 
 # pins.md
+guide_program(pins)
 
 # ownership.md
 

@@ -53,9 +53,9 @@
 //     new backups. More than two replicas therefore protect against nodes that fail at the same
 //     time, but not against a further failure during that copy.
 //
-// Shards are assigned by the members' names, weights and zones, on a ring of their own. So
-// node::owner() usually differs from cluster::owner(). The two agree only if the cluster's
-// placement is `slots`, with `segments` equal to `options::shard_bits`.
+// A shard is a segment of the service's named ring, `cluster.ring(options::name)`. Once all moves
+// have ended, node::owner(), that ring and `lifering owner --ring NAME` name the same member. A pin
+// on that ring (<lifering/routing.hpp>) moves the key's whole shard, with its entries.
 //
 // Every node connects to every other, which suits clusters of up to about a hundred members. If the
 // cluster encrypts its packets, these connections are authenticated and encrypted with the same

@@ -660,7 +660,6 @@ std::vector<service_metric> engine::service_metrics() const {
   const std::lock_guard lock(collectors_->mutex);
   for (const auto& [id, collect] : collectors_->by_id)
     collect(all);
-  std::ranges::stable_sort(all, {}, &service_metric::name);
   return all;
 }
 

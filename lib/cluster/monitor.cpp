@@ -1,8 +1,41 @@
+#include <algorithm>
 #include <lifering/monitor.hpp>
 
 #include "cluster/request.hpp"
 
 namespace lifering {
+namespace {
+
+/// Appends a gauge for each of the member's pins and claims, and one if it is dedicated.
+void add_claim_metrics(const member& of, std::vector<service_metric>& to) {
+  const bool takes_keys = of.phase == member_phase::serving && !of.weight.owns_nothing();
+  for (const auto& [ring, claims] : of.claims) {
+    const double counts = takes_keys && (ring.empty() || of.services.contains(ring)) ? 1 : 0;
+    for (const std::string& key : claims.pins) {
+      to.push_back({"routing_pin",
+                    "A pinned key: 1 while its member takes keys, else 0.",
+                    {{"key", key}, {"member", of.name}, {"ring", ring}},
+                    false,
+                    counts});
+    }
+    for (const std::uint32_t segment : claims.segments) {
+      to.push_back({"routing_claim",
+                    "A claimed segment: 1 while its member takes keys, else 0.",
+                    {{"segment", std::to_string(segment)}, {"member", of.name}, {"ring", ring}},
+                    false,
+                    counts});
+    }
+    if (claims.dedicated || claims.claims_only) {
+      to.push_back({"routing_dedicated",
+                    "A member that takes only its pins or claims.",
+                    {{"member", of.name}, {"ring", ring}},
+                    false,
+                    counts});
+    }
+  }
+}
+
+}  // namespace
 
 using cluster_detail::engine;
 
@@ -116,7 +149,11 @@ listener monitor::add_collector(std::function<void(std::vector<service_metric>&)
 }
 
 std::vector<service_metric> monitor::service_metrics() const {
-  return engine::of(*cluster_).service_metrics();
+  auto all = engine::of(*cluster_).service_metrics();
+  for (const member& each : cluster_->members())
+    add_claim_metrics(each, all);
+  std::ranges::stable_sort(all, {}, &service_metric::name);
+  return all;
 }
 
 void monitor::log(log_level level, std::string_view line) const {

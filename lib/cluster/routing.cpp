@@ -196,10 +196,10 @@ result<> routing::claim(std::vector<std::uint32_t> segments, bool claims_only) c
   const ring_node self{.name = on.options().name,
                        .claims = {.segments = segments, .claims_only = claims_only}};
   throw_if(ring_detail::check_claims(cluster_->ring(service_).placement(), self));
-  return change_own_claims(on, {service_, [=](ring_claims& claims) {
-                                  claims.segments = segments;
-                                  claims.claims_only = claims_only;
-                                }});
+  return cluster_detail::change_own_claims(on, {service_, [=](ring_claims& claims) {
+                                                  claims.segments = segments;
+                                                  claims.claims_only = claims_only;
+                                                }});
 }
 
 result<> routing::set_segment_bits(unsigned bits) const {
@@ -209,8 +209,9 @@ result<> routing::set_segment_bits(unsigned bits) const {
                                               " segments; a named ring can have up to 2^" +
                                               std::to_string(named_ring_bits_max)});
   }
-  return change_own_claims(engine::of(*cluster_),
-                           {service_, [bits](ring_claims& claims) { claims.segment_bits = bits; }});
+  return cluster_detail::change_own_claims(
+      engine::of(*cluster_),
+      {service_, [bits](ring_claims& claims) { claims.segment_bits = bits; }});
 }
 
 bool routing::warming_up() const noexcept {

@@ -37,6 +37,10 @@ constexpr route routes[] = {
     {"GET", "/keys", get_keys},
     {"POST", "/keys/rotate", post_rotate},
     {"POST", "/phase", post_phase},
+    {"GET", "/pins", get_pins},
+    {"POST", "/pin", post_pin},
+    {"POST", "/unpin", post_unpin},
+    {"POST", "/dedicate", post_dedicate},
 };
 // clang-format on
 
@@ -68,6 +72,8 @@ int status_of(const std::error_code& error) {
   if (error.category() != error_category()) return 500;
   switch (static_cast<errc>(error.value())) {
     case errc::invalid_seed:
+    case errc::empty_key:
+    case errc::invalid_claim:
       return 400;
     case errc::unknown_member:
       return 404;

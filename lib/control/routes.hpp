@@ -54,6 +54,10 @@ std::chrono::milliseconds timeout_of(const request& asked);
 /// dangerous: /leave?name=other would make this member leave, not the other one.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
 
+/// The value of the parameter `ring`, or the empty name of the main ring. Throws status 404 unless
+/// a member offers that service, so that requests can't use up the member's named rings.
+std::string ring_name_of(const context& on, const request& asked);
+
 // views.cpp
 response get_page(context& on, const request& asked);
 response get_members(context& on, const request& asked);
@@ -71,6 +75,12 @@ response post_leave(context& on, const request& asked);
 response post_join(context& on, const request& asked);
 response post_forget(context& on, const request& asked);
 response post_log(context& on, const request& asked);
+
+// pins.cpp
+response get_pins(context& on, const request& asked);
+response post_pin(context& on, const request& asked);
+response post_unpin(context& on, const request& asked);
+response post_dedicate(context& on, const request& asked);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.
 response get_status(context& on, const request& asked);

@@ -1,5 +1,6 @@
 // The routes that only read.
 #include <algorithm>
+#include <lifering/routing.hpp>
 
 #include "control/routes.hpp"
 
@@ -113,13 +114,16 @@ response get_members(context& on, const request& asked) {
                 {"members", std::move(rows)}});
 }
 
-response get_ring(context& on, const request&) {
+response get_ring(context& on, const request& asked) {
+  const auto name = ring_name_of(on, asked);
   auto& cache = on.ring_cache;
   const std::lock_guard lock(cache.mutex);
-  const auto ring = on.cluster.ring().keep();
+  const auto ring = on.cluster.ring(name).keep();
   std::vector<ring_node> nodes;
-  for (const auto& each : listed_members(on, false))
-    nodes.push_back({each.name, each.weight, each.zone});
+  for (const auto& each : listed_members(on, false)) {
+    if (name.empty() || each.services.contains(name))
+      nodes.push_back({each.name, each.weight, each.zone, 0, each.claims_on(name)});
+  }
   if (cache.fingerprint == ring.fingerprint() && cache.nodes == nodes) return cache.answer;
 
   auto current = shares_by_name(ring);
@@ -140,12 +144,13 @@ response get_owner(context& on, const request& asked) {
   const auto& key = parameter(asked, "key");
   const auto count = static_cast<std::size_t>(number_of(asked, "n", 3, owners_max));
   json answer{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
-  const auto owners = on.cluster.owners(key, count);
+  const auto ring = ring_name_of(on, asked);
+  auto owners = routing(on.cluster, ring).owners(key, count);
   for (const auto& each : owners)
     answer["owners"].push_back(each.name);
   if (!owners.empty()) {
     answer["owner"] = owners.front().name;
-    answer["service"] = owners.front().service;
+    answer["service"] = ring.empty() ? owners.front().service : owners.front().services[ring];
   }
   return reply(answer);
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <concepts>
+#include <lifering/ring.hpp>
 #include <lifering/weight.hpp>
 #include <limits>
 #include <type_traits>
@@ -109,6 +110,10 @@ struct reader {
   }
 
   static bool valid(const auto&) { return true; }
+  bool valid(const node_claims& m) const {
+    const ring_node node{.name = "peer", .claims = m};
+    return !placement_options::slots(shard_bits).validate({&node, 1});
+  }
   static bool valid(const participant& m) {
     return m.id != 0 && !m.name.empty() && m.name.size() <= 255 && m.zone.size() <= 64 &&
            m.address.size() <= 255 && weight::from_thousandths(m.weight);

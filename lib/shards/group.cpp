@@ -68,6 +68,13 @@ void group::update_self(const std::string& address, std::uint32_t weight, bool l
   view_changed();
 }
 
+void group::update_claims(const node_claims& claims) {
+  if (std::exchange(self_.claims, claims) == claims) return;
+  ++self_.version;
+  admit(self_);
+  view_changed();
+}
+
 void group::connected(session_id to) {
   disconnected(to);
   connections_.insert(to);

@@ -38,6 +38,7 @@ class group {
   /// The addresses of the other nodes that gossip takes for present.
   void discover(const std::set<std::string>& addresses);
   void update_self(const std::string& address, std::uint32_t weight, bool leaving);
+  void update_claims(const node_claims& claims);
   /// Lets this node found a group if none of the discovered nodes belongs to one.
   void allow_founding(bool allowed = true) { may_found_ = allowed; }
   /// While this is set, the lease is renewed without a break, even if no request needs it.

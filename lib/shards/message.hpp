@@ -3,6 +3,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <lifering/claims.hpp>
 #include <lifering/store.hpp>
 #include <optional>
 #include <set>
@@ -31,6 +32,11 @@ inline constexpr std::size_t tombstones_max = 1024;
 /// The limit for the requests that wait in the router, and likewise for those in the server.
 inline constexpr std::size_t waiting_bytes_max = std::size_t{256} << 20;
 
+/// A node's pins and claims on the named ring of the service.
+struct node_claims : ring_claims {
+  static auto fields(auto& m) { return std::tie(m.pins, m.segments, m.dedicated, m.claims_only); }
+};
+
 struct participant {
   session_id id = 0;
   std::string name{};
@@ -39,9 +45,10 @@ struct participant {
   std::uint32_t weight = 0;   ///< In thousandths.
   std::uint64_t version = 0;  ///< Raised by the participant with each change.
   bool leaving = false;
+  node_claims claims{};
 
   static auto fields(auto& m) {
-    return std::tie(m.id, m.name, m.zone, m.address, m.weight, m.version, m.leaving);
+    return std::tie(m.id, m.name, m.zone, m.address, m.weight, m.version, m.leaving, m.claims);
   }
   friend bool operator==(const participant&, const participant&) = default;
 };

@@ -17,12 +17,6 @@ bool has(const session_list& ids, session_id id) {
   return std::ranges::find(ids, id) != ids.end();
 }
 
-placement_options placement_of(const options& settings) {
-  auto placement = placement_options::slots();
-  placement.segments = std::max(settings.shard_bits, 10U);
-  return placement;
-}
-
 }  // namespace
 
 void rate_limit::refill(duration elapsed, std::uint64_t per_second, std::size_t sharers) {
@@ -42,7 +36,7 @@ void rate_limit::spend(std::size_t units) {
 replicator::replicator(context& shared, group& members)
     : shared_(shared),
       group_(members),
-      ring_(placement_of(shared.settings)),
+      ring_(placement_options::slots(shared.settings.shard_bits)),
       shards_(shared.shard_count()) {
   for (shard_id id = 0; id < shared.shard_count(); ++id)
     table_.push_back({.shard = id});
@@ -122,6 +116,8 @@ void replicator::commit_writes(shard_id id) {
   }
 }
 
+// Computes the service's named ring, but from the settled view instead of from gossip, because all
+// nodes must name the same heirs. The two are equal as soon as gossip and the view agree.
 void replicator::place() {
   // If a node leaves and all others have weight 0, they take its shards nevertheless.
   const auto& members = group_.current().members;
@@ -131,7 +127,7 @@ void replicator::place() {
   for (const participant& each : members) {
     const weight share =
         unwanted && !each.leaving ? weight{} : *weight::from_thousandths(each.weight);
-    by_name[each.name] = {each.name, share, each.zone, each.id};
+    by_name[each.name] = {each.name, share, each.zone, each.id, each.claims};
   }
   std::vector<ring_node> nodes;
   for (auto& [name, node] : by_name)

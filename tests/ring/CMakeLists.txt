@@ -3,6 +3,7 @@
 lifering_test(ring
   SOURCES
     balance_test.cpp
+    claims_test.cpp
     classic_test.cpp
     crc32_test.cpp
     diff_test.cpp

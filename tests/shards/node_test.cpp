@@ -6,6 +6,7 @@
 #include <asio/use_future.hpp>
 #include <atomic>
 #include <lifering/keyring.hpp>
+#include <lifering/routing.hpp>
 #include <map>
 #include <mutex>
 #include <sstream>
@@ -114,6 +115,30 @@ TEST_CASE("with as many shards as segments, the cluster's ring names the same ow
   service b("b", &a, settings);
   for (std::string key = "k"; key.size() < 100; key += 'k')
     CHECK(b.node.owner(key) == b.member.owner(key).value().name);
+}
+
+TEST_CASE("the service's named ring names the nodes' owners, and a pin on it moves a shard") {
+  auto settings = patient();
+  settings.shard_bits = GENERATE(3U, 11U);
+  service a("a", nullptr, settings);
+  service b("b", &a, settings);
+  const auto ring_and_nodes_agree = [&] {
+    const auto ring = a.member.ring(settings.name);
+    bool same = ring.points() == 1U << settings.shard_bits;
+    for (std::string key = "k"; same && key.size() < 100; key += 'k')
+      same = ring.owns(b.node.owner(key).value_or(""), key);
+    return same;
+  };
+  REQUIRE(eventually(ring_and_nodes_agree));
+  a.node.write("tenant", "state").or_throw();
+  const lifering::routing pins(a.member, settings.name);
+  for (const std::string target : {"a", "b", "a"}) {
+    pins.pin("tenant", target, patience).or_throw();
+    REQUIRE(eventually([&] { return a.node.owner("tenant") == target && ring_and_nodes_agree(); }));
+    CHECK(b.node.read("tenant", "").or_throw() == "state");
+  }
+  pins.dedicate("a", true, patience).or_throw();
+  REQUIRE(eventually([&] { return a.node.stats().shards_owned == 1 && ring_and_nodes_agree(); }));
 }
 
 TEST_CASE("when two groups meet, a single node drops its entries") {

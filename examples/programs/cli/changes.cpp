@@ -17,6 +17,13 @@ int change_phase(const invocation& call, const std::string& path) {
                    (wait ? ", and every member has the new ring." : "."));
 }
 
+int print_new_owner(const invocation& call, const json& answer, const std::string& change) {
+  const auto& owner = answer.at("owner");
+  return print(call, answer,
+               call.words[0] + change + "; it now belongs to " +
+                   (owner.is_null() ? "nobody" : owner.get<std::string>()) + '.');
+}
+
 }  // namespace
 
 int run_drain(const invocation& call) {
@@ -25,6 +32,27 @@ int run_drain(const invocation& call) {
 
 int run_ready(const invocation& call) {
   return change_phase(call, "/ready");
+}
+
+int run_pin(const invocation& call) {
+  const auto answer = post_with_timeout(
+      call, "/pin", {{"key", call.words[0]}, {"member", call.words[1]}, {"ring", call.ring}});
+  return print_new_owner(call, answer, " is pinned to " + call.words[1]);
+}
+
+int run_unpin(const invocation& call) {
+  const auto answer =
+      post_with_timeout(call, "/unpin", {{"key", call.words[0]}, {"ring", call.ring}});
+  return print_new_owner(call, answer, " is no longer pinned");
+}
+
+int run_dedicate(const invocation& call) {
+  const bool off = call.switches.contains("--off");
+  const auto answer =
+      post_with_timeout(call, "/dedicate", {{"member", call.words[0]}, {"off", off ? "1" : "0"}});
+  return print(call, answer,
+               call.words[0] + (off ? " takes its share of all keys."
+                                    : " takes only the keys that are pinned to it."));
 }
 
 int run_leave(const invocation& call) {

@@ -69,6 +69,7 @@ struct invocation {
   std::vector<std::string> words;  ///< After the command, without options.
   std::vector<std::string> rest;   ///< After `--`, for a command that runs another program.
   std::set<std::string> switches;  ///< The command's switches that are on, such as --wait.
+  std::string ring;                ///< The service that --ring names, or empty.
   bool as_json = false;
   std::chrono::milliseconds timeout{};
   client member{"", ""};
@@ -99,6 +100,10 @@ int run_why(const invocation& call);
 int run_keys(const invocation& call);
 int run_rolling(const invocation& call);
 int run_owner(const invocation& call);
+int run_pins(const invocation& call);
+int run_pin(const invocation& call);
+int run_unpin(const invocation& call);
+int run_dedicate(const invocation& call);
 int run_watch(const invocation& call);
 int run_drain(const invocation& call);
 int run_ready(const invocation& call);

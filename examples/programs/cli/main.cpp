@@ -37,7 +37,11 @@ constexpr command commands[] = {
      "show or replace the keys of all members", 60},
     {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling,
      "drain each, run COMMAND with {name} and {host}, await its return", 60},
-    {"owner", "KEY", 1, 1, run_owner, "the member that owns the key"},
+    {"owner", "KEY [--ring NAME]", 1, 1, run_owner, "the member that owns the key"},
+    {"pins", "[--ring NAME]", 0, 0, run_pins, "the pinned keys and the dedicated members"},
+    {"pin", "KEY MEMBER [--ring NAME]", 2, 2, run_pin, "give the key to that member"},
+    {"unpin", "KEY [--ring NAME]", 1, 1, run_unpin, "let the hash place the key again"},
+    {"dedicate", "MEMBER [--off]", 1, 1, run_dedicate, "let it take only the keys pinned to it"},
     {"watch", "", 0, 0, run_watch, "events as they happen"},
     {"drain", "[--wait]", 0, 0, run_drain, "give the keys away; --wait: until all members know"},
     {"ready", "[--wait]", 0, 0, run_ready, "take the keys back"},
@@ -103,11 +107,16 @@ programs::syntax syntax_for(invocation& call, other_flags& other) {
          if (!(std::ifstream(given.text) >> std::setw(4096) >> other.token))
            given.reject("a readable file with a token");
        }},
+      {"ring", "NAME", "the named ring of that service instead of the main ring",
+       [&call, &other](const flag_value& given) {
+         call.ring = given.text;
+         if (given.source == "--ring") other.typed_switches.emplace_back("--ring NAME");
+       }},
       {"timeout", "S",
        "seconds to wait for the cluster (default 10; why, keys, a step of rolling: 60)",
        [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
   };
-  for (const std::string_view name : {"all", "wait", "without-left"}) {
+  for (const std::string_view name : {"all", "off", "wait", "without-left"}) {
     const auto note = [&call, &other, dashed = "--" + std::string(name)](const flag_value& given) {
       call.switches.insert(dashed);
       if (given.source == dashed) other.typed_switches.push_back(dashed);

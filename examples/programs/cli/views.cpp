@@ -1,4 +1,4 @@
-// The commands that only read: members, owner and watch.
+// The commands that only read: members, owner, pins and watch.
 #include <ctime>
 #include <iomanip>
 #include <iostream>
@@ -68,10 +68,29 @@ int run_members(const invocation& call) {
 
 int run_owner(const invocation& call) {
   if (call.words[0].empty()) throw failure(exit_usage, "an empty key has no owner");
-  const auto answer = call.member.get("/owner", {{"key", call.words[0]}});
+  const auto answer = call.member.get("/owner", {{"key", call.words[0]}, {"ring", call.ring}});
   if (answer.at("owner").is_null())
     throw failure(exit_try_again, "no member owns keys at the moment", answer);
   return print(call, answer, answer.at("owner"));
+}
+
+int run_pins(const invocation& call) {
+  const auto answer = call.member.get(
+      "/pins", call.ring.empty() ? client::query{} : client::query{{"ring", call.ring}});
+  if (call.as_json) return print(call, answer, "");
+  std::vector<std::vector<std::string>> rows{{"KEY", "MEMBER", "RING", "SEGMENT", "OWNER"}};
+  for (const auto& each : answer.at("pins")) {
+    rows.push_back({each.value("key", ""), each.value("member", ""), each.value("ring", ""),
+                    each.at("segment").dump(),
+                    each.at("owner").is_null() ? "" : each.value("owner", "")});
+  }
+  if (rows.size() > 1) {
+    print_table(rows);
+  } else {
+    print(call, answer, "No key is pinned.");
+  }
+  const auto dedicated = joined(answer.at("dedicated"));
+  return dedicated.empty() ? 0 : print(call, answer, "Dedicated: " + dedicated);
 }
 
 int run_watch(const invocation& call) {

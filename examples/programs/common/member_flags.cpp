@@ -95,6 +95,20 @@ void read_named_service(const flag_value& given, member_settings& to) {
   to.options.services[given.text.substr(0, equals)] = given.text.substr(equals + 1);
 }
 
+void read_pin(const flag_value& given, member_settings& to) {
+  to.options.pins.push_back({given.text});
+}
+
+void read_named_pin(const flag_value& given, member_settings& to) {
+  const auto equals = given.text.find('=');
+  if (equals == std::string::npos) given.reject("NAME=KEY");
+  to.options.pins.push_back({given.text.substr(equals + 1), given.text.substr(0, equals)});
+}
+
+void read_warm_up(const flag_value& given, member_settings& to) {
+  to.options.warm_up = std::chrono::seconds(given.number(0, 86400));
+}
+
 void read_outage(const flag_value& given, member_settings& to) {
   to.options.protocol.tolerated_outage = std::chrono::milliseconds(given.number());
 }
@@ -184,6 +198,13 @@ std::vector<flag> member_flags(member_settings& to) {
       {"allow", "NETWORK", "hear only this network, as 10.0.0.0/8", store(options.allow), list},
       {"name-server", "IP", "ask this name server for names instead of the system's",
        store(options.name_server)},
+      {"pin", "KEY", "pin this key to this member", with(read_pin), list},
+      {"named-pin", "NAME=KEY", "likewise on the named ring of the service NAME",
+       with(read_named_pin), list},
+      {"dedicated", "", "take only the keys that are pinned to this member",
+       store(options.dedicated)},
+      {"warm-up", "S", "raise the weight from a tenth to all of it over S seconds",
+       with(read_warm_up)},
       {"control", "A",
        "answer the lifering program, curl and browsers there: IP:PORT, or a socket such as "
        "/run/lifering/NAME.sock",

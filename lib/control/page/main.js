@@ -38,6 +38,15 @@ function answerOf(lookup) {
     lookup.previous && words` ${named(lookup.previous.name)} had it until ${timeOfDay(lookup.previous.until)}.`];
 }
 
+// Offers the named rings for the lookup. The list is replaced only when it changes, so that an open menu stays open.
+function showRingNames(members) {
+  const menu = byId('service'), chosen = menu.value;
+  const names = ['', ...new Set(members.flatMap(m => Object.keys(m.services ?? {})))].sort();
+  menu.hidden = names.length === 1;
+  if (JSON.stringify(names) === JSON.stringify([...menu.options].map(option => option.value))) return;
+  menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'main ring', name, false, name === chosen)));
+}
+
 function render() {
   const { view, stale, lookup } = state;
   document.body.classList.toggle('stale', stale);
@@ -53,6 +62,7 @@ function render() {
   }
   show('viewpoint', words`${html('b', {}, named(view.cluster))} as ${named(view.self.name)} sees it`);
   show('caption', captionOf(view));
+  showRingNames(view.present);
   show('answer', answerOf(lookup));
   showRing(view.members, lookup?.owners ?? []);
   showEvents(state.events, view);
@@ -62,9 +72,13 @@ function render() {
 
 async function load() {
   const key = byId('key').value;
+  const service = byId('service').value;
+  // A named ring disappears with its last member. That must not look as if this member didn't answer.
+  const lookUp = () => !service ? get(`owner?${new URLSearchParams({ key })}`)
+    : get(`owner?${new URLSearchParams({ key, ring: service })}`).then(found => ({ ...found, ring: service }), () => null);
   const [listing, ring, { metrics }, lookup] = await Promise.all(
-    [get('members'), get('ring'), get('services'), key ? get(`owner?${new URLSearchParams({ key })}`) : null]);
-  if (lookup && lookup.key === state.lookup?.key) {
+    [get('members'), get('ring'), get('services'), key ? lookUp() : null]);
+  if (lookup && lookup.key === state.lookup?.key && lookup.ring === state.lookup.ring) {
     const { owner, previous } = state.lookup;
     lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: listing.now };
   }
@@ -104,7 +118,7 @@ function keepCurrent() {
 }
 
 byId('key').value = new URLSearchParams(location.search).get('key') ?? '';
-byId('key').oninput = refresh;
+byId('key').oninput = byId('service').onchange = refresh;
 byId('expand').onclick = () => { state.expanded = !state.expanded; render(); };
 window.onresize = render;
 document.onvisibilitychange = keepCurrent;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <asio/post.hpp>
 #include <lifering/monitor.hpp>
+#include <lifering/routing.hpp>
 
 #include "shards/shell/threads.hpp"
 
@@ -67,6 +68,8 @@ engine::engine(cluster& members, store& entries, options given)
       network_(io_, bound_, base::allow_list(monitor(members).settings().allow), ours_, *this) {
   bound_.port = network_.port();
   address_ = own_address();
+  const auto stated = routing(cluster_, settings().name).set_segment_bits(settings().shard_bits);
+  if (stated.error == errc::too_many_claims) stated.or_throw();
   cluster_.update({.services = {{settings().name, address_}}});
   start_session();
   schedule_turn(std::unique_lock(mutex_));
@@ -298,6 +301,10 @@ void engine::observe_cluster() {
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
   weight_ = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
+  claims_ = {self.claims_on(settings().name)};
+  claims_.segment_bits = 0;  // It is not sent, because all nodes have the same `shard_bits`.
+  if (!claims_.segments.empty() && claims_.segments.back() >> settings().shard_bits != 0)
+    claims_.segments.clear();  // As the named ring does.
   const std::string previous = std::exchange(address_, own_address());
   const bool moved = address_ != previous;
   if (moved) publish_address(address_);
@@ -341,6 +348,7 @@ void engine::advance_machine(instant now) {
   machine_->set_time(now);
   group& members = machine_->members();
   members.update_self(address_, weight_, leaving_);
+  members.update_claims(claims_);
   members.allow_founding(may_found(now));
   for (auto& [asked, done] : inbox_) {
     asked.id = ++last_call_;

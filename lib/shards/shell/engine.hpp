@@ -84,6 +84,7 @@ class engine final : effects, network::listener {
   std::set<std::string> discovered_;
   member_phase phase_ = member_phase::joining;
   std::uint32_t weight_ = 0;
+  node_claims claims_;
   bool all_advertise_ = false;  ///< Every member of the cluster has published a node.
   bool awaits_seed_ = false;    ///< A seed is there, but hasn't answered yet.
   instant no_founding_until_{};

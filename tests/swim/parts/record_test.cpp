@@ -86,6 +86,26 @@ TEST_CASE("a member is believed as its record says, unless something newer is kn
   CHECK(kept->incarnation == 4);
 }
 
+TEST_CASE("claims survive their encoding, and damaged ones are refused or encode alike",
+          "[swim][record]") {
+  record_fields given;
+  given.claims = {{"", {.pins = {"a", "key"}, .segments = {0, 0x3fffff}, .dedicated = true}},
+                  {"history", {.claims_only = true, .segment_bits = 18}}};
+  const std::string text(make_record(given)->text(text_field::claims));
+  CHECK(text.size() == encoded_claims_size(given.claims));
+  CHECK(fields_of(*make_record(given)) == given);
+  const auto check = [](const std::string& damaged) {
+    record_fields read;
+    if (from_text(damaged, read.claims))
+      REQUIRE(make_record(read)->text(text_field::claims) == damaged);
+  };
+  for (std::size_t at = 0; at < text.size(); ++at) {
+    check(text.substr(0, at));
+    for (int byte = 0; byte < 256; ++byte)
+      check(std::string(text).replace(at, 1, 1, static_cast<char>(byte)));
+  }
+}
+
 TEST_CASE("the application sees a change of any text, and none of the protocol's own fields",
           "[swim][record]") {
   const record_fields given = with_texts(3, 3, 3, 3, 3);

@@ -1,0 +1,175 @@
+// Pins, claims and dedicated nodes, compared with the rules in <lifering/claims.hpp>.
+#include <algorithm>
+#include <lifering/ring.hpp>
+#include <map>
+#include <random>
+#include <set>
+#include <string>
+#include <system_error>
+#include <vector>
+
+#include "support/catch.hpp"
+
+namespace claims_test {
+namespace {
+
+using namespace lifering;
+
+ring_snapshot ring_with(std::vector<ring_node> nodes, std::uint32_t bits = 10) {
+  hash_ring ring(placement_options::slots(bits));
+  ring.assign(std::move(nodes));
+  return ring.snapshot();
+}
+
+std::vector<std::string> names_in(std::span<const ring_node* const> nodes) {
+  std::vector<std::string> names;
+  for (const ring_node* node : nodes)
+    names.push_back(node->name);
+  return names;
+}
+
+ring_node random_node(std::mt19937& random, bool has_zones) {
+  ring_node node{.name = "n" + std::to_string(random() % 24)};
+  node.weight = *weight::from_thousandths(random() % 5 * 500);
+  if (has_zones) node.zone = std::to_string(random() % 3);
+  for (std::uint32_t segment = 0; segment < 8; ++segment) {
+    if (random() % 6 == 0) node.claims.segments.push_back(segment);
+  }
+  if (random() % 4 == 0) node.claims.pins.push_back("k" + std::to_string(random() % 4));
+  node.claims.dedicated = random() % 6 == 0;
+  node.claims.claims_only = random() % 6 == 0;
+  return node;
+}
+
+/// The ring of the same nodes without claims, and without those that avoid the hash.
+ring_snapshot hashed_part(const ring_table& ring) {
+  std::vector<ring_node> all, willing;
+  for (const ring_node* node : ring.nodes()) {
+    if (node->weight.owns_nothing()) continue;
+    all.push_back({node->name, node->weight, node->zone});
+    if (!node->claims.dedicated && !node->claims.claims_only) willing.push_back(all.back());
+  }
+  return ring_with(willing.empty() ? all : willing, ring.placement().segments);
+}
+
+void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32_t segment) {
+  std::set<std::string> pinners, claimers;
+  for (const ring_node* node : ring.nodes()) {
+    if (node->weight.owns_nothing()) continue;
+    for (const std::string& key : node->claims.pins) {
+      if (ring.segment(key) == segment) pinners.insert(node->name);
+    }
+    if (!node->claims.dedicated && std::ranges::count(node->claims.segments, segment) > 0)
+      claimers.insert(node->name);
+  }
+  const std::uint32_t token = segment << (32 - ring.placement().segments);
+  const auto list = names_in(ring.owners_at(token, 99));
+  const auto by_hash = names_in(hashed.owners_at(token, 99));
+  const claimed_segment* claimed = ring.claim_of(segment);
+  if (pinners.empty() && claimers.empty()) {
+    REQUIRE(claimed == nullptr);
+    REQUIRE(list == by_hash);
+    return;
+  }
+  REQUIRE(claimed != nullptr);
+  const auto claimants = names_in(claimed->claimants);
+  REQUIRE(claimed->pinned == !pinners.empty());
+  REQUIRE((claimed->pinned ? claimants.size() == 1 && pinners.contains(claimants[0])
+                           : std::set(claimants.begin(), claimants.end()) == claimers));
+  REQUIRE(ring.owner_at(token) == claimed->claimants[0]);
+  std::set<std::string> expected(by_hash.begin(), by_hash.end());
+  expected.insert(claimants.begin(), claimants.end());
+  REQUIRE(list.size() == expected.size());
+  REQUIRE(std::set(list.begin(), list.end()) == expected);
+  for (std::size_t n = 1; n <= list.size(); ++n) {
+    REQUIRE(names_in(ring.owners_at(token, n)) ==
+            std::vector(list.begin(), list.begin() + static_cast<std::ptrdiff_t>(n)));
+  }
+  // After the claimants, each node comes from a zone that has the fewest nodes so far.
+  REQUIRE(std::equal(claimants.begin(), claimants.end(), list.begin()));
+  std::map<std::string, int> used;
+  int round = 0;
+  for (std::size_t i = 0; i < list.size(); ++i) {
+    const int own_round = used[ring.find(list[i])->zone]++;
+    if (i >= claimants.size()) REQUIRE(std::exchange(round, own_round) <= own_round);
+  }
+}
+
+TEST_CASE("after any changes, pins outrank claims and claims outrank the hash", "[ring][claims]") {
+  const std::uint32_t bits = GENERATE(3U, 10U);
+  const bool has_zones = GENERATE(false, true);
+  std::mt19937 random(bits + has_zones);
+  hash_ring ring(placement_options::slots(bits));
+  for (int step = 0; step < 80; ++step) {
+    CAPTURE(bits, has_zones, step);
+    const ring_snapshot before = ring.snapshot();
+    const ring_node node = random_node(random, has_zones);
+    const ring_snapshot planned = step % 5 == 4 ? before.without(node.name) : before.with(node);
+    std::vector<ring_node> nodes;
+    for (const ring_node* each : planned.nodes())
+      nodes.push_back(*each);
+    const ring_change change = ring.assign(nodes);
+    const ring_snapshot after = ring.snapshot();
+
+    REQUIRE(change.moved == diff(before, after).moved());
+    const ring_snapshot fresh = ring_with(nodes, bits);
+    REQUIRE(diff(fresh, after).moved() == 0);
+    REQUIRE(fresh.shares() == planned.shares());
+    REQUIRE(fresh.fingerprint() == after.fingerprint());
+    if (change.moved != 0) REQUIRE(before.fingerprint() != after.fingerprint());
+    const ring_snapshot hashed = hashed_part(after);
+    for (std::uint32_t segment = 0; segment < std::min(12U, 1U << bits); ++segment)
+      check_segment(after, hashed, segment);
+    for (const char* key : {"k0", "k1", "k2", "k3"})
+      check_segment(after, hashed, after.segment(key));
+  }
+}
+
+TEST_CASE("a dedicated node owns only the segments of its pins, until it is the last node",
+          "[ring][claims]") {
+  const ring_snapshot plain = ring_with({{"a"}, {"b"}});
+  const ring_snapshot ring =
+      plain.with({.name = "c", .claims = {.pins = {"big"}, .dedicated = true}});
+  CHECK(ring.owns("c", "big"));
+  CHECK(ring.share("c") == 1U << 22);
+  CHECK(diff(plain, ring).moved() == 1U << 22);
+  CHECK(ring.without("c").fingerprint() == plain.fingerprint());
+  CHECK(ring.without("a").without("b").share("c") == std::uint64_t{1} << 32);
+  const auto idle = [](const ring_node&) { return std::uint64_t{0}; };
+  const auto busy = [](const ring_node& node) { return std::uint64_t{node.name == "c" ? 9U : 0U}; };
+  CHECK(ring.pick("big", idle, 1250)->name == "c");
+  CHECK(ring.pick("big", busy, 1250)->name == plain.owner("big")->name);
+}
+
+TEST_CASE("requests for a shared segment go to its claimants in turn", "[ring][claims]") {
+  const ring_claims hot{.segments = {ring_with({}).segment("hot")}};
+  const auto ring = ring_with({{"a"}, {.name = "b", .claims = hot}, {.name = "c", .claims = hot}});
+  CHECK(std::set{ring.route("hot", 0)->name, ring.route("hot", 1)->name} ==
+        std::set<std::string>{"b", "c"});
+  CHECK(ring.route("hot", 2) == ring.owner("hot"));
+  CHECK(ring.route("cold", 1) == ring.owner("cold"));
+  CHECK(ring.route("", 1) == nullptr);
+}
+
+TEST_CASE("invalid claims are refused with a message, and so are claims on other placements",
+          "[ring][claims]") {
+  const auto refusal = [](placement_options placement, ring_claims claims) -> std::error_code {
+    try {
+      hash_ring(placement).add({.name = "a", .claims = claims});
+    } catch (const std::system_error& error) {
+      return error.code();
+    }
+    return {};
+  };
+  const auto slots = placement_options::slots(10);
+  CHECK(refusal(placement_options::classic(), {.pins = {"k"}}) == errc::invalid_placement);
+  CHECK(refusal(placement_options::mixed(), {.dedicated = true}) == errc::invalid_placement);
+  CHECK(refusal(slots, {.pins = {""}}) == errc::invalid_claim);
+  CHECK(refusal(slots, {.pins = {std::string(256, 'k')}}) == errc::invalid_claim);
+  CHECK(refusal(slots, {.segments = {1024}}) == errc::invalid_claim);
+  CHECK(refusal(slots, {.segments = {5, 5}}) == errc::invalid_claim);
+  CHECK_FALSE(refusal(slots, {.pins = {std::string(255, 'k')}, .segments = {0, 1023}}));
+}
+
+}  // namespace
+}  // namespace claims_test
