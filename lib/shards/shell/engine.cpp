@@ -65,8 +65,8 @@ engine::engine(cluster& members, store& entries, options given)
       ours_{monitor(members).settings().cluster, std::move(given),
             monitor(members).settings().keys},
       bound_(bind_address(members, ours_.settings)),
-      network_(io_, bound_, base::allow_list(monitor(members).settings().allow), ours_, *this) {
-  bound_.port = network_.port();
+      network_(io_, monitor(members).settings(), bound_, ours_, *this) {
+  bound_ = network_.address();
   address_ = own_address();
   const auto stated = routing(cluster_, settings().name).set_segment_bits(settings().shard_bits);
   if (stated.error == errc::too_many_claims) stated.or_throw();
