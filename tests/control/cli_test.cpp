@@ -53,6 +53,31 @@ TEST_CASE("lifering steers an agent from its join to its leave") {
   CHECK(ask_at(at, {"members"}).code == 75);
 }
 
+TEST_CASE("lifering pins keys to another member, on the main ring and on a named ring") {
+  const scratch_folder folder;
+  const auto at = folder / "a.sock";
+  agent first("a", {}, {"--control", at, "--tolerated-outage", "60000", "--pin", "acme"});
+  agent second("b", {}, {"--named-service", "history=b:1", "--tolerated-outage", "60000"});
+  REQUIRE(ask_at(at, {"join", second.address(), "--timeout=60"}).code == 0);
+  CHECK_THAT(ask_at(at, {"pins"}).out, Contains("\nacme  a "));
+
+  CHECK(ask_at(at, {"pin", "acme", "b", "--timeout=60"}).code == 0);
+  CHECK(second.owner("acme") == "b");
+  CHECK(ask_at(at, {"dedicate", "b", "--timeout=60"}).code == 0);
+  for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "8"})
+    CHECK(second.owner(key) == "a");
+  CHECK(ask_at(at, {"owner", "1", "--ring", "history"}).out == "b\n");
+  CHECK(ask_at(at, {"pin", "1", "b", "--ring", "history", "--timeout=60"}).code == 0);
+  CHECK_THAT(ask_at(at, {"pins"}).out, Contains("history") && Contains("Dedicated: b"));
+
+  CHECK(ask_at(at, {"owner", "1", "--ring", "nothing"}).code == 1);
+  CHECK(ask_at(at, {"pin", "1", "a", "--ring", "history"}).code == 1);
+  CHECK(ask_at(at, {"unpin", "1"}).code == 1);
+  CHECK(ask_at(at, {"drain", "--ring", "history"}).code == 2);
+  CHECK(ask_at(at, {"unpin", "acme", "--timeout=60"}).code == 0);
+  CHECK(second.owner("acme") == "a");
+}
+
 TEST_CASE("lifering finds the only socket, and never guesses among several") {
   const scratch_folder folder;
   const auto owner = [&](const std::string& chosen) {
