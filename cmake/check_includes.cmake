@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net cluster control shards    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control shards    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
@@ -28,9 +28,11 @@ set(rules
   "include/lifering/keyring.hpp  : std impure value"
   "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
+  "include/lifering/ring_client.hpp : std impure value"
   "include/lifering/shards.hpp   : std public"
   "include                       : std value"
   "lib/base                      : std impure system value base spdlog"
+  "lib/client                    : std impure system public base ring net client"
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
   "lib/control                   : std impure system public base control local sodium"
@@ -57,7 +59,7 @@ set(rules
   "tests/base                    : std impure system value base local support catch"
   "tests/ring                    : std impure system value base ring local support catch"
   "tests/compat                  : std impure system value base ring compat compat_api local support catch"
-  "tests/control                 : std impure system public base cluster control local support catch"
+  "tests/control                 : std impure system public base client cluster control local support catch"
   "tests/stress                  : std impure system value base ring compat_api local support catch"
   "tests/model                   : std impure system value base ring local support catch"
   "tests/swim                    : std impure system value base swim local support catch"
@@ -65,6 +67,7 @@ set(rules
   "tests/net                     : std impure system value base swim wire net local support catch asio"
   "tests/shards                  : std impure system public base shards local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
+  "tests/fuzz/ring_table.cpp     : std public base client local"
   "tests/fuzz/control.cpp        : std impure system public base local"
   "tests/fuzz                    : std impure system value base ring swim wire net shards sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
@@ -108,7 +111,7 @@ function(kind_of include own_folder out)
     set(kind "catch")
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|cluster|control|shards|support|sim)/")
+  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|client|cluster|control|shards|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")

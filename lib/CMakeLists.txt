@@ -1,6 +1,6 @@
 # The layers, from the ground up, and the one library that users link.
 
-foreach(layer base ring swim wire net cluster testing)
+foreach(layer base ring swim wire net cluster client testing)
   add_subdirectory(${layer})
   if(LIFERING_PRECOMPILE_HEADERS AND layer STREQUAL "base")
     target_precompile_headers(lifering_base PRIVATE
@@ -24,7 +24,7 @@ foreach(layer IN LISTS layers)
 endforeach()
 
 foreach(header asio cluster config endpoint error event hash json keyring lifering member
-    message messenger metrics monitor options placement ring testing transport weight)
+    message messenger metrics monitor options placement ring ring_client testing transport weight)
   list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/${header}.hpp)
 endforeach()
 target_sources(lifering PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${public_headers})

@@ -15,6 +15,9 @@ endfunction()
 # ownership.md
 
 # clients.md
+if(LIFERING_CONTROL)
+  guide_program(outside_client LINKS lifering::control)
+endif()
 
 # testing.md
 guide_program(service_test)

@@ -7,6 +7,7 @@
 // serve the same routes from an HTTP server of your own (see control::handler). The routes are:
 //
 //     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready  /status  /why?target=  /keys
+//          /services  /ring/table
 //     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=  /keys/rotate  /phase
 //
 // lib/control/README.md describes all routes, their JSON and the server's limits.

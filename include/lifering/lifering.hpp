@@ -19,6 +19,7 @@
 #include <lifering/options.hpp>
 #include <lifering/placement.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring_client.hpp>
 #include <lifering/transport.hpp>
 #include <lifering/weight.hpp>
 

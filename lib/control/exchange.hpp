@@ -23,4 +23,7 @@ MHD_Result send_response(MHD_Connection* to, const response& answer, MHD_Respons
 /// Sends a response whose body is complete.
 MHD_Result send_response(MHD_Connection* to, response answer);
 
+/// Sends a response without copying its body, which must live until the request has ended.
+MHD_Result send_in_place(MHD_Connection* to, const response& answer);
+
 }  // namespace lifering::control

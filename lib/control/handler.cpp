@@ -21,6 +21,7 @@ constexpr route routes[] = {
     {"GET", "/", get_page},
     {"GET", "/members", get_members},
     {"GET", "/ring", get_ring},
+    {"GET", "/ring/table", get_table},
     {"GET", "/owner", get_owner},
     {"GET", "/events", get_events},
     {"GET", "/metrics", get_metrics},

@@ -13,6 +13,7 @@
 #include "control/history.hpp"
 #include "control/json.hpp"
 #include "control/peer_service.hpp"
+#include "control/table_feed.hpp"
 
 namespace lifering::control {
 
@@ -23,6 +24,7 @@ struct context {
   lifering::cluster& cluster;
   history events;
   peer_service peers{cluster};
+  table_feed tables{cluster};
 
   /// Answering /ring may require building a ring, so the latest answer is cached, together with the
   /// inputs that it was computed from.
@@ -53,6 +55,13 @@ std::chrono::milliseconds timeout_of(const request& asked);
 /// Throws if the request has a body, or a parameter that is not in `names`. Ignoring those would be
 /// dangerous: /leave?name=other would make this member leave, not the other one.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
+
+/// The reason why this member's view of the cluster can't be trusted, such as "not running", or an
+/// empty string. With `serve_alone`, an isolated member is trusted, unless `distrust_isolated`.
+std::string_view reason_out_of_touch(const cluster& of, bool distrust_isolated);
+
+// table_feed.cpp
+response get_table(context& on, const request& asked);
 
 // views.cpp
 response get_page(context& on, const request& asked);

@@ -62,20 +62,8 @@ ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_nod
 /// The reason why a load balancer should send no requests to this member, or an empty string if it
 /// is ready.
 std::string_view reason_not_ready(const cluster& of) {
-  // This check comes first because it takes no lock, which a stuck thread might be holding.
-  if (monitor(of).protocol_lag() > protocol_lag_max) return "stuck: its protocol makes no progress";
-  if (!monitor(of).running()) return "not running";
+  if (const auto reason = reason_out_of_touch(of, false); !reason.empty()) return reason;
   const auto self = of.self();
-  if (!self.present()) return "out of the cluster";
-  const auto now = monitor(of).connectivity();
-  if (now == connectivity::refused ||
-      (now == connectivity::isolated && !monitor(of).settings().serve_alone))
-    return to_string(now);
-  // A member whose peers have all failed may be the one that is cut off, while the others go on
-  // serving its keys. It waits for them for as long as they count as missing.
-  if (now == connectivity::alone && !monitor(of).settings().serve_alone &&
-      std::ranges::count(monitor(of).missing(), member_state::failed, &member::state) > 0)
-    return to_string(now);
   for (const auto& [name, report] : monitor(of).service_reports())
     if (!report.available) return "not able to serve requests";
   if (self.phase == member_phase::joining &&
@@ -85,6 +73,23 @@ std::string_view reason_not_ready(const cluster& of) {
 }
 
 }  // namespace
+
+std::string_view reason_out_of_touch(const cluster& of, bool distrust_isolated) {
+  // This check comes first because it takes no lock, which a stuck thread might be holding.
+  if (monitor(of).protocol_lag() > protocol_lag_max) return "stuck: its protocol makes no progress";
+  if (!monitor(of).running()) return "not running";
+  if (!of.self().present()) return "out of the cluster";
+  const auto now = monitor(of).connectivity();
+  if (now == connectivity::refused ||
+      (now == connectivity::isolated && (distrust_isolated || !monitor(of).settings().serve_alone)))
+    return to_string(now);
+  // A member whose peers have all failed may be the one that is cut off, while the others go on
+  // serving its keys. It waits for them for as long as they count as missing.
+  if (now == connectivity::alone && !monitor(of).settings().serve_alone &&
+      std::ranges::count(monitor(of).missing(), member_state::failed, &member::state) > 0)
+    return to_string(now);
+  return {};
+}
 
 response get_page(context&, const request&) {
   return {.content_type = "text/html; charset=utf-8", .body = std::string(to_html())};

@@ -6,7 +6,7 @@ if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli
 endif()
 
 lifering_test(control
-  SOURCES access_test.cpp operations_test.cpp cli_test.cpp server_test.cpp service_test.cpp
+  SOURCES access_test.cpp operations_test.cpp cli_test.cpp client_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
   LINKS lifering_agents
   LABELS process
@@ -23,7 +23,8 @@ if(NOT LIFERING_SANITIZE)
   endif()
 endif()
 add_dependencies(control_test lifering-cli)
-target_compile_definitions(control_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>")
+target_compile_definitions(control_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>"
+  LIFERING_EXAMPLES="${PROJECT_SOURCE_DIR}/examples" LIFERING_FOLLOW_RING="${CMAKE_CURRENT_SOURCE_DIR}/follow_ring.py")
 if(TARGET ring_from_consul)
   add_dependencies(control_test ring_from_consul)
   target_compile_definitions(control_test PRIVATE LIFERING_RING_FROM_CONSUL="$<TARGET_FILE:ring_from_consul>")

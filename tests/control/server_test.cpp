@@ -8,6 +8,7 @@
 #include <list>
 
 #include "base/descriptor.hpp"
+#include "control/json.hpp"
 #include "control/server/access.hpp"
 #include "control/server/listener.hpp"
 #include "support.hpp"
@@ -67,9 +68,14 @@ std::string http(const std::string& line, const std::string& headers = "Host: lo
   return line + " HTTP/1.1\r\n" + headers + "\r\n\r\n";
 }
 
-void raise_file_limit() {
+/// Starts the member under the usual limit of 1024 descriptors, with which its server keeps 512
+/// connections and 128 followers. Then raises the limit, to have room for the test's clients.
+void start_with_usual_limits(lifering::cluster& member, rlim_t limit = 1024) {
   rlimit files{};
   ::getrlimit(RLIMIT_NOFILE, &files);
+  files.rlim_cur = limit;
+  ::setrlimit(RLIMIT_NOFILE, &files);
+  member.start();
   files.rlim_cur = files.rlim_max;
   ::setrlimit(RLIMIT_NOFILE, &files);
 }
@@ -92,9 +98,8 @@ TEST_CASE("a hundred clients at once each get their own answer") {
 }
 
 TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer") {
-  raise_file_limit();
   lifering::cluster member(controlled());
-  member.start();
+  start_with_usual_limits(member);
   std::list<http_client> streams;
   std::list<http_client> stalled;
   for (int i = 0; i < 128; ++i)
@@ -111,6 +116,48 @@ TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer")
     REQUIRE(stream.receives("draining"));
   streams.clear();
   CHECK(eventually([] { return status_for(http("GET /events")) == 200; }));
+}
+
+TEST_CASE("followers of the table are limited in number, and outlast a flood of connections") {
+  std::optional<lifering::cluster> member(controlled());
+  start_with_usual_limits(*member);
+  const auto table = control::handler(*member)({"GET", "/ring/table"}).body;
+  std::uint64_t tag = 0;
+  for (const char byte : table.substr(4, 8))
+    tag = tag << 8 | static_cast<unsigned char>(byte);
+  const auto route = "GET /ring/table?changes&after=" + control::fingerprint_text(tag);
+  CHECK(status_for(http(route + "&timeout_ms=1")) == 204);
+  std::list<http_client> followers;
+  for (int i = 0; i < 128; ++i)
+    followers.emplace_back(http(route + "&timeout_ms=30000"));
+  // The server has read those requests when it has answered a later one and finished that turn.
+  CHECK(status_for(http("GET /members")) == 200);
+  CHECK(http_client(http(route)).receives("128 clients follow"));
+  std::list<http_client> stalled;
+  for (int i = 0; i < 600; ++i)
+    stalled.emplace_back("GET /ready HTT");
+  CHECK(status_for(http("GET /ready")) == 200);
+  const bool stops = GENERATE(false, true);
+  stops ? member.reset() : member->update({.service = "new-address"});
+  for (auto& follower : followers)
+    REQUIRE(follower.receives(stops ? "HTTP/1.1 503" : "new-address"));
+}
+
+TEST_CASE("followers that don't read their tables are cut off", "[long]") {
+  auto options = controlled();
+  options.placement.segments = 22;  // More than the buffers of a connection hold.
+  lifering::cluster member(options);
+  start_with_usual_limits(member, 256);  // Leaves room for 32 followers.
+  std::list<http_client> deaf;
+  REQUIRE(eventually([&] {
+    // Several requests on a connection, so that the buffers fill up whatever their size is.
+    const auto request = http("GET /ring/table");
+    auto& client = deaf.emplace_back(request + request + request + request);
+    REQUIRE(client.receives("\r\n"));
+    return client.received.starts_with("HTTP/1.1 503");
+  }));
+  CHECK(status_for(http("GET /ready")) == 200);
+  CHECK(eventually([] { return status_for(http("HEAD /ring/table")) == 200; }));
 }
 
 TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
@@ -173,11 +220,10 @@ TEST_CASE("with a token, loopback needs it too, and every change is logged with 
 
 TEST_CASE("more guessers than there are connections lock out neither the token nor the probes",
           "[long]") {
-  raise_file_limit();
   auto options = controlled();
   options.control_token = "token-for-changes";
   std::optional<lifering::cluster> member(options);
-  member->start();
+  start_with_usual_limits(*member);
   const std::string with = "Host: localhost\r\nAuthorization: Bearer ";
   CHECK(http_client(http("GET /metrics")).receives("\nlifering_control_wrong_tokens_total 0\n"));
   const auto began = std::chrono::steady_clock::now();
@@ -188,7 +234,7 @@ TEST_CASE("more guessers than there are connections lock out neither the token n
   http_client delayed(http("GET /ring", with + "token-for-changes"));
   CHECK(status_for(http("GET /ready")) == 200);
   std::list<http_client> guessers;
-  for (int i = 0; i < 500; ++i)
+  for (int i = 0; i < 630; ++i)
     guessers.emplace_back(http("GET /ring", with + std::to_string(i)));
   CHECK(delayed.receives("HTTP/1.1 200"));
   CHECK(status_for(http("GET /ready")) == 200);

@@ -9,7 +9,7 @@ library=$1
 symbols=$(nm --dynamic --demangle --defined-only "$library" | sed -E 's/^[0-9a-f]* +[A-Za-z] //')
 
 kind='((vtable|VTT|typeinfo|typeinfo name|guard variable) for )?'
-internal="^${kind}lifering::(base|ring_detail|swim|wire|net)::"
+internal="^${kind}lifering::(base|client_detail|ring_detail|swim|wire|net)::"
 public="^${kind}lifering::"
 shared='(^|[ (])(std|__gnu_cxx)::'
 

@@ -1,6 +1,7 @@
 // lifering-agent: a member of a cluster as a process of its own, for operators and tests to drive.
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <array>
@@ -81,6 +82,11 @@ bool prepare_process() {
     if (fcntl(standard, F_GETFD) < 0 && open("/dev/null", mode) < 0) return false;
   }
   if (pipe2(wake_pipe.data(), O_NONBLOCK) != 0) return false;
+  // The limit of descriptors decides how many clients may follow the ring table.
+  if (rlimit files{}; getrlimit(RLIMIT_NOFILE, &files) == 0) {
+    files.rlim_cur = files.rlim_max;
+    setrlimit(RLIMIT_NOFILE, &files);
+  }
   std::signal(SIGPIPE, SIG_IGN);
   std::signal(SIGTERM, on_signal);
   std::signal(SIGINT, on_signal);

@@ -14,10 +14,6 @@
 namespace lifering::control {
 namespace {
 
-bool is_read(const request& asked) {
-  return asked.method == "GET" || asked.method == "HEAD";
-}
-
 /// Whether a page of another web site made the browser send this request (cross-site request
 /// forgery). Any page can make a browser connect to loopback, and the browser adds a password that
 /// it remembers. Browsers send Origin with every POST, and our own page never posts, so a POST with
@@ -46,6 +42,10 @@ bool matches_token(std::string_view given, std::string_view token) {
 }
 
 }  // namespace
+
+bool is_read(const request& asked) {
+  return asked.method == "GET" || asked.method == "HEAD";
+}
 
 bool is_probe(const request& asked) {
   return is_read(asked) && (asked.path == "/ready" || asked.path == "/metrics");

@@ -26,6 +26,9 @@ struct caller {
   std::string token{};            ///< A bearer token, or the password of basic authentication.
 };
 
+/// Whether the method is GET or HEAD.
+bool is_read(const request& asked);
+
 /// Whether the request is GET /ready or GET /metrics. Those need no token and never block.
 bool is_probe(const request& asked);
 

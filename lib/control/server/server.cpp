@@ -1,12 +1,13 @@
 // The HTTP server behind `options::control`.
 //
-// One thread runs the event loop of libmicrohttpd, and answers GET /ready and GET /metrics itself.
-// Every other request runs on a worker thread of its own. A connection that waits for its worker,
-// or for the next event of /events, is suspended and does not occupy the event loop. So /ready is
-// answered however many clients are idle, slow or streaming.
+// One thread runs the event loop of libmicrohttpd, and answers GET /ready, /metrics and /ring/table
+// itself. Every other request runs on a worker thread of its own. A connection that waits for its
+// worker, for the next event of /events or for the next table is suspended, and does not occupy the
+// event loop. So /ready is answered however many clients are idle, slow or streaming.
 #include <poll.h>
 #include <pthread.h>
 #include <sys/eventfd.h>
+#include <sys/resource.h>
 
 #include <algorithm>
 #include <atomic>
@@ -15,6 +16,7 @@
 #include <functional>
 #include <lifering/monitor.hpp>
 #include <list>
+#include <map>
 #include <thread>
 #include <tuple>
 
@@ -24,21 +26,41 @@
 #include "base/text.hpp"
 #include "control/exchange.hpp"
 #include "control/json.hpp"
+#include "control/routes.hpp"
 #include "control/server/listener.hpp"
 #include "control/subscription.hpp"
+#include "control/table_feed.hpp"
 
 namespace lifering::control {
 namespace {
 
-/// When this many connections are open, each new one evicts the one that has been idle for longest.
-constexpr std::size_t connections_max = 384;
+/// When this many connections are open, and as many more as there may be followers, each new one
+/// evicts the one that has been idle for longest.
+constexpr std::size_t base_connections = 384;
 /// Extra room for evicted connections, which stay open until the next turn of the event loop.
-constexpr std::size_t closing_max = 16;
+constexpr std::size_t closing_max = 64;
 /// The most requests that run on worker threads, and the most open streams of /events. Requests
 /// beyond these limits get status 503.
 constexpr std::size_t workers_max = 160;
 constexpr std::size_t streams_max = 128;
-static_assert(workers_max + streams_max + closing_max < connections_max, "probes always find room");
+static_assert(workers_max + streams_max + closing_max < base_connections, "probes find room");
+
+/// A follower is a request for /ring/table that waits for a table or is being sent one. Each holds
+/// a descriptor, and the server leaves half of the process's descriptors to the application.
+std::size_t followers_allowed() {
+  constexpr rlim_t least = 32;
+  constexpr rlim_t most = 2048;
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  const auto share = std::max<rlim_t>(files.rlim_cur / 2, base_connections) - base_connections;
+  return static_cast<std::size_t>(std::clamp(share, least, most));
+}
+
+/// The most followers that are answered in one turn of the event loop. So a probe waits for this
+/// many tables to be sent, and not for a thousand.
+constexpr std::size_t tables_per_turn = 16;
+/// A follower that takes longer to read its table is cut off, since it keeps that table in memory.
+constexpr std::chrono::seconds download_time_max{10};
 
 constexpr std::size_t header_bytes_max = 32 << 10;
 constexpr std::size_t body_bytes_max = 16 << 10;
@@ -51,7 +73,17 @@ constexpr std::chrono::milliseconds heartbeat_interval{2000};
 /// A connection and its current request. The worker thread writes `answer` and then sets
 /// `answered`; all other fields belong to the event loop.
 struct connection {
-  enum class stage { idle, delayed, receiving, working, sending, streaming, evicted };
+  enum class stage {
+    idle,
+    delayed,
+    receiving,
+    working,
+    sending,
+    streaming,
+    following,    ///< Waits for a table.
+    downloading,  ///< Is being sent `edition`.
+    evicted,
+  };
 
   explicit connection(MHD_Connection* of) : handle(of) {}
 
@@ -62,6 +94,13 @@ struct connection {
   void resume() {
     if (std::exchange(suspended, false)) MHD_resume_connection(handle);
   }
+  void evict() {
+    at = stage::evicted;
+    resume();
+    ::shutdown(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
+               SHUT_RDWR);
+  }
+  bool is_follower() const { return at == stage::following || at == stage::downloading; }
 
   MHD_Connection* const handle;
   stage at = stage::idle;
@@ -70,6 +109,8 @@ struct connection {
   request asked;
   access_control::decision access;  ///< Stage `delayed` lasts until its `not_before`.
   response answer;
+  table_request wanted;
+  std::shared_ptr<const table_edition> edition;
   std::atomic<bool> answered = false;
   std::jthread worker;
 };
@@ -85,8 +126,9 @@ class server {
   MHD_Daemon* start_daemon();
   void run();
   bool accept_waiting();
-  void wait_for_work(bool accepting);
+  void wait_for_work(bool accepting, std::chrono::milliseconds longest);
   void resume_ready();
+  std::chrono::milliseconds resume_followers();
   void finish_requests();
   void wake() const { ::eventfd_write(wakeup_.get(), 1); }
 
@@ -97,20 +139,26 @@ class server {
   MHD_Result on_request(connection& client);
   response answer_probe(const request& asked);
   MHD_Result on_answer(connection& client);
+  MHD_Result follow(connection& client);
+  MHD_Result send_table(connection& client);
   MHD_Result advance(connection& client, std::string_view body);
   std::size_t count(stage at) const {
     return static_cast<std::size_t>(std::ranges::count(connections_, at, &connection::at));
   }
 
+  const std::size_t followers_max_ = followers_allowed();
+  const std::size_t connections_max_ = base_connections + followers_max_;
   access_control access_;
   const listener listener_;
   const base::descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
   const handler handler_;
+  table_feed tables_;
   /// Declared after the handler, so that the handler's listener has stored an event before this one
   /// wakes the event loop.
   const subscription wake_on_event_;
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
+  std::list<connection*> waiting_followers_;  ///< Suspended; in the order of their requests.
   std::optional<response> metrics_;  ///< The answer to /metrics in this turn of the event loop.
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
   std::thread thread_;
@@ -144,6 +192,7 @@ server::server(cluster& member)
               {std::bind_front(&monitor::log, monitor(member)), log_level::debug}),
       listener_(monitor(member).settings().control.text()),
       handler_(member),
+      tables_(member),
       wake_on_event_(member, [this](const event&) { wake(); }),
       daemon_(start_daemon(), MHD_stop_daemon) {
   if (!daemon_) throw std::runtime_error("libmicrohttpd did not start");
@@ -176,6 +225,7 @@ MHD_Daemon* server::start_daemon() {
                                                     MHD_RequestTerminationCode) {
     auto& client = connection_of(handle);
     if (client.at != stage::evicted) client.at = stage::idle;
+    client.edition.reset();
   };
   const MHD_NotifyConnectionCallback changed = [](void* self, MHD_Connection* handle, void** slot,
                                                   MHD_ConnectionNotificationCode code) {
@@ -185,7 +235,7 @@ MHD_Daemon* server::start_daemon() {
   return MHD_start_daemon(
       MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME,
       0, nullptr, nullptr, step, this,
-      MHD_OPTION_CONNECTION_LIMIT, unsigned{connections_max + closing_max},
+      MHD_OPTION_CONNECTION_LIMIT, static_cast<unsigned>(connections_max_ + closing_max),
       MHD_OPTION_CONNECTION_MEMORY_LIMIT, header_bytes_max,
       MHD_OPTION_CONNECTION_TIMEOUT, idle_seconds_max,
       MHD_OPTION_NOTIFY_COMPLETED, completed, this,
@@ -203,7 +253,7 @@ void server::run() {
     resume_ready();
     metrics_.reset();
     MHD_run(daemon_.get());
-    wait_for_work(accepting);
+    wait_for_work(accepting, resume_followers());
   }
   finish_requests();
 }
@@ -215,25 +265,25 @@ bool server::accept_waiting() {
   // The loop counts what it adds, because newer versions of libmicrohttpd report a new connection
   // to on_connection() only in the next turn.
   const auto live = connections_.size() - count(stage::evicted);
-  const auto room = std::min(closing_max, connections_max + closing_max - connections_.size());
+  const auto room = std::min(closing_max, connections_max_ + closing_max - connections_.size());
   for (std::size_t added = 0; added < room; ++added) {
     sockaddr_storage storage{};
     auto* peer = reinterpret_cast<sockaddr*>(&storage);
     socklen_t size = sizeof storage;
     const int socket = ::accept4(listener_.socket(), peer, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (socket < 0) return errno == EAGAIN;
-    if (live + added >= connections_max) evict_one();
+    if (live + added >= connections_max_) evict_one();
     if (MHD_add_connection(daemon_.get(), socket, peer, size) != MHD_YES) return false;
   }
   return true;
 }
 
-void server::wait_for_work(bool accepting) {
+void server::wait_for_work(bool accepting, std::chrono::milliseconds longest) {
   constexpr std::chrono::milliseconds short_wait{50};
   // A delayed request is resumed by the first turn after its time.
   const bool is_patient = accepting && count(stage::delayed) == 0;
-  auto timeout =
-      static_cast<MHD_UNSIGNED_LONG_LONG>((is_patient ? heartbeat_interval : short_wait).count());
+  auto timeout = static_cast<MHD_UNSIGNED_LONG_LONG>(
+      std::min(longest, is_patient ? heartbeat_interval : short_wait).count());
   if (auto due = timeout; MHD_get_timeout(daemon_.get(), &due) == MHD_YES)
     timeout = std::min(timeout, due);
   const int sockets = MHD_get_daemon_info(daemon_.get(), MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
@@ -252,12 +302,42 @@ void server::resume_ready() {
     if (client.at == stage::working && client.answered) client.resume();
     if (client.at == stage::delayed && to_base_time(now) >= client.access.not_before)
       client.resume();
+    if (client.at == stage::downloading && now - client.used > download_time_max) client.evict();
     if (client.at != stage::streaming || !client.suspended) continue;
     auto& pending = client.answer.body;
     pending = client.answer.more({});
     if (pending.empty() && now - client.used >= heartbeat_interval) pending = ":\n\n";
     if (!pending.empty()) client.resume();
   }
+}
+
+/// Resumes followers that have a new table to get, or whose time is up. Returns how long the event
+/// loop may sleep before it calls this again.
+std::chrono::milliseconds server::resume_followers() {
+  // A change wakes the loop by an event. Looking this often as well finds the changes whose events
+  // a slow listener of the application holds up.
+  constexpr std::chrono::milliseconds look_interval{250};
+  const auto now = std::chrono::steady_clock::now();
+  auto sleep = waiting_followers_.empty() ? heartbeat_interval : look_interval;
+  std::map<std::string, std::shared_ptr<const table_edition>> editions;
+  std::size_t resumed = 0;
+  for (auto next = waiting_followers_.begin();
+       next != waiting_followers_.end() && resumed < tables_per_turn;) {
+    connection& client = **next;
+    auto& edition = editions[client.wanted.ring];
+    if (!edition) edition = tables_.current(client.wanted.ring);
+    const auto left = std::chrono::ceil<std::chrono::milliseconds>(client.wanted.deadline - now);
+    if (edition->answer(client.wanted) == nullptr && left.count() > 0) {
+      sleep = std::min(sleep, left);
+      ++next;
+      continue;
+    }
+    client.edition = edition;
+    client.resume();
+    next = waiting_followers_.erase(next);
+    ++resumed;
+  }
+  return resumed > 0 ? std::chrono::milliseconds(0) : sleep;
 }
 
 /// Runs when the server stops. Sends the responses that are still due, as far as that is possible
@@ -288,18 +368,15 @@ void server::on_connection(MHD_Connection* handle, void*& slot, bool opened) {
 
 void server::evict_one() {
   const auto rank = [](const connection& each) {
-    const bool exempt =
-        each.at == stage::working || each.at == stage::streaming || each.at == stage::evicted;
+    const bool exempt = each.at == stage::working || each.at == stage::streaming ||
+                        each.at == stage::evicted || each.is_follower();
     // Otherwise a flood of connections would evict a right token before its delay is over.
     const bool has_right_token = each.at == stage::delayed && !each.access.refusal;
     return std::tuple(exempt, has_right_token, each.used);
   };
   auto& oldest = *std::ranges::min_element(connections_, {}, rank);
   LIFERING_CHECK(!std::get<0>(rank(oldest)));
-  oldest.at = stage::evicted;
-  oldest.resume();
-  ::shutdown(MHD_get_connection_info(oldest.handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
-             SHUT_RDWR);
+  oldest.evict();
 }
 
 MHD_Result server::on_headers(connection& client, const char* method, const char* path) {
@@ -324,6 +401,7 @@ MHD_Result server::apply_decision(connection& client) {
 MHD_Result server::advance(connection& client, std::string_view body) {
   if (client.at == stage::delayed) return apply_decision(client);
   if (client.at == stage::working) return on_answer(client);
+  if (client.at == stage::following) return send_table(client);
   if (client.at != stage::receiving) return MHD_NO;
   if (body.empty()) return on_request(client);
   if (client.asked.body.size() <= body_bytes_max) client.asked.body += body;
@@ -339,6 +417,7 @@ MHD_Result server::on_request(connection& client) {
     return refuse(413, "a body may have at most " + std::to_string(body_bytes_max) + " bytes");
   if (is_probe(client.asked)) return send_response(client.handle, answer_probe(client.asked));
   if (stopping_) return refuse(503, "this member is stopping");
+  if (client.asked.path == "/ring/table" && is_read(client.asked)) return follow(client);
   if (count(stage::working) >= workers_max)
     return refuse(503, std::to_string(workers_max) + " requests are under way; try again");
   client.answered = false;
@@ -382,6 +461,30 @@ MHD_Result server::on_answer(connection& client) {
   return send_response(client.handle, client.answer,
                        MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, block_bytes, read_stream,
                                                          &client, nullptr));
+}
+
+MHD_Result server::follow(connection& client) try {
+  client.wanted = tables_.read(client.asked);
+  if (count(stage::following) + count(stage::downloading) >= followers_max_) {
+    throw http_error(503, std::to_string(followers_max_) +
+                              " clients follow this member's table; ask another member");
+  }
+  waiting_followers_.push_back(&client);
+  client.at = stage::following;
+  client.suspend();
+  return MHD_YES;
+} catch (const http_error& error) {
+  return send_response(client.handle, error_reply(error.status, error.what()));
+}
+
+MHD_Result server::send_table(connection& client) {
+  client.at = stage::downloading;
+  client.used = std::chrono::steady_clock::now();
+  if (!client.edition)  // finish_requests() has resumed it.
+    return send_response(client.handle, error_reply(503, "this member is stopping"));
+  const auto* answer = client.edition->answer(client.wanted);
+  return answer ? send_in_place(client.handle, *answer)
+                : send_response(client.handle, {.status = 204});
 }
 
 std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opened) {

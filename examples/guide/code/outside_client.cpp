@@ -1,0 +1,45 @@
+#include <unistd.h>
+
+#include <iostream>
+#include <lifering/cluster.hpp>
+#include <lifering/ring_client.hpp>
+#include <lifering/testing.hpp>
+#include <map>
+#include <string>
+#include <vector>
+
+int main() {
+  // The cluster. In production these are three processes, and `control` is "0.0.0.0:7947".
+  const std::string token = "a-long-random-read-token";
+  lifering::testing::network network;
+  std::map<std::string, lifering::cluster> members;
+  std::vector<std::string> control_addresses;
+  for (const std::string name : {"a", "b", "c"}) {
+    auto options = network.options(name);
+    options.service = name + ".example:8080";
+    options.control = "/tmp/shop-" + std::to_string(::getpid()) + name + ".sock";
+    options.control_read_token = token;
+    members.try_emplace(name, options).first->second.start();
+    control_addresses.push_back(options.control.text());
+  }
+
+  // The front-end, which is no member.
+  const lifering::ring_client client({.members = control_addresses, .token = token});
+  client.wait_for_table(std::chrono::seconds(30)).or_throw();
+
+  // Prints where three tenants go, as soon as the client's ring has so many members.
+  const auto show_ring_of = [&](std::size_t size) {
+    return lifering::testing::eventually([&] {
+      const auto ring = client.ring();
+      if (ring.members().size() != size) return false;
+      for (const char* tenant : {"acme", "globex", "initech"})
+        std::cout << tenant << " -> " << ring.owner(tenant)->service << '\n';
+      return true;
+    });
+  };
+  if (!show_ring_of(3)) return 1;
+
+  std::cout << "The member a crashes.\n";
+  members.erase("a");
+  return show_ring_of(2) ? 0 : 1;
+}

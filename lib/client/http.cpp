@@ -1,0 +1,106 @@
+#include "client/http.hpp"
+
+#include <netinet/in.h>
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+
+#include "base/descriptor.hpp"
+#include "base/text.hpp"
+
+namespace lifering::client_detail {
+namespace {
+
+using std::chrono::steady_clock;
+
+/// The owners of the largest table take 8 MiB. The rest is room for its members.
+constexpr std::size_t response_bytes_max = 64 << 20;
+
+union socket_address {
+  sockaddr_un path;  // The largest comes first, so that `{}` clears all bytes.
+  sockaddr any;
+  sockaddr_in v4;
+  sockaddr_in6 v6;
+};
+
+socket_address address_of(const http_server& server) {
+  socket_address address{};
+  if (const auto* path = std::get_if<std::string>(&server)) {
+    address.path.sun_family = AF_UNIX;
+    path->copy(address.path.sun_path, sizeof address.path.sun_path - 1);
+  } else if (const auto& at = std::get<endpoint>(server); at.is_v4()) {
+    address.v4 = {AF_INET, htons(at.port), {}, {}};
+    std::memcpy(&address.v4.sin_addr, &at.bytes[12], sizeof address.v4.sin_addr);
+  } else {
+    address.v6 = {AF_INET6, htons(at.port), 0, {}, at.scope};
+    std::memcpy(&address.v6.sin6_addr, at.bytes.data(), sizeof address.v6.sin6_addr);
+  }
+  return address;
+}
+
+/// Waits until the socket is ready for `events`. Throws errc::timed_out or errc::canceled.
+void await(int socket, short events, steady_clock::time_point deadline, int cancel) {
+  pollfd waits[] = {{socket, events, 0}, {cancel, POLLIN, 0}};
+  while (waits[0].revents == 0) {
+    const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - steady_clock::now());
+    if (left.count() <= 0) throw std::system_error(errc::timed_out);
+    if (::poll(waits, 2, static_cast<int>(left.count())) < 0 && errno != EINTR) base::checked(-1);
+    if (waits[1].revents != 0) throw std::system_error(errc::canceled);
+  }
+}
+
+/// Returns all bytes of the response. Throws std::system_error.
+std::string exchange(const http_server& server, const http_request& request) {
+  const auto* tcp = std::get_if<endpoint>(&server);
+  auto text = "GET " + request.target + " HTTP/1.0\r\nHost: ";
+  text += tcp ? tcp->to_string() : "localhost";
+  if (!request.token.empty()) text += "\r\nAuthorization: Bearer " + request.token;
+  text += "\r\n\r\n";
+
+  const auto address = address_of(server);
+  const base::descriptor socket(
+      ::socket(address.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+  if (::connect(socket.get(), &address.any, sizeof address.path) != 0 && errno != EINPROGRESS)
+    base::checked(-1);
+  // If the connection fails later, send() reports the reason.
+  auto deadline = steady_clock::now() + request.connect_timeout;
+  for (std::size_t sent = 0; sent < text.size();) {
+    await(socket.get(), POLLOUT, deadline, request.cancel);
+    sent += static_cast<std::size_t>(
+        base::checked(::send(socket.get(), &text[sent], text.size() - sent, MSG_NOSIGNAL)));
+  }
+
+  deadline = steady_clock::now() + request.response_timeout;
+  std::string response;
+  for (char part[1 << 16]; response.size() <= response_bytes_max;) {
+    await(socket.get(), POLLIN, deadline, request.cancel);
+    const auto size = base::checked(::recv(socket.get(), part, sizeof part, 0));
+    if (size == 0) return response;
+    response.append(part, static_cast<std::size_t>(size));
+  }
+  throw std::system_error(errc::not_a_member, "the answer is larger than 64 MiB");
+}
+
+}  // namespace
+
+result<http_response> http_get(const http_server& server, const http_request& request) try {
+  constexpr std::string_view version = "HTTP/1.x ";
+  constexpr std::string_view end_of_headers = "\r\n\r\n";
+  http_response response{.body = exchange(server, request)};
+  const std::string_view text = response.body;
+  const auto end = text.find(end_of_headers);
+  if (end == text.npos || end < version.size() || !text.starts_with("HTTP/1.") ||
+      !base::parse_number(text.substr(version.size(), 3), response.status))
+    return {{errc::not_a_member, "the answer is cut short or not HTTP: " + base::quoted(text)}};
+  response.body.erase(0, end + end_of_headers.size());
+  return {{}, std::move(response)};
+} catch (const std::system_error& error) {
+  const bool is_ours = error.code().category() == error_category();
+  return {{is_ours ? error.code() : make_error_code(errc::unreachable), error.what()}};
+}
+
+}  // namespace lifering::client_detail

@@ -1,0 +1,33 @@
+// As much of HTTP as a ring_client needs: one GET on a connection of its own. The request says
+// HTTP/1.0, so the response is never chunked, and ends when the server closes the connection.
+#pragma once
+
+#include <chrono>
+#include <lifering/endpoint.hpp>
+#include <lifering/error.hpp>
+#include <string>
+#include <variant>
+
+namespace lifering::client_detail {
+
+/// A TCP address, or the path of a Unix socket.
+using http_server = std::variant<endpoint, std::string>;
+
+struct http_request {
+  std::string target;  ///< The path and the query, percent-encoded.
+  std::string token;   ///< Sent as a bearer token, unless it is empty.
+  std::chrono::milliseconds connect_timeout;
+  std::chrono::milliseconds response_timeout;  ///< From the request to the last byte.
+  int cancel;  ///< A descriptor. The call ends at once when it is readable.
+};
+
+struct http_response {
+  int status = 0;
+  std::string body{};
+};
+
+/// Blocks until the response is complete. Errors: unreachable, timed_out, canceled, and
+/// not_a_member if the response is not HTTP or is larger than any table.
+result<http_response> http_get(const http_server& server, const http_request& request);
+
+}  // namespace lifering::client_detail

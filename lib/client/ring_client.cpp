@@ -1,0 +1,283 @@
+// The thread that follows a member's table, and the lookups in that table.
+#include <poll.h>
+#include <pthread.h>
+#include <sys/eventfd.h>
+
+#include <algorithm>
+#include <cinttypes>
+#include <condition_variable>
+#include <cstdio>
+#include <lifering/hash.hpp>
+#include <lifering/ring_client.hpp>
+#include <mutex>
+#include <thread>
+
+#include "base/descriptor.hpp"
+#include "base/signals_blocked.hpp"
+#include "base/text.hpp"
+#include "client/http.hpp"
+#include "client/table.hpp"
+#include "net/dns/name_lookup.hpp"
+#include "ring/publication/publication.hpp"
+
+namespace lifering {
+namespace client_detail {
+namespace {
+
+using namespace std::chrono_literals;
+using std::chrono::milliseconds;
+using std::chrono::steady_clock;
+
+/// The least time between two requests, so that a faulty server can't make the client spin.
+constexpr milliseconds request_interval = 20ms;
+/// The pause after all members were tried in vain.
+constexpr milliseconds retry_interval = 500ms;
+
+bool is_path(const std::string& address) {
+  return address.find('/') != address.npos && address.find("://") == address.npos;
+}
+
+bool is_control_address(const std::string& address) {
+  constexpr std::size_t path_bytes_max = 107;
+  if (is_path(address)) return address.size() <= path_bytes_max;
+  // A seed may leave its port out, but a control address has no default port.
+  const auto seed = net::seed::parse(address);
+  return seed && (seed->is_service || address.ends_with(':' + std::to_string(seed->port)));
+}
+
+std::string percent_encoded(std::string_view text) {
+  std::string encoded;
+  for (const char byte : text) {
+    char digits[4];
+    std::snprintf(digits, sizeof digits, "%%%02X", static_cast<unsigned char>(byte));
+    encoded += digits;
+  }
+  return encoded;
+}
+
+std::uint32_t segment_of(const table& in, std::string_view key) noexcept {
+  return mix32(crc32(key)) >> (32 - in.bits);
+}
+
+}  // namespace
+
+class follower {
+ public:
+  explicit follower(ring_client_options given) : options(std::move(given)) {}
+  ~follower() {
+    ::eventfd_write(stop_.get(), 1);
+    if (thread_.joinable()) thread_.join();
+  }
+
+  /// `announce` is called after each new table.
+  void start(std::function<void()> announce) {
+    announce_ = std::move(announce);
+    const base::signals_blocked blocked;
+    thread_ = std::thread([this] { run(); });
+  }
+
+  static constexpr auto never = steady_clock::time_point::min();
+
+  ring_detail::publication<table> published{std::make_shared<table>()};
+  const ring_client_options options;
+  std::atomic<steady_clock::time_point> confirmed_at{never};
+  std::mutex mutex;  ///< Guards `last_error`, and is held when `confirmed_at` changes.
+  std::condition_variable confirmed;
+  result<> last_error;
+
+ private:
+  struct answer {
+    std::shared_ptr<const table> current{};  ///< The member's table, or null after an error.
+    steady_clock::time_point time = steady_clock::now();
+  };
+
+  void run();
+  bool try_all_members();
+  std::vector<http_server> resolve(const std::string& address);
+  answer ask(const http_server& server);
+  void accept(const answer& given);
+  answer fail(const std::string& address, const result<>& error);
+
+  /// Waits for that long, or until the client is stopped. Returns false in the second case.
+  bool pause(milliseconds time) const {
+    pollfd stop{stop_.get(), POLLIN, 0};
+    return ::poll(&stop, 1, static_cast<int>(std::max(time, 0ms).count())) <= 0;
+  }
+
+  const base::descriptor stop_{::eventfd(0, EFD_CLOEXEC)};  ///< Readable once we are to stop.
+  steady_clock::time_point asked_at_ = steady_clock::now() - request_interval;
+  std::function<void()> announce_;
+  std::thread thread_;
+};
+
+void follower::run() {
+  pthread_setname_np(pthread_self(), "lifering-client");
+  while (pause(try_all_members() ? 0ms : retry_interval)) {
+  }
+}
+
+/// Goes through the members once, and follows each for as long as it has peers and answers. Returns
+/// whether any table was accepted.
+///
+/// A member that is alone may have just restarted, or be cut off from the others, and would then
+/// claim all keys for itself. So its table is accepted only if no other member has offered one.
+bool follower::try_all_members() {
+  bool has_followed = false;
+  answer from_lone_member;
+  for (const auto& address : options.members) {
+    for (const auto& server : resolve(address)) {
+      answer last;
+      while ((last = ask(server)).current && !last.current->alone) {
+        accept(last);
+        has_followed = true;
+      }
+      if (!from_lone_member.current) from_lone_member = last;
+    }
+  }
+  if (has_followed || !from_lone_member.current || !pause(0ms)) return has_followed;
+  accept(from_lone_member);
+  return true;
+}
+
+std::vector<http_server> follower::resolve(const std::string& address) {
+  if (is_path(address)) return {address};
+  const auto seed = *net::seed::parse(address);
+  if (seed.address) return {*seed.address};
+  net::name_lookup lookup(seed, std::nullopt, options.timeout);
+  while (pause(0ms) && !lookup.advance(net::name_lookup::poll_milliseconds)) {
+  }
+  const auto found = lookup.addresses();
+  if (found.empty()) fail(address, {errc::unreachable, lookup.error().message()});
+  return {found.begin(), found.end()};
+}
+
+/// Waits until the member has another table than ours, or until it confirms ours.
+follower::answer follower::ask(const http_server& server) {
+  if (!pause(std::chrono::ceil<milliseconds>(asked_at_ + request_interval - steady_clock::now())))
+    return {};
+  asked_at_ = steady_clock::now();
+  const auto held = published.latest();
+  char tag[17];
+  std::snprintf(tag, sizeof tag, "%016" PRIx64, held->tag);
+  const auto target = "/ring/table?format=1&changes=1&after=" + std::string(tag) +
+                      "&timeout_ms=" + std::to_string(options.heartbeat.count()) +
+                      "&ring=" + percent_encoded(options.ring) +
+                      "&cluster=" + percent_encoded(options.cluster);
+  const auto got = http_get(server, {target, options.token, options.timeout,
+                                     options.heartbeat + options.timeout, stop_.get()});
+  const auto* path = std::get_if<std::string>(&server);
+  const auto address = path ? *path : std::get<endpoint>(server).to_string();
+  if (!got) return fail(address, got);
+  const auto& [status, body] = got.value;
+  if (status == 204 && held->tag != 0) return {held};
+  if (status != 200) {
+    const auto code = status >= 500 ? errc::busy : errc::invalid_option;
+    const auto reason = base::in_one_line(body.substr(0, std::min<size_t>(body.find('\n'), 300)));
+    return fail(address, {code, "status " + std::to_string(status) + ' ' + reason});
+  }
+  auto parsed = parse_table(body, *held);
+  if (!parsed) return fail(address, parsed);
+  return {std::make_shared<table>(std::move(parsed.value))};
+}
+
+void follower::accept(const answer& given) {
+  const bool is_new = given.current->tag != published.latest()->tag;
+  if (is_new) published.publish(given.current);
+  {
+    const std::lock_guard lock(mutex);
+    confirmed_at = given.time;
+    last_error = {};
+    confirmed.notify_all();
+  }
+  if (is_new) announce_();
+}
+
+follower::answer follower::fail(const std::string& address, const result<>& error) {
+  const std::lock_guard lock(mutex);
+  last_error = {error.error, "no table from " + address + ": " + error.message};
+  return {};
+}
+
+}  // namespace client_detail
+
+using client_detail::follower;
+using client_detail::segment_of;
+using std::chrono::milliseconds;
+
+const table_member* table_view::owner(std::string_view key) const noexcept {
+  const auto number = table_->owners[segment_of(*table_, key)];
+  return number == 0 || key.empty() ? nullptr : &table_->members[number - 1U];
+}
+
+const table_member* table_view::route(std::string_view key,
+                                      std::uint64_t request_number) const noexcept {
+  const auto found = table_->shared.find(segment_of(*table_, key));
+  if (found == table_->shared.end() || key.empty()) return owner(key);
+  const auto& sharers = found->second;
+  return &table_->members[sharers[static_cast<std::size_t>(request_number % sharers.size())] - 1U];
+}
+
+std::span<const table_member> table_view::members() const noexcept {
+  return table_->members;
+}
+
+std::uint64_t table_view::fingerprint() const noexcept {
+  return table_->fingerprint;
+}
+
+std::optional<problem> ring_client_options::validate() const {
+  const auto invalid = [](std::string text) { return problem{errc::invalid_option, text}; };
+  if (members.empty()) return invalid("members is empty; give the control address of a member");
+  for (const auto& address : members) {
+    if (client_detail::is_control_address(address)) continue;
+    return problem{errc::invalid_address,
+                   base::quoted(address) +
+                       " is no control address; write HOST:PORT, srv:NAME or a socket's path"};
+  }
+  if (std::ranges::any_of(token, [](char c) { return c < '!' || c > '~'; }))
+    return invalid("the token may have only visible ASCII characters, and no line break");
+  if (heartbeat.count() < 100 || heartbeat.count() > 30'000)
+    return invalid("heartbeat is " + std::to_string(heartbeat.count()) + " ms; use 100 to 30000");
+  if (timeout.count() < 100 || timeout.count() > 600'000)
+    return invalid("timeout is " + std::to_string(timeout.count()) + " ms; use 100 to 600000");
+  return std::nullopt;
+}
+
+ring_client::ring_client(ring_client_options options)
+    : follower_(std::make_unique<follower>(std::move(options))) {
+  throw_if(follower_->options.validate());
+  follower_->start([&of = *follower_] {
+    if (!of.options.on_change) return;
+    const auto pin = of.published.acquire();
+    of.options.on_change({pin.state, pin.hazard});
+  });
+}
+
+ring_client::~ring_client() = default;
+
+table_view ring_client::ring() const noexcept {
+  const auto pin = follower_->published.acquire();
+  return {pin.state, pin.hazard};
+}
+
+result<> ring_client::wait_for_table(milliseconds timeout) const {
+  constexpr milliseconds timeout_max = std::chrono::years(1);  // More could overflow the clock.
+  std::unique_lock lock(follower_->mutex);
+  const auto has_table = [this] { return age() != milliseconds::max(); };
+  if (follower_->confirmed.wait_for(lock, std::min(timeout, timeout_max), has_table)) return {};
+  if (!follower_->last_error) return follower_->last_error;
+  return {errc::timed_out, "no member sent a table in " + std::to_string(timeout.count()) + " ms"};
+}
+
+milliseconds ring_client::age() const noexcept {
+  const auto confirmed = follower_->confirmed_at.load();
+  if (confirmed == follower::never) return milliseconds::max();
+  return std::chrono::floor<milliseconds>(std::chrono::steady_clock::now() - confirmed);
+}
+
+result<> ring_client::last_error() const {
+  const std::lock_guard lock(follower_->mutex);
+  return follower_->last_error;
+}
+
+}  // namespace lifering

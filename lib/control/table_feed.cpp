@@ -1,0 +1,201 @@
+#include "control/table_feed.hpp"
+
+#include <sodium.h>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <lifering/hash.hpp>
+#include <lifering/monitor.hpp>
+
+#include "base/text.hpp"
+#include "control/routes.hpp"
+
+namespace lifering::control {
+namespace {
+
+constexpr unsigned flag_alone = 1;
+constexpr unsigned flag_changes = 2;
+constexpr std::size_t table_members_max = 0xffff;
+
+/// Appends a big-endian number of `size` bytes.
+void put(std::string& to, std::uint64_t number, std::size_t size) {
+  while (size-- > 0)
+    to += static_cast<char>(number >> (8 * size));
+}
+
+void put(std::string& to, const std::string& text) {
+  put(to, text.size(), 1);
+  to += text;
+}
+
+/// A node's index in nodes() plus one, or 0 for null. The nodes of a ring lie in one array.
+std::uint16_t number_in(std::span<const ring_node* const> nodes, const ring_node* node) {
+  return static_cast<std::uint16_t>(node == nullptr ? 0 : node - nodes.front() + 1);
+}
+
+/// The fields from `bits` to the shared segments, which a whole table and changes have in common.
+std::string describe_members(const ring_table& ring, const member_list& members) {
+  std::string bytes;
+  put(bytes, ring.placement().segments, 1);
+  put(bytes, ring.size(), 2);
+  for (const ring_node* node : ring.nodes()) {
+    const member& each = *members.find(node->name);
+    put(bytes, each.name);
+    put(bytes, each.address.to_string());
+    put(bytes, each.service);
+    put(bytes, each.services.size(), 1);
+    for (const auto& [name, address] : each.services) {
+      put(bytes, name);
+      put(bytes, address);
+    }
+  }
+  put(bytes, 0, 4);
+  return bytes;
+}
+
+/// Hashes all that decides a table. So members with equal views give it the same tag, and a client
+/// that turns to another member downloads nothing.
+std::uint64_t tag_of(std::string bytes, std::uint64_t fingerprint, bool alone) {
+  put(bytes, fingerprint, 8);
+  put(bytes, alone, 1);
+  const std::array<unsigned char, crypto_shorthash_KEYBYTES> key{};
+  std::array<unsigned char, crypto_shorthash_BYTES> hash{};
+  crypto_shorthash(hash.data(), reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(),
+                   key.data());
+  std::uint64_t tag = 0;
+  for (const auto byte : hash)
+    tag = tag << 8 | byte;
+  return std::max<std::uint64_t>(tag, 1);
+}
+
+std::shared_ptr<const table_edition> refusal(int status, const std::string& why) {
+  return std::make_shared<table_edition>(table_edition{.whole = error_reply(status, why)});
+}
+
+}  // namespace
+
+const response* table_edition::answer(const table_request& asked) const {
+  if (tag != 0 && asked.after == tag) return nullptr;
+  const bool changes_fit = asked.takes_changes && asked.after == previous_tag;
+  return changes_fit && !changes.body.empty() ? &changes : &whole;
+}
+
+table_request table_feed::read(const request& asked) const {
+  const auto text_of = [&asked](const char* name) {
+    return asked.query.contains(name) ? parameter(asked, name) : "";
+  };
+  if (const auto format = text_of("format"); !format.empty() && format != "1")
+    throw http_error(400, "this member has format 1 of the table, not " + base::quoted(format));
+  const auto& own = monitor(cluster_).settings().cluster;
+  if (const auto wanted = text_of("cluster"); !wanted.empty() && wanted != own) {
+    throw http_error(409, "this member belongs to the cluster " + base::quoted(own) + ", not to " +
+                              base::quoted(wanted));
+  }
+  const std::chrono::milliseconds timeout(number_of(asked, "timeout_ms", 5000, 30'000));
+  table_request result{.ring = text_of("ring"),
+                       .takes_changes = flag_of(asked, "changes"),
+                       .deadline = std::chrono::steady_clock::now() + timeout};
+  const auto after = text_of("after");
+  const auto* const end = after.data() + after.size();
+  if (after.empty() ||
+      (after.size() == 16 && std::from_chars(after.data(), end, result.after, 16).ptr == end))
+    return result;
+  throw http_error(400, "after takes a tag of 16 hexadecimal digits, not " + base::quoted(after));
+}
+
+std::shared_ptr<const table_edition> table_feed::current(const std::string& name) {
+  if (const auto reason = reason_out_of_touch(cluster_, true); !reason.empty())
+    return refusal(503, "this member is " + std::string(reason) + "; ask another one");
+  const std::lock_guard lock(mutex_);
+  if (!name.empty()) return refusal(404, "there is no ring named " + base::quoted(name));
+  const auto ring = cluster_.ring().keep();
+  const auto members = cluster_.members();
+  const bool alone = monitor(cluster_).connectivity() == connectivity::alone;
+  if (ring.placement().kind != placement_kind::slots || ring.placement().hash != nullptr ||
+      ring.size() > table_members_max) {
+    return refusal(409,
+                   "a table needs the placement slots, no custom hash and at most 65535 "
+                   "members, but this is a " +
+                       to_string(ring) +
+                       (ring.placement().hash != nullptr ? ", with a custom hash" : ""));
+  }
+  if (alone && ring.empty())
+    return refusal(503, "this member is alone and knows no owners; ask another one");
+
+  // Lists of members share their elements for as long as nothing has changed.
+  source& latest = sources_[name];
+  if (latest.edition && latest.ring.fingerprint() == ring.fingerprint() && latest.alone == alone &&
+      std::to_address(latest.members.begin()) == std::to_address(members.begin()))
+    return latest.edition;
+  // A ring is published a moment before its members, so the two may not fit each other yet.
+  const auto is_listed = [&](const ring_node* node) { return members.find(node->name) != nullptr; };
+  if (!std::ranges::all_of(ring.nodes(), is_listed))
+    return latest.edition ? latest.edition : refusal(503, "the ring is changing; try again");
+  source next{ring, members, alone, {}, {}};
+  encode(next, latest);
+  latest = std::move(next);
+  return latest.edition;
+}
+
+/// Fills in `next.owners` and `next.edition`.
+void table_feed::encode(source& next, const source& previous) {
+  const auto& ring = next.ring;
+  const auto common = describe_members(ring, next.members);
+  table_edition made{.tag = tag_of(common, ring.fingerprint(), next.alone)};
+  if (previous.edition && previous.edition->tag == made.tag) {
+    next.owners = previous.owners;
+    next.edition = previous.edition;
+    return;
+  }
+  const auto respond = [&](unsigned flags, const std::string& owners) {
+    response answer{.content_type = "application/octet-stream", .body = "LRT1"};
+    put(answer.body, made.tag, 8);
+    put(answer.body, ring.fingerprint(), 8);
+    put(answer.body, flags | (next.alone ? flag_alone : 0U), 1);
+    answer.body.append(common).append(owners);
+    put(answer.body, crc32(answer.body), 4);
+    return answer;
+  };
+
+  const auto nodes = ring.nodes();
+  const auto bits = ring.placement().segments;
+  std::string owners;
+  for (std::uint32_t segment = 0; segment >> bits == 0; ++segment) {
+    next.owners.push_back(number_in(nodes, ring.owner_at(segment << (32 - bits))));
+    put(owners, next.owners.back(), nodes.size() > 255 ? 2 : 1);
+  }
+  made.whole = respond(0, owners);
+
+  if (previous.owners.size() == next.owners.size()) {
+    std::vector<std::uint16_t> renumbered{0};
+    for (const ring_node* old : previous.ring.nodes())
+      renumbered.push_back(number_in(nodes, ring.find(old->name)));
+    std::string moves;
+    for (std::size_t i = 0; i < next.owners.size() && moves.size() < owners.size(); ++i) {
+      if (renumbered[previous.owners[i]] == next.owners[i]) continue;
+      put(moves, i, 4);
+      put(moves, next.owners[i], 2);
+    }
+    made.previous_tag = previous.edition->tag;
+    std::string start;
+    put(start, made.previous_tag, 8);
+    put(start, moves.size() / 6, 4);
+    if (moves.size() < owners.size()) made.changes = respond(flag_changes, start + moves);
+  }
+  next.edition = std::make_shared<table_edition>(std::move(made));
+}
+
+/// The route for a server of the application, where a request may block its thread. The built-in
+/// server does not call it, but waits without a thread.
+response get_table(context& on, const request& asked) {
+  constexpr std::chrono::milliseconds look_interval{100};
+  const auto wanted = on.tables.read(asked);
+  for (auto position = on.events.newest();; on.events.read(position, look_interval)) {
+    const auto edition = on.tables.current(wanted.ring);
+    if (const auto* answer = edition->answer(wanted)) return *answer;
+    if (std::chrono::steady_clock::now() >= wanted.deadline) return {.status = 204};
+  }
+}
+
+}  // namespace lifering::control

@@ -1,0 +1,66 @@
+// GET /ring/table: the finished table of owners, for clients that are not members.
+// examples/guide/ring-table.md specifies the request and the format.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <lifering/cluster.hpp>
+#include <lifering/control.hpp>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <string>
+#include <vector>
+
+namespace lifering::control {
+
+/// The parameters of GET /ring/table.
+struct table_request {
+  std::string ring{};
+  std::uint64_t after = 0;  ///< The tag of the table that the client has, or 0.
+  bool takes_changes = false;
+  std::chrono::steady_clock::time_point deadline{};  ///< When the client is told "no change".
+};
+
+/// The responses for one state of one ring. They are encoded once, and shared by all clients.
+struct table_edition {
+  /// The response to that request, or null if the client has this table and should wait.
+  const response* answer(const table_request& asked) const;
+
+  std::uint64_t tag = 0;  ///< 0 if `whole` is an error.
+  response whole{};
+  std::uint64_t previous_tag = 0;
+  response changes{};  ///< To the table of `previous_tag`. Without a body if `whole` is shorter.
+};
+
+/// Encodes the tables of a member's rings when somebody asks for them. Thread-safe.
+class table_feed {
+ public:
+  explicit table_feed(cluster& member) : cluster_(member) {}
+
+  /// Throws http_error for a request that this member can't serve.
+  table_request read(const request& asked) const;
+
+  /// The current edition of a ring, which may be an error. It compares the ring and the members
+  /// with those of the last call, and does not rely on events, which a slow listener can delay.
+  /// Takes about a millisecond after a change, and a microsecond otherwise.
+  std::shared_ptr<const table_edition> current(const std::string& ring);
+
+ private:
+  /// The latest edition of a ring, and what it was made from.
+  struct source {
+    ring_snapshot ring;
+    member_list members;
+    bool alone = false;
+    std::vector<std::uint16_t> owners;
+    std::shared_ptr<const table_edition> edition;
+  };
+
+  static void encode(source& next, const source& previous);
+
+  cluster& cluster_;
+  std::mutex mutex_;
+  std::map<std::string, source> sources_;  ///< By the name of the ring.
+};
+
+}  // namespace lifering::control

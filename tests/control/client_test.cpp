@@ -1,0 +1,393 @@
+// Clients that are not members: GET /ring/table, ring_client, and the client in Python.
+#include <sys/socket.h>
+
+#include <atomic>
+#include <fstream>
+#include <lifering/hash.hpp>
+#include <lifering/monitor.hpp>
+#include <lifering/ring_client.hpp>
+#include <lifering/testing.hpp>
+#include <list>
+#include <mutex>
+#include <sstream>
+
+#include "base/descriptor.hpp"
+#include "client/table.hpp"
+#include "control/json.hpp"
+#include "control/server/listener.hpp"
+#include "support.hpp"
+
+namespace {
+
+using namespace lifering_test;
+using namespace std::chrono_literals;
+using lifering::client_detail::parse_table;
+
+const std::string read_token = "token-for-reading";
+
+/// The control address of the member with that name, which is one letter.
+std::string control_of(char name) {
+  return any_port().substr(0, any_port().find(':')) + ':' + std::to_string(18000 + name);
+}
+
+/// Members on a network in memory, each with a control address on loopback.
+struct served_cluster {
+  lifering::options options(char name) {
+    auto given = network.options({name});
+    given.service = std::string{name} + ":80";
+    given.control = control_of(name);
+    given.control_read_token = read_token;
+    given.level = lifering::log_level::off;
+    return given;
+  }
+
+  lifering::cluster& start(const lifering::options& given) {
+    auto& member = members.try_emplace(given.name[0], given).first->second;
+    member.start();
+    return member;
+  }
+
+  void await_rings_of(std::size_t size) {
+    REQUIRE(eventually([&] {
+      return std::ranges::all_of(members, [&](auto& m) { return m.second.ring().size() == size; });
+    }));
+  }
+
+  lifering::testing::network network;
+  std::map<char, lifering::cluster> members;
+};
+
+lifering::ring_client_options following(std::string_view names) {
+  lifering::ring_client_options given{.token = read_token, .heartbeat = 200ms, .timeout = 30s};
+  for (const char name : names)
+    given.members.push_back(control_of(name));
+  return given;
+}
+
+std::string from_hex(const std::string& digits) {
+  std::string bytes;
+  for (std::size_t i = 0; i < digits.size(); i += 2)
+    bytes += static_cast<char>(std::stoi(digits.substr(i, 2), nullptr, 16));
+  return bytes;
+}
+
+/// The whole table and the changes that the specification has as test vectors.
+std::vector<std::string> specified_tables() {
+  std::ifstream page(LIFERING_EXAMPLES "/guide/ring-table.md");
+  std::vector<std::string> tables;
+  for (std::string line; std::getline(page, line);) {
+    if (line.starts_with("4c525431")) tables.emplace_back();
+    if (tables.empty() || line.find(" # ") == line.npos) continue;
+    line.erase(line.find('#'));
+    std::erase(line, ' ');
+    tables.back() += from_hex(line);
+  }
+  REQUIRE(tables.size() == 2);
+  return tables;
+}
+
+std::string with_right_checksum(std::string table) {
+  table.resize(table.size() - 4);
+  const auto checksum = lifering::crc32(table);
+  for (const int shift : {24, 16, 8, 0})
+    table += static_cast<char>(checksum >> shift);
+  return table;
+}
+
+/// A server that answers every request with the bytes that it was last given.
+class scripted_server {
+ public:
+  explicit scripted_server(const std::string& path) : listener_(path) {}
+
+  void answer_with(const std::string& bytes) {
+    const std::lock_guard lock(mutex_);
+    bytes_ = bytes;
+    answered_ = 0;
+  }
+
+  /// Waits until the client has dealt with one answer, which its next request shows.
+  bool is_heard() const {
+    return eventually([&] { return answered_ >= 2; });
+  }
+
+ private:
+  void serve(const std::stop_token& stop) {
+    for (; !stop.stop_requested(); std::this_thread::sleep_for(2ms)) {
+      const int accepted = ::accept4(listener_.socket(), nullptr, nullptr, SOCK_CLOEXEC);
+      if (accepted < 0) continue;
+      const lifering::base::descriptor client(accepted);
+      char request[4096];
+      ::recv(client.get(), request, sizeof request, 0);
+      const std::lock_guard lock(mutex_);
+      ::send(client.get(), bytes_.data(), bytes_.size(), MSG_NOSIGNAL);
+      ++answered_;
+    }
+  }
+
+  const lifering::control::listener listener_;
+  std::mutex mutex_;
+  std::string bytes_;
+  std::atomic<int> answered_ = 0;
+  std::jthread thread_{[this](const std::stop_token& stop) { serve(stop); }};
+};
+
+const std::string status_200 = "HTTP/1.1 200 OK\r\n\r\n";
+
+}  // namespace
+
+TEST_CASE("the client gives the answers that the specification's test vectors state") {
+  const scratch_folder folder;
+  scripted_server server(folder / "s");
+  const auto tables = specified_tables();
+  server.answer_with(status_200 + tables[0]);
+  const lifering::ring_client client({.members = {folder / "s"}});
+  REQUIRE(client.wait_for_table(agent_patience));
+  const auto whole = client.ring();
+  server.answer_with(status_200 + tables[1]);
+  REQUIRE(eventually([&] { return client.ring().fingerprint() == 0xfedcba9876543210; }));
+  const auto changed = client.ring();
+  CHECK(whole.members()[0].address == "10.0.0.1:7946");
+  CHECK(whole.members()[1].services.at("db") == "b:5432");
+  CHECK(whole.owner("") == nullptr);
+
+  std::ifstream page(LIFERING_EXAMPLES "/guide/ring-table.md");
+  int rows = 0;
+  for (std::string line; std::getline(page, line);) {
+    if (std::ranges::count(line, '|') != 9 || !line.starts_with("| `")) continue;
+    std::erase_if(line, [](char c) { return c == '|' || c == '`'; });
+    std::string key, owner, second, later;
+    std::uint32_t crc = 0, token = 0, of_18 = 0, of_2 = 0;
+    std::istringstream(line) >> key >> std::hex >> crc >> token >> std::dec >> of_18 >> of_2 >>
+        owner >> second >> later;
+    INFO(line);
+    CHECK(crc == lifering::crc32(key));
+    CHECK(token == lifering::hash_ring(lifering::placement_options::slots()).view().token(key));
+    CHECK((of_18 == token >> 14 && of_2 == token >> 30));
+    CHECK(whole.owner(key)->name == owner);
+    CHECK(whole.route(key, 1)->name == second);
+    CHECK(whole.route(key, 2)->name == owner);
+    CHECK(changed.owner(key)->name == later);
+    ++rows;
+  }
+  CHECK(rows >= 4);
+}
+
+TEST_CASE("every truncated or damaged table is refused") {
+  const auto tables = specified_tables();
+  const auto held = parse_table(tables[0], {}).or_throw();
+  for (const auto& good : tables) {
+    REQUIRE(parse_table(good, held));
+    for (std::size_t i = 0; i < good.size(); ++i) {
+      auto damaged = good;
+      damaged[i] ^= 0x10;
+      REQUIRE_FALSE(parse_table(damaged, held));
+      REQUIRE_FALSE(parse_table(good.substr(0, i), held));
+      if (i >= 4) REQUIRE_FALSE(parse_table(with_right_checksum(good.substr(0, i)), held));
+    }
+    CHECK_FALSE(parse_table(with_right_checksum(good + 'x'), held));
+  }
+  CHECK_FALSE(parse_table(tables[1], {}));
+
+  // Each row sets one byte, counted from the start or from the end, and repairs the checksum.
+  const std::tuple<std::size_t, int, char, const char*> rows[] = {
+      {0, 3, '2', "LRT1"},           {0, 20, 4, "flags"},           {0, 21, 0, "out of range"},
+      {0, 21, 23, "out of range"},   {0, 21, 22, "too early"},      {0, 25, 'b', "not sorted"},
+      {0, -5, 4, "owned by"},        {0, -9, 0, "shared by"},       {0, -9, 4, "shared by"},
+      {0, -13, 1, "fewer than two"}, {0, -15, 4, "does not exist"}, {1, 21, 3, "another table"},
+      {1, -15, 0, "another table"},  {1, -7, 4, "does not exist"},  {1, -5, 3, "owned by"}};
+  for (const auto& [which, at, value, message] : rows) {
+    auto bytes = tables[which];
+    *((at < 0 ? bytes.end() : bytes.begin()) + at) = value;
+    CHECK_THAT(parse_table(with_right_checksum(bytes), held).message, Contains(message));
+  }
+}
+
+TEST_CASE("a client keeps its table when the answers are malformed", "[long]") {
+  const scratch_folder folder;
+  scripted_server server(folder / "s");
+  const auto tables = specified_tables();
+  server.answer_with(status_200 + tables[0]);
+  const lifering::ring_client client({.members = {folder / "s"}, .timeout = 60s});
+  REQUIRE(client.wait_for_table(agent_patience));
+  for (const std::string& bytes :
+       {std::string(), std::string("HTTP/1.\r\n\r\n"), std::string("SSH-2.0\r\n\r\n"), status_200,
+        status_200 + tables[1].substr(0, 60), status_200 + "<html>"}) {
+    server.answer_with(bytes);
+    REQUIRE(server.is_heard());
+    CHECK(client.last_error().error == lifering::errc::not_a_member);
+    CHECK(client.ring().fingerprint() == 0x0123456789abcdef);
+  }
+}
+
+TEST_CASE("a client that gets no table says why") {
+  served_cluster all;
+  auto classic = all.options('a');
+  classic.placement = lifering::placement_options::classic();
+  all.start(classic);
+  const auto complaint_of = [](const lifering::ring_client_options& given, const char* part) {
+    const lifering::ring_client client(given);
+    CHECK(eventually(
+        [&] { return client.wait_for_table(0ms).message.find(part) != std::string::npos; }));
+    CHECK(client.age() == std::chrono::milliseconds::max());
+    const auto ring = client.ring();
+    CHECK(ring.owner("key") == nullptr);
+    return client.last_error().error;
+  };
+  auto given = following("a");
+  CHECK(complaint_of(given, "needs the placement slots") == lifering::errc::invalid_option);
+  given.cluster = "another &one";
+  complaint_of(given, R"(not to \"another &one\")");
+  given.token = "";
+  complaint_of(given, "token is missing");
+  CHECK(complaint_of(following("z"), "refused") == lifering::errc::unreachable);
+
+  for (const char* address : {"", "10.0.0.1", "host", "[::1]", "http://host:80", "host:0"})
+    CHECK(lifering::ring_client_options{.members = {address}}.validate());
+  for (const char* address : {"10.0.0.1:7946", "host:80", "[::1]:80", "srv:shop", "/run/a.sock"})
+    CHECK_FALSE(lifering::ring_client_options{.members = {address}}.validate());
+  given.token = "token\r\nHeader: value";
+  CHECK(thrown_by([&] { lifering::ring_client{given}; }) == lifering::errc::invalid_option);
+}
+
+TEST_CASE("a member serves only a table that can be believed") {
+  served_cluster all;
+  auto given = all.options('a');
+  given.control = {};
+  given.placement.segments = 10;
+  const auto status_with = [](const lifering::options& options, auto then) {
+    lifering::cluster member(options);
+    const lifering::control::handler handle(member);
+    CHECK(handle({"GET", "/ring/table"}).status == 503);
+    member.start();
+    then(member);
+    return handle({"GET", "/ring/table"}).status;
+  };
+  CHECK(status_with(given, [](auto&) {}) == 200);
+  CHECK(status_with(given, [](auto& member) { (void)member.leave(); }) == 503);
+  CHECK(status_with(given, [](auto& member) { member.stop(); }) == 503);
+  CHECK(status_with(given, [](auto& member) { member.drain(); }) == 503);
+  given.placement.hash = [](std::string_view) { return 7U; };
+  given.placement.hash_id = 7;
+  CHECK(status_with(given, [](auto&) {}) == 409);
+}
+
+TEST_CASE("a new address is a new table, which is sent as a few bytes of changes") {
+  served_cluster all;
+  lifering::cluster member(all.options('a'));
+  const lifering::control::handler handle(member);
+  member.start();
+  const auto first = parse_table(handle({"GET", "/ring/table"}).body, {}).or_throw();
+  const auto ask = [&](const char* name, const char* value) {
+    const auto tag = lifering::control::fingerprint_text(first.tag);
+    return handle({"GET", "/ring/table", {{name, value}, {"after", tag}, {"timeout_ms", "0"}}});
+  };
+  CHECK(ask("format", "1").status == 204);
+  CHECK(ask("format", "2").status == 400);
+  CHECK(ask("after", "123").status == 400);
+  member.update({.service = "a:81"});
+  CHECK(ask("changes", "0").body.size() > 1 << 18);
+  CHECK(ask("changes", "1").body.size() < 100);
+  const auto second = parse_table(ask("changes", "1").body, first).or_throw();
+  CHECK(second.fingerprint == first.fingerprint);
+  CHECK(second.members[0].service == "a:81");
+  CHECK(second.owners == first.owners);
+}
+
+TEST_CASE("both clients name the members' owners through joins, a pin and crashes", "[long]") {
+  served_cluster all;
+  for (const char name : std::string("bcdefghi"))
+    all.start(all.options(name));
+  const lifering::ring_client client(following("bcd"));
+  process python({"/usr/bin/env", "python3", "-B", LIFERING_FOLLOW_RING, LIFERING_EXAMPLES,
+                  read_token, "", control_of('b'), control_of('c'), control_of('d')});
+  const auto compare = [&](std::size_t size) {
+    // On a busy machine a healthy member may be declared failed for a moment, so this tries again.
+    REQUIRE(eventually([&] {
+      const auto ring = all.members.at('d').ring();
+      const auto table = client.ring();
+      if (ring.size() != size || table.fingerprint() != ring.fingerprint()) return false;
+      std::string expected, found;
+      for (int i = 0; i < 100'000; ++i) {
+        const auto key = "key-" + std::to_string(i);
+        expected += ring.owner(key)->name + ring.owner(key)->name;
+        found += table.owner(key)->name + table.route(key, 1)->name;
+      }
+      REQUIRE((found == expected));
+      python.take_lines();
+      python.write(lifering::control::fingerprint_text(ring.fingerprint()) + '\n');
+      const auto line = python.wait_for_line([](auto&) { return true; }, agent_patience);
+      INFO(python.errors());
+      REQUIRE((line == expected));
+      return true;
+    }));
+  };
+  compare(8);
+  all.start(all.options('a'));  // Its name comes first, so every member gets another number.
+  compare(9);
+  all.members.erase('b');  // The member that both clients follow.
+  compare(8);
+  all.members.erase('h');
+  compare(7);
+
+  all.members.clear();
+  CHECK(eventually([&] { return client.age() > 1s && !client.last_error(); }));
+  const auto kept = client.ring();
+  CHECK(kept.owner("key") != nullptr);
+}
+
+TEST_CASE("a client believes a member that is alone only if no other one answers", "[long]") {
+  served_cluster all;
+  served_cluster elsewhere;
+  elsewhere.start(elsewhere.options('a'));
+  all.start(all.options('b'));
+  all.start(all.options('c'));
+  all.await_rings_of(2);
+  auto given = following("ab");
+  std::atomic<bool> has_believed_a = false;
+  given.on_change = [&](const lifering::table_view& table) {
+    if (table.members()[0].name == "a") has_believed_a = true;
+  };
+  const lifering::ring_client client(given);
+  REQUIRE(client.wait_for_table(agent_patience));
+  CHECK_FALSE(has_believed_a);
+  all.members.clear();
+  CHECK(eventually([&] { return has_believed_a.load(); }));
+  all.start(all.options('b'));
+  all.start(all.options('c'));
+  CHECK(eventually([&] { return client.ring().members().size() == 2; }));
+}
+
+TEST_CASE("a client leaves a member that is cut off, and one that is silent", "[long]") {
+  served_cluster all;
+  for (const char name : {'a', 'b', 'c'})
+    all.start(all.options(name));
+  all.await_rings_of(3);
+  const lifering::control::listener silent(control_of('s'));
+  auto given = following("sab");
+  given.timeout = 1s;
+  const lifering::ring_client client(given);
+  REQUIRE(eventually([&] { return client.ring().members().size() == 3; }));
+  all.network.partition({"a"});
+  CHECK(eventually([&] {
+    const auto ring = client.ring();
+    return ring.members().size() == 2 && ring.members()[0].name == "b";
+  }));
+}
+
+TEST_CASE("with more than 255 members, an owner takes two bytes") {
+  auto bytes = from_hex(
+      "4c525431"
+      "1111111111111111"
+      "0123456789abcdef"
+      "0001"
+      "0100");
+  for (int i = 0; i < 256; ++i)
+    bytes += '\4' + std::to_string(1000 + i) + std::string(3, '\0');
+  bytes += from_hex(
+      "00000000"
+      "0100"
+      "0001"
+      "00000000");
+  const auto table = parse_table(with_right_checksum(bytes), {}).or_throw();
+  CHECK(table.owners == std::vector<std::uint16_t>{256, 1});
+}
