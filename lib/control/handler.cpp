@@ -38,6 +38,10 @@ constexpr route routes[] = {
     {"GET", "/keys", get_keys},
     {"POST", "/keys/rotate", post_rotate},
     {"POST", "/phase", post_phase},
+    {"GET", "/pins", get_pins},
+    {"POST", "/pin", post_pin},
+    {"POST", "/unpin", post_unpin},
+    {"POST", "/dedicate", post_dedicate},
 };
 // clang-format on
 
@@ -69,6 +73,8 @@ int status_of(const std::error_code& error) {
   if (error.category() != error_category()) return 500;
   switch (static_cast<errc>(error.value())) {
     case errc::invalid_seed:
+    case errc::empty_key:
+    case errc::invalid_claim:
       return 400;
     case errc::unknown_member:
       return 404;
@@ -94,7 +100,7 @@ response handler::operator()(const request& asked) const {
     const route& found = find_route(asked);
     // Logged first, since the request may end the process or turn the log off.
     if (found.method == "POST")
-      monitor(context_->cluster).log(log_level::info, describe_change(asked));
+      monitor(context_->cluster).log(log_level::warning, describe_change(asked));
     return found.answer(*context_, asked);
   } catch (const http_error& error) {
     return error_reply(error.status, error.what());

@@ -50,7 +50,15 @@ std::string describe_members(const ring_table& ring, const member_list& members)
       put(bytes, address);
     }
   }
-  put(bytes, 0, 4);
+  const auto is_shared = [](const claimed_segment& each) { return each.claimants.size() > 1; };
+  put(bytes, static_cast<std::uint64_t>(std::ranges::count_if(ring.claims(), is_shared)), 4);
+  for (const claimed_segment& each : ring.claims()) {
+    if (!is_shared(each)) continue;
+    put(bytes, each.segment, 4);
+    put(bytes, each.claimants.size(), 2);
+    for (const ring_node* sharer : each.claimants)
+      put(bytes, number_in(ring.nodes(), sharer), 2);
+  }
   return bytes;
 }
 
@@ -104,12 +112,15 @@ table_request table_feed::read(const request& asked) const {
   throw http_error(400, "after takes a tag of 16 hexadecimal digits, not " + base::quoted(after));
 }
 
-std::shared_ptr<const table_edition> table_feed::current(const std::string& name) {
+std::shared_ptr<const table_edition> table_feed::current(const std::string& name) try {
   if (const auto reason = reason_out_of_touch(cluster_, true); !reason.empty())
     return refusal(503, "this member is " + std::string(reason) + "; ask another one");
   const std::lock_guard lock(mutex_);
-  if (!name.empty()) return refusal(404, "there is no ring named " + base::quoted(name));
-  const auto ring = cluster_.ring().keep();
+  // A cluster keeps only a few named rings, so none is made for a service that nobody offers.
+  const auto offers = [&name](const member& each) { return each.services.contains(name); };
+  const bool exists =
+      name.empty() || sources_.contains(name) || std::ranges::any_of(cluster_.members(), offers);
+  const auto ring = exists ? cluster_.ring(name).keep() : empty_ring_;
   const auto members = cluster_.members();
   const bool alone = monitor(cluster_).connectivity() == connectivity::alone;
   if (ring.placement().kind != placement_kind::slots || ring.placement().hash != nullptr ||
@@ -124,7 +135,7 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
     return refusal(503, "this member is alone and knows no owners; ask another one");
 
   // Lists of members share their elements for as long as nothing has changed.
-  source& latest = sources_[name];
+  source& latest = exists ? sources_[name] : unoffered_;
   if (latest.edition && latest.ring.fingerprint() == ring.fingerprint() && latest.alone == alone &&
       std::to_address(latest.members.begin()) == std::to_address(members.begin()))
     return latest.edition;
@@ -136,6 +147,8 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   encode(next, latest);
   latest = std::move(next);
   return latest.edition;
+} catch (const std::exception& error) {  // Too many named rings, or no memory.
+  return refusal(503, error.what());
 }
 
 /// Fills in `next.owners` and `next.edition`.

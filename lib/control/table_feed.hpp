@@ -59,8 +59,11 @@ class table_feed {
   static void encode(source& next, const source& previous);
 
   cluster& cluster_;
+  const ring_snapshot empty_ring_ =
+      hash_ring({.kind = placement_kind::slots, .segments = 10}).snapshot();
   std::mutex mutex_;
   std::map<std::string, source> sources_;  ///< By the name of the ring.
+  source unoffered_;  ///< Stands for the rings of all services that nobody offers.
 };
 
 }  // namespace lifering::control

@@ -6,6 +6,7 @@
 #include <lifering/hash.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/ring_client.hpp>
+#include <lifering/routing.hpp>
 #include <lifering/testing.hpp>
 #include <list>
 #include <mutex>
@@ -294,22 +295,31 @@ TEST_CASE("a new address is a new table, which is sent as a few bytes of changes
 }
 
 TEST_CASE("both clients name the members' owners through joins, a pin and crashes", "[long]") {
+  const std::string service = GENERATE("", "history");
   served_cluster all;
+  const auto start = [&](char name) {
+    auto options = all.options(name);
+    options.services = {{"history", "host:1"}};
+    all.start(options);
+  };
+  if (!service.empty()) all.start(all.options('x'));  // It is not in the named ring.
   for (const char name : std::string("bcdefghi"))
-    all.start(all.options(name));
-  const lifering::ring_client client(following("bcd"));
+    start(name);
+  auto given = following("bcd");
+  given.ring = service;
+  const lifering::ring_client client(given);
   process python({"/usr/bin/env", "python3", "-B", LIFERING_FOLLOW_RING, LIFERING_EXAMPLES,
-                  read_token, "", control_of('b'), control_of('c'), control_of('d')});
+                  read_token, service, control_of('b'), control_of('c'), control_of('d')});
   const auto compare = [&](std::size_t size) {
     // On a busy machine a healthy member may be declared failed for a moment, so this tries again.
     REQUIRE(eventually([&] {
-      const auto ring = all.members.at('d').ring();
+      const auto ring = all.members.at('d').ring(service);
       const auto table = client.ring();
       if (ring.size() != size || table.fingerprint() != ring.fingerprint()) return false;
       std::string expected, found;
       for (int i = 0; i < 100'000; ++i) {
         const auto key = "key-" + std::to_string(i);
-        expected += ring.owner(key)->name + ring.owner(key)->name;
+        expected += ring.owner(key)->name + ring.route(key, 1)->name;
         found += table.owner(key)->name + table.route(key, 1)->name;
       }
       REQUIRE((found == expected));
@@ -322,7 +332,20 @@ TEST_CASE("both clients name the members' owners through joins, a pin and crashe
     }));
   };
   compare(8);
-  all.start(all.options('a'));  // Its name comes first, so every member gets another number.
+  start('a');  // Its name comes first, so every member gets another number.
+  compare(9);
+  const auto routing_of = [&](char name) {
+    return lifering::routing(all.members.at(name), service);
+  };
+  const auto pinned_to = routing_of('d').owner("key-7")->name == "e" ? "f" : "e";
+  REQUIRE(routing_of('d').pin("key-7", pinned_to, agent_patience));
+  const auto hot = all.members.at('d').ring(service).segment("key-8");
+  REQUIRE((routing_of('g').claim({hot}) && routing_of('h').claim({hot})));
+  REQUIRE(eventually([&] {
+    const auto table = client.ring();
+    return table.owner("key-7")->name == pinned_to &&
+           table.route("key-8", 0) != table.route("key-8", 1);
+  }));
   compare(9);
   all.members.erase('b');  // The member that both clients follow.
   compare(8);
@@ -372,6 +395,22 @@ TEST_CASE("a client leaves a member that is cut off, and one that is silent", "[
     const auto ring = client.ring();
     return ring.members().size() == 2 && ring.members()[0].name == "b";
   }));
+}
+
+TEST_CASE("the ring of a service that nobody offers is empty, and uses up no named ring") {
+  served_cluster all;
+  lifering::cluster member(all.options('a'));
+  const lifering::control::handler handle(member);
+  member.start();
+  all.start(all.options('b'));
+  const auto members_of = [&](const std::string& ring) {
+    const auto table = parse_table(handle({"GET", "/ring/table", {{"ring", ring}}}).body, {});
+    return table ? std::ssize(table.value.members) : -1;
+  };
+  for (int i = 0; i < 100; ++i)
+    REQUIRE(eventually([&] { return members_of(std::to_string(i)) == 0; }));
+  member.update({.services = {{"99", "a:99"}}});
+  CHECK(eventually([&] { return members_of("99") == 1; }));
 }
 
 TEST_CASE("with more than 255 members, an owner takes two bytes") {

@@ -192,7 +192,7 @@ TEST_CASE("with a token, loopback needs it too, and every change is logged with 
   auto options = controlled();
   options.control_token = "token-for-changes";
   options.control_read_token = "token-for-reading";
-  options.level = lifering::log_level::info;
+  options.level = lifering::log_level::warning;
   options.log = log.sink();
   lifering::cluster member(options);
   member.start();
@@ -290,6 +290,18 @@ TEST_CASE("a mounted handler says when the member is ready") {
   member.ready();
   member.stop();
   CHECK(readiness().status == 503);
+}
+
+TEST_CASE("why explains that a member waits for bootstrap_expect") {
+  auto options = controlled("");
+  options.bootstrap_expect = 3;
+  lifering::cluster member(options);
+  const control::handler handle(member);
+  member.start();
+  CHECK(eventually([&] {
+    return handle({"GET", "/why", {{"target", "a"}}}).body.find("1 of the 3 members") !=
+           std::string::npos;
+  }));
 }
 
 TEST_CASE("the metrics of services are served until their collector is removed") {

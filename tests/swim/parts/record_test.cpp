@@ -18,6 +18,7 @@ record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service
   made.service.assign(service, 's');
   if (service != 0) made.services = {{std::string(service, 'k'), made.service}};
   made.metadata.assign(metadata, 'm');
+  if (metadata != 0) made.claims = {{"", {.pins = {"key"}, .segments = {7, 70000}}}};
   made.unknown_fields.assign(unknown, 'u');
   return made;
 }
@@ -83,6 +84,26 @@ TEST_CASE("a member is believed as its record says, unless something newer is kn
   said.state = member_state::suspect;
   CHECK((to_member(*believed(kept, 6, member_state::suspect)) == said));
   CHECK(kept->incarnation == 4);
+}
+
+TEST_CASE("claims survive their encoding, and damaged ones are refused or encode alike",
+          "[swim][record]") {
+  record_fields given;
+  given.claims = {{"", {.pins = {"a", "key"}, .segments = {0, 0x3fffff}, .dedicated = true}},
+                  {"history", {.claims_only = true, .segment_bits = 18}}};
+  const std::string text(make_record(given)->text(text_field::claims));
+  CHECK(text.size() == encoded_claims_size(given.claims));
+  CHECK(fields_of(*make_record(given)) == given);
+  const auto check = [](const std::string& damaged) {
+    record_fields read;
+    if (from_text(damaged, read.claims))
+      REQUIRE(make_record(read)->text(text_field::claims) == damaged);
+  };
+  for (std::size_t at = 0; at < text.size(); ++at) {
+    check(text.substr(0, at));
+    for (int byte = 0; byte < 256; ++byte)
+      check(std::string(text).replace(at, 1, 1, static_cast<char>(byte)));
+  }
 }
 
 TEST_CASE("the application sees a change of any text, and none of the protocol's own fields",
