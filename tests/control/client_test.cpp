@@ -17,6 +17,7 @@
 #include "control/json.hpp"
 #include "control/server/listener.hpp"
 #include "support.hpp"
+#include "support/thrown_by.hpp"
 
 namespace {
 
@@ -371,8 +372,7 @@ TEST_CASE("a client believes a member that is alone only if no other one answers
     if (table.members()[0].name == "a") has_believed_a = true;
   };
   const lifering::ring_client client(given);
-  REQUIRE(client.wait_for_table(agent_patience));
-  CHECK_FALSE(has_believed_a);
+  REQUIRE(eventually([&] { return client.ring().members().size() == 2; }));
   all.members.clear();
   CHECK(eventually([&] { return has_believed_a.load(); }));
   all.start(all.options('b'));

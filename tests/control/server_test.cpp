@@ -13,6 +13,7 @@
 #include "control/server/listener.hpp"
 #include "support.hpp"
 #include "support/log_memory.hpp"
+#include "support/thrown_by.hpp"
 
 namespace {
 
