@@ -13,6 +13,7 @@
 #include "control/history.hpp"
 #include "control/json.hpp"
 #include "control/peer_service.hpp"
+#include "control/table_feed.hpp"
 
 namespace lifering::control {
 
@@ -23,6 +24,7 @@ struct context {
   lifering::cluster& cluster;
   history events;
   peer_service peers{cluster};
+  table_feed tables{cluster};
 
   /// Answering /ring may require building a ring, so the latest answer is cached, together with the
   /// inputs that it was computed from.
@@ -57,6 +59,13 @@ void accept_only(const request& asked, std::initializer_list<std::string_view> n
 /// The value of the parameter `ring`, or the empty name of the main ring. Throws status 404 unless
 /// a member offers that service, so that requests can't use up the member's named rings.
 std::string ring_name_of(const context& on, const request& asked);
+
+/// The reason why this member's view of the cluster can't be trusted, such as "not running", or an
+/// empty string. With `serve_alone`, an isolated member is trusted, unless `distrust_isolated`.
+std::string_view reason_out_of_touch(const cluster& of, bool distrust_isolated);
+
+// table_feed.cpp
+response get_table(context& on, const request& asked);
 
 // views.cpp
 response get_page(context& on, const request& asked);
