@@ -10,7 +10,7 @@
 namespace lifering::shards::detail {
 namespace {
 
-constexpr std::string_view protocol_name = "lifering shards 2";
+constexpr std::string_view protocol_name = "lifering shards 3";
 constexpr std::size_t nonce_size = 16;
 constexpr std::size_t length_size = 8;
 constexpr std::size_t tag_size = crypto_aead_chacha20poly1305_ietf_ABYTES;

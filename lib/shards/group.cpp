@@ -53,7 +53,13 @@ bool group::has_majority(Supports supports) const {
 }
 
 void group::discover(const std::set<std::string>& addresses) {
-  std::erase_if(discovered_, [&](const auto& each) { return !addresses.contains(each.first); });
+  const auto is_gone = [&](const auto& each) { return !addresses.contains(each.first); };
+  if (std::erase_if(discovered_, is_gone) != 0) {
+    // A peer is expelled only for a ping that it doesn't answer.
+    for (auto& [id, other] : peers_) {
+      if (!addresses.contains(other.address)) other.pinged.reset();
+    }
+  }
   for (const std::string& address : addresses)
     discovered_.try_emplace(address, shared_.now);
 }
@@ -204,6 +210,9 @@ bool group::yields_to_other_part(session_id from, const report& theirs) const {
 void group::meet_rival(session_id from, const report& theirs) {
   if (rivals_.insert(from).second) reports_due_.insert(from);
   const view& other = theirs.current;
+  // Who yields depends on who can get a lease, so both sides must have tried.
+  need_lease();
+  const bool can_decide = !has_rested() && !theirs.rested;
   if (view_.origin != other.origin) {
     // We may have admitted it while it had no group. It has never been in a settled view of ours,
     // so it holds none of our shards, and its vote must not be missed.
@@ -211,9 +220,9 @@ void group::meet_rival(session_id from, const report& theirs) {
       expel({from, view_.round, fate::fenced});
       view_changed();
     }
-    ousted_ = yields_to_other_origin(theirs);
+    ousted_ = can_decide && yields_to_other_origin(theirs);
   } else {
-    ousted_ = yields_to_other_part(from, theirs);
+    ousted_ = can_decide && yields_to_other_part(from, theirs);
     lost_secession_ =
         ousted_ && view_.branch != other.branch && view_.secessions() >= other.secessions();
   }
@@ -235,6 +244,7 @@ bool group::merge(session_id from, const report& theirs) {
   rivals_.erase(from);
   written_ = written_ || theirs.written;
   const view before = view_;
+  const std::size_t unfenced_before = unfenced_;
   if (view_.origin == 0) {
     view_.origin = theirs.current.origin;
     view_.branch = theirs.current.branch;
@@ -254,10 +264,11 @@ bool group::merge(session_id from, const report& theirs) {
   if (const auto found = peers_.find(from); found != peers_.end()) {
     peer& sender = found->second;
     if (theirs.current.round >= sender.reported.round) sender.reported = theirs.current;
+    sender.agrees = sender.reported == view_;
     sender.awaited_since.reset();
   }
-  agreed_ = std::ranges::all_of(peers_, [&](auto& each) { return each.second.reported == view_; });
-  update_lease();
+  agreed_ = std::ranges::all_of(peers_, [](auto& each) { return each.second.agrees; });
+  if (unfenced_before != 0) update_lease();
   return true;
 }
 
@@ -315,6 +326,8 @@ void group::expel(tombstone gone) {
 void group::view_changed(std::uint32_t round_min) {
   view_.round = std::max(view_.round + 1, round_min);
   if (!electorates_.empty()) electorates_.insert(member_ids());
+  for (auto& [id, other] : peers_)
+    other.agrees = other.reported == view_;
   agreed_ = peers_.empty();
   fence_at_.reset();
   reports_due_ = connections_;
@@ -330,7 +343,9 @@ bool group::accept(session_id from, const message& incoming) {
   if (const auto* asked = std::get_if<ping>(&incoming.body)) {
     // A ping doesn't end the sender's silence: it doesn't show that our messages arrive there.
     sender.last_pong = pong{asked->sent_at};
-    if (sender.link.is_open()) transmit(from, {0, *sender.last_pong});
+    sender.awaits_loan = asked->borrows;
+    if (asked->borrows) need_lease();
+    send_pong(from, sender);
     sender.link.send_ack();
     return false;
   }
@@ -338,7 +353,11 @@ bool group::accept(session_id from, const message& incoming) {
   if (const auto* answer = std::get_if<pong>(&incoming.body)) {
     const instant sent = std::min(instant(answer->sent_at), shared_.now);
     sender.lease_until = std::max(sender.lease_until, sent + shared_.settings.lease);
-    update_lease();
+    if (answer->lent != 0 && !electorates_.empty()) {
+      const duration lent = std::min<duration>(duration(answer->lent), shared_.settings.lease);
+      borrowed_until_ = std::max(borrowed_until_, sent + lent);
+    }
+    has_new_votes_ = true;
   } else if (const auto* receipt = std::get_if<ack>(&incoming.body)) {
     sender.link.on_ack(receipt->sequence);
   } else {
@@ -347,8 +366,9 @@ bool group::accept(session_id from, const message& incoming) {
   return false;
 }
 
-// The latest time until which a majority has granted a lease.
+// Finds the latest time until which a majority has granted a lease.
 void group::update_lease() {
+  has_new_votes_ = false;
   std::vector<instant> ends{instant::max()};
   for (const auto& [id, other] : peers_)
     ends.push_back(other.lease_until);
@@ -356,7 +376,8 @@ void group::update_lease() {
   const auto beyond = std::partition_point(ends.begin(), ends.end(), [&](instant end) {
     return has_majority([end](const peer& other) { return other.lease_until >= end; });
   });
-  lease_until_ = beyond == ends.begin() ? instant{} : *std::prev(beyond);
+  voted_until_ = beyond == ends.begin() ? instant{} : *std::prev(beyond);
+  lease_until_ = std::max(voted_until_, borrowed_until_);
 }
 
 void group::forgive_stall(duration stall) {
@@ -368,16 +389,12 @@ void group::forgive_stall(duration stall) {
 }
 
 bool group::advance() {
+  if (has_new_votes_) update_lease();
   unchallenged_until_ =
       std::max(unchallenged_until_, std::min(lease_until_, shared_.now + shared_.settings.lease));
-  for (auto& [id, other] : peers_) {
-    if (!other.pinged || shared_.now >= *other.pinged + shared_.settings.lease / pings_per_lease) {
-      send_ping(id, other);
-    }
-  }
   // Whether a rival yields depends on leases, which come and go without a change of the view.
   if (!rivals_.empty() && shared_.now >= next_rival_report_) {
-    next_rival_report_ = shared_.now + shared_.settings.lease / pings_per_lease;
+    next_rival_report_ = shared_.now + ping_interval();
     reports_due_.insert(rivals_.begin(), rivals_.end());
   }
   if (has_lease()) lease_wanted_since_.reset();
@@ -387,6 +404,7 @@ bool group::advance() {
   found();
   fence();
   if (settled() || !agreed_ || !all_fenced() || view_.origin == 0) return false;
+  if (electorates_.empty()) expect_loan();
   settled_round_ = view_.round;
   electorates_ = {member_ids()};
   ended_during_lease_.clear();
@@ -412,11 +430,14 @@ void group::expel_failed() {
                  shared_.now + std::min(2 * (shared_.now - *stuck_since_), reconnect_time()));
   }
   const bool may_expel = has_lease() && shared_.now >= no_expulsion_until_;
+  // A peer that gossip still reaches may be behind a broken link, for which relays are tried first.
+  const duration blocked_time =
+      std::min<duration>(2 * reconnect_time(), shared_.settings.partition_timeout);
   std::vector<tombstone> failed;
   for (const auto& [id, other] : peers_) {
     if (!other.refused_at && !other.awaited_since) continue;
     const bool absent = !discovered_.contains(other.address);
-    const auto patience = absent ? shared_.settings.lease : shared_.settings.partition_timeout;
+    const duration patience = absent ? shared_.settings.lease : blocked_time;
     if (absent && other.refused_at) {
       failed.push_back({id, view_.round, fate::ended});
     } else if (silent_for(other, patience) && may_expel && !cut_off()) {
@@ -430,7 +451,7 @@ void group::expel_failed() {
 
 // After `partition_timeout` without a majority, goes on without those that gossip has given up.
 void group::secede_if_stuck() {
-  if (has_lease() || (agreed_ && view_.origin == 0)) return stuck_since_.reset();
+  if (has_lease() || rests() || (agreed_ && view_.origin == 0)) return stuck_since_.reset();
   if (!stuck_since_) stuck_since_ = shared_.now;
   for (auto& [id, other] : peers_) {
     if (discovered_.contains(other.address)) other.announced = shared_.now;
@@ -492,6 +513,7 @@ void group::found() {
 }
 
 void group::flush(const std::vector<assignment>& table) {
+  rest_or_wake();
   for (const session_id to : std::exchange(reports_due_, {})) {
     if (connections_.contains(to)) send_report(to, table);
   }
@@ -504,6 +526,7 @@ void group::flush(const std::vector<assignment>& table) {
     }
     other.link.ack_if_due();
   }
+  send_pings();
 }
 
 // The node that makes an assignment is one of its holders, and sends it to all members. So a peer
@@ -512,7 +535,8 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
   report ours{.current = view_,
               .serving = has_lease(),
               .written = written_,
-              .wants_reply = replies_wanted_.erase(to) != 0};
+              .wants_reply = replies_wanted_.erase(to) != 0,
+              .rested = has_rested()};
   for (const auto& [id, gone] : tombstones_)
     ours.tombstones.push_back(gone);
   if (const auto found = peers_.find(to); found != peers_.end()) {
@@ -527,18 +551,84 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
 
 void group::announce_leave(const std::vector<assignment>& table) {
   expel({self(), view_.round, fate::fenced});
-  lease_until_ = {};
+  lease_until_ = lease_presumed_until_ = {};
   for (auto& [id, other] : peers_) {
     other.has_table = false;
     if (connections_.contains(id)) send_report(id, table);
   }
 }
 
+duration group::ping_interval() const {
+  return duration(shared_.settings.lease) / pings_per_lease;
+}
+
+// Only a node that has a lease goes to rest. So one that is cut off stays awake, and knows that it
+// can't serve. A silent peer wakes us, since we may be the one who is cut off, or have to expel it.
+void group::rest_or_wake() {
+  const bool wanted = is_small() || keeps_lease_ || shared_.now < lease_needed_until_ ||
+                      std::ranges::any_of(peers_, [&](auto& each) {
+                        return silent_for(each.second, shared_.settings.lease);
+                      });
+  if (has_lease()) {
+    lease_presumed_until_ = wanted ? instant{} : instant::max();
+  } else if (wanted && rests()) {
+    lease_presumed_until_ = shared_.now + shared_.settings.lease;
+    expect_loan();
+  }
+}
+
+// Asks the lender at once, and gives it a moment before we turn to all the others.
+void group::expect_loan() {
+  lender_trusted_until_ =
+      shared_.now + std::min<duration>(ping_interval(), shared_.settings.peer_timeout / 2);
+  if (lender() != self()) peers_.at(lender()).pinged.reset();
+}
+
+void group::send_pings() {
+  const instant now = shared_.now;
+  const bool awake = !rests() && !electorates_.empty();
+  const instant loan_runs_low = std::max(borrowed_until_ - ping_interval(), lender_trusted_until_);
+  const bool pings_all = is_small() || (awake && (lender() == self() || now >= loan_runs_low));
+  next_ping_ = now + ping_interval();
+  if (awake && !pings_all) next_ping_ = std::min(next_ping_, loan_runs_low);
+
+  if (!pings_all && now >= next_check_) {
+    next_check_ = now + shared_.settings.lease;
+    auto next = peers_.upper_bound(last_checked_ != 0 ? last_checked_ : self());
+    if (next == peers_.end()) next = peers_.begin();
+    last_checked_ = next->first;
+    next->second.pinged.reset();
+  }
+  for (auto& [id, other] : peers_) {
+    if (other.awaits_loan && voted_until_ >= now + 2 * ping_interval()) send_pong(id, other);
+    const bool in_doubt = other.awaited_since || !other.link.is_open();
+    if (other.pinged && !pings_all && !in_doubt && !(awake && id == lender())) continue;
+    // If a large group is slow to answer because it is overloaded, we must not add to the load.
+    const duration interval =
+        other.awaited_since && !is_small() ? shared_.settings.lease : ping_interval();
+    if (!other.pinged || now >= *other.pinged + interval) send_ping(id, other);
+    next_ping_ = std::min(next_ping_, *other.pinged + interval);
+  }
+}
+
+// Answers the peer's latest ping. We lend only what a majority has granted to ourselves. If that is
+// too little to last until the peer's next ping, we answer again as soon as we have more.
+void group::send_pong(session_id id, peer& other) {
+  if (other.awaits_loan) {
+    const duration left =
+        std::clamp<duration>(voted_until_ - shared_.now, {}, shared_.settings.lease);
+    other.last_pong->lent = static_cast<std::uint32_t>(left.count());
+    other.awaits_loan = left < 2 * ping_interval();
+  }
+  if (other.link.is_open()) transmit(id, {0, *other.last_pong});
+}
+
 void group::send_ping(session_id id, peer& other) {
   other.pinged = shared_.now;
   if (!other.awaited_since) other.awaited_since = shared_.now;
   if (other.link.is_open()) {
-    transmit(id, {0, ping{static_cast<std::uint64_t>(shared_.now.count())}});
+    const bool borrows = id == lender() && !is_small() && !rests();
+    transmit(id, {0, ping{static_cast<std::uint64_t>(shared_.now.count()), borrows}});
   }
 }
 
@@ -560,6 +650,7 @@ const channel* group::channel_to(session_id id) const {
 }
 
 bool group::lease_is_overdue() {
+  need_lease();
   if (has_lease()) return false;
   if (!lease_wanted_since_) lease_wanted_since_ = shared_.now;
   return shared_.now >= *lease_wanted_since_ + shared_.settings.peer_timeout || cut_off();
@@ -626,11 +717,7 @@ std::set<std::string> group::addresses() const {
 }
 
 instant group::next_deadline() const {
-  const duration interval = shared_.settings.lease / pings_per_lease;
-  instant next = shared_.now + interval;
-  for (const auto& [id, other] : peers_)
-    next = std::min(next, other.pinged.value_or(shared_.now) + interval);
-  return fence_at_ && *fence_at_ > shared_.now ? std::min(next, *fence_at_) : next;
+  return fence_at_ && *fence_at_ > shared_.now ? std::min(next_ping_, *fence_at_) : next_ping_;
 }
 
 }  // namespace lifering::shards::detail

@@ -8,6 +8,13 @@
 // every expelled session is fenced. This is the flush of virtual synchrony (Birman and Joseph
 // 1987).
 //
+// If every node pinged every other, the traffic would grow with the square of their number. So only
+// a small group does that. In a large one, a node that needs no lease *rests*: it lets its lease
+// run out, and only checks on one peer in each lease period. A node that needs a lease *borrows* it
+// from the oldest node, the *lender*, which alone pings all. That is safe because a borrower can be
+// fenced only if the lender agrees, and thus stops lending, or if the lender is fenced too, which
+// outlasts whatever it has lent. A node whose loan runs low pings all others itself.
+//
 // Two groups that have served independently are *rivals*. When they meet, the nodes of one are
 // *ousted*: they drop their entries and join the other as new sessions.
 #pragma once
@@ -42,6 +49,8 @@ class group {
   void allow_founding(bool allowed = true) { may_found_ = allowed; }
   /// While this is set, the lease is renewed without a break, even if no request needs it.
   void keep_lease(bool wanted) { keeps_lease_ = wanted; }
+  /// Gets a lease with the next flush(), and renews it for a while.
+  void need_lease() { lease_needed_until_ = shared_.now + 2 * shared_.settings.lease; }
   /// We have dialed one of addresses(), and that session has answered.
   void connected(session_id to);
   void disconnected(session_id to);
@@ -60,9 +69,9 @@ class group {
 
   /// This process didn't run for that long, which doesn't count as its peers' silence.
   void forgive_stall(duration stall);
-  /// Pings, expels, fences and founds. True if a new view has settled.
+  /// Expels, fences and founds. True if a new view has settled.
   bool advance();
-  /// Sends the reports and acks that are due.
+  /// Sends the reports, pings and acks that are due.
   void flush(const std::vector<assignment>& table);
   /// Tells all peers that this session has ended.
   void announce_leave(const std::vector<assignment>& table);
@@ -89,6 +98,8 @@ class group {
   /// We were ousted by a group from which we had seceded, so it lacks our writes since then.
   bool lost_secession() const { return lost_secession_; }
   bool has_lease() const { return shared_.now < lease_until_; }
+  /// We have a lease, or have none only because we have been resting.
+  bool can_serve() const { return has_lease() || shared_.now < lease_presumed_until_; }
   /// Until then, nobody else takes over from this session. It is instant::max() in a group of one.
   instant lease_until() const { return lease_until_; }
   /// For a request that needs a lease: true if we have none, and either most peers are silent or
@@ -112,7 +123,9 @@ class group {
     std::optional<instant> awaited_since{};  ///< The first ping since it was last heard.
     std::optional<pong> last_pong{};         ///< Repeated on each new connection.
     instant lease_until{};
+    bool awaits_loan = false;  ///< It has asked to borrow our lease when we had too little left.
     view reported{};
+    bool agrees = false;     ///< `reported` equals our view.
     bool has_table = false;  ///< It has had all assignments on the current connection.
     std::optional<instant> refused_at{};
     instant announced{};  ///< When gossip last listed it. Kept only while we have no lease.
@@ -134,6 +147,10 @@ class group {
   void stop_relaying_through(session_id relay);
   void choose_relays();
   bool can_relay(const peer& other) const;
+  void rest_or_wake();
+  void expect_loan();
+  void send_pings();
+  void send_pong(session_id id, peer& other);
   void send_ping(session_id id, peer& other);
   void send_report(session_id to, const std::vector<assignment>& table);
   void expel_failed();
@@ -141,6 +158,11 @@ class group {
   void fence();
   void found();
   void update_lease();
+  bool is_small() const { return view_.members.size() <= shared_.small_group_max; }
+  bool rests() const { return lease_presumed_until_ == instant::max(); }
+  bool has_rested() const { return can_serve() && !has_lease(); }
+  session_id lender() const { return view_.members.front().id; }
+  duration ping_interval() const;
   bool cut_off() const;
   bool stuck_for(duration time) const;
   duration reconnect_time() const;
@@ -175,7 +197,17 @@ class group {
   std::optional<instant> stuck_since_;  ///< Since when we have had no lease.
   std::optional<instant> lease_wanted_since_;
   instant no_expulsion_until_{};
-  instant lease_until_{};
+  instant lease_until_{};  ///< The later of the next two.
+  instant voted_until_{};  ///< The end of the lease that a majority has granted to ourselves.
+  instant borrowed_until_{};
+  bool has_new_votes_ = false;  ///< Pongs have arrived since `voted_until_` was computed.
+  instant lease_needed_until_{};
+  /// instant::max() while we rest. After waking, the time by which we should have a lease again.
+  instant lease_presumed_until_{};
+  instant lender_trusted_until_{};  ///< After waking, we wait this long for the first loan.
+  session_id last_checked_ = 0;     ///< A large group's nodes check on their peers in turn.
+  instant next_check_{};
+  instant next_ping_{};
   instant unchallenged_until_{};  ///< Until then, nobody can have fenced us.
   std::set<session_id> ended_during_lease_;
   bool may_found_ = false;

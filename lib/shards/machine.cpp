@@ -91,7 +91,7 @@ key_log machine::take_undone_writes() {
 
 status machine::describe() const {
   status result = shared_.counters;
-  result.serving = group_.has_lease();
+  result.serving = group_.can_serve();
   result.nodes = group_.current().members.size();
   shards_.describe(result);
   result.balanced = result.balanced && !router_.erasing();

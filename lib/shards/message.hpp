@@ -97,21 +97,27 @@ struct report {
   bool written = false;  ///< Some node of the sender's group has executed a write.
   /// Asks for the receiver's report, since the sender may have ignored earlier ones.
   bool wants_reply = false;
+  /// The sender has no lease only because it has been resting, so `serving` says nothing yet.
+  bool rested = false;
 
   static auto fields(auto& m) {
-    return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply);
+    return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply,
+                    m.rested);
   }
 };
 
 struct ping {
   std::uint64_t sent_at = 0;
-  static auto fields(auto& m) { return std::tie(m.sent_at); }
+  bool borrows = false;  ///< Asks the receiver to keep a lease, and to lend it to the sender.
+  static auto fields(auto& m) { return std::tie(m.sent_at, m.borrows); }
 };
 
-/// Grants a lease, counted from when the ping was sent.
+/// A vote for a lease, which is counted from when the ping was sent.
 struct pong {
   std::uint64_t sent_at = 0;
-  static auto fields(auto& m) { return std::tie(m.sent_at); }
+  /// The microseconds that were left of the sender's own lease, if the ping asked to borrow it.
+  std::uint32_t lent = 0;
+  static auto fields(auto& m) { return std::tie(m.sent_at, m.lent); }
 };
 
 /// All messages up to this sequence number have been applied.
@@ -240,6 +246,9 @@ struct context {
   effects& out;
   status& counters;
   instant now{};
+  /// In a group of up to this many nodes, all ping each other all the time. The simulator varies
+  /// it.
+  std::size_t small_group_max = 5;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
 };

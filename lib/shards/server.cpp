@@ -59,6 +59,7 @@ bool server::serve(const queued_request& next) {
     group_.send(next.from, current);
     return refuse(outcome::moved);
   }
+  group_.need_lease();
   if (!group_.has_lease())
     return !asked.patient && group_.lease_is_overdue() && refuse(outcome::unavailable);
   if (!owns && shards_.unreplicated(asked.shard, asked.key)) {
@@ -107,8 +108,9 @@ bool server::release(held_response& held) {
 
 std::optional<response> server::try_read(shard_id shard, std::string_view key,
                                          std::string_view body) {
-  if (shards_.table()[shard].owner() != group_.self() || !group_.has_lease() ||
-      shards_.unreplicated(shard, key) != nullptr) {
+  if (shards_.table()[shard].owner() != group_.self()) return std::nullopt;
+  group_.need_lease();
+  if (!group_.has_lease() || shards_.unreplicated(shard, key) != nullptr) {
     return std::nullopt;
   }
   return execute(operation::read, shard, key, body);

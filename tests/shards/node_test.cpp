@@ -200,7 +200,7 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
   // Gossip answers a frame that it can't decrypt by saying that it lacks the key.
   const std::string frame = "lr\1\1\1\1" + std::string(4, '\0') + "c";
   const std::string greeting =
-      '\x21' + std::string(7, '\0') + "lifering shards 2" + std::string(16, 'n');
+      '\x21' + std::string(7, '\0') + "lifering shards 3" + std::string(16, 'n');
   const auto shards_at = lifering::endpoint::parse(member.self().services["shards"]).value();
   CHECK(answered_by(member.self().address.port, frame) == allowed);
   CHECK(answered_by(shards_at.port, greeting) == allowed);

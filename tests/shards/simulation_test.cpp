@@ -29,6 +29,12 @@ shards::options varied(std::uint64_t seed, std::uint64_t replicas_min) {
   return settings;
 }
 
+/// While this exists, groups of more than two nodes follow the rules of large groups.
+struct large_group_rules {
+  large_group_rules() { shard_simulator::small_group_max = 2; }
+  ~large_group_rules() { shard_simulator::small_group_max = host_count; }
+};
+
 void pause_up_to(shard_simulator& world, std::uint64_t milliseconds) {
   world.run_for(
       std::chrono::milliseconds(world.random.below(1 + world.random.below(milliseconds))));
@@ -42,11 +48,22 @@ void plan_a_move(shard_simulator& world) {
   host.weight = static_cast<std::uint32_t>(1000 * world.random.below(4));
 }
 
+/// Sometimes stops the requests for so long that the nodes of a large group rest. They resume at
+/// some time after the next fault.
+void maybe_idle(shard_simulator& world) {
+  if (shard_simulator::small_group_max == host_count || !world.workload ||
+      world.random.chance(1, 2))
+    return;
+  world.idle_until = world.now + 2s + std::chrono::milliseconds(world.random.below(1500));
+  world.run_for(2s);
+}
+
 void planned_moves(std::uint64_t seed) {
   shard_simulator world(seed, varied(seed, 1), 3);
   world.workload = true;
   world.breaks_per_thousand = seed % 2 * 10;
   for (int i = 0; i < 12; ++i) {
+    if (i % 4 == 0) maybe_idle(world);
     plan_a_move(world);
     pause_up_to(world, 600);
   }
@@ -66,6 +83,7 @@ void one_fault_at_a_time(std::uint64_t seed) {
   for (int i = 0; i < 3; ++i) {
     world.hosts[world.random.below(4)].weight = world.random.chance(1, 2) ? 300 : 3000;
     pause_up_to(world, 400);
+    maybe_idle(world);
     const std::size_t victim = world.random.below(4);
     const auto fault = world.random.below(3);
     if (fault == 0) world.crash(victim);
@@ -105,6 +123,7 @@ void cause_anything(shard_simulator& world) {
 void chaos_then_calm(shard_simulator& world) {
   world.breaks_per_thousand = 5;
   for (int i = 0; i < 16; ++i) {
+    if (i % 8 == 0) maybe_idle(world);
     cause_anything(world);
     pause_up_to(world, 1200);
   }
@@ -273,16 +292,19 @@ void sweep(std::uint64_t first, std::uint64_t runs,
     for (const auto run : kinds) {
       INFO("kind of run: " << std::ranges::find(kinds, run) - kinds.begin());
       CHECK_NOTHROW(run(seed));
+      INFO("by the rules of large groups");
+      const large_group_rules rules;
+      CHECK_NOTHROW(run(seed));
     }
   }
 }
 
 TEST_CASE("histories stay linearizable under random moves and faults") {
-  sweep(0, 15, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
+  sweep(0, 6, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
 }
 
 TEST_CASE("histories stay linearizable in two thousand more runs", "[long]") {
-  sweep(15, 500, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
+  sweep(6, 250, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
 }
 
 TEST_CASE("an outage in which nobody served loses nothing") {
@@ -309,9 +331,95 @@ TEST_CASE("outages, pauses and broken links do no harm in five hundred more runs
   sweep(6, 100, {outage, scale_out, hiccup, broken_link, both_sides_write});
 }
 
+/// The pings that each host sends in ten lease periods.
+std::vector<std::size_t> count_pings(shard_simulator& world) {
+  for (auto& host : world.hosts)
+    host.pings_sent = 0;
+  world.run_for(10 * world.settings.lease);
+  std::vector<std::size_t> counts;
+  for (const auto& host : world.hosts)
+    counts.push_back(host.pings_sent);
+  std::ranges::sort(counts);
+  return counts;
+}
+
+TEST_CASE("an idle node of a large group sends one ping in a lease period, and still serves") {
+  const large_group_rules rules;
+  shard_simulator world(1, simulated(2), host_count);
+  fill(world);
+  world.run_for(3s);
+  CHECK(count_pings(world).back() <= 10);
+  for (auto& host : world.hosts)
+    CHECK((!host.node->members().has_lease() && host.node->describe().serving));
+
+  SECTION("at once") {}
+  SECTION("if the lender has frozen") {
+    world.gossip_works = false;
+    std::ranges::min_element(world.hosts, {}, [](auto& host) {
+      return host.node->members().self();
+    })->frozen = true;
+  }
+  auto& owner = *std::ranges::find_if(world.hosts, [](auto& host) {
+    return !host.frozen && host.node->describe().shards_owned != 0;
+  });
+  std::string key = "k";
+  while (world.owner_of(key) != owner.index)
+    key += 'k';
+  const auto& read = world.submit(owner.index, key);
+  while (!read.result) {
+    world.run_for(5ms);
+    CHECK(owner.node->describe().serving);
+  }
+  CHECK(read.result == outcome::done);
+}
+
+TEST_CASE("a resting node notices that it is cut off") {
+  const large_group_rules rules;
+  shard_simulator world(1, simulated(2), host_count);
+  world.run_for(3s);
+  world.gossip_works = false;
+  world.partition(0b1);
+  world.run_for(4 * world.settings.lease);
+  CHECK(!world.hosts[0].node->describe().serving);
+}
+
+TEST_CASE("in a large group only the lender pings all, and kept leases outlast its failure") {
+  const large_group_rules rules;
+  auto settings = simulated(2);
+  settings.lease = 1s;
+  shard_simulator world(GENERATE(1U, 2U), settings, host_count);
+  for (auto& host : world.hosts)
+    host.node->members().keep_lease(true);
+  world.run_for(2s);
+  CHECK(count_pings(world)[host_count - 2] <= 10 * (4 + 1));
+
+  auto& lender = *std::ranges::min_element(world.hosts, {},
+                                           [](auto& host) { return host.node->members().self(); });
+  lender.frozen = true;
+  for (int i = 0; i < 600; ++i) {
+    world.run_for(5ms);
+    for (auto& host : world.hosts)
+      REQUIRE((host.frozen || host.node->members().has_lease()));
+  }
+}
+
+TEST_CASE("a node that gossip reaches but its peers don't is expelled after ten lease periods") {
+  shard_simulator world(1, simulated(2), 4);
+  world.run_for(2s);
+  world.gossip_works = false;
+  world.partition(0b1000);
+  world.run_for(9 * world.settings.lease);
+  CHECK(world.hosts[0].node->describe().nodes == 4);
+  world.run_for(2 * world.settings.lease);
+  CHECK(world.hosts[0].node->describe().nodes == 3);
+}
+
 TEST_CASE("a group that has died doesn't win against its empty successor") {
+  std::optional<large_group_rules> rules;
+  if (GENERATE(false, true)) rules.emplace();
   shard_simulator world(1, simulated(2), 5);
   fill(world);
+  world.run_for(2s);
   world.hosts[4].frozen = true;
   for (std::size_t i = 0; i < 4; ++i) {
     world.crash(i);

@@ -28,6 +28,7 @@ bool runs(const shard_simulator::host& at) {
 }  // namespace
 
 void shard_simulator::host::send(detail::session_id to, const detail::message& what) {
+  if (std::holds_alternative<detail::ping>(what.body)) ++pings_sent;
   for (connection& link : world->connections_) {
     if (link.open && link.sender == session_of(*this) && link.receiver == to) {
       return encode(what, (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back());
@@ -73,7 +74,7 @@ void shard_simulator::new_session(host& at) {
     at.entries.clear(id);
   const std::string name = std::to_string(at.index);
   detail::key_log undone = at.node ? at.node->take_undone_writes() : detail::key_log();
-  at.node.emplace(detail::context{settings, at.entries, at, at.counters, now},
+  at.node.emplace(detail::context{settings, at.entries, at, at.counters, now, small_group_max},
                   detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
                   std::move(undone));
   at.node->members().discover(at.discovered);
@@ -138,7 +139,8 @@ void shard_simulator::submit_random() {
 
 std::size_t shard_simulator::owner_of(std::string_view key) {
   for (host& each : hosts) {
-    if (each.node && each.node->try_read(detail::shard_of(key, settings), key, {}))
+    if (each.node && each.node->members().can_serve() &&
+        each.node->table()[detail::shard_of(key, settings)].owner() == session_of(each))
       return each.index;
   }
   return host_count;
@@ -257,7 +259,7 @@ void shard_simulator::step() {
   for (host& each : hosts) {
     if (each.node) each.node->set_time(now);
   }
-  while (workload && random.chance(3, 5))
+  while (workload && now >= idle_until && random.chance(3, 5))
     submit_random();
   for (connection& link : connections_)
     carry(link);

@@ -37,6 +37,7 @@ class shard_simulator {
     register_store entries{bytes_max};
     shards::status counters;
     std::optional<detail::machine> node;
+    std::size_t pings_sent = 0;
     std::uint32_t weight = 1000;
     bool leaving = false;
     bool frozen = false;
@@ -54,6 +55,10 @@ class shard_simulator {
     recorded_operation seen;
     std::optional<detail::outcome> result{};
   };
+
+  /// A sweep sets this to run its stories by the rules of large groups too, in which nodes rest and
+  /// borrow leases.
+  static inline std::size_t small_group_max = host_count;
 
   /// Starts that many hosts, and runs until they are balanced.
   shard_simulator(std::uint64_t seed, shards::options given, std::size_t running);
@@ -83,7 +88,8 @@ class shard_simulator {
   std::array<host, host_count> hosts;
   std::deque<call> calls;
   detail::instant now = std::chrono::seconds{1};
-  bool workload = false;  ///< Random requests through random hosts.
+  bool workload = false;         ///< Random requests through random hosts.
+  detail::instant idle_until{};  ///< The workload pauses until then.
   bool gossip_works = true;
   /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
   bool indirect_probes = false;
