@@ -8,6 +8,7 @@ namespace lifering::shards::detail {
 namespace {
 
 constexpr int pings_per_lease = 4;
+constexpr duration calm_per_node = std::chrono::milliseconds{2};
 
 auto position_in(auto& members, session_id id) {
   return std::partition_point(members.begin(), members.end(),
@@ -263,8 +264,12 @@ bool group::merge(session_id from, const report& theirs) {
 
   if (const auto found = peers_.find(from); found != peers_.end()) {
     peer& sender = found->second;
-    if (theirs.current.round >= sender.reported.round) sender.reported = theirs.current;
-    sender.agrees = sender.reported == view_;
+    if (theirs.current.round >= sender.reported.round) {
+      if (sender.reported != theirs.current) sender.reported_fully = false;
+      sender.reported = theirs.current;
+      sender.reported_fully = sender.reported_fully || !theirs.preliminary;
+    }
+    sender.agrees = sender.reported_fully && sender.reported == view_;
     sender.awaited_since.reset();
   }
   agreed_ = std::ranges::all_of(peers_, [](auto& each) { return each.second.agrees; });
@@ -273,7 +278,7 @@ bool group::merge(session_id from, const report& theirs) {
 }
 
 void group::note_write() {
-  if (!std::exchange(written_, true)) reports_due_ = connections_;
+  if (!std::exchange(written_, true)) announce();
 }
 
 void group::admit(const participant& newcomer) {
@@ -313,7 +318,7 @@ void group::expel(tombstone gone) {
   } else if (gone.state > known->second.state) {
     known->second.state = gone.state;
     if (gone.fenced()) --unfenced_;
-    reports_due_ = connections_;
+    announce();
   }
   if (tombstones_.size() > tombstones_max) {
     const auto oldest =
@@ -327,10 +332,10 @@ void group::view_changed(std::uint32_t round_min) {
   view_.round = std::max(view_.round + 1, round_min);
   if (!electorates_.empty()) electorates_.insert(member_ids());
   for (auto& [id, other] : peers_)
-    other.agrees = other.reported == view_;
+    other.agrees = other.reported_fully && other.reported == view_;
   agreed_ = peers_.empty();
   fence_at_.reset();
-  reports_due_ = connections_;
+  announce();
   update_lease();
 }
 
@@ -486,7 +491,7 @@ void group::fence() {
   for (auto& [id, gone] : tombstones_)
     gone.state = fate::fenced;
   unfenced_ = 0;
-  reports_due_ = connections_;
+  announce();
 }
 
 bool group::knows_all() const {
@@ -512,14 +517,33 @@ void group::found() {
   view_changed();
 }
 
+// Schedules our report for all peers. In a large group it goes to the lender first, see flush().
+void group::announce() {
+  announced_at_ = shared_.now;
+  reports_due_.insert(lender());
+}
+
+// If every node of a large group reported each change to every other, many simultaneous joins would
+// cost the cube of their number. So changes are collected and spread by the lender, and the others
+// report to each other only when the view has calmed down, or when the lender doesn't react.
+instant group::report_to_all_at() const {
+  const duration calm = std::min<duration>(calm_per_node * std::ssize(peers_), ping_interval());
+  return *announced_at_ + (peers_.at(lender()).agrees ? calm : duration(shared_.settings.lease));
+}
+
 void group::flush(const std::vector<assignment>& table) {
   rest_or_wake();
+  if (announced_at_ && (is_small() || lender() == self() || shared_.now >= report_to_all_at())) {
+    announced_at_.reset();
+    reports_due_ = connections_;
+  }
   for (const session_id to : std::exchange(reports_due_, {})) {
     if (connections_.contains(to)) send_report(to, table);
   }
   for (auto& [id, other] : peers_) {
     // Until a peer lists us, it ignores everything but reports.
     if (!other.link.is_open() && connections_.contains(id) && lists(other.reported, self())) {
+      if (!other.has_table) send_report(id, table);
       other.link.open();
       if (other.last_pong) transmit(id, {0, *other.last_pong});
       send_ping(id, other);
@@ -539,8 +563,10 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
               .rested = has_rested()};
   for (const auto& [id, gone] : tombstones_)
     ours.tombstones.push_back(gone);
-  if (const auto found = peers_.find(to); found != peers_.end()) {
-    const bool has_table = std::exchange(found->second.has_table, found->second.link.is_open());
+  const auto found = peers_.find(to);
+  ours.preliminary = found == peers_.end() || !lists(found->second.reported, self());
+  if (!ours.preliminary) {
+    const bool has_table = std::exchange(found->second.has_table, true);
     for (const assignment& each : table) {
       const bool intact = std::ranges::all_of(each.holders, [&](auto id) { return contains(id); });
       if (each.term != 0 && !(has_table && intact)) ours.assignments.push_back(each);
@@ -717,7 +743,8 @@ std::set<std::string> group::addresses() const {
 }
 
 instant group::next_deadline() const {
-  return fence_at_ && *fence_at_ > shared_.now ? std::min(next_ping_, *fence_at_) : next_ping_;
+  const instant next = announced_at_ ? std::min(next_ping_, report_to_all_at()) : next_ping_;
+  return fence_at_ && *fence_at_ > shared_.now ? std::min(next, *fence_at_) : next;
 }
 
 }  // namespace lifering::shards::detail

@@ -125,8 +125,9 @@ class group {
     instant lease_until{};
     bool awaits_loan = false;  ///< It has asked to borrow our lease when we had too little left.
     view reported{};
-    bool agrees = false;     ///< `reported` equals our view.
-    bool has_table = false;  ///< It has had all assignments on the current connection.
+    bool reported_fully = false;  ///< That view came with the assignments.
+    bool agrees = false;          ///< It has fully reported the view that we have.
+    bool has_table = false;       ///< It has had all assignments on the current connection.
     std::optional<instant> refused_at{};
     instant announced{};  ///< When gossip last listed it. Kept only while we have no lease.
 
@@ -147,6 +148,8 @@ class group {
   void stop_relaying_through(session_id relay);
   void choose_relays();
   bool can_relay(const peer& other) const;
+  void announce();
+  instant report_to_all_at() const;
   void rest_or_wake();
   void expect_loan();
   void send_pings();
@@ -184,6 +187,7 @@ class group {
   std::map<std::string, instant> discovered_;  ///< Addresses, and since when gossip lists each.
   std::set<session_id> connections_;           ///< Direct or through a relay.
   std::set<session_id> reports_due_;
+  std::optional<instant> announced_at_;  ///< The last change that not all peers have been told of.
   std::set<session_id> replies_wanted_;  ///< Connections on which we haven't reported yet.
   std::set<session_id> rivals_;
   instant next_rival_report_{};

@@ -99,10 +99,13 @@ struct report {
   bool wants_reply = false;
   /// The sender has no lease only because it has been resting, so `serving` says nothing yet.
   bool rested = false;
+  /// The sender has left out the assignments, because the receiver may still ignore its reports.
+  /// Such a report can't settle a view.
+  bool preliminary = false;
 
   static auto fields(auto& m) {
     return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply,
-                    m.rested);
+                    m.rested, m.preliminary);
   }
 };
 

@@ -274,8 +274,10 @@ void engine::turn() {
       next_maintenance_ = now + maintenance_interval;
       report_to_cluster();
     }
-    set_timer(
-        std::min(machine_->next_deadline(), waiters_.empty() ? next_maintenance_ : now + tick));
+    instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);
+    for (const waiter& each : waiters_)
+      next = std::min(next, each.deadline);
+    set_timer(next);
   }
   lock.unlock();
 
