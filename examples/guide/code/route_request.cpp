@@ -1,0 +1,42 @@
+// The first example of the README, with what it needs to run.
+#include <iostream>
+#include <lifering/cluster.hpp>
+#include <string>
+#include <vector>
+
+void reject_for_now() {
+  std::cout << "rejected, since the key has no owner\n";
+}
+void serve(const std::string& key) {
+  std::cout << "served " << key << '\n';
+}
+void forward_once(const std::string& key, const std::string& address) {
+  std::cout << "forwarded " << key << " to " << address << '\n';
+}
+
+void handle(const lifering::cluster& cluster, const std::string& key, bool was_forwarded) {
+  const auto owner = cluster.owner(key);
+  if (!owner) {
+    reject_for_now();  // No instance takes keys at the moment.
+  } else if (owner->name == cluster.self().name || was_forwarded) {
+    serve(key);
+  } else {
+    forward_once(key, owner->service);  // Mark the request, so that the receiver serves it.
+  }
+}
+
+int main() {
+  const std::string gossip_address = "127.0.0.1:0";
+  const std::vector<std::string> seeds;
+
+  lifering::cluster cluster({.name = "shop-1",  // Unique, and the same after a restart.
+                             .cluster = "shop",
+                             .bind = gossip_address,
+                             .seeds = seeds,  // Addresses or DNS names of other instances.
+                             .service = "10.0.0.1:8080"});
+  cluster.start();  // Joins in the background.
+
+  handle(cluster, "user:42", false);
+  cluster.drain();
+  handle(cluster, "user:42", false);
+}
