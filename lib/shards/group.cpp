@@ -595,8 +595,8 @@ void group::rest_or_wake() {
                       std::ranges::any_of(peers_, [&](auto& each) {
                         return silent_for(each.second, shared_.settings.lease);
                       });
-  if (has_lease()) {
-    lease_presumed_until_ = wanted ? instant{} : instant::max();
+  if (!wanted && has_lease()) {
+    lease_presumed_until_ = instant::max();
   } else if (wanted && rests()) {
     lease_presumed_until_ = shared_.now + shared_.settings.lease;
     expect_loan();
