@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <lifering/claims.hpp>
 #include <lifering/config.hpp>
 #include <lifering/endpoint.hpp>
 #include <lifering/weight.hpp>
@@ -68,8 +69,8 @@ struct member {
   /// member itself raises it, when it refutes a suspicion or changes one of the fields below.
   std::uint64_t incarnation = 0;
 
-  member_state state = member_state::alive;
-  member_phase phase = member_phase::serving;
+  member_state state = member_state::alive;    ///< Whether it is alive, suspected or gone.
+  member_phase phase = member_phase::serving;  ///< Whether it takes keys.
 
   /// The member's gossip address (UDP and TCP on one port).
   endpoint address;
@@ -82,7 +83,8 @@ struct member {
   /// passes this text on, so it may have any form. Up to 255 bytes, or empty.
   std::string service;
 
-  /// Further addresses, so that libraries beside the application can each publish their own.
+  /// Further addresses by name, for the member's roles and for libraries beside the application.
+  /// An entry also puts the member into the named ring of that service; see cluster::ring().
   service_map services{};
 
   /// The rack or availability zone of the member. owners() prefers members of different zones for
@@ -92,6 +94,13 @@ struct member {
   /// Up to 512 bytes that the application chooses. To share more, put a version number here and let
   /// other members ask for the rest with a query.
   std::string metadata;
+
+  /// The member's pins and claims; see <lifering/claims.hpp>. Only the entry of the main ring says
+  /// whether the member is `dedicated`, and that applies to all rings.
+  claim_map claims{};
+
+  /// The claims with which the member takes part in a named ring, or in the main ring.
+  LIFERING_API ring_claims claims_on(std::string_view ring = {}) const;
 
   /// Whether the member is alive or suspected, and not failed or left.
   bool present() const noexcept {
@@ -105,6 +114,7 @@ struct member {
 /// changes. Copies share it, so copying is cheap, and any number of threads may read it.
 class LIFERING_API member_list {
  public:
+  /// The types that a standard container has.
   using value_type = member;
   using iterator = std::vector<member>::const_iterator;
 
@@ -113,6 +123,7 @@ class LIFERING_API member_list {
   /// `members` must be sorted by name. Otherwise an assertion ends the process.
   explicit member_list(std::vector<member> members);
 
+  /// Access as in a constant std::vector. Each call takes constant time.
   iterator begin() const noexcept { return members_->begin(); }
   iterator end() const noexcept { return members_->end(); }
   std::size_t size() const noexcept { return members_->size(); }

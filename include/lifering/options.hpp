@@ -17,6 +17,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <lifering/claims.hpp>
 #include <lifering/config.hpp>
 #include <lifering/error.hpp>
 #include <lifering/member.hpp>
@@ -150,6 +151,7 @@ struct health_options {
   std::chrono::milliseconds good_for{10000};
 };
 
+/// How important a log line is, in rising order. As `options::level`, `off` silences the log.
 enum class log_level : std::uint8_t { debug, info, warning, error, off };
 
 LIFERING_API std::string_view to_string(log_level level) noexcept;
@@ -173,9 +175,11 @@ using log_sink = std::function<void(log_level, std::string_view)>;
 class LIFERING_API control_address {
  public:
   control_address() = default;
+  /// From `IP:PORT` or the path of a Unix socket. The text is checked by cluster::start().
   control_address(std::string text);
   control_address(const char* text) : control_address(std::string(text)) {}
 
+  /// The address as it was given, or empty.
   const std::string& text() const noexcept { return text_; }
 
   /// Internal. cluster::start() calls it to start the HTTP server, which runs while `server` lives.
@@ -192,6 +196,7 @@ inline std::string to_string(const control_address& address) {
   return address.text();
 }
 
+/// All settings of a member. `name` and `cluster` are required; the others have defaults.
 struct LIFERING_API options {
   // Identity and addresses.
 
@@ -273,6 +278,19 @@ struct LIFERING_API options {
   /// Set it to `joining` if the application must warm up: we then own no keys until ready().
   member_phase phase = member_phase::serving;
 
+  /// Slow start: whenever we begin to serve, as after start() or ready(), we take a tenth of our
+  /// weight, and raise it in equal steps until we have all of it after this time. Keys move only to
+  /// us meanwhile, and pins apply at once. member::weight shows the current step. 0 (off), or
+  /// 100 ms to 1 day.
+  std::chrono::milliseconds warm_up{0};
+
+  /// The keys that are pinned to this member from its start, such as `{{"big-tenant"}}`; see
+  /// <lifering/claims.hpp>. routing::pin() and unpin() can change them while the process runs.
+  std::vector<pinned_key> pins{};
+
+  /// Whether this member takes only the keys that are pinned to it, on every ring.
+  bool dedicated = false;
+
   /// Whether we own keys before we have joined another member. True suits a cache, which is useful
   /// without peers. Choose false if a member that can't reach its seeds must not take all keys. Our
   /// phase then stays `joining` until we have joined once, or have founded a new cluster. We found
@@ -314,7 +332,7 @@ struct LIFERING_API options {
   /// 0.5 MB each with the default placement. 0 (none) to 1 h.
   std::chrono::milliseconds previous_owner_time{10000};
 
-  health_options health{};
+  health_options health{};  ///< When an unhealthy application gives its keys away.
 
   /// What we do when no peer answers any more. If false, we assume that the fault is ours, keep the
   /// ring as it is, and declare no peer failed. If true, we declare all peers failed after the

@@ -1,8 +1,8 @@
 // Placements: the rules that assign keys to nodes, and their parameters.
 //
 // Every placement hashes a key to a 32-bit token, and divides the circle of all 2^32 tokens among
-// the nodes. The result depends only on the names, weights and zones of the nodes. It does not
-// depend on the order in which they joined, on earlier nodes, or on the machine.
+// the nodes. The result depends only on the names, weights, zones and claims of the nodes. It does
+// not depend on the order in which they joined, on earlier nodes, or on the machine.
 //
 // Processes that are to agree on owners must use the same placement with the same parameters.
 // placement_options::id() tells whether they do.
@@ -90,9 +90,11 @@ using hash_function = std::uint32_t (*)(std::string_view bytes);
 class LIFERING_API foreign_placement {
  public:
   foreign_placement() = default;  ///< No foreign placement.
+  /// Internal. The functions of <lifering/compat.hpp> call it.
   explicit foreign_placement(std::shared_ptr<const ring_detail::foreign_rule> rule) noexcept
       : rule_(std::move(rule)) {}
 
+  /// Whether this object holds a placement.
   explicit operator bool() const noexcept { return rule_ != nullptr; }
 
   /// The system's name and those parameters that differ from their defaults, such as
@@ -100,6 +102,7 @@ class LIFERING_API foreign_placement {
   /// placement.
   std::string_view text() const noexcept;
 
+  /// Internal.
   const ring_detail::foreign_rule* rule() const noexcept { return rule_.get(); }
 
   friend bool operator==(const foreign_placement& a, const foreign_placement& b) noexcept {
@@ -117,7 +120,7 @@ class LIFERING_API foreign_placement {
 /// A default-constructed object means `classic`, which is also the default of a hash_ring. The
 /// default of a cluster is `slots()`.
 struct LIFERING_API placement_options {
-  placement_kind kind = placement_kind::classic;
+  placement_kind kind = placement_kind::classic;  ///< The algorithm.
 
   /// For `classic` and `mixed`: the number of points (virtual nodes) of a node of weight 1, up to
   /// 65536. 0 means 150. Other nodes have points in proportion to their weights, and at least one.
@@ -152,9 +155,14 @@ struct LIFERING_API placement_options {
   /// For `foreign`: the other system's placement, made by <lifering/compat.hpp>.
   foreign_placement foreign{};
 
-  static placement_options classic();  ///< With 150 points for each node.
-  static placement_options mixed();    ///< With 150 points for each node.
-  static placement_options slots();    ///< With 2^18 segments.
+  /// For `slots`: also accepts `segments` from 1 to 9. So few segments give very uneven shares, and
+  /// suit only a service with a small, fixed number of shards.
+  bool allow_few_segments = false;
+
+  static placement_options classic();                  ///< With 150 points for each node.
+  static placement_options mixed();                    ///< With 150 points for each node.
+  static placement_options slots();                    ///< With 2^18 segments.
+  static placement_options slots(std::uint32_t bits);  ///< With 2^`bits` segments, however few.
 
   /// Returns the first invalid parameter, with a message that names its value and the valid values.
   /// Returns nothing if all are valid.

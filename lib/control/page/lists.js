@@ -3,7 +3,7 @@
 const rowsFolded = 20;
 const eventLinesMax = 10;
 
-const isTroubled = member => member.state === 'failed' || member.state === 'suspect' || member.differs;
+const isTroubled = member => isMissed(member) || member.state === 'suspect' || member.differs;
 
 function conditionOf({ state, phase, differs }) {
   if (state === 'alive') return differs ? 'another ring' : phase;
