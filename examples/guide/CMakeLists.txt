@@ -7,6 +7,9 @@ function(guide_program name)
 endfunction()
 
 # cache.md
+if(LIFERING_SHARDS)
+  guide_program(user_cache LINKS lifering::shards)
+endif()
 
 # tenants.md
 

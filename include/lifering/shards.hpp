@@ -65,6 +65,7 @@
 
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
@@ -74,7 +75,9 @@
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <type_traits>
 #include <utility>
+#include <vector>
 
 namespace lifering::shards {
 
@@ -85,7 +88,9 @@ namespace detail {
 class engine;
 class cache_engine;
 struct cache_host;
+struct load_state;
 using callback = std::function<void(std::error_code, std::string)>;
+using value_callback = std::function<void(result<std::string>)>;
 
 /// Throws if the key is empty, or if the key or the request is too large.
 LIFERING_API void check_request(std::string_view key, std::string_view request = {});
@@ -93,23 +98,34 @@ LIFERING_API void check_request(std::string_view key, std::string_view request =
 /// Converts the arguments of a callback. After an error, `bytes` is an error message or empty.
 LIFERING_API result<std::string> result_of(std::error_code error, std::string bytes);
 
-/// Calls `begin` with a callback that posts the token's handler. `Value` is std::string or void.
-template <class CompletionToken, class Value, class Begin>
-auto initiate(std::remove_reference_t<CompletionToken>& token, asio::any_io_executor fallback,
-              Begin begin) {
+/// Calls `begin` with a function that takes an `Argument` and posts the token's handler with it.
+template <class CompletionToken, class Argument, class Begin>
+auto initiate_with(std::remove_reference_t<CompletionToken>& token, asio::any_io_executor fallback,
+                   Begin begin) {
   auto initiation = [fallback = std::move(fallback)](auto handler, Begin start) {
-    using posted = cluster_detail::posted_completion<decltype(handler), result<Value>>;
+    using posted = cluster_detail::posted_completion<decltype(handler), Argument>;
     auto work = asio::make_work_guard(handler, fallback);
     auto held = std::make_shared<std::pair<decltype(handler), decltype(work)>>(std::move(handler),
                                                                                std::move(work));
-    start([held = std::move(held)](std::error_code error, std::string bytes) {
-      asio::post(held->second.get_executor(),
-                 posted{std::move(held->first), result<Value>(result_of(error, std::move(bytes)))});
+    start([held = std::move(held)](Argument given) {
+      asio::post(held->second.get_executor(), posted{std::move(held->first), std::move(given)});
       held->second.reset();
     });
   };
-  return asio::async_initiate<CompletionToken, void(result<Value>)>(std::move(initiation), token,
-                                                                    std::move(begin));
+  return asio::async_initiate<CompletionToken, void(Argument)>(std::move(initiation), token,
+                                                               std::move(begin));
+}
+
+/// Calls `begin` with a `callback` that posts the token's handler. `Value` is std::string or void.
+template <class CompletionToken, class Value, class Begin>
+auto initiate(std::remove_reference_t<CompletionToken>& token, asio::any_io_executor fallback,
+              Begin begin) {
+  return initiate_with<CompletionToken, result<Value>>(
+      token, std::move(fallback), [begin = std::move(begin)](auto done) mutable {
+        begin([done = std::move(done)](std::error_code error, std::string bytes) {
+          done(result<Value>(result_of(error, std::move(bytes))));
+        });
+      });
 }
 
 }  // namespace detail
@@ -233,6 +249,7 @@ class LIFERING_API node {
 
   asio::any_io_executor executor_;
   std::unique_ptr<detail::engine> engine_;
+  listener metrics_;
 };
 
 /// The options of a cache_node. `memory` may differ between members.
@@ -277,44 +294,111 @@ class LIFERING_API cache_node {
 
 /// The options of a cache. Give all members the same values, except for `loaders`.
 struct LIFERING_API cache_options {
-  /// How long a loaded value is kept. Up to ten years; 0 keeps it until it is evicted or removed.
+  /// How long a value or a "not found" is kept, unless it has an expiry of its own. Up to ten
+  /// years; 0 keeps it until it is evicted or removed.
   std::chrono::milliseconds expiry{0};
 
   /// How long a member reuses its local copy of a value that another member owns, so that a popular
-  /// key doesn't overload its owner. remove() waits this long for the copies to expire, and a value
-  /// may be returned for this long after its `expiry`. Up to 1 min; 0 means no local copies.
+  /// key doesn't overload its owner. set() and remove() wait this long for the copies to expire,
+  /// and a value may be returned for this long after its `expiry`. Up to 1 min; 0 means no local
+  /// copies.
   std::chrono::milliseconds near_time{100};
 
-  /// If a member has not finished loading a key after this long, another member may try. 10 ms to 1
-  /// h.
+  /// A load that has not ended after this long is given up, and the key is loaded anew for those
+  /// who still wait. This is also the default timeout of cache::get(). 10 ms to 1 h.
   std::chrono::milliseconds load_timeout{10000};
 
-  /// The number of threads that call the loader, 1 to 1024.
-  unsigned loaders = 8;
+  /// How many calls of the loader may run at once on this member, 1 to 1024. Their threads are
+  /// started as needed. Up to 1024 calls that have exceeded `load_timeout` don't count.
+  unsigned loaders = 128;
 
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;
 };
 
+/// What one member has counted for one cache. /metrics and the status page show it as `cache_hits`
+/// and so on. Evictions and moves are counted for the whole cache_node, as `shards_evictions` and
+/// `shards_moved_entries`.
+struct cache_stats {
+  std::uint64_t hits = 0;  ///< Gets answered without a load, by this member or by the key's owner.
+  std::uint64_t misses = 0;         ///< Gets that waited for a load on any member, or failed.
+  std::uint64_t loads = 0;          ///< Keys that this member has begun to load.
+  std::uint64_t load_failures = 0;  ///< Loads that failed or exceeded `load_timeout`.
+};
+
 /// A short description for logs and test reports. `std::cout << value` prints the same text.
+LIFERING_API std::string to_string(const cache_stats& counted);
 LIFERING_API std::string to_string(const cache_node_options& settings);
 LIFERING_API std::string to_string(const cache_options& settings);
 
-/// A read-through cache that spans the whole cluster, like groupcache. If many callers on many
-/// members ask for a missing key at once, only one of those members calls its loader, and only
-/// once. While a key's owner is unreachable, each member loads the key for itself.
+/// What a loader says about a key: `"a value"`, `{"a value", 30s}`, or `{std::nullopt, 5s}`.
+struct loaded {
+  /// Converts from a string, an optional string or std::nullopt.
+  template <class Value>
+  requires std::is_constructible_v<std::optional<std::string>, Value> loaded(
+      Value given, std::optional<std::chrono::milliseconds> lifetime = {})
+      : value(std::move(given)), expiry(lifetime) {}
+
+  /// At most `value_size_max` less 64 bytes. Empty means that the key has no value, which is cached
+  /// like a value, and makes cache::get() fail with errc::not_found.
+  std::optional<std::string> value;
+  /// Replaces `cache_options::expiry` for this key. With 0 or less, the value isn't kept at all.
+  std::optional<std::chrono::milliseconds> expiry;
+};
+
+/// A key that an asynchronous loader or a batch loader is to load. Call finish() or fail(), from
+/// any thread and at any time, even after the cache is gone. Only the first call counts. Copies
+/// refer to the same load, which fails with errc::canceled if the last is destroyed unanswered.
+class LIFERING_API pending_load {
+ public:
+  /// The key, as it was given to the cache.
+  const std::string& key() const noexcept;
+  /// Caches the answer, and passes it to all who wait for the key.
+  void finish(loaded answer) const;
+  /// Passes an error to all who wait for the key. An empty code means std::errc::io_error.
+  void fail(std::string message, std::error_code error = {}) const;
+
+ private:
+  friend class detail::cache_engine;
+  explicit pending_load(std::shared_ptr<detail::load_state> state) : state_(std::move(state)) {}
+
+  std::shared_ptr<detail::load_state> state_;
+};
+
+/// A loader that may answer after it has returned, and so needs no thread while it waits.
+struct async_loader {
+  std::function<void(pending_load)> start;  ///< Begins to load one key.
+};
+
+/// A loader that gets all missing keys of one cache::get_many() at once, so that one query can
+/// fetch them. It may answer before or after it returns.
+struct batch_loader {
+  std::function<void(std::vector<pending_load>)> start;  ///< Begins to load one or more keys.
+};
+
+/// A read-through cache that spans the whole cluster, like groupcache.
+///   - If many callers on many members ask for a missing key at once, one of those members loads
+///     it, once. Another takes over after `load_timeout`, or when gossip says that it is gone.
+///   - If the load fails, the callers that wait on all members get its error, and the next get()
+///     loads again. Other members get the first 4096 bytes of the message, and std::errc::io_error
+///     for a code of a category of your own.
+///   - While a key's owner is unreachable, each member loads the key for itself.
+///   - A hit in this member's memory normally takes no lock, and checks the lease by the clock.
 ///
 /// The rules for threads and errors are those of `node`. The cache's name and one more byte count
 /// towards the size of each key.
 class LIFERING_API cache {
  public:
-  /// Returns the value of a key that is not in the cache. It is called on several threads at once.
-  /// It may block, but must not wait for this same cache.
+  /// Returns the value of a key that is not in the cache.
   ///
-  /// If it throws, nothing is cached, and the callers that wait for the key on this member get an
-  /// error. Its message is the exception's what(). Its code is that of a std::system_error, and
-  /// std::errc::io_error for any other exception.
-  using loader = std::function<std::string(const std::string& key)>;
+  /// Loaders of all three kinds are called on several of the cache's threads at once, and may
+  /// block. An exception fails the load. The error's message is then the exception's what(), and
+  /// its code is that of a std::system_error, or else std::errc::io_error.
+  using loader = std::function<loaded(const std::string& key)>;
+  /// The unit of all timeouts.
+  using milliseconds = std::chrono::milliseconds;
+  /// The outcomes of get_many(), in the order of its keys.
+  using results = std::vector<result<std::string>>;
 
   /// Caches with the same `name` on different members are one cache. The name has 1 to 64 bytes.
   /// `shared` must outlive the cache.
@@ -322,14 +406,33 @@ class LIFERING_API cache {
   /// Throws std::system_error with errc::invalid_option, or with errc::name_in_use if `shared` has
   /// a cache of that name already.
   cache(cache_node& shared, const std::string& name, loader load, cache_options settings = {});
+  cache(cache_node& shared, const std::string& name, async_loader load,
+        cache_options settings = {});
+  cache(cache_node& shared, const std::string& name, batch_loader load,
+        cache_options settings = {});
 
-  /// Waits for running loaders and for requests that have been sent. Calls of get() that would have
-  /// to wait for anything else fail with errc::stopped. The entries stay in the cache_node.
+  /// Fails the gets that wait with errc::stopped, and waits until the running calls of the loader
+  /// have returned. The entries stay in the cache_node.
   ~cache();
 
-  /// Returns the key's value, and loads it if it is not in the cache. Fails with the loader's
-  /// error, errc::busy or errc::stopped.
-  result<std::string> get(std::string_view key);
+  cache(const cache&) = delete;
+  cache& operator=(const cache&) = delete;
+
+  /// Returns the key's value, and loads it if it is not in the cache. The timeout is at most an
+  /// hour; 0 means `cache_options::load_timeout`. A load goes on after its callers have timed out.
+  ///
+  /// Fails with errc::not_found, the loader's error, std::errc::value_too_large, errc::timed_out,
+  /// errc::busy or errc::stopped.
+  result<std::string> get(std::string_view key, milliseconds timeout = {});
+
+  /// Like get() for all keys at the same time. A batch_loader is called once, with those keys that
+  /// are neither cached nor being loaded already.
+  results get_many(std::vector<std::string> keys, milliseconds timeout = {});
+
+  /// Stores a value, or "not found", without calling the loader. Once it has succeeded, no later
+  /// get() on any member returns an older value, not even that of a load that was under way. Throws
+  /// errc::message_too_large for a value that is too large.
+  result<> set(std::string_view key, loaded value);
 
   /// Removes a key from the cache; call it after you have changed the data that the loader reads.
   /// Once it has succeeded, a later get() on any member returns only values whose loading began
@@ -338,10 +441,31 @@ class LIFERING_API cache {
 
   /// Asynchronous get(), with the signature `void(result<std::string>)`.
   template <class CompletionToken>
-  auto async_get(std::string_view key, CompletionToken&& token) {
-    return detail::initiate<CompletionToken, std::string>(
-        token, executor_, [this, key = stored_key(key)](detail::callback done) mutable {
-          start_get(std::move(key), std::move(done));
+  auto async_get(std::string_view key, CompletionToken&& token, milliseconds timeout = {}) {
+    return detail::initiate_with<CompletionToken, result<std::string>>(
+        token, executor_, [this, key = stored_key(key), timeout](auto done) {
+          start_get(key, timeout, std::move(done));
+        });
+  }
+
+  /// Asynchronous get_many(), with the signature `void(results)`.
+  template <class CompletionToken>
+  auto async_get_many(std::vector<std::string> keys, CompletionToken&& token,
+                      milliseconds timeout = {}) {
+    return detail::initiate_with<CompletionToken, results>(
+        token, executor_, [this, keys = stored_keys(std::move(keys)), timeout](auto done) {
+          start_get_many(keys, timeout, std::move(done));
+        });
+  }
+
+  /// Asynchronous set(), with the signature `void(result<>)`.
+  template <class CompletionToken>
+  auto async_set(std::string_view key, loaded value, CompletionToken&& token) {
+    return detail::initiate<CompletionToken, void>(
+        token, executor_,
+        [this, key = stored_key(key), entry = stored_entry(std::move(value.value)),
+         expiry = value.expiry](detail::callback done) {
+          start_set(key, entry, expiry, std::move(done));
         });
   }
 
@@ -349,22 +473,33 @@ class LIFERING_API cache {
   template <class CompletionToken>
   auto async_remove(std::string_view key, CompletionToken&& token) {
     return detail::initiate<CompletionToken, void>(
-        token, executor_, [this, key = stored_key(key)](detail::callback done) mutable {
-          start_remove(std::move(key), std::move(done));
+        token, executor_, [this, key = stored_key(key)](detail::callback done) {
+          start_set(key, {}, {}, std::move(done));
         });
   }
 
   /// The name of the member that owns the key at the moment, if any.
   std::optional<std::string> owner(std::string_view key) const;
 
+  /// This member's counters since the cache was constructed.
+  cache_stats stats() const;
+
  private:
+  cache(cache_node& shared, const std::string& name,
+        std::function<void(std::vector<pending_load>)> load, bool batches, cache_options settings);
+
   /// The key with the cache's name in front. Throws if it is empty or too large.
   std::string stored_key(std::string_view key) const;
-  void start_get(std::string key, detail::callback done);
-  void start_remove(std::string key, detail::callback done);
+  std::vector<std::string> stored_keys(std::vector<std::string> keys) const;
+  static std::string stored_entry(std::optional<std::string> value);
+  void start_get(const std::string& key, milliseconds timeout, detail::value_callback done);
+  void start_get_many(const std::vector<std::string>& keys, milliseconds timeout,
+                      std::function<void(results)> done);
+  void start_set(std::string key, std::string_view entry, std::optional<milliseconds> expiry,
+                 detail::callback done);
 
   asio::any_io_executor executor_;
-  std::unique_ptr<detail::cache_engine> engine_;
+  std::shared_ptr<detail::cache_engine> engine_;
 };
 
 }  // namespace lifering::shards

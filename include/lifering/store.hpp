@@ -17,6 +17,11 @@
 
 namespace lifering::shards {
 
+namespace detail {
+class cache_store;
+class read_gate;
+}  // namespace detail
+
 /// The number of a shard. Keys are hashed into 2^`options::shard_bits` shards, and all keys of a
 /// shard move between members together.
 using shard_id = std::uint32_t;
@@ -128,6 +133,12 @@ class LIFERING_API memory_store : public store {
   std::vector<std::pair<shard_id, std::string>> keys_to_refresh() override;
 
  private:
+  friend class detail::cache_store;
+  /// From now on, each change closes its shard at the gate first.
+  void admit_readers(detail::read_gate& gate);
+  /// Like find(), for a thread that has passed the gate. Empty if find() has to be asked.
+  std::string_view find_as_reader(shard_id shard, std::string_view key, clock::time_point now);
+
   struct table;
   std::unique_ptr<table> table_;
 };

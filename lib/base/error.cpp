@@ -26,6 +26,7 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::unknown_node, "the ring holds no node of that name"},
     {errc::empty_key, "an empty key has no owner"},
     {errc::unknown_member, "no member of that name is known"},
+    {errc::not_found, "the key has no value"},
     {errc::not_started, "the cluster object was not started"},
     {errc::already_started, "the cluster object was started before"},
     {errc::stopped, "the cluster object was stopped"},

@@ -6,7 +6,7 @@ lifering_layer(shards_machine
   LINKS lifering::sodium)
 
 lifering_layer(shards
-  SOURCES shell/cache.cpp shell/engine.cpp shell/network.cpp shell/node.cpp shell/streams.cpp
+  SOURCES shell/cache.cpp shell/cache_store.cpp shell/engine.cpp shell/network.cpp shell/node.cpp shell/streams.cpp
   LINKS lifering)
 
 lifering_companion(shards LINKS lifering::sodium)

@@ -39,6 +39,7 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   item* added = new (storage) item{shard, bucket_hash(key), static_cast<std::uint32_t>(key.size()),
                                    static_cast<std::uint32_t>(value.size())};
   added->next_in_bucket = std::exchange(keys.bucket(added->hash), added);
+  added->expires = expires;
   ++keys.size;
   by_use_.add(*added, used);
   if (expires != time_point::max()) by_expiry_.add(*added, expires);

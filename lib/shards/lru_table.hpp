@@ -6,6 +6,7 @@
 // by its age. Half of a heap's items are leaves, so marking one as used is O(1) on average.
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <lifering/store.hpp>
@@ -30,7 +31,10 @@ class lru_table {
     item* next_in_bucket = nullptr;
     std::uint32_t use_position = 0;
     std::uint32_t expiry_position = no_position;
-    std::uint32_t generation = 0;  ///< For the table's user.
+    time_point expires = time_point::max();
+    // For the table's user.
+    std::atomic<std::uint32_t> generation = 0;
+    std::atomic<std::uint32_t> read_in_second = 0;
 
     std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), key_size}; }
     std::string_view value() const { return {key().data() + key_size, value_size}; }
@@ -41,6 +45,8 @@ class lru_table {
   lru_table& operator=(const lru_table&) = delete;
   ~lru_table();
 
+  /// Afterwards, a change of one of these shards doesn't disturb a find() in another.
+  void reserve_shards(std::size_t count) { shards_.resize(count); }
   item* find(shard_id shard, std::string_view key) noexcept;
   /// Adds an item. Another item of the same key stays, and is for the caller to erase.
   item& insert(shard_id shard, std::string_view key, std::string_view value, time_point used,
@@ -49,8 +55,6 @@ class lru_table {
 
   time_point last_use(const item& of) const noexcept { return by_use_.time_of(of); }
   void set_last_use(item& of, time_point used) noexcept { by_use_.change(of, used); }
-  /// time_point::max() if the item doesn't expire.
-  time_point expiry(const item& of) const noexcept { return by_expiry_.time_of(of); }
   item* least_recently_used() const noexcept { return by_use_.earliest(); }
   item* next_to_expire() const noexcept { return by_expiry_.earliest(); }
   /// Sorted by key, so that nothing outside depends on the random hash.
@@ -72,9 +76,7 @@ class lru_table {
     void add(item& added, time_point time);
     void remove(item& removed) noexcept;
     void change(item& of, time_point time) noexcept { settle(of.*position_, {time, &of}); }
-    time_point time_of(const item& of) const noexcept {
-      return of.*position_ == no_position ? time_point::max() : slots_[of.*position_].time;
-    }
+    time_point time_of(const item& of) const noexcept { return slots_[of.*position_].time; }
     item* earliest() const noexcept { return slots_.empty() ? nullptr : slots_.front().owner; }
 
    private:

@@ -44,6 +44,7 @@ class machine {
   key_log take_undone_writes();
 
   status describe() const;
+  bool replicated(shard_id shard) const { return shards_.replicated(shard); }
   const std::vector<assignment>& table() const { return shards_.table(); }
 
  private:

@@ -5,6 +5,7 @@
 
 #include "shards/codec.hpp"
 #include "shards/lru_table.hpp"
+#include "shards/read_gate.hpp"
 
 namespace lifering::shards {
 
@@ -16,6 +17,8 @@ struct memory_store::table {
   /// What save() puts in front of the value.
   static constexpr std::size_t saved_header_size = 2 * sizeof(std::uint64_t);
   static constexpr std::size_t refreshes_max = 16384;
+  /// Bounds the time of one eviction after nearly all items have been read through the gate.
+  static constexpr int second_chances_max = 1024;
 
   /// The key's item, or null. Drops the item if it has expired.
   item* find(shard_id shard, std::string_view key) {
@@ -26,7 +29,27 @@ struct memory_store::table {
   }
 
   bool has_expired(const item& at) const {
-    return items.expiry(at) != never && clock::now() >= items.expiry(at);
+    return at.expires != never && clock::now() >= at.expires;
+  }
+
+  /// Readers at the gate must not touch the heap of uses. They only note the second of their read
+  /// in the item, rounded up. This moves the item to its place, and returns whether it was read.
+  bool apply_read(item& at) {
+    if (at.read_in_second == 0) return false;
+    const clock::time_point noted(std::chrono::seconds{at.read_in_second.exchange(0)});
+    items.set_last_use(at, std::max(items.last_use(at), std::min(noted, next_use())));
+    return true;
+  }
+
+  item* least_recently_used() {
+    for (int i = 0; i < second_chances_max; ++i) {
+      if (!apply_read(*items.least_recently_used())) break;
+    }
+    return items.least_recently_used();
+  }
+
+  bool needs_refresh(const item& at) const {
+    return has_backups && current_generation - at.generation >= 2;
   }
 
   /// The time, but never the same twice, so that the order of uses is exact.
@@ -34,15 +57,18 @@ struct memory_store::table {
     return latest_use = std::max(clock::now(), latest_use + clock::duration{1});
   }
 
-  /// Advances each time that an eighth of the memory has been written. An item holds the generation
-  /// in which its backups last saw it. They fill at about our rate, so after two generations it has
-  /// gone up to a quarter of its way to eviction there.
-  std::uint32_t generation() const {
-    return static_cast<std::uint32_t>(bytes_written / (bytes_max / 8 + 1));
+  /// The generation advances each time that an eighth of the memory has been written. An item holds
+  /// the generation in which its backups last saw it. They fill at about our rate, so after two
+  /// generations it has gone up to a quarter of its way to eviction there.
+  void count_written(std::size_t size) {
+    bytes_written += size;
+    const auto next = static_cast<std::uint32_t>(bytes_written / (bytes_max / 8 + 1));
+    if (next != current_generation) current_generation = next;
   }
 
   bool put(shard_id shard, std::string_view key, std::string_view value, clock::time_point used,
            clock::time_point expires) {
+    if (gate != nullptr) gate->close(shard);
     item* replaced = items.find(shard, key);
     const std::size_t size = key.size() + value.size() + overhead;
     const bool fits = size <= bytes_max && value.size() <= saved_size_max - saved_header_size;
@@ -50,8 +76,8 @@ struct memory_store::table {
       // A write that has looked at the entry first needs no refresh: it goes to the backups anyway.
       if (!refreshes.empty() && refreshes.back().second == key) refreshes.pop_back();
       // Inserted first, since `key` and `value` may point into the entries that make room.
-      items.insert(shard, key, value, used, expires).generation = generation();
-      bytes_written += size;
+      items.insert(shard, key, value, used, expires).generation = current_generation.load();
+      count_written(size);
       bytes += size;
       ++entries;
     }
@@ -59,7 +85,7 @@ struct memory_store::table {
     while (bytes > bytes_max) {
       item* victim = items.next_to_expire();
       if (victim == nullptr || !has_expired(*victim)) {
-        victim = items.least_recently_used();
+        victim = least_recently_used();
         ++evictions;
       }
       erase(*victim);
@@ -68,6 +94,7 @@ struct memory_store::table {
   }
 
   void erase(item& erased) {
+    if (gate != nullptr) gate->close(erased.shard);
     bytes -= erased.key_size + erased.value_size + overhead;
     --entries;
     items.erase(erased);
@@ -77,7 +104,9 @@ struct memory_store::table {
   detail::lru_table items;
   clock::time_point latest_use{};
   std::uint64_t bytes_written = 0;
-  bool has_backups = false;  ///< Somebody calls keys_to_refresh().
+  detail::read_gate* gate = nullptr;
+  std::atomic<std::uint32_t> current_generation = 0;
+  std::atomic<bool> has_backups = false;  ///< Somebody calls keys_to_refresh().
   std::vector<std::pair<shard_id, std::string>> refreshes;
   std::atomic<std::size_t> entries = 0;
   std::atomic<std::size_t> bytes = 0;
@@ -94,12 +123,27 @@ std::optional<memory_store::entry> memory_store::find(shard_id shard, std::strin
   table::item* at = table_->find(shard, key);
   if (at == nullptr) return std::nullopt;
   table_->items.set_last_use(*at, table_->next_use());
-  if (table_->has_backups && table_->generation() - at->generation >= 2 &&
-      table_->refreshes.size() < table::refreshes_max) {
-    at->generation = table_->generation();
+  if (table_->needs_refresh(*at) && table_->refreshes.size() < table::refreshes_max) {
+    at->generation = table_->current_generation.load();
     table_->refreshes.emplace_back(shard, key);
   }
-  return entry{at->value(), table_->items.expiry(*at)};
+  return entry{at->value(), at->expires};
+}
+
+void memory_store::admit_readers(detail::read_gate& gate) {
+  table_->gate = &gate;
+  table_->items.reserve_shards(gate.shards());
+}
+
+std::string_view memory_store::find_as_reader(shard_id shard, std::string_view key,
+                                              clock::time_point now) {
+  table::item* at = table_->items.find(shard, key);
+  if (at == nullptr || now >= at->expires || table_->needs_refresh(*at)) return {};
+  // Written once a second at most, so that the item stays in the caches of all processors.
+  const auto second =
+      static_cast<std::uint32_t>(now.time_since_epoch() / std::chrono::seconds{1}) + 1;
+  if (at->read_in_second != second) at->read_in_second.store(second, std::memory_order_relaxed);
+  return at->value();
 }
 
 bool memory_store::put(shard_id shard, std::string_view key, std::string_view value,
@@ -118,12 +162,13 @@ memory_store::usage memory_store::used() const noexcept {
 // The format is two numbers of microseconds, and then the value. The first is the remaining
 // lifetime, or 0 if the entry doesn't expire. The second is the time since its last use.
 std::optional<std::string> memory_store::save(shard_id shard, std::string_view key) {
-  const table::item* at = table_->find(shard, key);
+  table::item* at = table_->find(shard, key);
   if (at == nullptr) return std::nullopt;
+  table_->apply_read(*at);
   const auto now = table_->next_use();
   detail::duration left{};
-  if (const auto expires = table_->items.expiry(*at); expires != never) {
-    left = std::chrono::floor<detail::duration>(expires - now);
+  if (at->expires != never) {
+    left = std::chrono::floor<detail::duration>(at->expires - now);
     if (left.count() <= 0) return std::nullopt;
   }
   const auto age = std::chrono::floor<detail::duration>(now - table_->items.last_use(*at));
@@ -149,7 +194,7 @@ void memory_store::restore(shard_id shard, std::string_view key,
 }
 
 std::vector<std::pair<shard_id, std::string>> memory_store::keys_to_refresh() {
-  table_->has_backups = true;
+  if (!table_->has_backups) table_->has_backups = true;
   return std::exchange(table_->refreshes, {});
 }
 

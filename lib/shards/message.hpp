@@ -228,6 +228,8 @@ class effects {
   /// Appends to our connection to that session. If that breaks, any suffix may be lost.
   virtual void send(session_id to, const message& what) = 0;
   virtual void complete(call_id id, outcome result, std::string body) = 0;
+  /// The shard's assignment is about to change. No other node has been told yet.
+  virtual void reassigned(shard_id) {}
 
  protected:
   ~effects() = default;

@@ -60,6 +60,7 @@ void replicator::learn(const assignment& announced) {
 
 void replicator::install(const assignment& next) {
   const shard_id id = next.shard;
+  shared_.out.reassigned(id);
   shard& state = shards_[id];
   const bool has_entries = state.receiving || has(table_[id].holders, group_.self());
   if (has_entries && !has(next.holders, group_.self())) shared_.entries.clear(id);

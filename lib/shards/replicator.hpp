@@ -57,6 +57,8 @@ class replicator {
   /// The acknowledgements that the key's latest write still lacks, or null if there are none. A
   /// read must wait for them too, or it could show a value that a failure then undoes.
   const barrier* unreplicated(shard_id id, std::string_view key) const;
+  /// Whether all writes to the shard have reached all its backups.
+  bool replicated(shard_id id) const { return shards_[id].writes.empty(); }
   progress check(const barrier& marks);
 
   const std::vector<assignment>& table() const { return table_; }

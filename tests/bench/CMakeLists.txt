@@ -27,3 +27,7 @@ lifering_benchmark(bench_blocking cluster net wire ring swim base)
 if(TARGET lifering::lifering)
   lifering_program(bench_cluster SOURCES bench_cluster.cpp)
 endif()
+
+if(TARGET lifering::shards)
+  lifering_program(bench_loader SOURCES bench_loader.cpp LINKS lifering::shards)
+endif()

@@ -10,7 +10,7 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
     LAYERS base ring swim wire shards_machine)
 endif()
 
-lifering_test(shards SOURCES cache_test.cpp node_test.cpp transport_test.cpp LINKS lifering::shards LABELS long WAITS)
+lifering_test(shards SOURCES cache_test.cpp loader_test.cpp node_test.cpp transport_test.cpp LINKS lifering::shards LABELS long WAITS)
 
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
@@ -21,7 +21,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache)
       translated_addresses)
   endif()
   if(LIFERING_CONTROL)
-    list(APPEND cases drain)
+    list(APPEND cases drain metrics)
   endif()
   foreach(case IN LISTS cases)
     lifering_add_test(cache.${case}

@@ -419,6 +419,26 @@ def bootstrap_expect():
         expect(talk(0, "set k 0 0 1\r\nv\r\n"), "STORED\r\n")
 
 
+def metrics():
+    """The control address counts hits, misses and moves, and names an address that clients can use."""
+    def fetch(path):
+        control = http.client.HTTPConnection(HOST, 11333, timeout=PATIENCE)
+        control.request("GET", path)
+        return control.getresponse().read().decode()
+
+    with Instances(count=0) as instances:
+        instances.start(3, "--control", f"{HOST}:11333", "--clients", "0.0.0.0:11393")
+        assert f'"{HOST}:11393"' in fetch("/members")
+        with socket.create_connection((HOST, 11393), PATIENCE) as client:
+            client.sendall(b"set a 0 0 1\r\nx\r\nget a b c\r\nquit\r\n")
+            client.makefile().read()
+        figures = {line.split()[0].split("{")[0]: float(line.split()[-1]) for line in fetch("/metrics").splitlines()
+                   if line.startswith("lifering_")}
+        wanted = dict(cache_hits_total=1, cache_misses_total=2, shards_entries=1, shards_evictions_total=0,
+                      shards_moved_entries_total=0)
+        expect({name: figures[f"lifering_{name}"] for name in wanted}, wanted)
+
+
 def drain():
     """When a drain has been waited for, a kill loses nothing."""
     with Instances() as instances:

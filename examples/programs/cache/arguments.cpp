@@ -73,7 +73,10 @@ void fill_in_defaults(arguments& given) {
     given.node.peer_timeout = std::chrono::milliseconds{given.node.replicas > 1 ? 120 : 500};
   }
   lifering::options& options = given.member.options;
-  if (options.service.empty()) options.service = given.clients.to_string();
+  // For a wildcard, the address is published once the cluster knows which one is ours.
+  if (options.service.empty() && !given.clients.is_unspecified()) {
+    options.service = given.clients.to_string();
+  }
   // With one segment for each shard, the ring that operators see names the owners of the shards.
   if (options.placement == lifering::options{}.placement) {
     options.placement.segments = given.node.shard_bits;

@@ -53,6 +53,16 @@ void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (joined.error != lifering::errc::no_seed_answered) joined.or_throw();
 }
 
+/// Nobody can connect to a wildcard, so the IP address that gossip advertises stands in for it.
+/// That address may change while we run.
+void publish_clients_address(lifering::cluster& cluster, const memcache::arguments& given) {
+  if (!given.member.options.service.empty()) return;
+  const lifering::member self = cluster.self();
+  lifering::endpoint at = self.address;
+  at.port = given.clients.port;
+  if (self.service != at.to_string()) cluster.update({.service = at.to_string()});
+}
+
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
   lifering::cluster cluster(given.member.options);
@@ -63,7 +73,7 @@ int run(const memcache::arguments& given) {
   memcache::item_store items(given.memory);
   lifering::shards::node node(cluster, items, given.node);
   {
-    memcache::server clients(given.clients, given.threads, node, items, given.memory);
+    memcache::server clients(given.clients, given.threads, cluster, node, items, given.memory);
     join(cluster, given.member);
     // With --bootstrap-expect or --no-serve-alone there may be no cluster yet that could serve.
     const auto awaits_cluster = [&] {
@@ -72,6 +82,7 @@ int run(const memcache::arguments& given) {
     };
     for (bool ready = false;
          carries_on(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
+      publish_clients_address(cluster, given);
       if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
       clients.start();
       lifering::monitor(cluster).report_service("clients", std::nullopt);

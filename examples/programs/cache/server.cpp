@@ -41,8 +41,9 @@ void add_figure(std::string& text, std::string_view name, auto value) {
 
 }  // namespace
 
-server::server(const lifering::endpoint& at, unsigned threads, lifering::shards::node& node,
-               const lifering::shards::memory_store& items, std::size_t memory)
+server::server(const lifering::endpoint& at, unsigned threads, const lifering::cluster& cluster,
+               lifering::shards::node& node, const lifering::shards::memory_store& items,
+               std::size_t memory)
     : node_(node),
       items_(items),
       memory_(memory),
@@ -60,6 +61,22 @@ server::server(const lifering::endpoint& at, unsigned threads, lifering::shards:
   if (std::error_code error; acceptor_.bind(local, error), error) {
     throw std::system_error(error, "can't listen for clients on " + at.to_string());
   }
+  metrics_ = lifering::monitor(cluster).add_collector([this](auto& all) { collect(all); });
+}
+
+void server::collect(std::vector<lifering::service_metric>& all) const {
+  const auto retrievals = [this](outcome result) {
+    std::uint64_t total = 0;
+    for (const worker& each : workers_)
+      total += each.counted(verb::get, result) + each.counted(verb::gat, result);
+    return static_cast<double>(total);
+  };
+  all.push_back(
+      {"cache_hits", "Retrievals that found their key.", {}, true, retrievals(outcome::done)});
+  all.push_back(
+      {"cache_misses", "Retrievals that didn't.", {}, true, retrievals(outcome::not_found)});
+  all.push_back(
+      {"cache_clients", "Open connections of clients.", {}, false, static_cast<double>(clients_)});
 }
 
 void server::start() {
@@ -70,6 +87,7 @@ void server::start() {
 }
 
 server::~server() {
+  metrics_.remove();
   asio::post(workers_[0].io, [this] {
     acceptor_.close();
     flush_timer_.cancel();

@@ -5,10 +5,12 @@
 #include <asio/steady_timer.hpp>
 #include <atomic>
 #include <deque>
+#include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "worker.hpp"
 
@@ -25,8 +27,9 @@ class server {
   /// `memory` is the limit for entries. The limits for clients are derived from it: their
   /// connections may take a quarter as much, and the values on their way an eighth. The number of
   /// threads is reduced if they couldn't each get enough of that eighth.
-  server(const lifering::endpoint& at, unsigned threads, lifering::shards::node& node,
-         const lifering::shards::memory_store& items, std::size_t memory);
+  server(const lifering::endpoint& at, unsigned threads, const lifering::cluster& cluster,
+         lifering::shards::node& node, const lifering::shards::memory_store& items,
+         std::size_t memory);
   /// Answers the commands that are under way, and closes all connections.
   ~server();
 
@@ -43,6 +46,7 @@ class server {
  private:
   void accept();
   std::string general_stats() const;
+  void collect(std::vector<lifering::service_metric>& all) const;
 
   lifering::shards::node& node_;
   const lifering::shards::memory_store& items_;
@@ -54,6 +58,7 @@ class server {
   std::atomic<std::uint64_t> accepted_ = 0;
   std::atomic<std::uint64_t> rejected_ = 0;
   std::deque<worker> workers_;
+  lifering::listener metrics_;
 
   // Used on the first worker's thread.
   asio::ip::tcp::acceptor acceptor_;

@@ -159,10 +159,38 @@ std::optional<std::string> engine::try_read(std::string_view key, std::string_vi
   const shard_id shard = shard_of(key, settings());
   const std::lock_guard lock(mutex_);
   if (closed_) return std::nullopt;
-  machine_->set_time(clock_now());
+  const instant now = clock_now();
+  machine_->set_time(now);
   auto answer = machine_->try_read(shard, key, body);
   if (!answer || answer->result != outcome::done) return std::nullopt;
+  if (gate_ != nullptr && machine_->replicated(shard)) {
+    // Readers come back here several times in each lease, so that the group sees it is in use.
+    const instant until = now + duration(settings().lease) / 8;
+    gate_->open(shard, now, std::min(until, machine_->members().lease_until()));
+  }
   return std::move(answer->body);
+}
+
+void engine::admit_readers(read_gate& gate) {
+  const std::lock_guard lock(mutex_);
+  gate_ = &gate;
+}
+
+void engine::reassigned(shard_id shard) {
+  if (gate_ != nullptr) gate_->close(shard);
+}
+
+// A change of the view can shorten the lease. Requires the lock.
+void engine::limit_readers() {
+  if (gate_ == nullptr) return;
+  const bool serves = !closed_ && !machine_->members().ousted();
+  gate_->limit(serves ? machine_->members().lease_until() : instant{});
+}
+
+bool engine::owns(std::string_view key) {
+  const std::lock_guard lock(mutex_);
+  return machine_ &&
+         machine_->table()[shard_of(key, settings())].owner() == machine_->members().self();
 }
 
 result<> engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
@@ -204,6 +232,7 @@ void engine::feed(auto input) {
   if (!machine_) return;
   machine_->set_time(clock_now());
   input();
+  limit_readers();
   schedule_turn(std::move(lock));
 }
 
@@ -277,6 +306,7 @@ void engine::turn() {
     set_timer(
         std::min(machine_->next_deadline(), waiters_.empty() ? next_maintenance_ : now + tick));
   }
+  limit_readers();
   lock.unlock();
 
   network_.flush();

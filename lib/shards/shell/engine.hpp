@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "shards/machine.hpp"
+#include "shards/read_gate.hpp"
 #include "shards/shell/network.hpp"
 
 namespace lifering::shards::detail {
@@ -27,6 +28,10 @@ class engine final : effects, network::listener {
 
   void submit(request asked, std::chrono::milliseconds timeout, callback done);
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
+  /// From now on, try_read() opens the gate for shards that may be read without the lock. The gate
+  /// is closed before that right ends.
+  void admit_readers(read_gate& gate);
+  bool owns(std::string_view key);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void stop();
   std::optional<std::string> owner(std::string_view key);
@@ -47,6 +52,8 @@ class engine final : effects, network::listener {
 
   void send(session_id to, const message& what) override { network_.send(to, what); }
   void complete(call_id id, outcome result, std::string body) override;
+  void reassigned(shard_id shard) override;
+  void limit_readers();
   void on_connected(session_id to) override;
   void on_disconnected(session_id to) override;
   void on_refused(const std::string& address, instant dialed) override;
@@ -97,6 +104,7 @@ class engine final : effects, network::listener {
   // Guards the store and the members below. Only our thread makes the machine cause effects.
   std::mutex mutex_;
   status counters_;
+  read_gate* gate_ = nullptr;
   std::optional<machine> machine_;  ///< Empty once stopped.
   std::vector<std::pair<request, callback>> inbox_;
   std::vector<waiter> waiters_;

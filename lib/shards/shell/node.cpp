@@ -1,3 +1,4 @@
+#include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 
 #include "shards/shell/engine.hpp"
@@ -43,6 +44,28 @@ const char* explanation_of(std::error_code error) {
   return "the node has stopped";
 }
 
+void collect_node_metrics(detail::engine& from, const store& entries,
+                          std::vector<service_metric>& all) {
+  const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
+    all.push_back(
+        {name, help, {{"service", from.settings().name}}, counter, static_cast<double>(value)});
+  };
+  const status state = from.stats();
+  add("shards_owned", false, state.shards_owned, "Shards that this node owns.");
+  add("shards_moving", false, state.shards_moving, "Shards that have yet to move from or to it.");
+  add("shards_moved_entries", true, state.entries_sent, "Entries that it has sent to new holders.");
+  add("shards_lost", true, state.shards_lost,
+      "Shards started empty since their holders were gone.");
+  add("shards_forwarded", true, state.forwarded, "Requests sent to another node.");
+  add("shards_failed", true, state.failed, "Requests that ended with an error.");
+  if (const auto* memory = dynamic_cast<const memory_store*>(&entries)) {
+    const memory_store::usage used = memory->used();
+    add("shards_entries", false, used.entries, "Entries that it holds as owner or backup.");
+    add("shards_bytes", false, used.bytes, "The size of these entries.");
+    add("shards_evictions", true, used.evictions, "Live entries that were dropped to make room.");
+  }
+}
+
 }  // namespace
 
 void detail::check_request(std::string_view key, std::string_view request) {
@@ -60,9 +83,13 @@ result<std::string> detail::result_of(std::error_code error, std::string bytes) 
 
 node::node(cluster& members, store& entries, options settings)
     : executor_(get_executor(members)),
-      engine_(std::make_unique<detail::engine>(members, entries, std::move(settings))) {}
+      engine_(std::make_unique<detail::engine>(members, entries, std::move(settings))),
+      metrics_(monitor(members).add_collector(
+          [this, &entries](auto& all) { collect_node_metrics(*engine_, entries, all); })) {}
 
-node::~node() = default;
+node::~node() {
+  metrics_.remove();
+}
 
 void node::start_read(std::string key, std::string request, milliseconds timeout, callback done) {
   if (auto response = try_read(key, request)) return done({}, std::move(*response));

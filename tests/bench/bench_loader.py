@@ -1,0 +1,173 @@
+#!/usr/bin/env python3
+"""shards::cache beside groupcache, and then lifering-cache beside memcached, in about two minutes.
+
+    tests/bench/bench_loader.py [BUILD TREE [local|remote|restart|memcached]...]
+
+It needs root, for network namespaces. The tree, by default build/release, needs the targets bench_loader and lifering-cache.
+The yardsticks need golang-go, golang-github-golang-groupcache-dev, memcached and libmemcached-tools.
+The two caches take turns, since the speed of a shared machine drifts.
+Each figure is a median, with the range beside it.
+"""
+import ctypes
+import os
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+TURNS = 7
+CLONE_NEWNET = 0x40000000
+
+
+class Member:
+    """A process of bench_loader.cpp or of its twin in Go."""
+
+    def __init__(self, program, index, members, mebibytes=256, replicas=1):
+        self.command = [str(each) for each in (program, index, members, mebibytes, replicas)]
+        self.start()
+
+    def start(self):
+        self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.process.stdout.readline()
+
+    def ask(self, *words):
+        print(*words, file=self.process.stdin, flush=True)
+        return float(self.process.stdout.readline())
+
+    def stop(self):
+        self.process.communicate()
+
+    def processor_seconds(self):
+        # This is the clock of clock_getcpuclockid(), which includes threads that have ended.
+        return time.clock_gettime(~self.process.pid << 3 | 2)
+
+
+def settle(members):
+    for each in members:
+        print("settle", file=each.process.stdin, flush=True)
+    for each in members:
+        float(each.process.stdout.readline())
+
+
+def start_cluster(program, size, **settings):
+    members = [Member(program, index, size, **settings) for index in range(size)]
+    settle(members)
+    settle(members)
+    return members
+
+
+def stop(*clusters):
+    for members in clusters:
+        for each in members:
+            each.stop()
+
+
+def report(title, values, digits=2):
+    print(f"{title:<72}{statistics.median(values):9.{digits}f}  ({min(values):.{digits}f} to {max(values):.{digits}f})",
+          flush=True)
+
+
+def compare(title, unit, ours, theirs):
+    report(f"{title}: lifering, {unit}", ours, 1)
+    report(f"{title}: groupcache, {unit}", theirs, 1)
+    report(f"{title}: groupcache = 1", [a / b for a, b in zip(ours, theirs)])
+
+
+def in_own_network(function):
+    """Runs the function in a new network namespace, so that both caches can use the same ports at once."""
+    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
+        sys.exit("can't make a network namespace; run this as root")
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    return function()
+
+
+def local(programs):
+    clusters = [in_own_network(lambda: start_cluster(each, 2)) for each in programs]
+    for count in (2000, 200_000):
+        nanoseconds, gains = ([], []), ([], [])
+        keys = [members[0].ask("keys user:", count, "own") for members in clusters]
+        for members in clusters:
+            members[0].ask("get 1 32")
+        for _ in range(TURNS):
+            for side, (member, _) in enumerate(clusters):
+                passes = int(2_000_000 // keys[side])
+                before = member.processor_seconds()
+                alone = member.ask("get", passes, 1)
+                nanoseconds[side].append((member.processor_seconds() - before) / (passes * keys[side]) * 1e9)
+                gains[side].append(2 * alone / member.ask("get", 2 * passes, 2))
+        compare(f"a local hit among {count // 2} keys", "ns", *nanoseconds)
+        report("  hits of two threads, one thread = 1: lifering", gains[0])
+        report("  hits of two threads, one thread = 1: groupcache", gains[1])
+    stop(*clusters)
+
+
+def remote(programs):
+    clusters = [in_own_network(lambda: start_cluster(each, 2)) for each in programs]
+    for threads in (1, 16):
+        microseconds = ([], [])
+        for turn in range(TURNS):
+            for side, (asker, owner) in enumerate(clusters):
+                # Each key is asked for once, so that neither cache has a local copy of it.
+                prefix = f"{threads}:{turn}:"
+                owner.ask("keys", prefix, 10_000, "own")
+                owner.ask("get 1 16")
+                keys = asker.ask("keys", prefix, 10_000, "foreign")
+                loads = owner.ask("loads")
+                before = asker.processor_seconds() + owner.processor_seconds()
+                asker.ask("get 1", threads)
+                used = asker.processor_seconds() + owner.processor_seconds() - before
+                if (asker.ask("loads"), owner.ask("loads")) != (0, loads):
+                    sys.exit("a get that should have hit has called the loader")
+                microseconds[side].append(used / keys * 1e6)
+        compare(f"a hit on another member, {threads} at a time", "microseconds of both", *microseconds)
+    stop(*clusters)
+
+
+def hit_rate_after_restart(program, full):
+    members = start_cluster(program, 3, **({"mebibytes": 2, "replicas": 2} if full else {}))
+    count = 500 if full else 20_000
+
+    def get(prefix, keys):
+        members[0].ask("keys", prefix, keys, "all")
+        members[0].ask("get 1 16")
+
+    get("hot", count)
+    for turn in range(12 if full else 0):
+        get(f"cold{turn}:", 2500)
+        time.sleep(0.1)  # Local copies would keep the reads from the owners.
+        get("hot", count)
+    for each in members:
+        each.stop()
+        each.start()
+        settle([each])
+        settle(members)
+    get("hot", count)
+    loads = sum(each.ask("loads") for each in members)
+    stop(members)
+    return 1 - loads / count
+
+
+def restart(programs):
+    for full, title in ((False, "hit rate after a rolling restart"), (True, "the same for hot keys of a full cache")):
+        for name, program in zip(("lifering", "groupcache"), programs):
+            report(f"{title}: {name}", [in_own_network(lambda: hit_rate_after_restart(program, full))], 4)
+
+
+def main():
+    tree = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE / "../../build/release"
+    parts = sys.argv[2:] or ["local", "remote", "restart", "memcached"]
+    with tempfile.TemporaryDirectory() as work:
+        yardstick = Path(work) / "groupcache"
+        subprocess.run(["go", "build", "-o", yardstick, HERE / "yardstick/groupcache/main.go"], check=True,
+                       env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode"})
+        for part in (local, remote, restart):
+            if part.__name__ in parts:
+                part([tree / "bin/bench_loader", yardstick])
+    if "memcached" in parts:
+        in_own_network(lambda: subprocess.run(["bash", HERE / "bench_cache.sh", tree / "bin/lifering-cache"], check=True))
+
+
+main()

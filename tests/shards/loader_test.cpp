@@ -1,0 +1,333 @@
+// The loaders of shards::cache, and its hits that take no lock, on the in-memory network.
+#include <asio/use_future.hpp>
+#include <atomic>
+#include <deque>
+#include <future>
+#include <latch>
+#include <lifering/testing.hpp>
+#include <mutex>
+#include <thread>
+
+#include "loopback.hpp"
+#include "support/catch.hpp"
+
+namespace lifering_test {
+namespace {
+
+using std::chrono::milliseconds;
+
+bool soon(const std::function<bool()>& condition) {
+  return lifering::testing::eventually(condition, patience);
+}
+
+/// Keeps the loads of an asynchronous loader, so that the test can answer them.
+class load_desk {
+ public:
+  shards::async_loader loader() {
+    return {[this](shards::pending_load load) {
+      const std::lock_guard lock(mutex_);
+      loads_.push_back(std::move(load));
+    }};
+  }
+
+  std::size_t size() {
+    const std::lock_guard lock(mutex_);
+    return loads_.size();
+  }
+
+  shards::pending_load await(std::size_t index) {
+    REQUIRE(soon([&] { return size() > index; }));
+    const std::lock_guard lock(mutex_);
+    return loads_[index];
+  }
+
+ private:
+  std::mutex mutex_;
+  std::vector<shards::pending_load> loads_;
+};
+
+struct caching_member {
+  caching_member(const lifering::options& options, const shards::cache_node_options& settings)
+      : member(options) {
+    member.start();
+    node.emplace(member, settings);
+  }
+
+  lifering::cluster member;
+  std::optional<shards::cache_node> node;
+  std::optional<shards::cache> cache;
+};
+
+/// Members named "0", "1" and so on, each with the cache "test".
+struct cache_world {
+  cache_world(std::size_t count, auto load,
+              shards::cache_options settings = {.near_time = {}, .load_timeout = 2 * patience},
+              const shards::cache_node_options& shared = {.node = patient()}) {
+    while (members.size() < count) {
+      auto& added = members.emplace_back(network.options(std::to_string(members.size())), shared);
+      added.cache.emplace(*added.node, "test", load, settings);
+    }
+    for (auto& each : members) {
+      REQUIRE(soon([&] {
+        return each.member.members().size() == count && each.node->node().stats().nodes == count;
+      }));
+    }
+    for (int round = 0; round < 2; ++round) {
+      for (auto& each : members)
+        REQUIRE(each.node->node().wait_balanced(patience));
+    }
+  }
+
+  shards::cache& operator[](std::size_t index) { return *members[index].cache; }
+
+  std::string key_of(std::size_t index) {
+    std::string key;
+    REQUIRE(soon([&] { return (*this)[index].owner(key += 'k') == std::to_string(index); }));
+    return key;
+  }
+
+  /// Begins a get of a key that another member owns, and waits until it has had an answer.
+  auto begin_to_wait(std::size_t index, const std::string& key) {
+    const auto sent = [&] { return members[index].node->node().stats().forwarded; };
+    const auto before = sent();
+    auto value = (*this)[index].async_get(key, asio::use_future);
+    REQUIRE(soon([&] { return sent() >= before + 2; }));
+    return value;
+  }
+
+  double metric(const std::string& name) {
+    double sum = 0;
+    for (auto& each : members) {
+      for (const auto& row : lifering::monitor(each.member).service_metrics())
+        sum += row.name == name ? row.value : 0;
+    }
+    return sum;
+  }
+
+  lifering::testing::network network;
+  std::deque<caching_member> members;
+};
+
+TEST_CASE("a get ends at its deadline, and its load goes on for the others") {
+  load_desk desk;
+  cache_world world(1, desk.loader());
+  auto waiting = world[0].async_get("key", asio::use_future);
+  CHECK(world[0].get("key", milliseconds{1}).error == lifering::errc::timed_out);
+  CHECK(world[0].get_many({"key"}, milliseconds{1}).at(0).error == lifering::errc::timed_out);
+  desk.await(0).finish("value");
+  desk.await(0).fail("only the first answer counts");
+  CHECK(waiting.get().or_throw() == "value");
+  CHECK(desk.size() == 1);
+}
+
+TEST_CASE("a failed load reaches the waiters of all members, and is not cached") {
+  load_desk desk;
+  cache_world world(3, desk.loader());
+  const std::string key = world.key_of(0);
+  auto first = world[0].async_get(key, asio::use_future);
+  const auto load = desk.await(0);
+  auto second = world.begin_to_wait(1, key);
+  auto third = world.begin_to_wait(2, key);
+  load.fail("the database is down", std::make_error_code(std::errc::connection_refused));
+  CHECK(first.get().message == "the database is down");
+
+  // The others get the failure even if the next load has begun before they look.
+  auto next = world[0].async_get(key, asio::use_future);
+  for (const auto& failure : {second.get(), third.get()}) {
+    CHECK(failure.error == std::errc::connection_refused);
+    CHECK(failure.message == "the database is down");
+  }
+  const auto repeated = desk.await(1);
+  auto later = world.begin_to_wait(1, key);
+  repeated.finish("value");
+  CHECK(next.get().or_throw() == "value");
+  CHECK(later.get().or_throw() == "value");
+  CHECK(desk.size() == 2);
+  CHECK(world.metric("cache_load_failures") == 1);
+}
+
+TEST_CASE("a load that hangs is given up, and its thread is replaced") {
+  std::latch released(1);
+  std::atomic<int> loads = 0;
+  const auto load = [&](const std::string&) {
+    if (loads++ == 0) released.wait();
+    return "value";
+  };
+  cache_world world(1, load, {.load_timeout = milliseconds{100}, .loaders = 1});
+  CHECK(soon([&] { return world[0].get("key", patience).value == "value"; }));
+  CHECK(world[0].stats().load_failures >= 1);
+  released.count_down();
+}
+
+TEST_CASE("slow loads don't hold up a quick one") {
+  std::latch released(1);
+  const auto load = [&](const std::string& key) {
+    if (key != "quick") released.wait();
+    return key;
+  };
+  cache_world world(1, load);
+  for (int i = 0; i < 20; ++i)
+    world[0].async_get(std::to_string(i), [](const auto&) {});
+  CHECK(world[0].get("quick", patience).value == "quick");
+  released.count_down();
+}
+
+TEST_CASE("another member takes a load over when gossip has lost the loading member") {
+  load_desk desk;
+  cache_world world(3, desk.loader());
+  const std::string key = world.key_of(0);
+  auto lost = world[2].async_get(key, asio::use_future);
+  desk.await(0);
+  auto waiting = world.begin_to_wait(1, key);
+  world.members[2].member.stop();
+  desk.await(1).finish("value");  // This waits for less than the load's timeout.
+  CHECK(waiting.get().or_throw() == "value");
+}
+
+TEST_CASE("get_many gives the batch loader all missing keys at once") {
+  std::atomic<std::size_t> calls = 0;
+  std::atomic<std::size_t> loaded = 0;
+  const auto load = [&](std::vector<shards::pending_load> loads) {
+    ++calls;
+    loaded += loads.size();
+    for (const auto& each : loads) {
+      if (each.key() != "forgotten") each.finish("value " + each.key());
+    }
+  };
+  cache_world world(2, shards::batch_loader{load});
+  world[1].set("0", "value 0").or_throw();
+  std::vector<std::string> keys;
+  for (int i = 0; i < 50; ++i)
+    keys.push_back(std::to_string(i % 40));
+  keys.push_back("forgotten");
+  const auto values = world[0].get_many(keys);
+  for (std::size_t i = 0; i < 50; ++i)
+    CHECK(values.at(i).or_throw() == "value " + keys[i]);
+  CHECK(values.at(50).error == lifering::errc::canceled);
+  CHECK(calls == 1);
+  CHECK(loaded == 40);
+  CHECK(world[1].async_get_many({"7", "8"}, asio::use_future).get().at(1).value == "value 8");
+  CHECK(world[1].get_many({}).empty());
+  CHECK(calls == 1);
+}
+
+TEST_CASE("a loader chooses each key's expiry, and may say that a key has no value") {
+  std::atomic<int> loads = 0;
+  const auto load = [&](const std::string& key) -> shards::loaded {
+    const std::string number = std::to_string(++loads);
+    if (key == "absent") return std::nullopt;
+    if (key == "huge") return std::string(shards::value_size_max, 'v');
+    if (key == "lasting") return number;
+    return {number, milliseconds{key == "brief" ? 1 : 0}};
+  };
+  cache_world world(2, load);
+  CHECK(world[0].get("lasting").value == "1");
+  for (const std::size_t index : {0U, 1U, 0U, 1U})
+    CHECK(world[index].get("absent").error == lifering::errc::not_found);
+  CHECK(world[0].get("unkept").value == "3");
+  CHECK(world[0].get("unkept").value == "4");
+  CHECK(world.metric("cache_hits") == 3);
+  CHECK(world.metric("cache_misses") == 4);
+  CHECK(world.metric("cache_loads") == 4);
+  auto& owner = world[std::stoul(world[0].owner("brief").value())];
+  CHECK(soon([&] { return owner.get("brief").value == "6"; }));
+  CHECK(world[1].get("lasting").value == "1");
+  CHECK(world[0].get("huge").error == std::errc::value_too_large);
+}
+
+TEST_CASE("set replaces near copies, and wins against a load that is under way") {
+  load_desk desk;
+  cache_world world(2, desk.loader(), {.near_time = milliseconds{20}, .load_timeout = patience});
+  const std::string key = world.key_of(0);
+  auto loading = world[1].async_get(key, asio::use_future);
+  const auto load = desk.await(0);
+  world[0].set(key, "new").or_throw();
+  load.finish("old");
+  CHECK(loading.get().or_throw() == "old");
+  CHECK(world[1].get(key).value == "new");
+  world[0].async_set(key, std::nullopt, asio::use_future).get().or_throw();
+  CHECK(world[1].get(key).error == lifering::errc::not_found);
+  CHECK_THROWS_AS(world[0].set(key, std::string(shards::value_size_max, 'v')), std::system_error);
+}
+
+TEST_CASE("a load may be answered after its cache and its node are gone") {
+  load_desk desk;
+  {
+    cache_world world(1, desk.loader());
+    auto waiting = world[0].async_get("key", asio::use_future);
+    desk.await(0);
+    world.members[0].cache.reset();
+    CHECK(waiting.get().error == lifering::errc::stopped);
+  }
+  desk.await(0).finish("late");
+}
+
+TEST_CASE("hits without a lock never show a replaced value while their shard moves") {
+  const unsigned replicas = GENERATE(1U, 2U);
+  cache_world world(2, [](const std::string&) { return "0"; },
+                    {.near_time = {}, .load_timeout = patience}, {.node = patient(replicas)});
+  const std::string key = world.key_of(0);
+  std::atomic<int> newest = 0;  // That anybody has stored or seen.
+  std::atomic<int> old_values = 0;
+  const auto note = [&](int seen) {
+    for (int known = newest; known < seen && !newest.compare_exchange_weak(known, seen);) {
+    }
+  };
+  const auto read = [&](std::size_t index) {
+    const int least = newest;
+    const int seen = std::stoi(world[index].get(key).or_throw());
+    if (seen < least) ++old_values;
+    note(seen);
+  };
+  read(0);
+  std::vector<std::jthread> readers;
+  for (const std::size_t index : {0U, 1U}) {
+    readers.emplace_back([&, index](const std::stop_token& stop) {
+      while (!stop.stop_requested())
+        read(index);
+    });
+  }
+  for (int number = 1; number <= 40; ++number) {
+    if (number == 20) world.members[0].member.drain();
+    if (number == 30) REQUIRE(soon([&] { return world[0].owner(key) == "1"; }));
+    world[1].set(key, std::to_string(number)).or_throw();
+    note(number);
+    read(0);
+  }
+  readers.clear();
+  CHECK(old_values == 0);
+}
+
+TEST_CASE("hits without a lock end with the lease") {
+  auto settings = patient();
+  settings.lease = milliseconds{500};
+  settings.peer_timeout = milliseconds{500};
+  cache_world world(3, [](const std::string&) { return "loaded"; },
+                    {.near_time = {}, .load_timeout = patience}, {.node = settings});
+  const std::string key = world.key_of(2);
+  REQUIRE(soon([&] { return world[0].set(key, "old") && world[2].get(key).value == "old"; }));
+  world.network.partition({"2"});
+  REQUIRE(soon([&] { return !!world[0].set(key, "new"); }));
+  CHECK(world[2].get(key).value != "old");
+}
+
+TEST_CASE("hits without a lock keep their entry from eviction") {
+  const auto load = [](const std::string&) { return std::string(1000, 'v'); };
+  auto settings = patient();
+  settings.shard_bits = 12;  // Few hot keys share a shard with a cold one, whose load closes it.
+  cache_world world(1, load, {.near_time = {}, .load_timeout = patience},
+                    {.memory = 64 << 10, .node = settings});
+  for (int i = 0; i < 10; ++i)
+    world[0].get("hot " + std::to_string(i)).or_throw();
+  for (int round = 0; round < 10; ++round) {
+    for (int i = 0; i < 10; ++i)
+      world[0].get("hot " + std::to_string(i)).or_throw();
+    for (int i = 0; i < 15; ++i)
+      world[0].get("cold " + std::to_string(15 * round + i)).or_throw();
+  }
+  CHECK(world[0].stats().loads == 160);
+  CHECK(world.metric("shards_evictions") >= 100);
+}
+
+}  // namespace
+}  // namespace lifering_test
