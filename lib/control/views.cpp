@@ -1,5 +1,6 @@
 // The routes that only read.
 #include <algorithm>
+#include <lifering/routing.hpp>
 
 #include "control/routes.hpp"
 
@@ -62,20 +63,8 @@ ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_nod
 /// The reason why a load balancer should send no requests to this member, or an empty string if it
 /// is ready.
 std::string_view reason_not_ready(const cluster& of) {
-  // This check comes first because it takes no lock, which a stuck thread might be holding.
-  if (monitor(of).protocol_lag() > protocol_lag_max) return "stuck: its protocol makes no progress";
-  if (!monitor(of).running()) return "not running";
+  if (const auto reason = reason_out_of_touch(of, false); !reason.empty()) return reason;
   const auto self = of.self();
-  if (!self.present()) return "out of the cluster";
-  const auto now = monitor(of).connectivity();
-  if (now == connectivity::refused ||
-      (now == connectivity::isolated && !monitor(of).settings().serve_alone))
-    return to_string(now);
-  // A member whose peers have all failed may be the one that is cut off, while the others go on
-  // serving its keys. It waits for them for as long as they count as missing.
-  if (now == connectivity::alone && !monitor(of).settings().serve_alone &&
-      std::ranges::count(monitor(of).missing(), member_state::failed, &member::state) > 0)
-    return to_string(now);
   for (const auto& [name, report] : monitor(of).service_reports())
     if (!report.available) return "not able to serve requests";
   if (self.phase == member_phase::joining &&
@@ -86,6 +75,23 @@ std::string_view reason_not_ready(const cluster& of) {
 
 }  // namespace
 
+std::string_view reason_out_of_touch(const cluster& of, bool distrust_isolated) {
+  // This check comes first because it takes no lock, which a stuck thread might be holding.
+  if (monitor(of).protocol_lag() > protocol_lag_max) return "stuck: its protocol makes no progress";
+  if (!monitor(of).running()) return "not running";
+  if (!of.self().present()) return "out of the cluster";
+  const auto now = monitor(of).connectivity();
+  if (now == connectivity::refused ||
+      (now == connectivity::isolated && (distrust_isolated || !monitor(of).settings().serve_alone)))
+    return to_string(now);
+  // A member whose peers have all failed may be the one that is cut off, while the others go on
+  // serving its keys. It waits for them for as long as they count as missing.
+  if (now == connectivity::alone && !monitor(of).settings().serve_alone &&
+      std::ranges::count(monitor(of).missing(), member_state::failed, &member::state) > 0)
+    return to_string(now);
+  return {};
+}
+
 response get_page(context&, const request&) {
   return {.content_type = "text/html; charset=utf-8", .body = std::string(to_html())};
 }
@@ -93,9 +99,11 @@ response get_page(context&, const request&) {
 response get_members(context& on, const request& asked) {
   const auto& settings = monitor(on.cluster).settings();
   const auto peers = monitor(on.cluster).agreement().peers;
+  const auto missing = monitor(on.cluster).missing();
   auto rows = json::array();
   for (const auto& each : listed_members(on, flag_of(asked, "all"))) {
     json row = each;
+    row["missing"] = std::ranges::binary_search(missing, each.name, {}, &member::name);
     for (const char* unknown : {"since", "heard", "rtt", "ring"})
       row[unknown] = nullptr;
     const auto since =
@@ -113,13 +121,16 @@ response get_members(context& on, const request& asked) {
                 {"members", std::move(rows)}});
 }
 
-response get_ring(context& on, const request&) {
+response get_ring(context& on, const request& asked) {
+  const auto name = ring_name_of(on, asked);
   auto& cache = on.ring_cache;
   const std::lock_guard lock(cache.mutex);
-  const auto ring = on.cluster.ring().keep();
+  const auto ring = on.cluster.ring(name).keep();
   std::vector<ring_node> nodes;
-  for (const auto& each : listed_members(on, false))
-    nodes.push_back({each.name, each.weight, each.zone});
+  for (const auto& each : listed_members(on, false)) {
+    if (name.empty() || each.services.contains(name))
+      nodes.push_back({each.name, each.weight, each.zone, 0, each.claims_on(name)});
+  }
   if (cache.fingerprint == ring.fingerprint() && cache.nodes == nodes) return cache.answer;
 
   auto current = shares_by_name(ring);
@@ -140,12 +151,13 @@ response get_owner(context& on, const request& asked) {
   const auto& key = parameter(asked, "key");
   const auto count = static_cast<std::size_t>(number_of(asked, "n", 3, owners_max));
   json answer{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
-  const auto owners = on.cluster.owners(key, count);
+  const auto ring = ring_name_of(on, asked);
+  auto owners = routing(on.cluster, ring).owners(key, count);
   for (const auto& each : owners)
     answer["owners"].push_back(each.name);
   if (!owners.empty()) {
     answer["owner"] = owners.front().name;
-    answer["service"] = owners.front().service;
+    answer["service"] = ring.empty() ? owners.front().service : owners.front().services[ring];
   }
   return reply(answer);
 }
