@@ -290,12 +290,14 @@ void group::admit(const participant& newcomer) {
     if (newcomer.id != self()) peers_.at(newcomer.id).address = newcomer.address;
   } else if (view_.members.size() < nodes_max) {
     view_.members.insert(position, newcomer);
+    // Its connections take longer to open the more nodes there are.
+    const duration connect_time = shared_.settings.lease * (2 + std::ssize(peers_) / 10);
     const channel link([this, id = newcomer.id](const message& what) { transmit(id, what); });
     peers_.emplace(newcomer.id, peer{.link = link,
                                      .address = newcomer.address,
                                      .added = shared_.now,
                                      .heard = shared_.now,
-                                     .relay_at = shared_.now + 2 * shared_.settings.lease});
+                                     .relay_at = shared_.now + connect_time});
   }
 }
 
@@ -436,13 +438,16 @@ void group::expel_failed() {
   }
   const bool may_expel = has_lease() && shared_.now >= no_expulsion_until_;
   // A peer that gossip still reaches may be behind a broken link, for which relays are tried first.
+  // A newcomer gets longer, since it has to connect to everybody.
   const duration blocked_time =
       std::min<duration>(2 * reconnect_time(), shared_.settings.partition_timeout);
   std::vector<tombstone> failed;
   for (const auto& [id, other] : peers_) {
     if (!other.refused_at && !other.awaited_since) continue;
     const bool absent = !discovered_.contains(other.address);
-    const duration patience = absent ? shared_.settings.lease : blocked_time;
+    const bool has_answered = other.lease_until != instant{};
+    duration patience = has_answered ? blocked_time : shared_.settings.partition_timeout;
+    if (absent) patience = shared_.settings.lease;
     if (absent && other.refused_at) {
       failed.push_back({id, view_.round, fate::ended});
     } else if (silent_for(other, patience) && may_expel && !cut_off()) {

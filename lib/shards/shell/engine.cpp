@@ -11,7 +11,9 @@ namespace {
 
 using namespace std::chrono_literals;
 
+/// The work of maintenance grows with the number of nodes, so a large group does it less often.
 constexpr duration maintenance_interval = 100ms;
+constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration fault_log_interval = 10s;
 /// How long a founder waits for members that have not published a node, and may be about to.
 constexpr duration founding_delay = 2s;
@@ -271,7 +273,9 @@ void engine::turn() {
     const std::uint32_t round = machine_->members().current().round;
     if (std::exchange(maintained_round_, round) != round || maintain) {
       addresses = machine_->members().addresses();
-      next_maintenance_ = now + maintenance_interval;
+      next_maintenance_ =
+          now + std::max<duration>(maintenance_interval,
+                                   maintenance_interval_per_node * std::ssize(*addresses));
       report_to_cluster();
     }
     instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);

@@ -9,7 +9,11 @@
 namespace lifering::shards::detail {
 namespace {
 
-constexpr duration handshake_timeout = std::chrono::seconds{2};
+/// Short, so that we find a host soon after a partition has healed.
+constexpr duration connect_timeout = std::chrono::seconds{2};
+/// Long, because a peer that has accepted the connection is there, and dialing it again would only
+/// add to its load.
+constexpr duration handshake_timeout = std::chrono::seconds{20};
 constexpr std::ptrdiff_t handshakes_max = 128;
 constexpr std::size_t connections_max = 3 * nodes_max;
 constexpr std::size_t read_size = 64 << 10;
@@ -33,6 +37,8 @@ struct network::connection {
   std::shared_ptr<stream> bytes;
   framing frames;
   const instant began = clock_now();
+  instant deadline =
+      began + (dialed ? connect_timeout : handshake_timeout);  ///< For the handshake.
   std::vector<char> input;
   std::size_t filled = 0;
   std::size_t written = 0;
@@ -64,7 +70,7 @@ void network::maintain(std::set<std::string> addresses) {
   wanted_ = std::move(addresses);
   const instant now = clock_now();
   for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
-    const bool overdue = link->frames.peer() == 0 && now > link->began + handshake_timeout;
+    const bool overdue = link->frames.peer() == 0 && now > link->deadline;
     const bool unwanted = link->dialed && !wanted_.contains(link->address);
     if (overdue && link->dialed && !unwanted) {
       events_.on_fault("the node at " + link->address +
@@ -90,6 +96,7 @@ void network::dial_missing() {
       if (link->closed) return;
       if (error == std::errc::connection_refused) events_.on_refused(link->address, link->began);
       if (error) return close(link);
+      link->deadline = clock_now() + handshake_timeout;
       read(link);
       write(link);
     });
