@@ -101,10 +101,14 @@ void measure(pid_t server, std::size_t client_count, std::size_t member_count) {
   for (int change = 0; change < 10; ++change, std::this_thread::sleep_for(1s)) {
     const auto start = steady_clock::now();
     used = processor_milliseconds(server);
+    const auto used_here = processor_milliseconds(::getpid());
     change % 2 == 0 ? changing.drain() : changing.ready();
     await_ring_of(member_count - (change % 2 == 0 ? 1 : 0));
-    std::printf("%zu clients had the change after %.0f ms; the member computed for %.0f ms\n",
-                client_count, milliseconds_since(start), processor_milliseconds(server) - used);
+    std::printf(
+        "%zu clients had the change after %.0f ms; the member computed for %.0f ms, and "
+        "this process for %.0f ms\n",
+        client_count, milliseconds_since(start), processor_milliseconds(server) - used,
+        processor_milliseconds(::getpid()) - used_here);
   }
   prober = {};
   std::ranges::sort(probes);

@@ -74,6 +74,18 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.await_text("#detail", "victim failed")
     eventually(lambda: browser.evaluate("!document.querySelector('#ring .alarm, #members .alarm')"))
 
+    # The metrics of services become tables. The agent has no such service, so the page's request is answered here.
+    metrics = [{"name": f"cache_{name}", "help": "", "labels": labels, "value": value} for name, labels, value in [
+        ("fill", {}, 0.256), ("hits", {"cache": "users"}, 1234567), ("hits", {"cache": HOSTILE}, 1),
+        ("misses", {"cache": "users"}, 2)]]
+    browser.evaluate("const real = fetch; fetch = (url, how) => url.pathname === '/services'"
+                     f" ? Promise.resolve(Response.json({json.dumps({'metrics': metrics})})) : real(url, how)")
+    browser.await_text("#services", "1,234,567")
+    assert browser.evaluate("""[...document.querySelectorAll('#services tr')].map(
+        row => [...row.cells].map(cell => cell.textContent))""")[:5] == [
+        ["Fill"], ["0.26"], ["Cache", "Hits", "Misses"], ["users", "1,234,567", "2"], [HOSTILE, "1", ""]]
+    assert not browser.exceptions, browser.exceptions
+
 # The read token, as the browser's password, opens the page and its stream of events.
 with Browser() as browser, Cluster(sys.argv[1]) as cluster, tempfile.NamedTemporaryFile("w") as token:
     print("token-for-reading", file=token, flush=True)
