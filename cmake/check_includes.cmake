@@ -37,6 +37,7 @@ set(rules
   "lib/control                   : std impure system public base control local sodium"
   "lib/ring                      : std impure system value base ring"
   "lib/shards/shell              : std impure system public base shards asio"
+  "lib/shards/ownership          : std impure value base shards"
   "lib/shards/framing.cpp        : std value base shards sodium"
   "lib/shards/key_hash.cpp       : std base shards sodium"
   "lib/shards/memory_store.cpp   : std impure value shards"

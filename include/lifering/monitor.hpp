@@ -33,6 +33,15 @@ struct service_report {
 
   /// The members for which a move of data is waiting at the moment. `lifering status` names them.
   member_names waiting_for{};
+
+  /// A few words for `lifering status`, such as "12 active keys, 3 shards moving".
+  std::string summary{};
+};
+
+/// What a member asks of the services that are built on it; see monitor::on_command().
+enum class service_command : std::uint8_t {
+  leave,         ///< cluster::leave() has begun.
+  force_quorum,  ///< Go on without a majority that is lost for good; see ownership::force_quorum().
 };
 
 LIFERING_API std::string to_string(const service_report& report);
@@ -134,11 +143,19 @@ class LIFERING_API monitor {
   /// Replaces the report of the service with this name, or withdraws it if `report` is empty.
   /// Reports move no keys and are not gossiped. The control address reads them: /ready succeeds
   /// only if every service is available, and `lifering status`, `drain --wait` and `rolling` also
-  /// need every service to have settled in our current phase.
+  /// need every service to have settled in our current phase. So do cluster::leave(), and
+  /// cluster::agreed() while we drain, but they don't wait for a service that is not available.
   void report_service(const std::string& name, std::optional<service_report> report) const;
 
   /// The current reports, by the name of the service.
   std::map<std::string, service_report> service_reports() const;
+
+  /// Registers a service's function for commands. It may be called on the protocol's thread, so it
+  /// must not block. Call remove() on the result before you destroy what the function uses.
+  listener on_command(std::function<void(service_command)> obey) const;
+
+  /// Passes a command to all these functions, and returns how many there are.
+  std::size_t command_services(service_command command) const;
 
   /// Registers a function that appends a service's metrics to a list. The control address serves
   /// them in /metrics and shows them on the status page. The function is called by

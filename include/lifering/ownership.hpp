@@ -47,7 +47,7 @@
 //     make every write conditional on that epoch, as examples/tenant_service does.
 //   - After `lose`, what the member had not stored is gone. A network outage or a pause of more
 //   than
-//     two thirds of the lease can cause that, even if no other member takes over.
+//     half the lease can cause that, even if no other member takes over.
 //   - Two groups can be founded apart, and each then holds all keys until they meet. Members found
 //     a group when they find none, so a process that starts while it is cut off founds its own. Set
 //     the cluster's `options::bootstrap_expect` to prevent that: a group is then founded only by

@@ -395,7 +395,7 @@ void engine::close() {
   tick_due_ = base::never;
   publisher_->close();
   inspections_.clear();
-  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health})
+  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health, &timers_->services})
     timer->cancel();
   refresh_measurements();
   // Posted, so that it runs after the completions that the ring builder's thread has posted.
@@ -484,9 +484,9 @@ void engine::agree(swim::command_id id, base::duration timeout) {
     return finish(id, {errc::stopped, "this member has left"});
   post_when_published([this, id, deadline = steady_now() + timeout](engine&) {
     if (!operations_.contains(id)) return;  // Canceled meanwhile.
-    issue(swim::agree_command{id, time_until(deadline)}, [this, id](const swim::completed& done) {
+    issue(swim::agree_command{id, time_until(deadline)}, [=, this](const swim::completed& done) {
       refresh_peers();
-      finish(id, to_outcome(done));
+      await_services(deadline, to_outcome(done), [this, id](outcome all) { finish(id, all); });
     });
   });
 }
@@ -499,10 +499,41 @@ void engine::leave(swim::command_id id, base::duration timeout) {
   if (leaving_->announced)  // The protocol is leaving already, and only adopts the new deadline.
     return issue(swim::leave_command{new_id(), timeout}, [](const swim::completed&) {});
   if (!state_.self->present()) return announce_leave(id, {});  // We are in no ring.
-  post_when_published([=, this](engine&) {
-    issue(swim::agree_command{new_id(), time_until(deadline - timeout / 4)},
-          [=, this](const swim::completed& done) { announce_leave(id, to_outcome(done)); });
+  command_services(service_command::leave);
+  post_when_published([=, this, until = deadline - timeout / 4](engine&) {
+    issue(swim::agree_command{new_id(), time_until(until)}, [=, this](const swim::completed& done) {
+      await_services(until, to_outcome(done), [=, this](outcome all) { announce_leave(id, all); });
+    });
   });
+}
+
+/// While we drain or leave, waits until the services have handed their data over. Then calls `then`
+/// with `so_far`, or with an error if that is a success and the deadline has passed.
+void engine::await_services(base::time_point deadline, outcome so_far,
+                            std::function<void(outcome)> then) {
+  services_waits_.push_back({deadline, std::move(so_far), std::move(then)});
+  check_services();
+}
+
+void engine::check_services() {
+  constexpr std::chrono::milliseconds poll_interval{10};
+  member_names busy;
+  if (leaving_ || role_.phase == member_phase::draining) {
+    for (const auto& [name, report] : service_reports())
+      if (report.available && report.settled_in != role_.phase) busy.push_back(name);
+  }
+  for (services_wait& each : std::exchange(services_waits_, {})) {
+    if (!busy.empty() && !each.so_far.error) {
+      if (steady_now() < each.deadline) {
+        services_waits_.push_back(std::move(each));
+        continue;
+      }
+      each.so_far = {errc::timed_out, base::name_list(busy) + " had not handed everything over"};
+    }
+    each.then(std::move(each.so_far));
+  }
+  if (!services_waits_.empty())
+    schedule(timers_->services, steady_now() + poll_interval, [](engine& e) { e.check_services(); });
 }
 
 /// The second half of a leave, which tells the peers. Several calls of leave() may share one leave;
@@ -513,11 +544,12 @@ void engine::announce_leave(swim::command_id id, outcome agreement) {
   if (!agreement.lagging.empty()) {
     agreement.reason =
         "the ring without us was not confirmed by " + base::name_list(agreement.lagging);
-    log_(log_level::warning, "Leaving, although " + agreement.reason + '.');
   }
+  const bool incomplete = agreement.error == errc::timed_out;
+  if (incomplete) log_(log_level::warning, "Leaving, although " + agreement.reason + '.');
   issue(swim::leave_command{new_id(), time_until(leaving_->deadline)},
         [=, this](const swim::completed& done) {
-          auto result = agreement.lagging.empty() ? to_outcome(done) : agreement;
+          auto result = incomplete ? agreement : to_outcome(done);
           result.count = done.count;
           for (const auto call : leaving_->calls)
             finish(call, result);
@@ -611,21 +643,9 @@ std::map<std::string, service_report> engine::service_reports() const {
   return service_reports_;
 }
 
-listener engine::add_collector(collector collect) {
-  const std::lock_guard lock(collectors_->mutex);
-  const std::uint64_t id = ++collectors_->last_id;
-  collectors_->by_id.emplace(id, std::move(collect));
-  return listener([table = collectors_, id] {
-    const std::lock_guard removing(table->mutex);
-    table->by_id.erase(id);
-  });
-}
-
 std::vector<service_metric> engine::service_metrics() const {
   std::vector<service_metric> all;
-  const std::lock_guard lock(collectors_->mutex);
-  for (const auto& [id, collect] : collectors_->by_id)
-    collect(all);
+  collectors_.call_all(all);
   std::ranges::stable_sort(all, {}, &service_metric::name);
   return all;
 }

@@ -39,6 +39,38 @@ inline base::time_point steady_now() {
   return base::time_point(std::chrono::steady_clock::now().time_since_epoch());
 }
 
+/// Functions that services have registered. Their handles may outlive the table. The mutex is held
+/// while a function runs, so that its removal waits for it.
+template <class Argument>
+class function_table {
+ public:
+  listener add(std::function<void(Argument)> function) {
+    const std::lock_guard lock(state_->mutex);
+    const std::uint64_t id = ++state_->last_id;
+    state_->by_id.emplace(id, std::move(function));
+    return listener([table = state_, id] {
+      const std::lock_guard removing(table->mutex);
+      table->by_id.erase(id);
+    });
+  }
+
+  /// Returns the number of functions.
+  std::size_t call_all(Argument argument) const {
+    const std::lock_guard lock(state_->mutex);
+    for (const auto& [id, function] : state_->by_id)
+      function(argument);
+    return state_->by_id.size();
+  }
+
+ private:
+  struct state {
+    std::mutex mutex;
+    std::map<std::uint64_t, std::function<void(Argument)>> by_id;
+    std::uint64_t last_id = 0;
+  };
+  const std::shared_ptr<state> state_ = std::make_shared<state>();
+};
+
 /// The protocol runs on one Asio strand. Other threads post tasks to that strand, and read copies
 /// of the protocol's state under a mutex. Every task collects its changes in one batch and ends
 /// with commit(), which hands that batch to the publisher.
@@ -107,7 +139,11 @@ class engine : public std::enable_shared_from_this<engine> {
   void report_service(const std::string& name, std::optional<service_report> report);
   std::map<std::string, service_report> service_reports() const;
   using collector = std::function<void(std::vector<service_metric>&)>;
-  listener add_collector(collector collect);
+  listener add_collector(collector collect) { return collectors_.add(std::move(collect)); }
+  listener on_command(std::function<void(service_command)> obey) {
+    return command_listeners_.add(std::move(obey));
+  }
+  std::size_t command_services(service_command given) { return command_listeners_.call_all(given); }
   std::vector<service_metric> service_metrics() const;
   std::vector<rejection> rejections() const;
 
@@ -167,6 +203,8 @@ class engine : public std::enable_shared_from_this<engine> {
   void issue(Command command, continuation then);
   void post_when_published(task work);
   void join_in_background();
+  void await_services(base::time_point deadline, outcome so_far, std::function<void(outcome)> then);
+  void check_services();
   void announce_leave(swim::command_id id, outcome agreement);
   role effective_role() const;
   bool may_own_keys() const {
@@ -209,14 +247,8 @@ class engine : public std::enable_shared_from_this<engine> {
   std::atomic<base::time_point> tick_due_{base::never};  ///< When tick() should run next.
   log_queue log_queue_;
 
-  /// Shared with the handles of add_collector(), which may outlive the engine. The mutex is held
-  /// while a collector runs, so that its removal waits for it.
-  struct collector_table {
-    std::mutex mutex;
-    std::map<std::uint64_t, collector> by_id;
-    std::uint64_t last_id = 0;
-  };
-  const std::shared_ptr<collector_table> collectors_ = std::make_shared<collector_table>();
+  function_table<std::vector<service_metric>&> collectors_;
+  function_table<service_command> command_listeners_;
 
   mutable std::mutex mutex_;  ///< Held to write this group, and to read it off the strand.
   std::condition_variable lifecycle_changed_;
@@ -238,8 +270,8 @@ class engine : public std::enable_shared_from_this<engine> {
   status_log status_log_;
   std::shared_ptr<net::driver> driver_;
   struct timers {
-    explicit timers(const net::driver::strand& on) : tick(on), ring(on), health(on) {}
-    net::io::timer tick, ring, health;
+    explicit timers(const net::driver::strand& on) : tick(on), ring(on), health(on), services(on) {}
+    net::io::timer tick, ring, health, services;
   };
   std::optional<timers> timers_;
   std::unique_ptr<peers_file> peers_file_;
@@ -251,6 +283,12 @@ class engine : public std::enable_shared_from_this<engine> {
   health_rule health_;
   std::optional<swim::command_id> background_join_;  ///< For `options::seeds`. It may have ended.
   bool has_joined_ = false;  ///< This instance has joined or founded a cluster.
+  struct services_wait {
+    base::time_point deadline;
+    outcome so_far;
+    std::function<void(outcome)> then;
+  };
+  std::vector<services_wait> services_waits_;
   struct pending_leave {
     std::vector<swim::command_id> calls;
     base::time_point deadline;  ///< The earliest deadline of these calls.

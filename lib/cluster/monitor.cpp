@@ -111,6 +111,14 @@ std::map<std::string, service_report> monitor::service_reports() const {
   return engine::of(*cluster_).service_reports();
 }
 
+listener monitor::on_command(std::function<void(service_command)> obey) const {
+  return engine::of(*cluster_).on_command(std::move(obey));
+}
+
+std::size_t monitor::command_services(service_command command) const {
+  return engine::of(*cluster_).command_services(command);
+}
+
 listener monitor::add_collector(std::function<void(std::vector<service_metric>&)> collect) const {
   return engine::of(*cluster_).add_collector(std::move(collect));
 }

@@ -105,7 +105,7 @@ std::string to_string(const query_result& replies) {
 
 std::string to_string(const service_report& report) {
   return fields("available", report.available, "settled_in", report.settled_in, "waiting_for",
-                report.waiting_for);
+                report.waiting_for, "summary", report.summary);
 }
 
 std::string to_string(const metric& row) {

@@ -13,7 +13,7 @@ namespace {
 /// The members that have not confirmed our ring within the timeout. Throws any other error.
 member_names lagging_members(cluster& of, std::chrono::milliseconds timeout) {
   const auto agreed = of.agreed(timeout);
-  return agreed.value.empty() ? agreed.or_throw() : agreed.value;
+  return agreed.error == errc::timed_out ? agreed.value : agreed.or_throw();
 }
 
 response change_phase(cluster& of, const request& asked, member_phase phase) {
@@ -90,6 +90,19 @@ response post_forget(context& on, const request& asked) {
   }
   forgotten.or_throw();
   return reply({{"forgotten", name}});
+}
+
+response post_force_quorum(context& on, const request& asked) {
+  accept_only(asked, {"timeout_ms"});
+  const auto deadline = std::chrono::steady_clock::now() + timeout_of(asked);
+  if (monitor(on.cluster).command_services(service_command::force_quorum) == 0)
+    throw http_error(409, "this member has no lifering::ownership, so it needs no majority");
+  while (!services_are_settled(on.cluster)) {
+    if (std::chrono::steady_clock::now() >= deadline || !monitor(on.cluster).running())
+      throw http_error(503, "the command is accepted, but this member doesn't serve yet");
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
+  }
+  return reply({{"name", monitor(on.cluster).settings().name}});
 }
 
 response post_log(context& on, const request& asked) {

@@ -12,6 +12,7 @@ peer_service::peer_service(cluster& member) : cluster_(member) {
     listeners_.push_back(messenger(cluster_).on_query(name, std::bind_front(answer, this)));
   };
   serve(topic::view, &peer_service::answer_view);
+  serve(topic::services, &peer_service::answer_services);
   serve(topic::phase, &peer_service::answer_phase);
   serve(topic::keys, &peer_service::answer_keys);
   serve(topic::reach, &peer_service::answer_reach);

@@ -13,6 +13,7 @@ namespace lifering::control {
 
 namespace topic {
 inline constexpr char view[] = "lifering.view";
+inline constexpr char services[] = "lifering.services";
 inline constexpr char phase[] = "lifering.phase";
 inline constexpr char keys[] = "lifering.keys";
 inline constexpr char reach[] = "lifering.reach";
@@ -30,6 +31,7 @@ class peer_service {
 
  private:
   void answer_view(const incoming_query& query);
+  void answer_services(const incoming_query& query);
   void answer_phase(const incoming_query& query);
   void answer_keys(const incoming_query& query);
   void answer_reach(const incoming_query& query);

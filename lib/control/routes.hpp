@@ -70,6 +70,7 @@ response post_ready(context& on, const request& asked);
 response post_leave(context& on, const request& asked);
 response post_join(context& on, const request& asked);
 response post_forget(context& on, const request& asked);
+response post_force_quorum(context& on, const request& asked);
 response post_log(context& on, const request& asked);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.

@@ -110,7 +110,33 @@ cluster_status survey_once(cluster& asker) {
   return found;
 }
 
+/// What the services of each member say about themselves, by the member's name.
+json describe_services(cluster& asker, const cluster_status& found) {
+  std::vector<std::string> asked;
+  for (const member& each : found.members) {
+    if (!each.services.empty() && std::ranges::count(found.silent, each.name) == 0)
+      asked.push_back(each.name);
+  }
+  auto rows = json::array();
+  if (asked.empty()) return rows;
+  const auto replies = messenger(asker).query({topic::services, "", asked}, query_timeout(asker));
+  for (const auto& [name, text] : replies.value.answers)
+    if (!text.empty()) rows.push_back({{"name", name}, {"report", text}});
+  return rows;
+}
+
 }  // namespace
+
+void peer_service::answer_services(const incoming_query& query) {
+  std::string text;
+  for (const auto& [name, report] : monitor(cluster_).service_reports()) {
+    if (report.summary.empty()) continue;
+    text += (text.empty() ? "" : "; ") + name + ": " + report.summary;
+    if (!report.available) text += ", not serving";
+    if (!report.waiting_for.empty()) text += ", waiting for " + base::name_list(report.waiting_for);
+  }
+  query.respond(text.substr(0, query.answer_max));
+}
 
 bool services_are_settled(const cluster& member) {
   return std::ranges::all_of(monitor(member).service_reports(), [&member](const auto& each) {
@@ -183,6 +209,7 @@ response get_status(context& on, const request& asked) {
                 {"silent", found.silent},
                 {"differing", found.differing},
                 {"unsettled", found.unsettled},
+                {"services", describe_services(on.cluster, found)},
                 {"blocked", found.blocked ? json::array({found.blocked->to, found.blocked->from})
                                           : json::array()},
                 {"members", std::move(members)}});

@@ -2,11 +2,12 @@
 
 # All that needs no socket and no thread. The simulator links this alone.
 lifering_layer(shards_machine
-  SOURCES codec.cpp framing.cpp group.cpp key_hash.cpp lru_table.cpp machine.cpp memory_store.cpp options.cpp replicator.cpp router.cpp server.cpp
+  SOURCES codec.cpp framing.cpp group.cpp key_hash.cpp lru_table.cpp machine.cpp memory_store.cpp options.cpp
+    ownership/keeper.cpp replicator.cpp router.cpp server.cpp
   LINKS lifering::sodium)
 
 lifering_layer(shards
-  SOURCES shell/cache.cpp shell/engine.cpp shell/network.cpp shell/node.cpp shell/streams.cpp
+  SOURCES shell/cache.cpp shell/engine.cpp shell/network.cpp shell/node.cpp shell/ownership.cpp shell/streams.cpp
   LINKS lifering)
 
 lifering_companion(shards LINKS lifering::sodium)

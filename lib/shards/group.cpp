@@ -158,6 +158,10 @@ void group::choose_relays() {
 
 void group::refused(const std::string& address, instant dialed) {
   for (auto& [id, other] : peers_) {
+    if (other.address == address && !shared_.trusts_refusals) {
+      watch(id);  // Its silence counts from now, and not from our next ping.
+      continue;
+    }
     if (other.address == address && other.added < dialed && !other.refused_at) {
       other.refused_at = shared_.now;
     }
@@ -243,6 +247,9 @@ bool group::merge(session_id from, const report& theirs) {
   if (ousted_) return false;
 
   rivals_.erase(from);
+  others_promised_until_ = std::max(
+      others_promised_until_,
+      shared_.now + std::min<duration>(duration(theirs.promised), shared_.settings.lease));
   written_ = written_ || theirs.written;
   const view before = view_;
   const std::size_t unfenced_before = unfenced_;
@@ -271,6 +278,7 @@ bool group::merge(session_id from, const report& theirs) {
     }
     sender.agrees = sender.reported_fully && sender.reported == view_;
     sender.awaited_since.reset();
+    sender.heard = shared_.now;
   }
   agreed_ = std::ranges::all_of(peers_, [](auto& each) { return each.second.agrees; });
   if (unfenced_before != 0) update_lease();
@@ -307,6 +315,10 @@ void group::expel(tombstone gone) {
     stop_relaying_through(gone.id);
     view_.members.erase(position_in(view_.members, gone.id));
     ended_at = member.mapped().refused_at.value_or(ended_at);
+    vacated_.emplace(gone.id, member.mapped().address);
+    // A session that has said goodbye may have voted until now, and we take over its promises.
+    const instant last_vote = gone.fenced() ? shared_.now : member.mapped().heard;
+    promised_until_ = std::max(promised_until_, last_vote + shared_.settings.lease);
   }
   if (gone.state == fate::ended && ended_at < unchallenged_until_) {
     ended_during_lease_.insert(gone.id);
@@ -402,7 +414,10 @@ bool group::advance() {
     next_rival_report_ = shared_.now + ping_interval();
     reports_due_.insert(rivals_.begin(), rivals_.end());
   }
-  if (has_lease()) lease_wanted_since_.reset();
+  if (has_lease()) {
+    lease_wanted_since_.reset();
+    forced_ = false;
+  }
   choose_relays();
   expel_failed();
   secede_if_stuck();
@@ -413,6 +428,7 @@ bool group::advance() {
   settled_round_ = view_.round;
   electorates_ = {member_ids()};
   ended_during_lease_.clear();
+  vacated_.clear();
   update_lease();
   return true;
 }
@@ -461,13 +477,17 @@ void group::secede_if_stuck() {
   for (auto& [id, other] : peers_) {
     if (discovered_.contains(other.address)) other.announced = shared_.now;
   }
-  if (!stuck_for(shared_.settings.partition_timeout)) return;
+  // When we are forced, the leases of whoever else is cut off still have to run out first.
+  if (forced_ ? !stuck_for(shared_.settings.lease)
+              : shared_.exclusive || !stuck_for(shared_.settings.partition_timeout)) {
+    return;
+  }
 
   session_list lost;
   for (const auto& [id, other] : peers_) {
     if (!silent_for(other, shared_.settings.lease)) continue;
     // A recent verdict of gossip may only mean that an outage has begun to heal.
-    if (shared_.now < other.announced + reconnect_time()) return;
+    if (!forced_ && shared_.now < other.announced + reconnect_time()) return;
     lost.push_back(id);
   }
   for (const auto& [id, gone] : tombstones_) {
@@ -482,16 +502,38 @@ void group::secede_if_stuck() {
 }
 
 // Once all members have reported this view, none of them grants a lease to an expelled session. If
-// they are a majority, the expelled ones stop serving within one lease.
+// they are a majority, the expelled ones stop serving within one lease. An exclusive group counts
+// that lease from the last vote that any member has given them, which the reports have told us.
 void group::fence() {
-  if (all_fenced() || !agreed_ || !has_majority([](const peer&) { return true; })) return;
+  if (all_fenced() || !agreed_) return;
+  const bool majority = has_majority([](const peer&) { return true; });
+  if (!majority && !majority_has_restarted()) return;
   const duration drift = shared_.settings.lease / 16;
-  if (!fence_at_) fence_at_ = shared_.now + shared_.settings.lease + drift;
-  if (shared_.now < *fence_at_ && expelled_may_serve()) return;
+  if (!fence_at_) {
+    const bool knows_votes = shared_.exclusive && majority;
+    fence_at_ = drift + (knows_votes ? std::max(promised_until_, others_promised_until_)
+                                     : shared_.now + shared_.settings.lease);
+  }
+  if (shared_.now < *fence_at_ && (expelled_may_serve() || !shared_.trusts_refusals)) return;
   for (auto& [id, gone] : tombstones_)
     gone.state = fate::fenced;
   unfenced_ = 0;
   announce();
+}
+
+// An exclusive group never secedes, so it would wait for ever if most of its processes had died.
+// When a member has taken the address of each of them, we could all restart and found a new group.
+// Going on is no more dangerous than that.
+bool group::majority_has_restarted() const {
+  const auto is_replaced = [&](const auto& each) {
+    if (each.second.state != fate::silent) return true;
+    const auto address = vacated_.find(each.first);
+    return address != vacated_.end() &&
+           std::ranges::count(view_.members, address->second, &participant::address) != 0;
+  };
+  return shared_.exclusive && !electorates_.empty() &&
+         view_.members.size() >= shared_.founders_min && knows_all() &&
+         std::ranges::all_of(tombstones_, is_replaced);
 }
 
 bool group::knows_all() const {
@@ -509,9 +551,10 @@ bool group::knows_all_within(duration patience) const {
 // A discovered node that isn't a member may belong to a group already, and just be slow. So we wait
 // for it as long as for the other side of a partition, and go on without it only as a majority.
 void group::found() {
-  if (view_.origin != 0 || !may_found_ || !agreed_) return;
-  const bool majority = 2 * view_.members.size() > discovered_.size() + 1;
-  if (!majority || !knows_all_within(shared_.settings.partition_timeout)) return;
+  if (view_.origin != 0 || !(may_found_ || forced_) || !agreed_) return;
+  const std::size_t founders = view_.members.size();
+  const bool enough = 2 * founders > discovered_.size() + 1 && founders >= shared_.founders_min;
+  if (!(enough || forced_) || !knows_all_within(shared_.settings.partition_timeout)) return;
   view_.origin = view_.members.front().id;
   electorates_ = {member_ids()};
   view_changed();
@@ -561,6 +604,8 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
               .written = written_,
               .wants_reply = replies_wanted_.erase(to) != 0,
               .rested = has_rested()};
+  if (promised_until_ > shared_.now)
+    ours.promised = static_cast<std::uint32_t>((promised_until_ - shared_.now).count());
   for (const auto& [id, gone] : tombstones_)
     ours.tombstones.push_back(gone);
   const auto found = peers_.find(to);
@@ -577,7 +622,7 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
 
 void group::announce_leave(const std::vector<assignment>& table) {
   expel({self(), view_.round, fate::fenced});
-  lease_until_ = lease_presumed_until_ = {};
+  lease_until_ = lease_presumed_until_ = unchallenged_until_ = {};
   for (auto& [id, other] : peers_) {
     other.has_table = false;
     if (connections_.contains(id)) send_report(id, table);

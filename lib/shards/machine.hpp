@@ -44,6 +44,7 @@ class machine {
   key_log take_undone_writes();
 
   status describe() const;
+  const replicator& shards() const { return shards_; }
   const std::vector<assignment>& table() const { return shards_.table(); }
 
  private:

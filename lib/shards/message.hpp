@@ -102,10 +102,12 @@ struct report {
   /// The sender has left out the assignments, because the receiver may still ignore its reports.
   /// Such a report can't settle a view.
   bool preliminary = false;
+  /// For this many microseconds, an expelled session may still count on the sender's votes.
+  std::uint32_t promised = 0;
 
   static auto fields(auto& m) {
     return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply,
-                    m.rested, m.preliminary);
+                    m.rested, m.preliminary, m.promised);
   }
 };
 
@@ -237,6 +239,8 @@ class effects {
   /// Appends to our connection to that session. If that breaks, any suffix may be lost.
   virtual void send(session_id to, const message& what) = 0;
   virtual void complete(call_id id, outcome result, std::string body) = 0;
+  /// Asked in every advance() for as long as nothing else keeps a shard from its next owner.
+  virtual bool may_hand_over(shard_id) { return true; }
 
  protected:
   ~effects() = default;
@@ -252,6 +256,11 @@ struct context {
   /// In a group of up to this many nodes, all ping each other all the time. The simulator varies
   /// it.
   std::size_t small_group_max = 5;
+  /// For lifering::ownership, where two owners are worse than none. A minority never secedes by
+  /// itself, and a refused connection proves nothing unless `trusts_refusals` is set.
+  bool exclusive = false;
+  bool trusts_refusals = true;
+  std::size_t founders_min = 0;  ///< A group is founded only by at least this many nodes.
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
 };

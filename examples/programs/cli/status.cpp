@@ -64,6 +64,12 @@ int run_status(const invocation& call) {
     if (status.contains(list) && !status.at(list).empty()) suspect = status.at(list).front();
   if (!well) explanation += " Try: " + why_command(suspect);
   print(call, status, explanation);
+  if (!call.as_json && !status.value("services", json::array()).empty()) {
+    std::vector<std::vector<std::string>> rows{{"NAME", "SERVICES"}};
+    for (const auto& each : status.at("services"))
+      rows.push_back({each.value("name", ""), each.value("report", "")});
+    print_table(rows);
+  }
   return well ? 0 : exit_try_again;
 }
 

@@ -16,6 +16,8 @@ constexpr duration fault_log_interval = 10s;
 /// How long a founder waits for members that have not published a node, and may be about to.
 constexpr duration founding_delay = 2s;
 constexpr int default_port_offset = 1000;
+/// Up to this size all nodes of an exclusive group ping each other, which finds failures soonest.
+constexpr std::size_t small_exclusive_group_max = 16;
 
 endpoint bind_address(const cluster& members, const options& settings) {
   throw_if(settings.validate());
@@ -58,9 +60,11 @@ session_id new_session_id() {
 
 }  // namespace
 
-engine::engine(cluster& members, store& entries, options given)
+engine::engine(cluster& members, store& entries, options given, keeper* keys, bool trusts_refusals)
     : cluster_(members),
       store_(entries),
+      keeper_(keys),
+      trusts_refusals_(trusts_refusals),
       ours_{monitor(members).settings().cluster, std::move(given),
             monitor(members).settings().keys},
       bound_(bind_address(members, ours_.settings)),
@@ -76,9 +80,12 @@ engine::engine(cluster& members, store& entries, options given)
     cluster_changed_ = true;
     schedule_turn(std::move(lock));
   });
+  if (keeper_ != nullptr)
+    commands_ = monitor(cluster_).on_command([this](service_command given) { obey(given); });
 }
 
 engine::~engine() {
+  commands_.remove();
   listener_.remove();
   stop();
 }
@@ -91,6 +98,20 @@ void engine::stop() {
     thread_.join();
     monitor(cluster_).report_service(settings().name, std::nullopt);
     publish_address("");
+  });
+}
+
+void engine::obey(service_command command) {
+  with_machine([&](machine* node) {
+    if (node == nullptr) return false;
+    if (command == service_command::force_quorum) {
+      node->members().force_quorum();
+    } else {
+      leaving_ = true;
+      // At once, so that cluster::leave() doesn't go by a report from before.
+      monitor(cluster_).report_service(settings().name, service_report{});
+    }
+    return true;
   });
 }
 
@@ -114,7 +135,7 @@ void engine::start_session() {
   if (machine_) {
     // The group that ousted us exists, even if gossip lists none of its nodes at the moment. So we
     // must not found another.
-    no_founding_until_ = clock_now() + settings().partition_timeout;
+    no_founding_until_ = keeper_ ? instant::max() : clock_now() + settings().partition_timeout;
     machine_->end();
     undone = machine_->take_undone_writes();
     network_.close_connections();
@@ -124,9 +145,17 @@ void engine::start_session() {
   }
   ours_.session = new_session_id();
   const auto& member = monitor(cluster_).settings();
-  machine_.emplace(context{settings(), store_, *this, counters_, clock_now()},
+  context shared{settings(), store_, *this, counters_, clock_now()};
+  shared.trusts_refusals = trusts_refusals_;
+  if (keeper_ != nullptr) {
+    shared.exclusive = true;
+    shared.founders_min = member.bootstrap_expect;
+    shared.small_group_max = small_exclusive_group_max;
+  }
+  machine_.emplace(shared,
                    participant{ours_.session, member.name, member.zone, address_},
                    std::move(undone));
+  machine_->members().keep_lease(shared.exclusive);
   machine_->members().discover(discovered_);
   next_maintenance_ = {};
 }
@@ -199,6 +228,10 @@ void engine::complete(call_id id, outcome result, std::string body) {
   completions_.push_back({std::move(pending.mapped()), error_of(result), std::move(body)});
 }
 
+bool engine::may_hand_over(shard_id id) {
+  return keeper_ == nullptr || keeper_->may_hand_over(id, clock_now());
+}
+
 void engine::feed(auto input) {
   std::unique_lock lock(mutex_);
   if (!machine_) return;
@@ -264,7 +297,7 @@ void engine::turn() {
   check_waiters(now);
 
   std::optional<std::set<std::string>> addresses;
-  const bool stops = stopping_;
+  const bool stops = stopping_ && !holds_keys(now);
   if (stops) {
     shut_down();
   } else {
@@ -275,6 +308,7 @@ void engine::turn() {
       report_to_cluster();
     }
     instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);
+    next = std::min(next, keeper_deadline_);
     for (const waiter& each : waiters_)
       next = std::min(next, each.deadline);
     set_timer(next);
@@ -305,9 +339,10 @@ void engine::observe_cluster() {
   if (moved) publish_address(address_);
 
   discovered_.clear();
-  all_advertise_ = true;
+  all_advertise_ = alone_ = true;
   for (const member& each : cluster_.members()) {
     if (each.name == self.name) continue;
+    alone_ = false;
     const auto service = each.services.find(settings().name);
     if (service == each.services.end()) {
       all_advertise_ = false;
@@ -326,9 +361,15 @@ void engine::report_to_cluster() {
   // The group is founded by the first request. If we reported ourselves unavailable until then, a
   // load balancer would never send that request.
   if (!first_used_ && machine_->members().current().origin == 0) return;
-  monitor(cluster_).report_service(
-      settings().name,
-      service_report{state.serving, state.balanced ? std::optional(phase_) : std::nullopt});
+  service_report report{.available = state.serving};
+  if (!state.balanced) report.waiting_for = machine_->shards().waiting_for();
+  if (state.balanced && !(keeper_ && leaving_)) report.settled_in = phase_;
+  if (keeper_ != nullptr) {
+    report.available = clock_now() < machine_->members().unchallenged_until();
+    report.summary = std::to_string(keeper_->count().active) + " active keys, ";
+  }
+  report.summary += std::to_string(state.shards_moving) + " shards moving";
+  monitor(cluster_).report_service(settings().name, std::move(report));
 }
 
 bool engine::may_found(instant now) const {
@@ -336,6 +377,11 @@ bool engine::may_found(instant now) const {
   // A join returns when its first seed has answered, which may be as new as we are. A slower seed
   // may belong to a group that has entries.
   if (awaits_seed_ && now < *first_used_ + settings().partition_timeout) return false;
+  if (keeper_ != nullptr) {
+    if (phase_ == member_phase::joining) return false;
+    const bool has_seeds = !monitor(cluster_).settings().seeds.empty();
+    if (alone_ && has_seeds) return now >= *first_used_ + founding_delay;
+  }
   return all_advertise_ || now >= *first_used_ + founding_delay;
 }
 
@@ -355,10 +401,11 @@ void engine::advance_machine(instant now) {
       members.watch(each.id);
   }
   machine_->advance();
+  if (keeper_ != nullptr) keeper_deadline_ = keeper_->advance(*machine_, now, closed_ || stopping_);
 }
 
 void engine::check_waiters(instant now) {
-  if (waiters_.empty()) return;
+  if (waiters_.empty() && !leaving_) return;
   const status state = machine_->describe();
   closed_ = closed_ || (leaving_ && state.balanced);
   const bool balanced = state.balanced && state.serving && machine_->members().knows_all();
@@ -380,6 +427,10 @@ void engine::check_waiters(instant now) {
 // The thread ends when the network has stopped too, since the context then has no work.
 void engine::shut_down() {
   closed_ = true;
+  if (keeper_ != nullptr) {
+    keeper_->end(*machine_);
+    monitor(cluster_).report_service(settings().name, service_report{.available = false});
+  }
   machine_->end();
   machine_.reset();
   timer_.cancel();

@@ -3,6 +3,7 @@
 
 #include <asio/io_context.hpp>
 #include <asio/steady_timer.hpp>
+#include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 #include <mutex>
 #include <optional>
@@ -11,6 +12,7 @@
 #include <vector>
 
 #include "shards/machine.hpp"
+#include "shards/ownership/keeper.hpp"
 #include "shards/shell/network.hpp"
 
 namespace lifering::shards::detail {
@@ -19,7 +21,9 @@ class engine final : effects, network::listener {
  public:
   enum class goal : std::uint8_t { balanced, left };
 
-  engine(cluster& members, store& entries, options given);
+  /// With a keeper the node is exclusive (see `context`), and stops only when it holds no key.
+  engine(cluster& members, store& entries, options given, keeper* keys = nullptr,
+         bool trusts_refusals = true);
   ~engine();
 
   // These functions are safe from any thread. Callbacks run without the lock, on our thread or
@@ -29,6 +33,16 @@ class engine final : effects, network::listener {
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void stop();
+  void obey(service_command command);
+  /// Calls `work` under the lock, with the machine, or with null once we have stopped. It must cause
+  /// no effects. If it returns true, the node counts as used, and runs a turn.
+  void with_machine(auto work) {
+    std::unique_lock lock(mutex_);
+    if (machine_) machine_->set_time(clock_now());
+    if (!work(machine_ ? &*machine_ : nullptr) || !machine_) return;
+    note_use();
+    schedule_turn(std::move(lock));
+  }
   std::optional<std::string> owner(std::string_view key);
   status stats();
   const options& settings() const { return ours_.settings; }
@@ -47,6 +61,7 @@ class engine final : effects, network::listener {
 
   void send(session_id to, const message& what) override { network_.send(to, what); }
   void complete(call_id id, outcome result, std::string body) override;
+  bool may_hand_over(shard_id id) override;
   void on_connected(session_id to) override;
   void on_disconnected(session_id to) override;
   void on_refused(const std::string& address, instant dialed) override;
@@ -61,6 +76,7 @@ class engine final : effects, network::listener {
   void report_to_cluster();
   bool may_found(instant now) const;
   void advance_machine(instant now);
+  bool holds_keys(instant now) const { return keeper_ != nullptr && !keeper_->holds_nothing(now); }
   void check_waiters(instant now);
   void start_session();
   void shut_down();
@@ -71,9 +87,12 @@ class engine final : effects, network::listener {
 
   cluster& cluster_;
   store& store_;
+  keeper* const keeper_;  ///< Guarded by the lock, like the store.
+  const bool trusts_refusals_;
   credentials ours_;
   endpoint bound_;
   lifering::listener listener_;
+  lifering::listener commands_;
 
   // Used on our thread only.
   asio::io_context io_{1};
@@ -84,9 +103,11 @@ class engine final : effects, network::listener {
   std::set<std::string> discovered_;
   member_phase phase_ = member_phase::joining;
   std::uint32_t weight_ = 0;
+  bool alone_ = true;
   bool all_advertise_ = false;  ///< Every member of the cluster has published a node.
   bool awaits_seed_ = false;    ///< A seed is there, but hasn't answered yet.
   instant no_founding_until_{};
+  instant keeper_deadline_ = instant::max();
   instant next_maintenance_{};
   std::uint32_t maintained_round_ = 0;
   instant next_fault_log_{};
