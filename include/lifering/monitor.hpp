@@ -113,11 +113,6 @@ class LIFERING_API monitor {
   /// is up to a second old.
   ring_agreement agreement() const;
 
-  /// The member that owned a key before the key last moved, as it was at that time. It may have
-  /// gone since. Returns nothing if the move was more than `options::previous_owner_time` or eight
-  /// rings ago.
-  std::optional<member> previous_owner(std::string_view key) const;
-
   // Failures.
 
   /// Probes a member now instead of in its turn, for example after your own connection to it broke.
