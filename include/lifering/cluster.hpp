@@ -200,15 +200,15 @@ class LIFERING_API cluster {
   /// Leaves the cluster so that no request is lost. Keep serving requests until it returns. It
   /// first drains, and waits until every member has the ring without us, for at most three quarters
   /// of the timeout. In that time it also waits for services, such as `ownership` and the cache, to
-  /// hand over what they hold. It then announces the leave and waits for acknowledgements. Peers get the
-  /// event `updated` and then `left`. Overlapping calls share one leave and the earliest deadline.
+  /// hand over what they hold. It then announces the leave and waits for acknowledgements. Peers
+  /// get the event `updated` and then `left`. Overlapping calls share one leave and the earliest
+  /// deadline.
   ///
   /// Afterwards the port stays open, members() and ring() are no longer updated, and join() would
   /// start a new instance under the same name.
   ///
-  /// Errors: timed_out if we have left, but some members had not confirmed the ring, a service had not
-  /// finished, or too few
-  /// acknowledged the leave; stopped if we had left before.
+  /// Errors: timed_out if we have left, but some members had not confirmed the ring, a service had
+  /// not finished, or too few acknowledged the leave; stopped if we had left before.
   result<leave_report> leave(std::chrono::milliseconds timeout = default_timeout);
 
   /// Stops for good without leaving, which peers see as a crash. Closes the port, and ends pending
@@ -271,8 +271,9 @@ class LIFERING_API cluster {
 
   /// Waits until every present member has confirmed that it has the same rings as we do, with all
   /// named rings and pins, and including the effect of our earlier calls. After drain() and a
-  /// successful agreed(), for example, no member routes new requests to us, and services such as `ownership` have handed everything over. Costs at least one ping
-  /// to each member. A member that is alone succeeds at once.
+  /// successful agreed(), for example, no member routes new requests to us, and services such as
+  /// `ownership` have handed everything over. Costs at least one ping to each member. A member that
+  /// is alone succeeds at once.
   ///
   /// Errors: timed_out, and the value then names the members that have not confirmed; stopped after
   /// a leave.

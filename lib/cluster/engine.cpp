@@ -404,7 +404,8 @@ void engine::close() {
   tick_due_ = base::never;
   publisher_->close();
   inspections_.clear();
-  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health, &timers_->warm_up, &timers_->services})
+  for (auto* timer :
+       {&timers_->tick, &timers_->ring, &timers_->health, &timers_->warm_up, &timers_->services})
     timer->cancel();
   refresh_measurements();
   // Posted, so that it runs after the completions that the ring builder's thread has posted.
@@ -542,7 +543,8 @@ void engine::check_services() {
     each.then(std::move(each.so_far));
   }
   if (!services_waits_.empty())
-    schedule(timers_->services, steady_now() + poll_interval, [](engine& e) { e.check_services(); });
+    schedule(timers_->services, steady_now() + poll_interval,
+             [](engine& e) { e.check_services(); });
 }
 
 /// The second half of a leave, which tells the peers. Several calls of leave() may share one leave;

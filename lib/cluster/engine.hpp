@@ -286,7 +286,8 @@ class engine : public std::enable_shared_from_this<engine> {
   status_log status_log_;
   std::shared_ptr<net::driver> driver_;
   struct timers {
-    explicit timers(const net::driver::strand& on) : tick(on), ring(on), health(on), warm_up(on), services(on) {}
+    explicit timers(const net::driver::strand& on)
+        : tick(on), ring(on), health(on), warm_up(on), services(on) {}
     net::io::timer tick, ring, health, warm_up, services;
   };
   std::optional<timers> timers_;

@@ -254,9 +254,9 @@ bool group::merge(session_id from, const report& theirs) {
   if (ousted_) return false;
 
   rivals_.erase(from);
-  others_promised_until_ = std::max(
-      others_promised_until_,
-      shared_.now + std::min<duration>(duration(theirs.promised), shared_.settings.lease));
+  others_promised_until_ =
+      std::max(others_promised_until_,
+               shared_.now + std::min<duration>(duration(theirs.promised), shared_.settings.lease));
   written_ = written_ || theirs.written;
   const view before = view_;
   const std::size_t unfenced_before = unfenced_;

@@ -6,11 +6,11 @@ endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(shards_machine
-    SOURCES framing_test.cpp memory_store_test.cpp simulation_test.cpp simulator.cpp
+    SOURCES framing_test.cpp holding_test.cpp memory_store_test.cpp simulation_test.cpp simulator.cpp
     LAYERS base ring swim wire shards_machine)
 endif()
 
-lifering_test(shards SOURCES cache_test.cpp node_test.cpp transport_test.cpp LINKS lifering::shards LABELS long WAITS)
+lifering_test(shards SOURCES cache_test.cpp node_test.cpp ownership_test.cpp transport_test.cpp LINKS lifering::shards LABELS long WAITS)
 
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)

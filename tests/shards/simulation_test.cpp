@@ -1,10 +1,8 @@
 // Stories and random runs in the simulator. LIFERING_SEED=n replays one run, and LIFERING_RUNS=n
 // sets how many there are of each kind.
-#include <cstdlib>
-
 #include "simulator.hpp"
 #include "support/catch.hpp"
-#include "support/sanitized.hpp"
+#include "sweep.hpp"
 
 namespace lifering_test {
 namespace {
@@ -277,26 +275,6 @@ void both_sides_write(std::uint64_t seed) {
   world.heal();
   world.run_until_balanced();
   require(read_all() == expected, "not exactly the keys that the minority wrote were erased");
-}
-
-void sweep(std::uint64_t first, std::uint64_t runs,
-           std::initializer_list<void (*)(std::uint64_t)> kinds) {
-  if (is_sanitized) runs = 1 + runs / 200;
-  if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
-  if (const char* given = std::getenv("LIFERING_SEED")) {
-    first = std::stoull(given);
-    runs = 1;
-  }
-  for (std::uint64_t seed = first; seed < first + runs; ++seed) {
-    INFO("LIFERING_SEED=" << seed);
-    for (const auto run : kinds) {
-      INFO("kind of run: " << std::ranges::find(kinds, run) - kinds.begin());
-      CHECK_NOTHROW(run(seed));
-      INFO("by the rules of large groups");
-      const large_group_rules rules;
-      CHECK_NOTHROW(run(seed));
-    }
-  }
 }
 
 TEST_CASE("histories stay linearizable under random moves and faults") {

@@ -47,9 +47,7 @@ struct batch {
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
   explicit publisher(const options& given)
-      : gather_(given.ring_gather),
-        ring_(given.placement),
-        named_(given.placement) {}
+      : gather_(given.ring_gather), ring_(given.placement), named_(given.placement) {}
 
   // For readers; the functions of lifering::cluster with the same names document these.
 

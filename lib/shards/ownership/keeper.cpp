@@ -44,8 +44,8 @@ holding_ptr keeper::try_enter(std::string_view key, instant now) {
   return state.open;
 }
 
-// A node that the shard is about to reach waits for it. If it forwarded the request, the owner would
-// only send it back.
+// A node that the shard is about to reach waits for it. If it forwarded the request, the owner
+// would only send it back.
 const std::string* keeper::holder_of(std::string_view key, machine& node) const {
   const shard_id id = shard_of(key, settings_);
   return node.shards().is_arriving(id) ? nullptr : reachable_owner(id, node);

@@ -1,8 +1,9 @@
 // Decides when each key of lifering::ownership is acquired, released and lost. Like the machine, it
 // knows no socket, clock or thread. It outlives the machine's sessions, as running handlers do.
 //
-// A key may be held while the machine owns its shard and has a lease. The machine hands a shard over
-// only when may_hand_over() allows it, and others take one over only after the lease has ended.
+// A key may be held while the machine owns its shard and has a lease. The machine hands a shard
+// over only when may_hand_over() allows it, and others take one over only after the lease has
+// ended.
 //
 // try_enter() and `holding` are safe on any thread. All other calls must be serialized.
 #pragma once
@@ -22,8 +23,8 @@
 
 namespace lifering::shards::detail {
 
-/// The end of a lease that has been renewed without a break. Whoever sees it expire sets it to 0, so
-/// that a renewal which was under way at that moment can't revive it.
+/// The end of a lease that has been renewed without a break. Whoever sees it expire sets it to 0,
+/// so that a renewal which was under way at that moment can't revive it.
 using lease_end = std::atomic<instant>;
 
 /// What a lifering::tenure refers to.
@@ -47,8 +48,8 @@ class keeper {
   /// No function may call back into the keeper.
   class listener {
    public:
-    /// Calls the handler, and later finished(). An `acquire` or `release` whose holding is no longer
-    /// valid when its turn comes must be skipped, and reported as failed.
+    /// Calls the handler, and later finished(). An `acquire` or `release` whose holding is no
+    /// longer valid when its turn comes must be skipped, and reported as failed.
     virtual void run(handler_kind kind, holding_ptr held) = 0;
     /// Answers a call of enter() with a guard, which is counted in `guards` already.
     virtual void admit(call_id id, holding_ptr held) = 0;

@@ -155,8 +155,7 @@ void engine::start_session() {
     shared.founders_min = member.bootstrap_expect;
     shared.small_group_max = small_exclusive_group_max;
   }
-  machine_.emplace(shared,
-                   participant{ours_.session, member.name, member.zone, address_},
+  machine_.emplace(shared, participant{ours_.session, member.name, member.zone, address_},
                    std::move(undone));
   machine_->members().keep_lease(shared.exclusive);
   machine_->members().discover(discovered_);

@@ -34,8 +34,8 @@ class engine final : effects, network::listener {
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void stop();
   void obey(service_command command);
-  /// Calls `work` under the lock, with the machine, or with null once we have stopped. It must cause
-  /// no effects. If it returns true, the node counts as used, and runs a turn.
+  /// Calls `work` under the lock, with the machine, or with null once we have stopped. It must
+  /// cause no effects. If it returns true, the node counts as used, and runs a turn.
   void with_machine(auto work) {
     std::unique_lock lock(mutex_);
     if (machine_) machine_->set_time(clock_now());

@@ -70,7 +70,8 @@ class ownership_engine final : keeper::listener {
       }
       const call_id id = ++last_call_;
       calls_.emplace(id, std::move(done));
-      const std::string* holder = node ? keeper_.holder_of(key, *node) : keeper_.last_holder_of(key);
+      const std::string* holder =
+          node ? keeper_.holder_of(key, *node) : keeper_.last_holder_of(key);
       if (holder != nullptr && forward(id, *holder)) return false;
       if (node == nullptr) {
         refuse(id, {errc::stopped, "this member has left its group"});

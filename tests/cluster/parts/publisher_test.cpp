@@ -456,4 +456,3 @@ TEST_CASE("waiting for members ends when they are there, when time is up or when
   on.published->disconnect();
   CHECK_FALSE(on.published->wait_for(3, 1h));
 }
-

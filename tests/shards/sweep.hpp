@@ -1,0 +1,33 @@
+// Runs stories of the simulator with many seeds.
+#pragma once
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "simulator.hpp"
+#include "support/catch.hpp"
+#include "support/sanitized.hpp"
+
+namespace lifering_test {
+
+inline void sweep(std::uint64_t first, std::uint64_t runs,
+                  std::initializer_list<void (*)(std::uint64_t)> kinds) {
+  if (is_sanitized) runs = 1 + runs / 200;
+  if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
+  if (const char* given = std::getenv("LIFERING_SEED")) {
+    first = std::stoull(given);
+    runs = 1;
+  }
+  for (std::uint64_t seed = first; seed < first + runs; ++seed) {
+    INFO("LIFERING_SEED=" << seed);
+    for (const auto run : kinds) {
+      INFO("kind of run: " << std::ranges::find(kinds, run) - kinds.begin());
+      CHECK_NOTHROW(run(seed));
+      INFO("by the rules of large groups");
+      const large_group_rules rules;
+      CHECK_NOTHROW(run(seed));
+    }
+  }
+}
+
+}  // namespace lifering_test
