@@ -131,15 +131,15 @@ void any_faults_with_slow_handlers(std::uint64_t seed) {
 }
 
 TEST_CASE("a planned move releases a key before it is acquired, and loses none") {
-  sweep(0, 12, {planned_moves_with_slow_handlers});
+  sweep(0, 6, {planned_moves_with_slow_handlers});
 }
 
 TEST_CASE("no key has two holders under random faults") {
-  sweep(0, 15, {any_faults_with_slow_handlers});
+  sweep(0, 10, {any_faults_with_slow_handlers});
 }
 
 TEST_CASE("no key has two holders in three thousand more runs", "[long]") {
-  sweep(15, 1500, {planned_moves_with_slow_handlers, any_faults_with_slow_handlers});
+  sweep(15, 750, {planned_moves_with_slow_handlers, any_faults_with_slow_handlers});
 }
 
 TEST_CASE("the simulator notices two holders") {

@@ -27,12 +27,6 @@ shards::options varied(std::uint64_t seed, std::uint64_t replicas_min) {
   return settings;
 }
 
-/// While this exists, groups of more than two nodes follow the rules of large groups.
-struct large_group_rules {
-  large_group_rules() { shard_simulator::small_group_max = 2; }
-  ~large_group_rules() { shard_simulator::small_group_max = host_count; }
-};
-
 void pause_up_to(shard_simulator& world, std::uint64_t milliseconds) {
   world.run_for(
       std::chrono::milliseconds(world.random.below(1 + world.random.below(milliseconds))));

@@ -10,6 +10,12 @@
 
 namespace lifering_test {
 
+/// While this exists, groups of more than two nodes follow the rules of large groups.
+struct large_group_rules {
+  large_group_rules() { shard_simulator::small_group_max = 2; }
+  ~large_group_rules() { shard_simulator::small_group_max = host_count; }
+};
+
 inline void sweep(std::uint64_t first, std::uint64_t runs,
                   std::initializer_list<void (*)(std::uint64_t)> kinds) {
   if (is_sanitized) runs = 1 + runs / 200;

@@ -84,7 +84,7 @@ engine::engine(cluster& members, store& entries, options given, keeper* keys, bo
     schedule_turn(std::move(lock));
   });
   if (keeper_ != nullptr)
-    commands_ = monitor(cluster_).on_command([this](service_command given) { obey(given); });
+    commands_ = monitor(cluster_).on_command([this](service_command asked) { obey(asked); });
 }
 
 engine::~engine() {

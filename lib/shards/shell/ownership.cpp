@@ -26,12 +26,12 @@ options node_options_of(const ownership_options& given) {
           .partition_timeout = 2 * given.lease + std::chrono::seconds{3}};
 }
 
+}  // namespace
+
 struct no_entries final : memory_store {
   std::string read(shard_id, std::string_view, std::string_view) override { return {}; }
   std::string write(shard_id, std::string_view, std::string_view) override { return {}; }
 };
-
-}  // namespace
 
 class ownership_engine final : keeper::listener {
  public:
