@@ -8,6 +8,7 @@
 //
 //     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready  /status  /why?target=  /keys
 //     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=  /keys/rotate  /phase
+//          /force-quorum
 //
 // examples/guide/http.md describes all routes, their JSON and the server's limits.
 //

@@ -13,7 +13,7 @@ namespace lifering_test {
 /// While this exists, groups of more than two nodes follow the rules of large groups.
 struct large_group_rules {
   large_group_rules() { shard_simulator::small_group_max = 2; }
-  ~large_group_rules() { shard_simulator::small_group_max = host_count; }
+  ~large_group_rules() { shard_simulator::small_group_max = shard_simulator::host_count; }
 };
 
 inline void sweep(std::uint64_t first, std::uint64_t runs,
