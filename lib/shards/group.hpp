@@ -104,8 +104,10 @@ class group {
   bool has_lease() const { return shared_.now < lease_until_; }
   /// We have a lease, or have none only because we have been resting.
   bool can_serve() const { return has_lease() || shared_.now < lease_presumed_until_; }
+  /// The end of the lease. It is instant::max() in a group of one.
+  instant lease_until() const { return lease_until_; }
   /// Until then, nobody else takes over from this session. Unlike the lease, this doesn't end when
-  /// newcomers have yet to vote. It is instant::max() in a group of one.
+  /// newcomers have yet to vote.
   instant unchallenged_until() const { return std::max(lease_until_, unchallenged_until_); }
   /// For a request that needs a lease: true if we have none, and either most peers are silent or
   /// requests have been asking for `peer_timeout`.

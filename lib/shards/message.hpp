@@ -248,6 +248,8 @@ class effects {
   virtual void complete(call_id id, outcome result, std::string body) = 0;
   /// Asked in every advance() for as long as nothing else keeps a shard from its next owner.
   virtual bool may_hand_over(shard_id) { return true; }
+  /// The shard's assignment is about to change. No other node has been told yet.
+  virtual void reassigned(shard_id) {}
 
  protected:
   ~effects() = default;

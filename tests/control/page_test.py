@@ -62,6 +62,18 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.await_text("h1", "first does not answer")
     assert not browser.exceptions, browser.exceptions
 
+# A failed member is no alarm once it is no longer missing.
+with Browser() as browser, Cluster(sys.argv[1]) as cluster:
+    cluster.start("first", "--missing-time", "1000")
+    cluster.start("second")
+    victim = cluster.start("victim")
+    browser.open(cluster.url)
+    browser.await_text("h1", "All 3 members agree")
+    victim.kill()
+    browser.await_text("h1", "Both members agree")
+    browser.await_text("#detail", "victim failed")
+    eventually(lambda: browser.evaluate("!document.querySelector('#ring .alarm, #members .alarm')"))
+
 # The read token, as the browser's password, opens the page and its stream of events.
 with Browser() as browser, Cluster(sys.argv[1]) as cluster, tempfile.NamedTemporaryFile("w") as token:
     print("token-for-reading", file=token, flush=True)

@@ -13,6 +13,7 @@
 
 #include "shards/machine.hpp"
 #include "shards/ownership/keeper.hpp"
+#include "shards/read_gate.hpp"
 #include "shards/shell/network.hpp"
 
 namespace lifering::shards::detail {
@@ -31,6 +32,10 @@ class engine final : effects, network::listener {
 
   void submit(request asked, std::chrono::milliseconds timeout, callback done);
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
+  /// From now on, try_read() opens the gate for shards that may be read without the lock. The gate
+  /// is closed before that right ends.
+  void admit_readers(read_gate& gate);
+  bool owns(std::string_view key);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void stop();
   void obey(service_command command);
@@ -62,6 +67,8 @@ class engine final : effects, network::listener {
   void send(session_id to, const message& what) override { network_.send(to, what); }
   void complete(call_id id, outcome result, std::string body) override;
   bool may_hand_over(shard_id id) override;
+  void reassigned(shard_id shard) override;
+  void limit_readers();
   void on_connected(session_id to) override;
   void on_disconnected(session_id to) override;
   void on_refused(const std::string& address, instant dialed) override;
@@ -119,6 +126,7 @@ class engine final : effects, network::listener {
   // Guards the store and the members below. Only our thread makes the machine cause effects.
   std::mutex mutex_;
   status counters_;
+  read_gate* gate_ = nullptr;
   std::optional<machine> machine_;  ///< Empty once stopped.
   std::vector<std::pair<request, callback>> inbox_;
   std::vector<waiter> waiters_;
