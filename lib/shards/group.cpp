@@ -795,7 +795,11 @@ std::set<std::string> group::addresses() const {
 }
 
 instant group::next_deadline() const {
-  const instant next = announced_at_ ? std::min(next_ping_, report_to_all_at()) : next_ping_;
+  instant next = announced_at_ ? std::min(next_ping_, report_to_all_at()) : next_ping_;
+  for (const auto& [id, other] : peers_) {  // A peer may be expelled after a lease of silence.
+    if (other.awaited_since && !silent_for(other, shared_.settings.lease))
+      next = std::min(next, *other.awaited_since + shared_.settings.lease);
+  }
   return fence_at_ && *fence_at_ > shared_.now ? std::min(next, *fence_at_) : next;
 }
 

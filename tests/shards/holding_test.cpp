@@ -53,6 +53,7 @@ void move_at_random(shard_simulator& world) {
     auto& host = world.hosts[1 + world.random.below(shard_simulator::host_count - 1)];
     if (!host.node) {
       world.start(host.index);
+      host.node->members().allow_founding(false);  // Enough newcomers could found a second group.
     } else {
       host.leaving = host.leaving || world.random.chance(1, 2);
       host.weight = static_cast<std::uint32_t>(1000 * world.random.below(4));
