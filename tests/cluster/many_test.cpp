@@ -46,7 +46,6 @@ class crowd {
       options.bind = "127.0.0.1:0";
       options.level = lifering::log_level::off;
       options.limits.streams_per_source = options.limits.streams;  // All come from one address.
-      options.previous_owner_time = 0ms;  // Hundreds of members would hold a gigabyte of old rings.
       options.keys = keys;
       members_.push_back(std::make_unique<lifering::cluster>(context_, options));
       members_.back()->on_event([this](const lifering::event& event) {

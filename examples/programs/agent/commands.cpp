@@ -59,11 +59,6 @@ json agreed_answer(lifering::cluster& cluster, std::string_view text) {
   return {{"agreed", static_cast<bool>(agreed)}, {"lagging", agreed.value}};
 }
 
-json previous_owner_answer(const lifering::cluster& cluster, std::string_view key) {
-  const auto owner = lifering::monitor(cluster).previous_owner(key);
-  return {{"key", key}, {"previous_owner", owner ? json(owner->name) : json()}};
-}
-
 json agreement_answer(const lifering::cluster& cluster) {
   const auto seen = lifering::monitor(cluster).agreement();
   auto peers = json::array();
@@ -202,7 +197,6 @@ std::optional<json> answer_to(lifering::cluster& cluster, std::string_view comma
   if (command == "connectivity" || command == "standing") {  // The latter is the older name.
     return json{{command, to_string(lifering::monitor(cluster).connectivity())}};
   }
-  if (command == "previous-owner") return previous_owner_answer(cluster, rest);
   if (command == "owner") return owner_answer(cluster, rest);
   if (command == "owners") return owners_answer(cluster, rest);
   if (command == "fingerprint") {

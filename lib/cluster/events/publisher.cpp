@@ -14,8 +14,6 @@
 namespace lifering::cluster_detail {
 namespace {
 
-constexpr std::size_t history_max = 8;
-
 void append(auto& to, auto& from) {
   std::move(from.begin(), from.end(), std::back_inserter(to));
 }
@@ -72,21 +70,6 @@ std::vector<member> publisher::owners(std::string_view key, std::size_t n,
     if (found) result.push_back(swim::to_member(*found));
   }
   return result;
-}
-
-std::optional<member> publisher::previous_owner(std::string_view key) const {
-  const std::lock_guard lock(mutex_);
-  const auto view = ring_.view();
-  const ring_node* current = view.owner(key);
-  for (const auto& old : history_) {
-    if (old.expires <= environment_->now()) break;
-    const ring_node* owner = old.ring.owner(key);
-    if (owner == nullptr || (current != nullptr && current->name == owner->name)) continue;
-    auto found = find_member(*records_, owner->name);
-    if (!found || found->epoch != owner->epoch) found = find_member(*old.members, owner->name);
-    if (found) return swim::to_member(*found);
-  }
-  return std::nullopt;
 }
 
 bool publisher::wait_for(std::size_t n, std::chrono::milliseconds timeout) const {
@@ -234,14 +217,10 @@ std::optional<ring_event> publisher::publish_ring(batch& next) {
   const auto before = ring_.snapshot();
   {
     // The new ring becomes visible to readers at some moment within assign(). From then on they
-    // need the new members, and the ring that was replaced, so both are stored first.
+    // need the new members, so those are stored first.
     const std::lock_guard lock(mutex_);
     LIFERING_CHECK(!incoming_);
     incoming_ = next.members;
-    if (history_time_ > base::duration::zero()) {
-      if (history_.size() == history_max) history_.pop_back();
-      history_.insert(history_.begin(), {before, records_, environment_->now() + history_time_});
-    }
   }
   ring_change change;
   try {
@@ -283,12 +262,6 @@ void publisher::conclude(const batch& done) {
   if (done.ring_changes > 0 && done.can_wait()) start_gathering(environment_->now() - build_began_);
   for (const auto& each : done.when_published)
     each();
-}
-
-void publisher::expire_history() {
-  const std::lock_guard lock(mutex_);
-  while (!history_.empty() && history_.back().expires <= environment_->now())
-    history_.pop_back();
 }
 
 void publisher::close() {

@@ -456,26 +456,3 @@ TEST_CASE("waiting for members ends when they are there, when time is up or when
   on.published->disconnect();
   CHECK_FALSE(on.published->wait_for(3, 1h));
 }
-
-TEST_CASE("the previous owner outlasts unrelated changes, for ten seconds", "[publisher]") {
-  publishing on(placement_options::classic());
-  on.published->submit(on.joining({"a"}));
-  const auto moved_at = on.now + 1s;
-  on.at(moved_at);
-  on.published->submit(on.joining({"b"}));
-  on.at(moved_at + 1s);
-  on.published->submit(on.joining({"c"}));
-  const auto key_of = [&](std::string_view name) {
-    std::string key = "k";
-    while (!on.published->ring().owns(name, key))
-      key += 'k';
-    return key;
-  };
-  CHECK_FALSE(on.published->previous_owner(key_of("a")));
-  on.at(moved_at + 9999ms);
-  on.published->expire_history();
-  CHECK(on.published->previous_owner(key_of("b")).value().name == "a");
-  on.at(moved_at + 10s);
-  CHECK_FALSE(on.published->previous_owner(key_of("b")));
-  CHECK(on.published->previous_owner(key_of("c")));
-}
