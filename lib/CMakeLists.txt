@@ -53,6 +53,7 @@ set_target_properties(lifering PROPERTIES
   VERSION ${PROJECT_VERSION}
   SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR})
 
+add_subdirectory(balancer)
 if(LIFERING_CONTROL)
   add_subdirectory(control)
 endif()

@@ -1,0 +1,444 @@
+#include "balancer/machine.hpp"
+
+#include <algorithm>
+#include <functional>
+#include <lifering/claims.hpp>
+#include <tuple>
+#include <utility>
+
+#include "balancer/messages.hpp"
+
+namespace lifering::balancer_detail {
+namespace {
+
+constexpr std::size_t peers_polled = 8;
+constexpr unsigned offers_per_round = 32;
+constexpr unsigned rounds_averaged = 4;
+
+/// A segment is tracked if it has this fraction of our load. That bounds the number of segments.
+constexpr double least_tracked = 0.001;
+/// A segment is worth a claim if it has this fraction of the usual load.
+constexpr double least_claimed = 0.005;
+
+// After so many overloaded rounds we make offers; and after so many, those have failed. The first
+// round of an overload doesn't count, because it may be a spike, or show only a part of a jump.
+constexpr unsigned rounds_until_offers = 2;
+constexpr unsigned rounds_until_stuck = 4;
+/// After so many rounds with room for the evicted segments, we take them back.
+constexpr unsigned rounds_until_return = 12;
+
+/// What a ring says about one member and one segment.
+struct holding {
+  std::size_t width = 0;  ///< How many members hold the segment; 0 if that member is none of them.
+  std::size_t rank = 0;   ///< That member's position among them.
+  bool is_pinned = false;
+};
+
+holding holding_of(const ring_table& ring, std::string_view name, std::uint32_t segment) {
+  if (const claimed_segment* claim = ring.claim_of(segment)) {
+    for (std::size_t rank = 0; rank < claim->claimants.size(); ++rank) {
+      if (claim->claimants[rank]->name == name)
+        return {claim->claimants.size(), rank, claim->pinned};
+    }
+    return {};
+  }
+  const ring_node* owner = ring.owner_at(segment << (32 - ring.placement().segments));
+  return {owner != nullptr && owner->name == name ? 1u : 0u};
+}
+
+/// Members that are joining or draining have the weight 0 in the ring.
+bool takes_part(const ring_node* node) {
+  return node != nullptr && node->weight.thousandths() != 0 && !node->claims.dedicated;
+}
+
+}  // namespace
+
+void machine::average::add(double sample, double least_jump) {
+  const double low = std::min(value, sample), high = std::max(value, sample);
+  if (high > 1.75 * low && high - low > least_jump) {
+    // The jump came in the middle of this round, so the next sample replaces this one too.
+    *this = {sample, 0};
+    return;
+  }
+  samples = std::min(samples + 1, rounds_averaged);
+  value += (sample - value) / samples;
+}
+
+machine::machine(std::string name, const balancer_options& options, base::rng random)
+    : name_(std::move(name)), options_(options), random_(random) {}
+
+wanted_claims machine::claims() const {
+  wanted_claims result{{}, evicted_.has_value()};
+  for (const auto& [segment, held] : held_) {
+    if (held.is_claimed) result.segments.push_back(segment);
+  }
+  for (const auto& each : handed_over_)
+    result.segments.push_back(each.first);
+  std::ranges::sort(result.segments);
+  return result;
+}
+
+double machine::high_load() const {
+  return std::max(average_load_, latest_load_);
+}
+
+double machine::low_load() const {
+  return std::min(average_load_, latest_load_);
+}
+
+void machine::add_load(double change) {
+  average_load_ += change;
+  latest_load_ += change;
+}
+
+double machine::capacity_of(const ring_node& node) const {
+  return node.weight.thousandths() / mean_weight_;
+}
+
+bool machine::takes_offers() const {
+  return rounds_ >= 2 && !is_paused_ && !is_warming_up_ &&
+         claims().segments.size() < claimed_segments_max;
+}
+
+// Measuring.
+
+std::optional<question> machine::begin_round(const ring_table& ring,
+                                             std::span<const segment_load> loads) {
+  asked_.reset();
+  steps_.clear();
+  counted_load_ = 0;
+  for (const segment_load& each : loads)
+    counted_load_ += each.load;
+  const ring_node* self = ring.find(name_);
+  if (takes_part(self)) {
+    double weights = 0;
+    serving_ = 0;
+    for (const ring_node* node : ring.nodes()) {
+      if (!takes_part(node)) continue;
+      weights += node->weight.thousandths();
+      ++serving_;
+    }
+    mean_weight_ = weights / static_cast<double>(serving_);
+    capacity_ = capacity_of(*self);
+    // We have served for only a part of the first round, so its loads mean nothing.
+    if (++rounds_ > 1) measure(ring, loads);
+  } else {
+    rounds_ = overloaded_rounds_ = 0;
+    average_load_ = latest_load_ = 0;
+    rest_ = {};
+    held_.clear();
+    evicted_.reset();
+  }
+  handed_over_.clear();
+  return self != nullptr ? poll(ring) : std::nullopt;
+}
+
+void machine::measure(const ring_table& ring, std::span<const segment_load> loads) {
+  const double total = counted_load_;
+  double rest = 0;
+  std::map<std::uint32_t, double> notable;
+  for (const auto& [segment, load] : loads) {
+    if (load <= least_tracked * total) {
+      rest += load;
+    } else if (!handed_over_.contains(segment)) {
+      notable[segment] = load;
+      // Until now this segment was a part of the rest, so its own average starts from 0.
+      held_.try_emplace(segment, held_segment{.load = {0, rounds_ - 2}});
+    }
+  }
+
+  const double scale = std::max(total, options_.least_load);
+  const double least_jump = options_.tolerance * scale;
+  rest_.add(rest, least_jump);
+  average_load_ = rest_.value;
+  latest_load_ = rest;
+  for (auto at = held_.begin(); at != held_.end();) {
+    held_segment& held = at->second;
+    const holding now = holding_of(ring, name_, at->first);
+    double latest = notable[at->first];
+    bool is_kept = now.width != 0;
+    if (held.settling == 0 && now.width == held.width) {
+      const auto width = static_cast<double>(held.width);
+      held.load.add(latest * width, least_jump * width);
+      if (!is_paused_ && is_surplus(held, now.rank)) held.is_claimed = false;
+      if (!held.is_claimed) is_kept = held.width == 1 && held.part() > least_tracked * scale / 8;
+    } else {
+      // The holders have changed during the round, so the count is wrong. We keep our estimate.
+      is_kept = is_kept || held.settling > 0;
+      held.settling = is_kept && now.width == 0 ? held.settling - 1 : 0;
+      if (now.width != 0) held.width = now.width;
+      latest = held.part();
+    }
+    held.is_pinned = now.is_pinned;
+    if (is_kept) {
+      average_load_ += held.part();
+      latest_load_ += latest;
+    }
+    at = is_kept ? std::next(at) : held_.erase(at);
+  }
+}
+
+/// Whether our claim is no longer needed: the segment is cold, or has more holders than it needs or
+/// may have. Only the last holder withdraws for lack of load, so that they don't all go at once.
+bool machine::is_surplus(const held_segment& held, std::size_t rank) const {
+  if (held.width == 1) return held.load.value < least_claimed / 2 * usual_;
+  const double part_without_us = held.load.value / static_cast<double>(held.width - 1);
+  return rank >= options_.max_width ||
+         (rank == held.width - 1 && part_without_us < options_.share_above / 2 * usual_);
+}
+
+/// Asks the peers in a random order, a few in each round, so that we hear from all in turn.
+std::optional<question> machine::poll(const ring_table& ring) {
+  std::erase_if(peer_loads_, [&](const auto& each) { return ring.find(each.first) == nullptr; });
+  if (unpolled_.size() < peers_polled) {
+    const std::vector<std::string> overdue = std::exchange(unpolled_, {});
+    for (const ring_node* node : ring.nodes()) {
+      if (node->weight.thousandths() != 0 && node->name != name_ &&
+          std::ranges::count(overdue, node->name) == 0) {
+        unpolled_.push_back(node->name);
+      }
+    }
+    random_.shuffle(std::span(unpolled_));
+    unpolled_.insert(unpolled_.end(), overdue.begin(), overdue.end());
+  }
+  question asked{std::string(topic)};
+  for (; asked.to.size() < peers_polled && !unpolled_.empty(); unpolled_.pop_back())
+    asked.to.push_back(std::move(unpolled_.back()));
+  if (asked.to.empty()) return std::nullopt;
+  return asked;
+}
+
+void machine::learn_loads(const ring_table& ring, const query_result& replies) {
+  peers_.clear();
+  std::vector<double> levels;  // Loads divided by capacities.
+  for (const auto& [name, payload] : replies.answers) {
+    const auto reply = decode_reply(payload);
+    const ring_node* node = ring.find(name);
+    if (!reply || node == nullptr) continue;
+    peer_loads_[name] = reply->load;
+    if (!takes_part(node)) continue;
+    if (reply->is_measured) levels.push_back(reply->load / capacity_of(*node));
+    if (reply->takes_offers) peers_.push_back({name, node->zone, capacity_of(*node), reply->load});
+  }
+  if (levels.empty() || rounds_ < 2) return peers_.clear();
+
+  // The usual load is the mean of this sample, in which no member with a giant tenant counts for
+  // more than twice the median. It is at least what our own load alone adds to the mean.
+  levels.push_back(average_load_ / capacity_);
+  std::ranges::sort(levels);
+  double sum = 0;
+  for (const double level : levels)
+    sum += std::min(level, 2 * levels[levels.size() / 2]);
+  const double mean = std::max({sum / static_cast<double>(levels.size()), options_.least_load,
+                                average_load_ / static_cast<double>(serving_)});
+  // Samples differ by some per cent. A greater difference means that the whole load has changed.
+  const bool has_jumped = mean > 1.5 * usual_ || usual_ > 1.5 * mean;
+  usual_ += (mean - usual_) / (has_jumped ? 1 : rounds_averaged);
+}
+
+// Giving.
+
+std::optional<question> machine::resume(const ring_table& ring, const query_result& replies) {
+  if (asked_) {
+    note_reply(replies);
+  } else {
+    learn_loads(ring, replies);
+    if (!peers_.empty() && !is_paused_) plan(ring);
+  }
+  for (; !steps_.empty() && offers_left_ > 0 && !is_paused_; steps_.pop_front()) {
+    if (auto asked = offer(ring, steps_.front())) return asked;
+  }
+  return std::nullopt;
+}
+
+void machine::plan(const ring_table& ring) {
+  offers_left_ = offers_per_round;
+  const double fair = usual_ * capacity_;
+  const bool is_busy = low_load() >= options_.least_load;
+  const bool is_overloaded = is_busy && low_load() > (1 + options_.tolerance) * fair;
+  overloaded_rounds_ = is_overloaded ? overloaded_rounds_ + 1 : 0;
+  const bool is_stuck =
+      overloaded_rounds_ >= rounds_until_stuck && low_load() > (1 + 1.5 * options_.tolerance) * fair;
+
+  std::vector<std::pair<double, std::uint32_t>> largest_first;
+  for (const auto& [segment, held] : held_) {
+    if (held.part() >= least_claimed * fair) largest_first.emplace_back(held.part(), segment);
+  }
+  std::ranges::sort(largest_first, std::greater{});
+  const double largest = largest_first.empty() ? 0 : largest_first[0].first;
+
+  calm_rounds_ = evicted_ && largest + *evicted_ * fair < fair ? calm_rounds_ + 1 : 0;
+  if (calm_rounds_ >= rounds_until_return) evicted_.reset();
+  if (!is_busy) return;
+
+  const std::size_t width_max = std::min<std::size_t>(options_.max_width, serving_);
+  const double part_max = options_.share_above * usual_;
+  for (const auto& [part, segment] : largest_first) {
+    const held_segment& held = held_.at(segment);
+    const holding now = holding_of(ring, name_, segment);
+    if (held.is_pinned || now.width != held.width || held.width >= width_max) continue;
+    if (part > part_max && held.load.samples > 0) {
+      // Each holder recruits its part of the missing holders.
+      const auto wanted = static_cast<std::size_t>(
+          std::min(held.load.value / part_max + 1, static_cast<double>(width_max)));
+      const std::size_t takers = (wanted - 1 - now.rank) / held.width;
+      if (takers > 0) steps_.push_back({segment, takers, wanted});
+    } else if (is_stuck && part > 0.6 * part_max && steps_.empty()) {
+      // No peer has had room for this part, but one may have room for a smaller one. Parts below
+      // half of the limit would make the new holder withdraw again.
+      steps_.push_back({segment, 1, held.width + 1});
+    }
+  }
+
+  if (is_stuck && options_.may_evict && !evicted_ && largest > fair / 3) {
+    const held_segment& held = held_.at(largest_first[0].second);
+    if (held.is_pinned || held.width >= options_.max_width) return evict_small_segments();
+  }
+  if (overloaded_rounds_ < rounds_until_offers) return;
+  for (const auto& each : largest_first)
+    steps_.push_back({each.second, 1});
+}
+
+/// Offers can't cure a large segment on top of very many small ones. So we claim the large ones,
+/// and let the hash give all others to our peers.
+void machine::evict_small_segments() {
+  const double fair = usual_ * capacity_;
+  std::size_t claimed = claims().segments.size();
+  double evicted = std::exchange(rest_, {}).value;
+  for (auto at = held_.begin(); at != held_.end();) {
+    held_segment& held = at->second;
+    if (!held.is_claimed && !held.is_pinned && held.part() >= fair / 10 &&
+        claimed < claimed_segments_max) {
+      held.is_claimed = true;
+      ++claimed;
+    }
+    const bool is_kept = held.is_claimed || held.is_pinned;
+    if (!is_kept) evicted += held.part();
+    at = is_kept ? std::next(at) : held_.erase(at);
+  }
+  add_load(-evicted);
+  evicted_ = std::min(evicted / fair, 0.9);  // Below 1, so that we return when we have no tenant.
+  overloaded_rounds_ = 0;
+  steps_.clear();
+}
+
+/// Offers the step's segment to the best peer that has room for it and has not been asked yet.
+std::optional<question> machine::offer(const ring_table& ring, const step& next) {
+  const auto found = held_.find(next.segment);
+  if (next.takers == 0 || found == held_.end()) return std::nullopt;
+  const held_segment& held = found->second;
+  const bool is_move = next.new_width == 0;
+  const std::size_t width = is_move ? held.width : next.new_width;
+  const double part = held.load.value / static_cast<double>(width);
+  if (held.is_pinned || (is_move && held.settling > 0)) return std::nullopt;
+
+  // `limit` is the greatest load, divided by its capacity, that the taker may end up with.
+  const double level = low_load() / capacity_, relief = held.part() / capacity_;
+  const double margin = options_.tolerance / 2 * usual_;
+  double limit = level + relief;  // A recruit can pass its own small segments on.
+  if (!is_move) {
+    if (!held.is_claimed && claims().segments.size() >= claimed_segments_max) return std::nullopt;
+  } else if (level < usual_ + margin) {
+    return std::nullopt;
+  } else if (overloaded_rounds_ > rounds_until_stuck && level > usual_ + 3 * margin) {
+    limit = level - margin;  // Any gain will do now, since the taker may have smaller segments.
+  } else if (level - relief < usual_ - 2 * margin) {
+    return std::nullopt;
+  } else {
+    limit = std::max(usual_ + margin, level - relief);
+  }
+
+  std::map<std::string_view, int> holders_in_zone;  // Those that will remain.
+  const claimed_segment* claim = ring.claim_of(next.segment);
+  const ring_node* self = ring.find(name_);
+  if (self == nullptr) return std::nullopt;
+  if (claim != nullptr) {
+    for (const ring_node* holder : claim->claimants)
+      holders_in_zone[holder->zone] += holder != self ? 1 : 0;
+  }
+  holders_in_zone[self->zone] += is_move ? 0 : 1;
+  for (const peer& each : peers_)
+    holders_in_zone[each.zone] += each.has_taken && each.last_offered == next.segment ? 1 : 0;
+
+  const auto level_after = [part](const peer& each) { return (each.load + part) / each.capacity; };
+  const auto preference = [&](const peer& each) {
+    return std::tuple(holders_in_zone[each.zone], is_move && each.zone != self->zone,
+                      level_after(each));
+  };
+  peer* best = nullptr;
+  for (peer& each : peers_) {
+    if (each.last_offered == next.segment || level_after(each) > limit) continue;
+    if (holding_of(ring, each.name, next.segment).width != 0) continue;
+    if (best == nullptr || preference(each) < preference(*best)) best = &each;
+  }
+  if (best == nullptr) return std::nullopt;
+  best->last_offered = next.segment;
+  best->has_taken = false;
+  asked_ = static_cast<std::size_t>(best - peers_.data());
+  --offers_left_;
+  const offer_message made{next.segment, width, held.load.value, limit * best->capacity};
+  return question{std::string(topic), encode(made), {best->name}};
+}
+
+void machine::note_reply(const query_result& replies) {
+  const auto taker = peers_.begin() + static_cast<std::ptrdiff_t>(*std::exchange(asked_, {}));
+  const auto answer = replies.answers.find(taker->name);
+  const auto reply = answer != replies.answers.end() ? decode_reply(answer->second) : std::nullopt;
+  if (reply && reply->has_taken) {
+    step& done = steps_.front();
+    held_segment& held = held_.at(done.segment);
+    --done.takers;
+    add_load(-held.part());
+    if (done.new_width != 0) {
+      ++held.width;
+      held.is_claimed = true;  // Or else the recruit's claim would take the whole segment.
+      held.settling = 1;
+      add_load(held.part());
+    } else {
+      // Without any claim, the segment would go by the hash until gossip has spread the taker's.
+      if (held.is_claimed) handed_over_[done.segment] = taker->name;
+      held_.erase(done.segment);
+    }
+  }
+  if (!reply || (!reply->takes_offers && !reply->has_taken)) {
+    peers_.erase(taker);
+  } else {
+    taker->load = reply->load;
+    taker->has_taken = reply->has_taken;
+  }
+}
+
+void machine::ring_changed(const ring_table& ring) {
+  std::erase_if(handed_over_, [&](const auto& each) {
+    return holding_of(ring, each.second, each.first).width != 0;
+  });
+}
+
+// Taking.
+
+std::optional<std::string> machine::answer(const ring_table& ring, std::string_view from,
+                                           std::string_view payload) {
+  if (payload.empty()) return encode(reply_message{load(), rounds_ >= 2, takes_offers()});
+  const auto offered = decode_offer(payload);
+  if (!offered || offered->segment >= ring.points()) return std::nullopt;
+
+  // The taker decides by its own fresh load, so that many givers can't crowd one cool member.
+  const double part = offered->load / static_cast<double>(offered->width);
+  const holding giver = holding_of(ring, from, offered->segment);
+  const bool is_taken =
+      takes_offers() && takes_part(ring.find(name_)) && high_load() + part <= offered->limit &&
+      offered->width <= options_.max_width && giver.width != 0 && !giver.is_pinned &&
+      giver.width <= options_.max_width && holding_of(ring, name_, offered->segment).width == 0 &&
+      !held_.contains(offered->segment) && !handed_over_.contains(offered->segment);
+  if (is_taken) {
+    held_[offered->segment] = {.load = {offered->load, rounds_averaged},
+                               .width = static_cast<std::size_t>(offered->width),
+                               .is_claimed = true,
+                               .settling = 2};
+    add_load(part);
+    ++offers_taken_;
+  }
+  return encode(reply_message{high_load(), rounds_ >= 2, takes_offers(), is_taken});
+}
+
+}  // namespace lifering::balancer_detail

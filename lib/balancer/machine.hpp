@@ -1,0 +1,163 @@
+// The decisions of one member's balancer, without clock, thread or socket. README.md has the rules.
+//
+// The driver calls begin_round() at regular intervals. While it gets a question back, it asks that
+// question and passes the replies to resume(). It passes the questions of peers to answer(), and
+// each new ring to ring_changed(). After every call it publishes claims(), if they have changed.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <lifering/balancer.hpp>
+#include <lifering/message.hpp>
+#include <lifering/ring.hpp>
+#include <map>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/rng.hpp"
+
+namespace lifering::balancer_detail {
+
+/// The topic of all questions. Another format of the messages would need another topic.
+inline constexpr std::string_view topic = "lifering.balancer";
+inline constexpr std::chrono::milliseconds question_timeout{500};
+
+/// The cost per second that this member has counted for a segment in one round.
+struct segment_load {
+  std::uint32_t segment;
+  double load;
+};
+
+/// What the machine wants in its member's record; see ring_claims.
+struct wanted_claims {
+  std::vector<std::uint32_t> segments;
+  bool claims_only = false;
+
+  friend bool operator==(const wanted_claims&, const wanted_claims&) = default;
+};
+
+class machine {
+ public:
+  machine(std::string name, const balancer_options& options, base::rng random);
+
+  /// Takes the loads of the round that has just ended, and returns the question to some peers.
+  std::optional<question> begin_round(const ring_table& ring, std::span<const segment_load> loads);
+
+  /// Takes the replies to the last question, and returns the next offer, if there is one.
+  std::optional<question> resume(const ring_table& ring, const query_result& replies);
+
+  /// Answers a peer's question. Returns nothing if the question is malformed.
+  std::optional<std::string> answer(const ring_table& ring, std::string_view from,
+                                    std::string_view payload);
+
+  /// Drops the claims that we have kept only until the ring showed those of their new holders.
+  void ring_changed(const ring_table& ring);
+  bool awaits_ring() const { return !handed_over_.empty(); }
+
+  void set_paused(bool is_paused) { is_paused_ = is_paused; }
+  void set_warming_up(bool is_warming_up) { is_warming_up_ = is_warming_up; }
+
+  wanted_claims claims() const;
+  bool is_paused() const { return is_paused_; }
+  double load() const { return rounds_ >= 2 ? average_load_ : counted_load_; }
+  double usual_load() const { return usual_; }
+  std::size_t tracked_segments() const { return held_.size(); }
+  std::uint64_t offers_taken() const { return offers_taken_; }
+
+  /// The load that each peer in the ring has last told us.
+  const std::map<std::string, double>& peer_loads() const { return peer_loads_; }
+
+ private:
+  /// A moving average that starts anew when the load jumps.
+  struct average {
+    double value = 0;
+    unsigned samples = 0;
+    void add(double sample, double least_jump);
+  };
+
+  /// A segment that we serve, and that is claimed or has a notable load.
+  struct held_segment {
+    average load;  ///< Of the whole segment, over all of its holders.
+    std::size_t width = 1;
+    bool is_claimed = false;
+    bool is_pinned = false;
+    unsigned settling = 0;  ///< For how many more rounds our ring may lack our new claim.
+    double part() const { return load.value / static_cast<double>(width); }
+  };
+
+  /// A peer that takes offers in this round.
+  struct peer {
+    std::string name;
+    std::string zone;
+    double capacity;  ///< Its weight divided by the mean weight.
+    double load;
+    std::optional<std::uint32_t> last_offered{};
+    bool has_taken = false;  ///< Whether it has accepted that offer.
+  };
+
+  /// Something to try in this round: move our part of a segment, or recruit further holders.
+  struct step {
+    std::uint32_t segment;
+    std::size_t takers;        ///< How many peers must still accept.
+    std::size_t new_width = 0;  ///< The width that recruiting aims at, or 0 for a move.
+  };
+
+  void measure(const ring_table& ring, std::span<const segment_load> loads);
+  bool is_surplus(const held_segment& held, std::size_t rank) const;
+  std::optional<question> poll(const ring_table& ring);
+  void learn_loads(const ring_table& ring, const query_result& replies);
+  void plan(const ring_table& ring);
+  void evict_small_segments();
+  std::optional<question> offer(const ring_table& ring, const step& next);
+  void note_reply(const query_result& replies);
+  bool takes_offers() const;
+  double capacity_of(const ring_node& node) const;
+
+  /// The average lags behind a change, and the latest round is noisy. So we take on load only if
+  /// both leave room, and shed load only if both are too high.
+  double high_load() const;
+  double low_load() const;
+  void add_load(double change);
+
+  std::string name_;
+  balancer_options options_;
+  base::rng random_;
+  bool is_paused_ = false;
+  bool is_warming_up_ = false;
+
+  // What we have measured.
+  unsigned rounds_ = 0;  ///< Since we last began to serve.
+  std::map<std::uint32_t, held_segment> held_;
+  average rest_;  ///< The load of all segments that are too small for `held_`.
+  double counted_load_ = 0;  ///< Of the last round, also for segments that are not ours.
+  double average_load_ = 0;
+  double latest_load_ = 0;
+
+  // What we know about the cluster.
+  std::size_t serving_ = 0;
+  double mean_weight_ = 1;
+  double capacity_ = 1;  ///< Our weight divided by the mean weight.
+  double usual_ = 0;     ///< The load of a typical member of mean weight.
+  std::vector<std::string> unpolled_;
+  std::map<std::string, double> peer_loads_;
+
+  // The round that is under way.
+  std::vector<peer> peers_;
+  std::deque<step> steps_;
+  std::optional<std::size_t> asked_;  ///< The index of the peer that has our offer.
+  unsigned offers_left_ = 0;
+
+  // What we have decided.
+  std::map<std::uint32_t, std::string> handed_over_;  ///< Our claims that have a new holder.
+  unsigned overloaded_rounds_ = 0;
+  std::optional<double> evicted_;  ///< The load that we have evicted, divided by the usual load.
+  unsigned calm_rounds_ = 0;
+  std::uint64_t offers_taken_ = 0;
+};
+
+}  // namespace lifering::balancer_detail

@@ -1,0 +1,107 @@
+// lifering::balancer on real members, with its thread, on a network in memory.
+#include <algorithm>
+#include <lifering/balancer.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/monitor.hpp>
+#include <lifering/testing.hpp>
+#include <limits>
+#include <optional>
+#include <system_error>
+
+#include "support/catch.hpp"
+
+namespace balancer_test {
+
+using namespace lifering;
+using namespace std::chrono_literals;
+
+options with_few_segments(options given) {
+  given.placement.segments = 10;
+  return given;
+}
+
+std::optional<double> value_of(cluster& member, const std::string& name,
+                               const std::string& label = "") {
+  for (const service_metric& each : monitor(member).service_metrics()) {
+    if (each.name == name && (label.empty() || each.labels[0].second == label)) return each.value;
+  }
+  return std::nullopt;
+}
+
+TEST_CASE("a hot tenant is named, shared after a pause, and given back at the end", "[balancer]") {
+  testing::network network;
+  cluster a(with_few_segments(network.options("a"))), b(with_few_segments(network.options("b")));
+  const balancer_options settings{.max_width = 2, .interval = 50ms};
+  std::optional<balancer> of_a(std::in_place, a, settings), of_b(std::in_place, b, settings);
+  of_a->pause();
+  a.start();
+  b.start();
+  REQUIRE(testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }, 120s));
+
+  const auto serve_until = [&](auto condition) {
+    return testing::eventually(
+        [&] {
+          for (std::uint64_t i = 0; i < 2; ++i) {
+            const auto ring = a.ring();
+            (ring.route("acme", i)->name == "a" ? of_a : of_b)->count("acme", 1'000'000);
+          }
+          return condition();
+        },
+        120s);
+  };
+  cluster& home = a.owns("acme") ? a : b;
+  cluster& other = a.owns("acme") ? b : a;
+  const std::string home_name = home.self().name;
+  CHECK(serve_until([&] { return value_of(home, "balancer_tenant_load", "acme") > 0.0; }));
+  CHECK(serve_until([&] { return value_of(other, "balancer_load", home_name) > 0.0; }));
+  CHECK(value_of(a, "balancer_paused") == 1.0);
+  CHECK(value_of(a, "balancer_offers_taken") == 0.0);
+
+  of_a->resume();
+  CHECK(serve_until([&] {
+    const auto ring = b.ring();
+    return ring.route("acme", 0) != ring.route("acme", 1);
+  }));
+  of_a.reset();
+  of_b.reset();
+  CHECK(monitor(a).service_metrics().size() == monitor(b).service_metrics().size());
+  CHECK_FALSE(value_of(a, "balancer_paused"));
+  CHECK(testing::eventually([&] { return a.ring().claims().empty(); }, 120s));
+}
+
+TEST_CASE("a balancer may outlast its member's stop, or see no start", "[balancer]") {
+  testing::network network;
+  cluster member(with_few_segments(network.options("a")));
+  balancer own(member, {.interval = 10ms});
+  if (GENERATE(false, true)) {
+    member.start();
+    member.stop();
+  }
+  CHECK(testing::eventually(
+      [&] {
+        own.count("acme");
+        return value_of(member, "balancer_tenant_load", "acme").has_value();
+      },
+      120s));
+}
+
+TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]") {
+  CHECK_FALSE(balancer_options{}.validate());
+  CHECK(balancer_options{.share_above = 2}.validate()->text ==
+        "share_above is 2, but must be from 0.05 to 1");
+  testing::network network;
+  cluster member(network.options("a"));
+  for (const balancer_options& wrong : std::vector<balancer_options>{
+           {.max_width = 0},
+           {.tolerance = std::numeric_limits<double>::quiet_NaN()},
+           {.least_load = 0},
+           {.interval = 0ms}}) {
+    CHECK_THROWS_AS(balancer(member, wrong), std::system_error);
+  }
+  auto classic = network.options("b");
+  classic.placement = placement_options::classic();
+  cluster other(classic);
+  CHECK_THROWS_WITH(balancer(other), "a balancer needs the placement slots, but the cluster has classic");
+}
+
+}  // namespace balancer_test

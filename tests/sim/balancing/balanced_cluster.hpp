@@ -1,0 +1,112 @@
+// A simulated cluster in which every member runs the balancer's machine. Questions and claims travel
+// by the real protocol, and each member builds the real ring from its own view. Only the requests
+// are a model: they flow at their tenants' rates, and members count them with random noise.
+//
+// The last two members are routers of weight 0. Each sends half of all requests, by its own ring.
+#pragma once
+
+#include <array>
+#include <lifering/balancer.hpp>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "balancer/machine.hpp"
+#include "sim/balancing/workload.hpp"
+#include "sim/world/cluster.hpp"
+
+namespace lifering::sim {
+
+struct balancing_setup {
+  node_id members = 5;  ///< Without the routers.
+  int tenants = 1000;
+  double skew = 1;
+  double rate = 1000;  ///< Requests a second for each member, in the mean.
+  bool drifts = false;
+  std::uint64_t seed = 1;
+  std::uint32_t segments = 18;
+  ppm loss = 0;
+  std::optional<balancer_options> options = balancer_options{};  ///< None: the plain ring.
+  std::vector<int> weights{};                                    ///< Given to the members in turn.
+  std::vector<std::string> zones{};                              ///< Likewise.
+};
+
+class balanced_cluster final : private observer {
+ public:
+  explicit balanced_cluster(const balancing_setup& setup);
+
+  /// What was true in a span of time. Loads are relative to the member's fair share by its weight.
+  struct figures {
+    double busiest = 0;  ///< The load of the busiest member.
+    double bound = 1;    ///< The load of the largest tenant on the heaviest member, or else 1.
+  };
+  figures run(int seconds);
+
+  /// Runs that long, and returns the last second in which the busiest member was above 1.2. If
+  /// tenants have one owner, that is relative to the bound.
+  int seconds_until_balanced(int seconds);
+
+  /// From now on the tenant sends this many times a member's mean rate on top of its own.
+  void jump(std::size_t tenant, double members);
+
+  /// The members that the first router sends a tenant's requests to.
+  const std::vector<node_id>& holders(std::size_t tenant) const {
+    return routers_[0].holders[tenant];
+  }
+  /// Changes a member's claims as an operator would, for example to pin a key.
+  void set_claims(node_id at, const ring_claims& claims);
+  ring_snapshot ring_of(node_id at);
+  balancer_detail::machine& machine(node_id at) { return *members_[at].machine; }
+  const std::vector<workload::tenant>& tenants() const { return workload_.tenants; }
+
+  sim::cluster net;
+  double load_moved = 0;     ///< As a fraction of the whole load, since the start.
+  double tenants_moved = 0;  ///< As a fraction of all tenants.
+
+ private:
+  /// The requests of one tenant at one member.
+  struct flow {
+    double rate = 0;
+    double requests = 0;  ///< From the member's last round until `since`.
+    time_point since{};
+  };
+  struct member {
+    std::optional<balancer_detail::machine> machine;
+    balancer_detail::wanted_claims published;
+    ring_claims claims;
+    std::map<std::size_t, flow> flows;  ///< By tenant.
+    double rate = 0;
+  };
+  struct router {
+    ring_snapshot ring;
+    std::vector<std::vector<node_id>> holders;  ///< By tenant.
+  };
+
+  void on_started(node_id at) override;
+  void on_event(node_id at, const swim::member_changed&) override;
+  void on_query(node_id at, const swim::query_received& query) override;
+  void on_query_ended(node_id at, const swim::query_ended& ended) override;
+
+  /// Runs an action later, unless the member's process has ended by then.
+  void later(node_id at, duration wait, world::action action);
+  void round(node_id at);
+  void carry_out(node_id at, std::optional<question> asked);
+  void follow_ring(router& which);
+  void reroute(router& which, std::size_t tenant);
+  void add_rate(const std::vector<node_id>& holders, std::size_t tenant, double rate);
+  void rate_changed(std::size_t tenant, double before);
+
+  balancing_setup setup_;
+  hash_ring builder_;
+  const ring_snapshot empty_ring_ = builder_.snapshot();
+  std::map<std::uint64_t, ring_snapshot> rings_;  ///< Of recent views, which members share.
+  workload workload_;
+  std::map<std::uint32_t, std::size_t> tenant_at_;  ///< By segment.
+  base::rng random_;
+  std::vector<member> members_;  ///< By node_id.
+  std::array<router, 2> routers_;
+  std::size_t second_ = 0;
+  double total_rate_ = 0;
+};
+
+}  // namespace lifering::sim

@@ -1,0 +1,164 @@
+// The balancer's machine on the real protocol, in virtual time.
+#include <algorithm>
+#include <set>
+
+#include "sim/balancing/balanced_cluster.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering;
+using namespace lifering::sim;
+
+namespace {
+
+balancing_setup small_cluster(std::uint32_t max_width, std::uint64_t seed = 1) {
+  return {.members = 8,
+          .tenants = 1000,
+          .skew = 1.1,
+          .seed = seed,
+          .segments = 14,
+          .options = balancer_options{.max_width = max_width}};
+}
+
+std::size_t greatest_width(const balanced_cluster& all) {
+  std::size_t width = 0;
+  for (std::size_t tenant = 0; tenant < all.tenants().size(); ++tenant)
+    width = std::max(width, all.holders(tenant).size());
+  return width;
+}
+
+}  // namespace
+
+TEST_CASE("balance comes within a minute of a start, a jump, a crash and a return", "[balancer]") {
+  const std::uint32_t width = GENERATE(1u, 8u);
+  auto setup = small_cluster(width, GENERATE(1u, 2u));
+  CAPTURE(width, setup.seed);
+  balanced_cluster all(setup);
+  CHECK(all.run(1).busiest > 1.8);
+  CHECK(all.seconds_until_balanced(100) <= 60);
+  all.jump(all.tenants().size() - 1, 1);
+  CHECK(all.seconds_until_balanced(100) <= 60);
+  const node_id crashed = all.holders(0)[0];
+  all.net.stop(crashed, presence::silent);
+  CHECK(all.seconds_until_balanced(100) <= 60);
+  all.net.start(crashed);
+  CHECK(all.seconds_until_balanced(100) <= 60);
+  CHECK(all.net.broken.count() == 0);
+}
+
+TEST_CASE("nothing moves at constant rates once the load is even", "[balancer]") {
+  balanced_cluster all(small_cluster(GENERATE(1u, 8u)));
+  all.run(300);
+  const double before = all.load_moved;
+  all.run(900);
+  CHECK(before > 0.05);
+  CHECK(all.load_moved - before < 0.0025);
+}
+
+TEST_CASE("members carry load in proportion to their weights, also at 10 % loss", "[balancer]") {
+  auto setup = small_cluster(8, GENERATE(1u, 2u));
+  setup.weights = {1, 2, 4};
+  setup.loss = certain / 10;
+  balanced_cluster all(setup);
+  CHECK(all.run(1).busiest > 1.4);
+  CHECK(all.seconds_until_balanced(200) <= 90);
+}
+
+TEST_CASE("both parts of a partition balance, and the greatest width holds after it", "[balancer]") {
+  const std::uint32_t width = GENERATE(1u, 4u);
+  balanced_cluster all(small_cluster(width));
+  all.run(60);
+  node_set left(1, 4), right(5, 8);
+  left.add(9);
+  right.add(10);
+  all.net.faults.cut(all.net.world.now(), left, right);
+  all.net.faults.cut(all.net.world.now(), right, left);
+  all.run(120);
+  CHECK(std::ranges::max(all.holders(0)) <= 4);
+  CHECK(all.run(10).busiest < 1.25);
+  all.net.faults.heal(all.net.world.now());
+  all.run(150);
+  CHECK(all.ring_of(9).size() == 10);
+  CHECK(greatest_width(all) == width);
+  const auto end = all.run(10);
+  CHECK(end.busiest < 1.2 * (width == 1 ? end.bound : 1));
+}
+
+TEST_CASE("the members that share a tenant are in different zones", "[balancer]") {
+  auto setup = small_cluster(3, GENERATE(1u, 2u, 3u));
+  setup.members = 9;
+  setup.zones = {"a", "b", "c"};
+  balanced_cluster all(setup);
+  all.run(120);
+  std::set<node_id> zones;
+  for (const node_id at : all.holders(0))
+    zones.insert(at % 3);
+  CHECK(zones.size() == 3);
+}
+
+TEST_CASE("nothing moves below the least load, and idle members drop their claims", "[balancer]") {
+  auto setup = small_cluster(8);
+  setup.rate = 10;
+  balanced_cluster all(setup);
+  CHECK(all.run(300).busiest > 1.8);
+  CHECK(all.load_moved == 0);
+  all.jump(999 % all.tenants().size(), 100);
+  all.run(60);
+  CHECK_FALSE(all.ring_of(1).claims().empty());
+  all.jump(999 % all.tenants().size(), 0);
+  all.run(300);
+  CHECK(greatest_width(all) == 1);
+}
+
+TEST_CASE("paused members move nothing until they resume", "[balancer]") {
+  balanced_cluster all(small_cluster(8));
+  all.run(100);
+  for (node_id at = 1; at <= 8; ++at)
+    all.machine(at).set_paused(true);
+  all.run(2);
+  const auto frozen = all.ring_of(1).fingerprint();
+  all.jump(all.tenants().size() - 1, 2);
+  CHECK(all.run(120).busiest > 1.5);
+  CHECK(all.ring_of(1).fingerprint() == frozen);
+  for (node_id at = 1; at <= 8; ++at)
+    all.machine(at).set_paused(false);
+  CHECK(all.seconds_until_balanced(100) <= 60);
+}
+
+TEST_CASE("a pinned tenant stays, and its neighbours move away from it", "[balancer]") {
+  balanced_cluster all(small_cluster(8));
+  all.set_claims(3, {.pins = {all.tenants()[0].key}});
+  all.run(120);
+  const auto end = all.run(10);
+  CHECK(all.holders(0) == std::vector<node_id>{3});
+  CHECK(end.bound > 1.3);
+  CHECK(end.busiest < 1.05 * end.bound);
+  for (node_id at = 1; at <= 8; ++at)
+    CHECK(std::ranges::count(all.machine(at).claims().segments, all.tenants()[0].segment) == 0);
+}
+
+TEST_CASE("members that warm up, drain, pause or are dedicated take nothing", "[balancer]") {
+  balanced_cluster all(small_cluster(8));
+  all.machine(1).set_warming_up(true);
+  all.net.update(2, {.id = {}, .weight = {}, .phase = member_phase::draining, .metadata = {}, .service = {}});
+  all.machine(3).set_paused(true);
+  all.set_claims(4, {.dedicated = true});
+  all.run(120);
+  for (node_id at = 1; at <= 4; ++at)
+    CHECK(all.machine(at).offers_taken() == 0);
+  CHECK(all.machine(5).offers_taken() + all.machine(6).offers_taken() > 0);
+}
+
+TEST_CASE("a member evicts its small tenants only if it may, and takes them back", "[balancer]") {
+  auto setup = small_cluster(1);
+  setup.tenants = 4000;
+  setup.skew = 0;
+  const bool may_evict = setup.options->may_evict = GENERATE(false, true);
+  balanced_cluster all(setup);
+  all.jump(0, 2);
+  all.run(60);
+  const node_id holder = all.holders(0)[0];
+  CHECK(all.machine(holder).claims().claims_only == may_evict);
+  all.jump(0, 0);
+  all.run(100);
+  CHECK(all.machine(holder).claims() == balancer_detail::wanted_claims{});
+}
