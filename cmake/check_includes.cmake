@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net cluster control shards    the headers of that layer of lib/
+#   base ring compat swim wire net cluster control shards balancer    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
@@ -30,6 +30,9 @@ set(rules
   "include/lifering/ring.hpp     : std impure value"
   "include/lifering/shards.hpp   : std public"
   "include                       : std value"
+  "lib/balancer/balancer.cpp     : std impure system public base balancer"
+  "lib/balancer/counter.hpp      : std impure balancer"
+  "lib/balancer                  : std value base balancer"
   "lib/base                      : std impure system value base spdlog"
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
@@ -54,6 +57,9 @@ set(rules
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure system public asio"
   "tests/support                 : std impure system value local support catch"
+  "tests/balancer                : std impure public base balancer support catch"
+  "tests/sim/balancing           : std impure value base ring balancer sim support catch"
+  "tests/bench/bench_balancer.cpp : std impure balancer sim"
   "tests/base                    : std impure system value base local support catch"
   "tests/ring                    : std impure system value base ring local support catch"
   "tests/compat                  : std impure system value base ring compat compat_api local support catch"
@@ -74,7 +80,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers config endpoint error event hash keyring member message metrics options placement ring store transport weight)
+set(value_headers balancer config endpoint error event hash keyring member message metrics options placement ring store transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -108,7 +114,7 @@ function(kind_of include own_folder out)
     set(kind "catch")
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|cluster|control|shards|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|ring|compat|swim|wire|net|cluster|control|shards|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")

@@ -6,7 +6,9 @@
 //     tenant_router router r 127.0.0.1:7000 127.0.0.1:8000 127.0.0.1:7001 &
 //     curl -i -H 'X-Tenant: acme' http://127.0.0.1:8000/
 //
-// Load: an instance that is busy and has 1.25 times its share of this router's requests in flight
+// Balance: instances count their requests by tenant. A balancer moves hot tenants to cool
+// instances, and shares a tenant that is too large for one among several.
+// Spikes: an instance that is busy and has 1.25 times its share of this router's requests in flight
 // gets no more; they spill over to the next instance in the tenant's preference list.
 // Failures: if an instance doesn't answer, the cluster is asked to probe it and the request goes to
 // the next. A POST or PATCH that may have arrived is not repeated; it gets 502.
@@ -24,6 +26,7 @@
 #include <charconv>
 #include <condition_variable>
 #include <iostream>
+#include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/monitor.hpp>
 #include <map>
@@ -45,8 +48,10 @@ using web::http::verb;
 
 constexpr const char* usage =
     R"(usage: tenant_router instance|router NAME GOSSIP_IP:PORT HTTP_IP:PORT [SEED...] [OPTION...]
-  --busy N      router: requests in flight from which an instance counts as busy (default 64)
-  --timeout MS  router: how long to wait for an instance before trying the next (default 1000)
+  --busy N        router: requests in flight from which an instance counts as busy (default 64)
+  --timeout MS    router: how long to wait for an instance before trying the next (default 1000)
+  --width N       instance: how many instances may share one tenant (default 8)
+  --least-load N  instance: requests a second below which it gives no tenant away (default 50)
 If LIFERING_KEY_FILE names a key file, gossip is encrypted with it. HTTP is not.
 )";
 
@@ -60,6 +65,8 @@ struct settings {
   std::vector<std::string> seeds;
   unsigned busy = 64;
   unsigned timeout_ms = 1000;
+  unsigned width = 8;
+  unsigned least_load = 50;
 };
 
 web::tcp::endpoint to_asio(const lifering::endpoint& address) {
@@ -84,7 +91,10 @@ web::server serve_http(boost::asio::io_context& io, const lifering::endpoint& ad
 /// The service: answers with its name and the tenant's, and keeps sessions in memory.
 class instance {
  public:
-  explicit instance(const lifering::cluster& cluster) : cluster_(cluster) {}
+  instance(lifering::cluster& cluster, const settings& given)
+      : cluster_(cluster),
+        balancer_(cluster,
+                  {.max_width = given.width, .least_load = static_cast<double>(given.least_load)}) {}
 
   awaitable<void> serve(web::client& client, const web::request& request) {
     return client.reply(answer(request));
@@ -106,6 +116,7 @@ class instance {
   web::response answer(const web::request& request) {
     const lifering::member self = cluster_.self();
     const std::string tenant(request["X-Tenant"]);
+    balancer_.count(tenant);
     auto response = text_response(status::ok, self.name + ' ' + tenant);
     response.set("X-Instance", self.name);
     std::string id(request["X-Session"]);
@@ -154,6 +165,7 @@ class instance {
   }
 
   const lifering::cluster& cluster_;
+  lifering::balancer balancer_;
   std::mutex mutex_;
   std::condition_variable no_sessions_;
   /// By tenant and session id.
@@ -197,8 +209,8 @@ class router {
     return {*home};
   }
 
-  /// The instances to try, in order: the first one with room, then the tenant's first three.
-  std::vector<lifering::member> candidates(const std::string& tenant) const {
+  /// The instances to try, in order: the chosen one, then the tenant's first three.
+  std::vector<lifering::member> candidates(const std::string& tenant) {
     auto targets = cluster_.owners(tenant, 3);
     const auto ring = cluster_.ring();
     // With few requests in flight, chance alone would exceed a share and move tenants about.
@@ -207,11 +219,13 @@ class router {
       return count < busy_ ? 0 : count;
     };
     const lifering::ring_node* picked = ring.pick(tenant, load, in_flight_.size(), 1250);
+    // Unless the request spills over, it goes to any one of the instances that share the tenant.
+    if (picked == ring.owner(tenant)) picked = ring.route(tenant, random_());
     if (picked == ring.owner(tenant)) return targets;
     const auto members = cluster_.members();
-    if (const auto* spill = members.find(picked->name)) {
-      std::erase_if(targets, [&](const auto& each) { return each.name == spill->name; });
-      targets.insert(targets.begin(), *spill);
+    if (const auto* chosen = members.find(picked->name)) {
+      std::erase_if(targets, [&](const auto& each) { return each.name == chosen->name; });
+      targets.insert(targets.begin(), *chosen);
     }
     return targets;
   }
@@ -244,6 +258,7 @@ class router {
   std::chrono::milliseconds timeout_;
   web::connection_pool pool_;
   std::multiset<std::string> in_flight_;  ///< The instance's name, for each request in flight.
+  std::mt19937 random_;
 };
 
 /// Blocks SIGTERM and SIGINT for this thread and for all that it starts from now on.
@@ -275,7 +290,7 @@ void run_instance(settings given) {
   given.member.phase = lifering::member_phase::joining;  // Owns no tenant before ready().
   lifering::cluster cluster(given.member);
   cluster.start();
-  instance service(cluster);
+  instance service(cluster, given);
   boost::asio::io_context io;
   const web::server server = serve_http(io, given.http, service);
   join_or_try_on(cluster, given.seeds);
@@ -323,9 +338,13 @@ settings read_settings(const std::vector<std::string>& words) {
       result.seeds.push_back(word);
       continue;
     }
-    if (word != "--busy" && word != "--timeout")
-      throw std::runtime_error(word + " is unknown; use --busy or --timeout");
-    unsigned& number = word == "--busy" ? result.busy : result.timeout_ms;
+    const std::map<std::string, unsigned*> numbers{{"--busy", &result.busy},
+                                                   {"--timeout", &result.timeout_ms},
+                                                   {"--width", &result.width},
+                                                   {"--least-load", &result.least_load}};
+    if (!numbers.contains(word))
+      throw std::runtime_error(word + " is unknown; use --busy, --timeout, --width or --least-load");
+    unsigned& number = *numbers.at(word);
     const std::string text = ++i < words.size() ? words[i] : "";
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
     if (error != std::errc{} || *end != '\0' || number == 0) {

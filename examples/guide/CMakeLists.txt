@@ -9,6 +9,7 @@ endfunction()
 # cache.md
 
 # tenants.md
+guide_program(route_tenants LINKS lifering::balancer)
 
 # pins.md
 

@@ -1,5 +1,5 @@
 // All of lifering, except <lifering/asio.hpp> and <lifering/testing.hpp>. The headers of compat,
-// control and shards are included if your program links those libraries.
+// balancer, control and shards are included if your program links those libraries.
 //
 // Most programs need only <lifering/cluster.hpp>, and those without a network <lifering/ring.hpp>.
 #pragma once
@@ -25,6 +25,11 @@
 // Defined for programs that link lifering::compat.
 #if defined(LIFERING_COMPAT)
 #include <lifering/compat.hpp>
+#endif
+
+// Likewise for lifering::balancer.
+#if defined(LIFERING_BALANCER)
+#include <lifering/balancer.hpp>
 #endif
 
 // Likewise for lifering::control.

@@ -13,7 +13,6 @@
 #include <mutex>
 #include <random>
 #include <sstream>
-#include <system_error>
 #include <thread>
 #include <utility>
 
@@ -192,11 +191,10 @@ class balancer::shell {
 };
 
 balancer::balancer(cluster& member, balancer_options options) {
-  if (const auto found = options.validate()) throw std::system_error(found->code, found->text);
+  if (const auto found = options.validate()) result<>{found->code, found->text}.or_throw();
   if (member.ring().placement().kind != placement_kind::slots) {
-    throw std::system_error(errc::invalid_placement,
-                            "a balancer needs the placement slots, but the cluster has " +
-                                std::string(to_string(member.ring().placement().kind)));
+    const std::string kind(to_string(member.ring().placement().kind));
+    result<>{errc::invalid_placement, "a balancer needs the placement slots, but the cluster has " + kind}.or_throw();
   }
   shell_ = std::make_unique<shell>(member, options);
 }

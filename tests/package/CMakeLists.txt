@@ -43,7 +43,7 @@ set(shared_build ${scratch}/shared_build)
 set(shared_options -D BUILD_SHARED_LIBS=ON -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_PROGRAMS=OFF
   -D LIFERING_BUILD_SIMULATOR=OFF -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-Og)
 set(shared_labels long)
-add_dependencies(short_tests lifering)
+add_dependencies(short_tests lifering lifering-balancer)
 if(LIFERING_CONTROL)
   add_dependencies(short_tests lifering-control)
 endif()

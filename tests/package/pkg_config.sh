@@ -16,6 +16,9 @@ package=lifering
 if grep -q lifering::compat "$source" && pkg-config --exists lifering-compat; then
   package=lifering-compat
 fi
+if grep -q LIFERING_BALANCER "$source" && pkg-config --exists lifering-balancer; then
+  package+=" lifering-balancer"
+fi
 if grep -q LIFERING_SHARDS "$source" && pkg-config --exists lifering-shards; then
   package+=" lifering-shards"
 fi

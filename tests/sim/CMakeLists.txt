@@ -52,6 +52,11 @@ set_target_properties(lifering-sim PROPERTIES
   CXX_EXTENSIONS OFF
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
 
+# A cluster that runs the balancer, for its tests and its benchmark.
+add_library(lifering_sim_balancing OBJECT balancing/balanced_cluster.cpp)
+target_link_libraries(lifering_sim_balancing PUBLIC lifering_sim PRIVATE lifering_development)
+set_target_properties(lifering_sim_balancing PROPERTIES CXX_EXTENSIONS OFF)
+
 if(NOT LIFERING_BUILD_TESTS)
   return()
 endif()
@@ -61,6 +66,9 @@ lifering_test(sim
   SOURCES self_tests/checkers_test.cpp self_tests/query_test.cpp self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
   LAYERS base ring swim wire sim)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
+
+lifering_test(sim_balancing SOURCES balancing/balancing_test.cpp
+  LAYERS base ring swim wire sim sim_balancing balancer_machine LABELS long)
 
 # What clusters do: each scenario is one test. Those of a thousand members and more, and those of an hour, are left to
 # manual runs; README.md has their numbers.

@@ -18,5 +18,6 @@ endif()
 add_executable(consumer consumer.cpp)
 target_link_libraries(consumer PRIVATE lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat>)
 if(NOT DEFINED LIFERING_SOURCE)
-  target_link_libraries(consumer PRIVATE $<TARGET_NAME_IF_EXISTS:lifering::control> $<TARGET_NAME_IF_EXISTS:lifering::shards>)
+  target_link_libraries(consumer PRIVATE $<TARGET_NAME_IF_EXISTS:lifering::balancer>
+    $<TARGET_NAME_IF_EXISTS:lifering::control> $<TARGET_NAME_IF_EXISTS:lifering::shards>)
 endif()

@@ -124,6 +124,17 @@ bool a_cache_loads_a_key() {
 #endif
 }
 
+bool a_balancer_shows_its_metrics() {
+#if defined(LIFERING_BALANCER)
+  lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
+  lifering::balancer balancer(alone);
+  balancer.count("a");
+  return !lifering::monitor(alone).service_metrics().empty();
+#else
+  return true;
+#endif
+}
+
 bool holds(const char* what, bool (*rule)()) {
   const bool held = rule();
   if (!held) std::fprintf(stderr, "not so: %s\n", what);
@@ -139,6 +150,7 @@ int main() {
                    holds("error codes compare equal", error_codes_compare_equal) &&
                    holds("members meet in memory", members_meet_in_memory) &&
                    holds("a cache loads a key", a_cache_loads_a_key) &&
+                   holds("a balancer shows its metrics", a_balancer_shows_its_metrics) &&
                    holds("two members meet and one leaves", two_members_meet_and_one_leaves);
   return all ? 0 : 1;
 }
