@@ -157,17 +157,23 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
     const holding now = holding_of(ring, name_, at->first);
     double latest = notable[at->first];
     bool is_kept = now.width != 0;
-    if (held.settling == 0 && now.width == held.width) {
-      const auto width = static_cast<double>(held.width);
-      held.load.add(latest * width, least_jump * width);
-      if (!is_paused_ && is_surplus(held, now.rank)) held.is_claimed = false;
-      if (!held.is_claimed) is_kept = held.width == 1 && held.part() > least_tracked * scale / 8;
-    } else {
-      // The holders have changed during the round, so the count is wrong. We keep our estimate.
-      is_kept = is_kept || held.settling > 0;
-      held.settling = is_kept && now.width == 0 ? held.settling - 1 : 0;
+    held.is_measured = held.settling == 0;
+    if (held.settling > 0) {
+      // We have served the segment for only a part of the round, so we believe the giver.
+      held.settling = now.width == 0 ? held.settling - 1 : 0;
       if (now.width != 0) held.width = now.width;
       latest = held.part();
+      is_kept = true;
+    } else if (now.width != 0) {
+      // If the width has changed during the round, the count gives only a range for the whole load.
+      const auto before = static_cast<double>(std::exchange(held.width, now.width));
+      const auto width = static_cast<double>(now.width);
+      const double whole = std::clamp(held.load.value, latest * std::min(before, width),
+                                      latest * std::max(before, width));
+      held.load.add(whole, least_jump * width);
+      latest = whole / width;
+      if (!is_paused_ && is_surplus(held, now.rank)) held.is_claimed = false;
+      if (!held.is_claimed) is_kept = held.width == 1 && held.part() > least_tracked * scale / 8;
     }
     held.is_pinned = now.is_pinned;
     if (is_kept) {
@@ -330,7 +336,7 @@ std::optional<question> machine::offer(const ring_table& ring, const step& next)
   const bool is_move = next.new_width == 0;
   const std::size_t width = is_move ? held.width : next.new_width;
   const double part = held.load.value / static_cast<double>(width);
-  if (held.is_pinned || (is_move && held.settling > 0)) return std::nullopt;
+  if (held.is_pinned || (is_move && !held.is_measured)) return std::nullopt;
 
   // `limit` is the greatest load, divided by its capacity, that the taker may end up with.
   const double level = low_load() / capacity_, relief = held.part() / capacity_;
@@ -392,7 +398,6 @@ void machine::note_reply(const query_result& replies) {
     if (done.new_width != 0) {
       ++held.width;
       held.is_claimed = true;  // Or else the recruit's claim would take the whole segment.
-      held.settling = 1;
       add_load(held.part());
     } else {
       // Without any claim, the segment would go by the hash until gossip has spread the taker's.

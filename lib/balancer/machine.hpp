@@ -86,6 +86,7 @@ class machine {
     std::size_t width = 1;
     bool is_claimed = false;
     bool is_pinned = false;
+    bool is_measured = false;  ///< False while `load` is only what the giver has told us.
     unsigned settling = 0;  ///< For how many more rounds our ring may lack our new claim.
     double part() const { return load.value / static_cast<double>(width); }
   };

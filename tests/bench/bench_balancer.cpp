@@ -75,8 +75,8 @@ void still(const balancing_setup& setup) {
   std::printf(" start=%d", all.seconds_until_balanced(60 * warm_up_minutes));
   all.run(60 * warm_up_minutes);
   const double before = all.load_moved;
-  all.run(60 * 15);
-  std::printf(" load_moved=%.2f", 100 * (all.load_moved - before) * 4);
+  all.run(60 * measured_minutes);
+  std::printf(" load_moved=%.2f", 100 * (all.load_moved - before) * 60 / measured_minutes);
   all.jump(all.tenants().size() - 1, 1);
   std::printf(" jump=%d", all.seconds_until_balanced(240));
   all.net.stop(all.holders(0)[0], presence::refusing);
@@ -84,7 +84,7 @@ void still(const balancing_setup& setup) {
 }
 
 /// Prints the busiest member's load in every second: a jump at 120 s, and a crash at 240 s.
-void trace(const balancing_setup& setup) {
+void print_trace(const balancing_setup& setup) {
   balanced_cluster all(setup);
   std::printf(" trace=");
   for (int second = 0; second < 360; ++second) {
@@ -150,7 +150,7 @@ int main(int argc, char** argv) {
       busy(setup, scheme == "shared");
       if (scheme != "ring") still(setup);
       if (scheme == "shared") drift(setup);
-      if (words[i] == "1") trace(setup);
+      if (words[i] == "1") print_trace(setup);
       std::printf("\n");
       std::fflush(stdout);
     }

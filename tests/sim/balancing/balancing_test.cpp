@@ -54,6 +54,23 @@ TEST_CASE("nothing moves at constant rates once the load is even", "[balancer]")
   CHECK(all.load_moved - before < 0.0025);
 }
 
+TEST_CASE("a shared tenant that goes quiet leaves no claim and no imagined load", "[balancer]") {
+  auto setup = small_cluster(8, GENERATE(range(1u, 6u)));
+  setup.members = GENERATE(5u, 8u);
+  balanced_cluster all(setup);
+  const std::size_t tenant = all.tenants().size() - 1;
+  all.jump(tenant, 2);
+  all.run(100);
+  CHECK(all.holders(tenant).size() > 3);
+  all.jump(tenant, 0);
+  all.run(100);
+  CHECK(all.ring_of(1).claim_of(all.tenants()[tenant].segment) == nullptr);
+  double believed = 0;
+  for (node_id at = 1; at <= setup.members; ++at)
+    believed += all.machine(at).load();
+  CHECK(believed < 1.05 * setup.rate * setup.members);
+}
+
 TEST_CASE("members carry load in proportion to their weights, also at 10 % loss", "[balancer]") {
   auto setup = small_cluster(8, GENERATE(1u, 2u));
   setup.weights = {1, 2, 4};
@@ -95,16 +112,16 @@ TEST_CASE("the members that share a tenant are in different zones", "[balancer]"
   CHECK(zones.size() == 3);
 }
 
-TEST_CASE("nothing moves below the least load, and idle members drop their claims", "[balancer]") {
+TEST_CASE("nothing moves below the least load, and no tenant stays shared there", "[balancer]") {
   auto setup = small_cluster(8);
   setup.rate = 10;
   balanced_cluster all(setup);
   CHECK(all.run(300).busiest > 1.8);
   CHECK(all.load_moved == 0);
-  all.jump(999 % all.tenants().size(), 100);
+  all.jump(all.tenants().size() - 1, 100);
   all.run(60);
   CHECK_FALSE(all.ring_of(1).claims().empty());
-  all.jump(999 % all.tenants().size(), 0);
+  all.jump(all.tenants().size() - 1, 0);
   all.run(300);
   CHECK(greatest_width(all) == 1);
 }
