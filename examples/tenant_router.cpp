@@ -94,7 +94,8 @@ class instance {
   instance(lifering::cluster& cluster, const settings& given)
       : cluster_(cluster),
         balancer_(cluster,
-                  {.max_width = given.width, .least_load = static_cast<double>(given.least_load)}) {}
+                  {.max_width = given.width, .least_load = static_cast<double>(given.least_load)}) {
+  }
 
   awaitable<void> serve(web::client& client, const web::request& request) {
     return client.reply(answer(request));
@@ -343,7 +344,8 @@ settings read_settings(const std::vector<std::string>& words) {
                                                    {"--width", &result.width},
                                                    {"--least-load", &result.least_load}};
     if (!numbers.contains(word))
-      throw std::runtime_error(word + " is unknown; use --busy, --timeout, --width or --least-load");
+      throw std::runtime_error(word +
+                               " is unknown; use --busy, --timeout, --width or --least-load");
     unsigned& number = *numbers.at(word);
     const std::string text = ++i < words.size() ? words[i] : "";
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);

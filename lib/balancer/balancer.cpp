@@ -142,7 +142,8 @@ class balancer::shell {
     for (const auto& [segment, load] : top) {
       // A segment that got no slot in this round keeps the name that it had.
       const auto named = counted.names.find(segment);
-      hottest_[segment] = {named != counted.names.end() ? named->second : before[segment].name, load};
+      hottest_[segment] = {named != counted.names.end() ? named->second : before[segment].name,
+                           load};
     }
   }
 
@@ -169,8 +170,11 @@ class balancer::shell {
     gauge("balancer_evicting", "1 while this member serves only its claims and pins.",
           published_.claims_only);
     gauge("balancer_paused", "1 while this member's balancer is paused.", machine_.is_paused());
-    metrics.push_back({"balancer_offers_taken", "Segments that this member has taken from peers.",
-                       {}, true, static_cast<double>(machine_.offers_taken())});
+    metrics.push_back({"balancer_offers_taken",
+                       "Segments that this member has taken from peers.",
+                       {},
+                       true,
+                       static_cast<double>(machine_.offers_taken())});
   }
 
   cluster& cluster_;
@@ -194,7 +198,9 @@ balancer::balancer(cluster& member, balancer_options options) {
   if (const auto found = options.validate()) result<>{found->code, found->text}.or_throw();
   if (member.ring().placement().kind != placement_kind::slots) {
     const std::string kind(to_string(member.ring().placement().kind));
-    result<>{errc::invalid_placement, "a balancer needs the placement slots, but the cluster has " + kind}.or_throw();
+    result<>{errc::invalid_placement,
+             "a balancer needs the placement slots, but the cluster has " + kind}
+        .or_throw();
   }
   shell_ = std::make_unique<shell>(member, options);
 }

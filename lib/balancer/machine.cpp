@@ -263,8 +263,8 @@ void machine::plan(const ring_table& ring) {
   const bool is_busy = low_load() >= options_.least_load;
   const bool is_overloaded = is_busy && low_load() > (1 + options_.tolerance) * fair;
   overloaded_rounds_ = is_overloaded ? overloaded_rounds_ + 1 : 0;
-  const bool is_stuck =
-      overloaded_rounds_ >= rounds_until_stuck && low_load() > (1 + 1.5 * options_.tolerance) * fair;
+  const bool is_stuck = overloaded_rounds_ >= rounds_until_stuck &&
+                        low_load() > (1 + 1.5 * options_.tolerance) * fair;
 
   std::vector<std::pair<double, std::uint32_t>> largest_first;
   for (const auto& [segment, held] : held_) {

@@ -87,7 +87,7 @@ class machine {
     bool is_claimed = false;
     bool is_pinned = false;
     bool is_measured = false;  ///< False while `load` is only what the giver has told us.
-    unsigned settling = 0;  ///< For how many more rounds our ring may lack our new claim.
+    unsigned settling = 0;     ///< For how many more rounds our ring may lack our new claim.
     double part() const { return load.value / static_cast<double>(width); }
   };
 
@@ -104,7 +104,7 @@ class machine {
   /// Something to try in this round: move our part of a segment, or recruit further holders.
   struct step {
     std::uint32_t segment;
-    std::size_t takers;        ///< How many peers must still accept.
+    std::size_t takers;         ///< How many peers must still accept.
     std::size_t new_width = 0;  ///< The width that recruiting aims at, or 0 for a move.
   };
 
@@ -134,7 +134,7 @@ class machine {
   // What we have measured.
   unsigned rounds_ = 0;  ///< Since we last began to serve.
   std::map<std::uint32_t, held_segment> held_;
-  average rest_;  ///< The load of all segments that are too small for `held_`.
+  average rest_;             ///< The load of all segments that are too small for `held_`.
   double counted_load_ = 0;  ///< Of the last round, also for segments that are not ours.
   double average_load_ = 0;
   double latest_load_ = 0;

@@ -56,7 +56,8 @@ inline std::string encode(const offer_message& offer) {
 }
 
 inline std::string encode(const reply_message& reply) {
-  return encode_words({word_of(reply.load), reply.is_measured, reply.takes_offers, reply.has_taken});
+  return encode_words(
+      {word_of(reply.load), reply.is_measured, reply.takes_offers, reply.has_taken});
 }
 
 inline std::optional<offer_message> decode_offer(std::string_view bytes) {

@@ -91,17 +91,18 @@ TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]
         "share_above is 2, but must be from 0.05 to 1");
   testing::network network;
   cluster member(network.options("a"));
-  for (const balancer_options& wrong : std::vector<balancer_options>{
-           {.max_width = 0},
-           {.tolerance = std::numeric_limits<double>::quiet_NaN()},
-           {.least_load = 0},
-           {.interval = 0ms}}) {
+  for (const balancer_options& wrong :
+       std::vector<balancer_options>{{.max_width = 0},
+                                     {.tolerance = std::numeric_limits<double>::quiet_NaN()},
+                                     {.least_load = 0},
+                                     {.interval = 0ms}}) {
     CHECK_THROWS_AS(balancer(member, wrong), std::system_error);
   }
   auto classic = network.options("b");
   classic.placement = placement_options::classic();
   cluster other(classic);
-  CHECK_THROWS_WITH(balancer(other), "a balancer needs the placement slots, but the cluster has classic");
+  CHECK_THROWS_WITH(balancer(other),
+                    "a balancer needs the placement slots, but the cluster has classic");
 }
 
 }  // namespace balancer_test

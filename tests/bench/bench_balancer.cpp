@@ -20,8 +20,9 @@ namespace {
 using namespace lifering;
 using namespace lifering::sim;
 
-const balancing_setup workloads[] = {{5, 1000, 1.2},   {20, 10000, 0.8},         {20, 10000, 1.2},
-                                     {50, 10000, 1.0}, {50, 100000, azure_skew}, {200, 100000, 0.8}};
+const balancing_setup workloads[] = {{5, 1000, 1.2},           {20, 10000, 0.8},
+                                     {20, 10000, 1.2},         {50, 10000, 1.0},
+                                     {50, 100000, azure_skew}, {200, 100000, 0.8}};
 constexpr int warm_up_minutes = 5, measured_minutes = 30;
 
 double quantile(std::vector<double> values, double fraction) {
@@ -140,7 +141,8 @@ int main(int argc, char** argv) {
   if (words.empty()) words = {"1"};
   if (words.size() == 1) words.insert(words.end(), {"0", "1", "2", "3", "4", "5"});
   for (std::size_t i = 1; i < words.size(); ++i) {
-    balancing_setup setup = std::vector(std::begin(workloads), std::end(workloads)).at(std::stoul(words[i]));
+    balancing_setup setup =
+        std::vector(std::begin(workloads), std::end(workloads)).at(std::stoul(words[i]));
     setup.seed = std::stoul(words[0]);
     for (const std::string scheme : {"ring", "one_owner", "shared"}) {
       std::printf("members=%u tenants=%d skew=%g scheme=%s", setup.members, setup.tenants,

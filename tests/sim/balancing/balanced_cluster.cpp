@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <iterator>
 #include <utility>
 
 #include "ring/hashing/mix64.hpp"
@@ -69,7 +70,10 @@ ring_snapshot balanced_cluster::ring_of(node_id at) {
   });
   if (const auto found = rings_.find(view); found != rings_.end()) return found->second;
   std::vector<ring_node> nodes;
-  for_each_present([&](const swim::record& each) { nodes.push_back(ring_node_of(each)); });
+  for_each_present([&](const swim::record& each) {
+    nodes.push_back(ring_node_of(each));
+    nodes.back().claims = swim::to_member(each).claims_on();
+  });
   std::ranges::sort(nodes, {}, &ring_node::name);
   builder_.assign(std::move(nodes));
   if (rings_.size() == 16) rings_.clear();
@@ -97,8 +101,8 @@ void balanced_cluster::round(node_id at) {
   member& self = members_[at];
   std::vector<balancer_detail::segment_load> loads;
   for (auto& [tenant, each] : self.flows) {
-    const double mean = std::exchange(each.requests, 0) +
-                        each.rate * seconds_of(net.world.now() - each.since);
+    const double mean =
+        std::exchange(each.requests, 0) + each.rate * seconds_of(net.world.now() - each.since);
     each.since = net.world.now();
     // Independent arrivals. For rare requests that noise would be negative or fractional.
     const double count = mean < 4 ? mean : mean + std::sqrt(mean) * normal(random_);
@@ -127,7 +131,7 @@ void balanced_cluster::set_claims(node_id at, const ring_claims& claims) {
   self.claims.claims_only = self.published.claims_only;
   swim::update_command change{};
   change.id = net.at(at).next_command();
-  change.claims = claim_map{{"", self.claims}};
+  change.claims = self.claims == ring_claims{} ? claim_map{} : claim_map{{"", self.claims}};
   net.at(at).tell(change);
 }
 

@@ -1,6 +1,7 @@
-// A simulated cluster in which every member runs the balancer's machine. Questions and claims travel
-// by the real protocol, and each member builds the real ring from its own view. Only the requests
-// are a model: they flow at their tenants' rates, and members count them with random noise.
+// A simulated cluster in which every member runs the balancer's machine. Questions and claims
+// travel by the real protocol, and each member builds the real ring from its own view. Only the
+// requests are a model: they flow at their tenants' rates, and members count them with random
+// noise.
 //
 // The last two members are routers of weight 0. Each sends half of all requests, by its own ring.
 #pragma once

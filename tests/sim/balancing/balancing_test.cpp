@@ -80,7 +80,8 @@ TEST_CASE("members carry load in proportion to their weights, also at 10 % loss"
   CHECK(all.seconds_until_balanced(200) <= 90);
 }
 
-TEST_CASE("both parts of a partition balance, and the greatest width holds after it", "[balancer]") {
+TEST_CASE("both parts of a partition balance, and the greatest width holds after it",
+          "[balancer]") {
   const std::uint32_t width = GENERATE(1u, 4u);
   balanced_cluster all(small_cluster(width));
   all.run(60);
@@ -156,7 +157,8 @@ TEST_CASE("a pinned tenant stays, and its neighbours move away from it", "[balan
 TEST_CASE("members that warm up, drain, pause or are dedicated take nothing", "[balancer]") {
   balanced_cluster all(small_cluster(8));
   all.machine(1).set_warming_up(true);
-  all.net.update(2, {.id = {}, .weight = {}, .phase = member_phase::draining, .metadata = {}, .service = {}});
+  all.net.update(
+      2, {.id = {}, .weight = {}, .phase = member_phase::draining, .metadata = {}, .service = {}});
   all.machine(3).set_paused(true);
   all.set_claims(4, {.dedicated = true});
   all.run(120);

@@ -64,7 +64,8 @@ class workload {
     const auto walk = [this](double& value, double kept) {
       value = kept * value + std::sqrt(1 - kept * kept) * normal(random_);
     };
-    const auto advance = [&](std::size_t first, std::size_t end, std::size_t period, double flutter) {
+    const auto advance = [&](std::size_t first, std::size_t end, std::size_t period,
+                             double flutter) {
       const double slow_kept = std::exp(-static_cast<double>(period) / 1800);
       const double fast_kept = std::exp(-static_cast<double>(period) / 10);
       for (std::size_t i = first + second % period; i < end; i += period) {
