@@ -179,5 +179,6 @@ TEST_CASE("a member evicts its small tenants only if it may, and takes them back
   CHECK(all.machine(holder).claims().claims_only == may_evict);
   all.jump(0, 0);
   all.run(100);
-  CHECK(all.machine(holder).claims() == balancer_detail::wanted_claims{});
+  CHECK_FALSE(all.machine(holder).claims().claims_only);
+  CHECK(all.machine(holder).load() > 0.9 * setup.rate);
 }
