@@ -301,8 +301,11 @@ void machine::plan(const ring_table& ring) {
     if (held.is_pinned || held.width >= options_.max_width) return evict_small_segments();
   }
   if (overloaded_rounds_ < rounds_until_offers) return;
-  for (const auto& each : largest_first)
-    steps_.push_back({each.second, 1});
+  // Small segments help little and must move in numbers, so they go only if the overload lasts.
+  const double least = overloaded_rounds_ < rounds_until_stuck ? 4 * least_claimed * fair : 0;
+  for (const auto& [part, segment] : largest_first) {
+    if (part >= least) steps_.push_back({segment, 1});
+  }
 }
 
 /// Offers can't cure a large segment on top of very many small ones. So we claim the large ones,
