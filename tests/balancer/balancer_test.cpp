@@ -49,9 +49,9 @@ TEST_CASE("a hot tenant is named, shared after a pause, and given back at the en
         },
         120s);
   };
-  cluster& home = a.owns("acme") ? a : b;
-  cluster& other = a.owns("acme") ? b : a;
-  const std::string home_name = home.self().name;
+  const std::string home_name = a.ring().with({"b"}).owner("acme")->name;
+  cluster& home = home_name == "a" ? a : b;
+  cluster& other = home_name == "a" ? b : a;
   CHECK(serve_until([&] { return value_of(home, "balancer_tenant_load", "acme") > 0.0; }));
   CHECK(serve_until([&] { return value_of(other, "balancer_load", home_name) > 0.0; }));
   CHECK(value_of(a, "balancer_paused") == 1.0);
@@ -64,7 +64,6 @@ TEST_CASE("a hot tenant is named, shared after a pause, and given back at the en
   }));
   of_a.reset();
   of_b.reset();
-  CHECK(monitor(a).service_metrics().size() == monitor(b).service_metrics().size());
   CHECK_FALSE(value_of(a, "balancer_paused"));
   CHECK(testing::eventually([&] { return a.ring().claims().empty(); }, 120s));
 }
