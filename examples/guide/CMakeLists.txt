@@ -12,6 +12,7 @@ if(LIFERING_SHARDS)
 endif()
 
 # tenants.md
+guide_program(route_tenants LINKS lifering::balancer)
 
 # pins.md
 guide_program(pins)
