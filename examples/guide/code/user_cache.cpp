@@ -18,8 +18,9 @@ shards::loaded query_user(const std::string& id) {
 struct instance {
   explicit instance(const lifering::options& options) : cluster(options) {
     cluster.start();
-    caches.emplace(cluster, shards::cache_node_options{
-                                .node = {.name = "cache", .peer_timeout = 1min, .lease = 15s}});
+    const shards::options patient{
+        .name = "cache", .request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
+    caches.emplace(cluster, shards::cache_node_options{.node = patient});
     users.emplace(*caches, "users", query_user,
                   shards::cache_options{.expiry = 1h, .load_timeout = 1min});
   }
