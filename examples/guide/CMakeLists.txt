@@ -14,10 +14,14 @@ endif()
 # tenants.md
 
 # pins.md
+guide_program(pins)
 
 # ownership.md
 
 # clients.md
+if(LIFERING_CONTROL)
+  guide_program(outside_client LINKS lifering::control)
+endif()
 
 # testing.md
 guide_program(service_test)

@@ -218,6 +218,14 @@ std::vector<finding> diagnose(const case_file& evidence) {
   for (const auto& each : {check_protocol(evidence, &reach::udp),
                            check_protocol(evidence, &reach::tcp), check_membership(evidence)})
     if (each) all.push_back(*each);
+  if (evidence.name_holder && !evidence.is_founded &&
+      evidence.weighted_members < evidence.bootstrap_expect)
+    all.push_back({"bootstrap", "unknown",
+                   subject_of(evidence) +
+                       " takes no keys yet: " + std::to_string(evidence.weighted_members) +
+                       " of the " + std::to_string(evidence.bootstrap_expect) +
+                       " members that bootstrap_expect demands are present; start the others, or "
+                       "ask why about one of them."});
   if (all.empty() && evidence.ignores_queries)
     all.push_back({"no_queries", "there",
                    subject_of(evidence) +

@@ -51,6 +51,9 @@ struct case_file {
   reach_by_member witnesses_to_us{};  ///< Whether each witness can reach us.
   std::size_t other_failures = 0;     ///< How many other members have failed.
   bool ignores_queries = false;
+  std::size_t bootstrap_expect = 0;  ///< Our own option, which all members should share.
+  std::size_t weighted_members = 0;  ///< How many present members count towards it.
+  bool is_founded = false;           ///< Whether any of them is past the phase `joining`.
 
   /// `found.udp` and `found.tcp` are error codes, so an empty one means an answer.
   bool has_answered() const { return !found.udp || !found.tcp; }
