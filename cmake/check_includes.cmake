@@ -52,6 +52,7 @@ set(rules
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "examples/programs/common/command_line.cpp : std system value programs cli11"
   "examples/programs             : std impure system public asio local programs"
+  "examples/tenant_service       : std impure system public local protobuf"
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure system public asio"
   "tests/support                 : std impure system value local support catch"

@@ -23,4 +23,9 @@ else()
   message(STATUS "ring_from_consul left out: it needs pkg-config, cpp-httplib and nlohmann-json")
 endif()
 
+# gRPC's libraries aren't built with sanitizers, and its classes differ in a program that is.
+if(LIFERING_SHARDS AND NOT LIFERING_SANITIZE)
+  add_subdirectory(tenant_service)
+endif()
+
 add_subdirectory(guide)

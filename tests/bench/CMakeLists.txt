@@ -24,6 +24,10 @@ lifering_benchmark(bench_ring ring base)
 
 lifering_benchmark(bench_blocking cluster net wire ring swim base)
 
+if(TARGET lifering::shards)
+  lifering_program(holder SOURCES holder.cpp LINKS lifering::shards)
+endif()
+
 if(TARGET lifering::lifering)
   lifering_program(bench_cluster SOURCES bench_cluster.cpp)
 endif()

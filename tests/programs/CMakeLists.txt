@@ -60,6 +60,16 @@ set_tests_properties(${crowded} PROPERTIES RESOURCE_LOCK many_agents)
 # The next tests need other software, and print a line that begins with SKIPPED where it isn't installed.
 set(may_be_skipped LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 
+if(TARGET tenant_service)
+  find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
+  if(LIFERING_PYTHON)
+    lifering_add_test(tenant_service
+      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/tenant_service_test.py
+        $<TARGET_FILE:tenant_service> ${PROJECT_BINARY_DIR}/examples/tenant_service
+      TIMEOUT 900 ${may_be_skipped})
+  endif()
+endif()
+
 if(LIFERING_COMPAT)
   target_compile_definitions(process_test PRIVATE LIFERING_COMPAT)
   lifering_test_program(proxy_test SOURCES haproxy_test.cpp nginx_test.cpp proxy.cpp LINKS lifering_stories)

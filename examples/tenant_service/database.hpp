@@ -1,0 +1,54 @@
+// A small pool of connections to PostgreSQL. Nothing here has to do with lifering.
+#pragma once
+
+#include <libpq-fe.h>
+
+#include <array>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <stdexcept>
+#include <string>
+#include <utility>
+#include <vector>
+
+/// Runs SQL statements, each as a transaction of its own. It may be used by many threads at once.
+class database {
+ public:
+  /// Takes a connection string of libpq, such as "host=db dbname=shop". Connects when needed.
+  explicit database(std::string address) : address_(std::move(address)) {}
+
+  /// Returns the first column of the statement's first row, or nothing if there is no row. The
+  /// first parameter chooses the connection. Throws std::runtime_error if the statement fails.
+  std::optional<std::string> query(const char* statement,
+                                   const std::vector<std::string>& parameters) {
+    std::vector<const char*> values;
+    for (const std::string& parameter : parameters)
+      values.push_back(parameter.c_str());
+
+    auto& [mutex, connection] = pool_[std::hash<std::string>()(parameters.at(0)) % pool_.size()];
+    const std::lock_guard lock(mutex);
+    if (PQstatus(connection.get()) != CONNECTION_OK)
+      connection.reset(PQconnectdb(address_.c_str()));
+    if (PQstatus(connection.get()) != CONNECTION_OK)
+      throw std::runtime_error(PQerrorMessage(connection.get()));
+    const std::unique_ptr<PGresult, decltype(&PQclear)> rows(
+        PQexecParams(connection.get(), statement, static_cast<int>(values.size()), nullptr,
+                     values.data(), nullptr, nullptr, 0),
+        PQclear);
+    if (PQresultStatus(rows.get()) != PGRES_TUPLES_OK)
+      throw std::runtime_error(PQerrorMessage(connection.get()));
+    if (PQntuples(rows.get()) == 0) return std::nullopt;
+    return PQgetvalue(rows.get(), 0, 0);
+  }
+
+ private:
+  struct slot {
+    std::mutex mutex;
+    std::unique_ptr<PGconn, decltype(&PQfinish)> connection{nullptr, PQfinish};
+  };
+
+  std::string address_;
+  std::array<slot, 8> pool_;
+};

@@ -1,0 +1,257 @@
+// A gRPC service that keeps each tenant's state in memory, on one instance at a time, and stores it
+// in PostgreSQL. Any instance accepts any call. README.md in this folder says how to run it.
+//
+// lifering says which instance holds a tenant. The epoch in the tenant's row covers the case that
+// no lease can: an instance that stalls just before a write, and goes on after it has been
+// replaced.
+#include <grpcpp/grpcpp.h>
+
+#include <charconv>
+#include <chrono>
+#include <cstdint>
+#include <iostream>
+#include <lifering/cluster.hpp>
+#include <lifering/ownership.hpp>
+#include <memory>
+#include <mutex>
+#include <set>
+#include <sstream>
+#include <stdexcept>
+#include <string>
+#include <vector>
+
+#include "database.hpp"
+#include "dispatch.hpp"
+#include "join.hpp"
+#include "stop_signals.hpp"
+#include "tenant.grpc.pb.h"
+
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr const char* usage =
+    R"(usage: tenant_service NAME GOSSIP_IP:PORT GRPC_IP:PORT DATABASE [SEED...] [OPTION...]
+  DATABASE    a connection string of libpq, such as "host=db dbname=shop"
+  --expect N  how many instances found a new cluster; more than half of all (default 2)
+  --lease MS  how long an instance may be silent before it loses its tenants (default 2400)
+If LIFERING_KEY_FILE names a key file, lifering's traffic is encrypted with it. gRPC is not.
+)";
+
+/// What an instance has in memory for a tenant that it holds.
+struct tenant {
+  std::string epoch;  ///< The epoch that our acquire has written to the tenant's row.
+  std::mutex mutex;
+  std::set<std::string> items;
+};
+
+tenant& tenant_of(const lifering::tenure& held) {
+  return *held.get<std::shared_ptr<tenant>>();
+}
+
+/// Raises the tenant's epoch, which shuts out all earlier holders, and loads its items.
+void load(database& db, const lifering::tenure& held) {
+  // Raising the epoch is a write too, so it is conditional as well. Otherwise an instance that
+  // stalled here could shut out its successor. The epoch is read before the check of valid(), so
+  // it can't be a successor's.
+  const auto seen =
+      db.query("SELECT epoch FROM tenants WHERE name = $1", {held.key()}).value_or("0");
+  if (!held.valid()) throw std::runtime_error("the tenant was lost while it was being loaded");
+  const auto loaded = std::make_shared<tenant>();
+  loaded->epoch = std::to_string(std::stoll(seen) + 1);
+  const auto items = db.query(
+      "INSERT INTO tenants VALUES ($1, $2, '') ON CONFLICT (name) "
+      "DO UPDATE SET epoch = $2 WHERE tenants.epoch = $3 RETURNING items",
+      {held.key(), loaded->epoch, seen});
+  if (!items) throw std::runtime_error("another instance has raised the tenant's epoch");
+  std::istringstream lines(*items);
+  for (std::string item; std::getline(lines, item);)
+    loaded->items.insert(item);
+  held.state() = loaded;
+}
+
+/// Writes the tenant's items. Returns false if the database refuses, because another instance has
+/// acquired the tenant since we did.
+[[nodiscard]] bool store(database& db, const lifering::tenure& held) {
+  tenant& state = tenant_of(held);
+  const std::lock_guard lock(state.mutex);  // Held during the write, to keep writes in order.
+  std::string lines;
+  for (const std::string& item : state.items)
+    lines += item + '\n';
+  return db
+      .query("UPDATE tenants SET items = $3 WHERE name = $1 AND epoch = $2 RETURNING name",
+             {held.key(), state.epoch, lines})
+      .has_value();
+}
+
+/// No `lose` handler is needed, because a tenant has no job to stop, and lifering drops its state.
+lifering::ownership_handlers handlers_for(database& db) {
+  return {.acquire = [&db](const lifering::tenure& held) { load(db, held); },
+          .release =
+              [&db](const lifering::tenure& held) {
+                if (!store(db, held)) throw std::runtime_error("the tenant's epoch is out of date");
+              }};
+}
+
+class service final : public tenants::Tenants::Service {
+ public:
+  service(std::string name, database& db, lifering::ownership& keys)
+      : name_(std::move(name)), db_(db), keys_(keys) {}
+
+  grpc::Status Add(grpc::ServerContext* call, const tenants::AddRequest* request,
+                   tenants::AddReply* reply) override {
+    if (!is_name(request->tenant()) || !is_name(request->item())) return invalid_name();
+    return dispatch(
+        keys_, *call, request->tenant(),
+        [&](const lifering::tenure& held) { return add(held, *request, *reply); },
+        [&](const auto& channel, grpc::ClientContext* onward) {
+          return tenants::Tenants::Stub(channel).Add(onward, *request, reply);
+        });
+  }
+
+  grpc::Status List(grpc::ServerContext* call, const tenants::ListRequest* request,
+                    tenants::ListReply* reply) override {
+    if (!is_name(request->tenant())) return invalid_name();
+    return dispatch(
+        keys_, *call, request->tenant(),
+        [&](const lifering::tenure& held) { return list(held, *reply); },
+        [&](const auto& channel, grpc::ClientContext* onward) {
+          return tenants::Tenants::Stub(channel).List(onward, *request, reply);
+        });
+  }
+
+ private:
+  static constexpr std::size_t items_max = 10'000;
+
+  static bool is_name(const std::string& text) {
+    return !text.empty() && text.size() <= 256 && text.find_first_of({'\n', '\0'}) == text.npos;
+  }
+
+  static grpc::Status invalid_name() {
+    return {grpc::INVALID_ARGUMENT,
+            "a tenant or an item has 1 to 256 bytes, and no line feed or null character"};
+  }
+
+  grpc::Status add(const lifering::tenure& held, const tenants::AddRequest& request,
+                   tenants::AddReply& reply) {
+    {
+      tenant& state = tenant_of(held);
+      const std::lock_guard lock(state.mutex);
+      if (state.items.size() == items_max && !state.items.contains(request.item()))
+        return {grpc::RESOURCE_EXHAUSTED, "a tenant may have 10000 items"};
+      state.items.insert(request.item());
+    }
+    reply.set_holder(name_);
+    try {
+      if (!request.durable() || store(db_, held)) return grpc::Status::OK;
+    } catch (const std::runtime_error& error) {
+      return {grpc::UNAVAILABLE, error.what()};
+    }
+    keys_.deactivate(held.key());  // Our copy is out of date, so it must be loaded again.
+    return {grpc::UNAVAILABLE, "the tenant's epoch is out of date"};
+  }
+
+  grpc::Status list(const lifering::tenure& held, tenants::ListReply& reply) const {
+    tenant& state = tenant_of(held);
+    const std::lock_guard lock(state.mutex);
+    reply.set_holder(name_);
+    reply.mutable_items()->Assign(state.items.begin(), state.items.end());
+    return grpc::Status::OK;
+  }
+
+  std::string name_;
+  database& db_;
+  lifering::ownership& keys_;
+};
+
+struct settings {
+  lifering::options member;
+  lifering::ownership_options ownership;
+  lifering::endpoint grpc_address;
+  std::string database_address;
+  std::vector<std::string> seeds;
+};
+
+/// Serves until SIGTERM or SIGINT. Returns false if the tenants were not handed over in time.
+bool run(settings given) {
+  const stop_signals stop;
+  database db(given.database_address);
+  given.member.phase = lifering::member_phase::joining;  // Holds no tenant before ready().
+  lifering::cluster cluster(given.member);
+  cluster.start();
+  lifering::ownership keys(cluster, handlers_for(db), given.ownership);
+
+  service calls(given.member.name, db, keys);
+  int port = 0;
+  grpc::ServerBuilder builder;
+  builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);
+  builder.AddListeningPort(given.grpc_address.to_string(), grpc::InsecureServerCredentials(),
+                           &port);
+  const auto server = builder.RegisterService(&calls).BuildAndStart();
+  if (!server) throw std::runtime_error("can't listen on " + given.grpc_address.to_string());
+  given.grpc_address.port = static_cast<std::uint16_t>(port);
+  cluster.update({.service = given.grpc_address.to_string()});
+  std::cout << "gossip " << cluster.self().address.to_string() << " grpc "
+            << given.grpc_address.to_string() << std::endl;
+
+  join_or_try_on(cluster, given.seeds);
+  cluster.ready();
+  // A rolling restart should wait for "ready" before it stops the next instance.
+  while (!stop.is_pending() && !keys.wait_balanced(1s)) {
+  }
+  if (!stop.is_pending()) std::cout << "ready" << std::endl;
+
+  stop.wait();
+  // The server keeps running while the tenants are stored and handed over, to forward late calls.
+  const auto left = cluster.leave(given.ownership.release_timeout + 15s);
+  if (!left) std::cerr << left.message << '\n';
+  server->Shutdown();
+  return static_cast<bool>(left);
+}
+
+settings read_settings(const std::vector<std::string>& words) {
+  settings result;
+  result.member.cluster = "tenant_service";
+  result.member.name = words[0];
+  result.member.bind = words[1];
+  result.member.keys = keys_from_environment();
+  result.member.bootstrap_expect = 2;
+  result.ownership.idle_timeout = 10min;
+  const auto address = lifering::endpoint::parse(words[2]);
+  if (!address) throw std::runtime_error(words[2] + " is no IP:PORT");
+  result.grpc_address = *address;
+  result.database_address = words[3];
+  for (std::size_t i = 4; i < words.size(); ++i) {
+    const std::string& word = words[i];
+    if (!word.starts_with("--")) {
+      result.seeds.push_back(word);
+      continue;
+    }
+    if (word != "--expect" && word != "--lease")
+      throw std::runtime_error(word + " is unknown; use --expect or --lease");
+    unsigned number = 0;
+    const std::string text = ++i < words.size() ? words[i] : "";
+    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+    if (error != std::errc{} || *end != '\0' || number == 0)
+      throw std::runtime_error(word + " takes a whole number from 1, not \"" + text + '"');
+    if (word == "--expect") result.member.bootstrap_expect = number;
+    if (word == "--lease") result.ownership.lease = std::chrono::milliseconds(number);
+  }
+  return result;
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  const std::vector<std::string> words(argv + 1, argv + argc);
+  if (words.size() < 4) {
+    std::cerr << usage;
+    return 2;
+  }
+  try {
+    return run(read_settings(words)) ? 0 : 1;
+  } catch (const std::exception& error) {
+    std::cerr << "tenant_service: " << error.what() << '\n';
+    return 2;
+  }
+}

@@ -1,0 +1,117 @@
+// An instance that holds its share of 60 tenants and prints when its handlers run, for holders.py.
+//
+//     holder NAME IP:PORT EXPECTED_MEMBERS SEED...
+//
+// All other options are the defaults. It leaves when its standard input ends. Each line of its
+// output is `EVENT TENANT TIME`, in seconds of the monotonic clock, which all processes share.
+#include <chrono>
+#include <cstdio>
+#include <iostream>
+#include <lifering/cluster.hpp>
+#include <lifering/ownership.hpp>
+#include <limits>
+#include <map>
+#include <mutex>
+#include <stop_token>
+#include <string>
+#include <thread>
+
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr int tenant_count = 60;
+constexpr auto warm_up = 50ms;
+constexpr auto time_to_store = 10ms;
+
+double now() {
+  return std::chrono::duration<double>(std::chrono::steady_clock::now().time_since_epoch()).count();
+}
+
+void print(const char* event, const std::string& tenant, double time = now()) {
+  std::printf("%s %s %.6f\n", event, tenant.c_str(), time);
+  std::fflush(stdout);
+}
+
+/// The tenants' jobs. All that a job does is to note the last time at which its tenure was valid.
+class jobs {
+ public:
+  void start(const lifering::tenure& held) {
+    const std::lock_guard lock(mutex_);
+    running_.emplace(held.key(), job{held, now()});
+  }
+
+  void stop(const lifering::tenure& held) {
+    const std::lock_guard lock(mutex_);
+    const auto found = running_.find(held.key());
+    if (found == running_.end()) return;  // `lose` may follow `release`.
+    found->second.work();
+    print("worked", held.key(), found->second.last_valid);
+    running_.erase(found);
+  }
+
+ private:
+  struct job {
+    lifering::tenure held;
+    double last_valid;
+
+    void work() {
+      const double before_check = now();
+      if (held.valid()) last_valid = before_check;
+    }
+  };
+
+  void run(const std::stop_token& stop) {
+    for (; !stop.stop_requested(); std::this_thread::sleep_for(50ms)) {
+      const std::lock_guard lock(mutex_);
+      for (auto& [tenant, each] : running_)
+        each.work();
+    }
+  }
+
+  std::mutex mutex_;
+  std::map<std::string, job> running_;
+  std::jthread thread_{[this](const std::stop_token& stop) { run(stop); }};
+};
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  if (argc < 5) {
+    std::cerr << "usage: holder NAME IP:PORT EXPECTED_MEMBERS SEED...\n";
+    return 2;
+  }
+  lifering::options options;
+  options.cluster = "holders";
+  options.name = argv[1];
+  options.bind = argv[2];
+  options.bootstrap_expect = static_cast<unsigned>(std::stoul(argv[3]));
+  options.seeds.assign(argv + 4, argv + argc);
+  lifering::cluster cluster(options);
+  cluster.start();
+
+  jobs work;
+  const auto acquire = [&](const lifering::tenure& held) {
+    print("acquiring", held.key());
+    std::this_thread::sleep_for(warm_up);
+    work.start(held);
+    print("acquired", held.key());
+  };
+  const auto release = [&](const lifering::tenure& held) {
+    work.stop(held);
+    std::this_thread::sleep_for(time_to_store);
+    print("released", held.key());
+  };
+  const auto lose = [&](const lifering::tenure& held) {
+    work.stop(held);
+    print("lost", held.key());
+  };
+  lifering::ownership tenants(cluster, {.acquire = acquire, .release = release, .lose = lose});
+  for (int number = 0; number < tenant_count; ++number)
+    tenants.keep_active("tenant-" + std::to_string(number));
+  tenants.wait_balanced(2min).or_throw();
+  print("balanced", "-");
+
+  std::cin.ignore(std::numeric_limits<std::streamsize>::max());
+  cluster.leave().or_throw();
+}

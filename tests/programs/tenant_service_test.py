@@ -1,0 +1,324 @@
+"""examples/tenant_service as three processes, with a PostgreSQL server of their own.
+
+    python3 tenant_service_test.py PROGRAM FOLDER_OF_GENERATED_MODULES [CASE...]
+
+No case depends on how fast the machine is. The rolling restart has a lease that no stall outlasts, and the other cases
+make only durable calls, which survive the loss of a lease.
+"""
+import base64
+import concurrent.futures
+import contextlib
+import glob
+import itertools
+import os
+import pathlib
+import queue
+import secrets
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import unittest
+
+PROGRAM, MODULES = sys.argv[1:3]
+SOURCES = pathlib.Path(__file__).resolve().parents[2] / "examples/tenant_service"
+PATIENCE = 120  # Seconds to wait for anything.
+TENANTS = [f"tenant-{number}" for number in range(60)]
+
+sys.path.insert(0, MODULES)
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes don't inherit our channels.
+os.environ["no_grpc_proxy"] = "127.0.0.1"
+try:
+    import grpc
+    from tenant_pb2 import AddRequest, ListRequest
+    from tenant_pb2_grpc import TenantsStub
+except ImportError as error:
+    sys.exit(f"SKIPPED: {error}; install python3-grpcio and python3-protobuf")
+
+INITDB = shutil.which("initdb") or max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
+if not INITDB:
+    sys.exit("SKIPPED: PostgreSQL is not installed")
+POSTGRES = pathlib.Path(INITDB).resolve().parent
+
+
+def wait_until(condition, what):
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        if time.monotonic() > deadline:
+            raise AssertionError(f"gave up waiting until {what}")
+        time.sleep(0.05)
+
+
+def in_background(function, *arguments):
+    """Returns a future. Its thread doesn't keep a failed test from ending."""
+    future = concurrent.futures.Future()
+
+    def run():
+        try:
+            future.set_result(function(*arguments))
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+class Database:
+    """A PostgreSQL server that listens only on a Unix socket in a temporary folder."""
+
+    def __init__(self, cleanup):
+        self.folder = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
+        user = {"cwd": self.folder}
+        if os.geteuid() == 0:  # PostgreSQL refuses to run as root.
+            shutil.chown(self.folder, "nobody")
+            user["user"] = "nobody"
+        subprocess.run([POSTGRES / "initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=UTF8",
+                        "--no-locale", "data"], stdout=subprocess.DEVNULL, check=True, **user)
+        server = subprocess.Popen([POSTGRES / "postgres", "-D", "data", "-F", "-k", self.folder, "-h", "", "-p", "5432",
+                                   "--log_min_messages=panic"], **user)
+        cleanup.callback(server.wait)
+        cleanup.callback(server.send_signal, signal.SIGQUIT)
+        self.address = self.address_in(self.folder)
+        wait_until(lambda: subprocess.call([POSTGRES / "pg_isready", "-qd", self.address]) == 0, "PostgreSQL runs")
+        self.query((SOURCES / "schema.sql").read_text())
+
+    @staticmethod
+    def address_in(folder):
+        return f"host={folder} port=5432 user=test dbname=postgres"
+
+    def query(self, statement):
+        return subprocess.check_output([POSTGRES / "psql", "-XAtc", statement, self.address], text=True).strip()
+
+    def items(self, tenant):
+        return set(self.query(f"SELECT items FROM tenants WHERE name = '{tenant}'").split())
+
+
+class DelayingProxy:
+    """Stands between one instance and PostgreSQL, and holds back the first statement that contains `marker`.
+
+    To the database that looks as if the instance had stalled after its last check of the lease."""
+
+    def __init__(self, database, cleanup):
+        self.marker = None
+        self.is_holding, self.may_pass, self.answer = threading.Event(), threading.Event(), queue.Queue()
+        folder = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
+        self.address = database.address_in(folder)
+        listener = cleanup.enter_context(socket.socket(socket.AF_UNIX))
+        listener.bind(f"{folder}/.s.PGSQL.5432")
+        listener.listen()
+        in_background(self.accept, listener, f"{database.folder}/.s.PGSQL.5432")
+
+    def accept(self, listener, path):
+        while True:
+            client, server, was_held = listener.accept()[0], socket.socket(socket.AF_UNIX), threading.Event()
+            server.connect(path)
+            in_background(self.carry_statements, client, server, was_held)
+            in_background(self.carry_answers, server, client, was_held)
+
+    def carry_statements(self, client, server, was_held):
+        while data := client.recv(65536):
+            if self.marker and self.marker in data and not self.is_holding.is_set():
+                self.is_holding.set()
+                self.may_pass.wait()
+                was_held.set()
+            server.sendall(data)
+
+    def carry_answers(self, server, client, was_held):
+        while data := server.recv(65536):
+            if was_held.is_set():
+                self.answer.put(data)
+            client.sendall(data)
+
+    def let_pass(self):
+        """Delivers the statement, and returns PostgreSQL's answer up to its message ReadyForQuery."""
+        self.may_pass.set()
+        answer = b""
+        while not answer.endswith(b"Z\0\0\0\5I"):
+            answer += self.answer.get(timeout=PATIENCE)
+        return answer
+
+
+class Instance:
+    def __init__(self, name, database_address, arguments, key_file):
+        self.name, self.lines = name, queue.Queue()
+        self.process = subprocess.Popen([PROGRAM, name, "127.0.0.1:0", "127.0.0.1:0", database_address, *arguments],
+                                        stdout=subprocess.PIPE, text=True, env={**os.environ, "LIFERING_KEY_FILE": key_file})
+        in_background(lambda: [self.lines.put(line) for line in self.process.stdout])
+
+    def connect(self):
+        _, self.gossip, _, self.address = self.lines.get(timeout=PATIENCE).split()
+        self.service = TenantsStub(grpc.insecure_channel(self.address))
+
+    def wait_until_ready(self):
+        assert self.lines.get(timeout=PATIENCE) == "ready\n"
+
+    def add(self, tenant, item, durable=True):
+        return self.service.Add(AddRequest(tenant=tenant, item=item, durable=durable), timeout=PATIENCE).holder
+
+    def list(self, tenant, **options):
+        return self.service.List(ListRequest(tenant=tenant), timeout=PATIENCE, **options)
+
+
+class Load:
+    """Adds items through all instances in turn, and never repeats a call. As a load balancer would, it stops calling an
+    instance before that is stopped."""
+
+    def __init__(self, instances):
+        self.added = {tenant: set() for tenant in TENANTS}
+        self.holders, self.numbers, self.callers = set(), itertools.count(), {}
+        for instance in instances:
+            self.begin(instance)
+
+    def begin(self, instance):
+        must_end = threading.Event()
+        self.callers[instance] = must_end, [in_background(self.call, instance, must_end) for _ in range(3)]
+
+    def end(self, instance):
+        """Raises the error of a failed call."""
+        must_end, callers = self.callers.pop(instance)
+        must_end.set()
+        for caller in callers:
+            caller.result(PATIENCE)
+
+    def call(self, instance, must_end):
+        while not must_end.wait(0.01):
+            number = next(self.numbers)
+            tenant, item = TENANTS[number % len(TENANTS)], f"item-{number}"
+            self.holders.add(instance.add(tenant, item, durable=False))
+            self.added[tenant].add(item)
+
+    def wait_for_calls(self, count):
+        total = lambda: sum(map(len, self.added.values()))
+        goal = total() + count
+        wait_until(lambda: total() >= goal, f"{count} more calls have succeeded")
+
+
+class TenantService(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cleanup = contextlib.ExitStack()
+        cls.addClassCleanup(cleanup.close)
+        cls.database = Database(cleanup)
+        cls.key_file = cleanup.enter_context(tempfile.NamedTemporaryFile("w"))
+        print(base64.b64encode(secrets.token_bytes(32)).decode(), file=cls.key_file, flush=True)
+
+    def setUp(self):
+        self.cleanup = contextlib.ExitStack()
+        self.addCleanup(self.cleanup.close)
+        self.database.query("TRUNCATE tenants")
+
+    def start(self, name, *arguments, database=None):
+        instance = Instance(name, (database or self.database).address, arguments, self.key_file.name)
+        self.cleanup.callback(instance.process.wait)
+        self.cleanup.callback(instance.process.kill)
+        instance.connect()
+        return instance
+
+    def start_three(self, *options, database_of_c=None):
+        a = self.start("a", "--expect", "3", *options)
+        b = self.start("b", "--expect", "3", a.gossip, *options)
+        c = self.start("c", "--expect", "3", a.gossip, *options, database=database_of_c)
+        for instance in a, b, c:
+            instance.wait_until_ready()
+        return [a, b, c]
+
+    def stop(self, instance):
+        instance.process.terminate()
+        self.assertEqual(instance.process.wait(PATIENCE), 0)
+
+    def test_rolling_restart_fails_no_call_and_loses_no_update(self):
+        options = "--lease", "60000"
+        instances = self.start_three(*options)
+        load = Load(instances)
+        for _ in range(3):
+            load.wait_for_calls(2 * len(TENANTS))
+            old = instances.pop(0)
+            load.end(old)
+            self.stop(old)
+            load.wait_for_calls(len(TENANTS))
+            instances.append(self.start(old.name, instances[0].gossip, *options))
+            instances[-1].wait_until_ready()
+            load.begin(instances[-1])
+        load.wait_for_calls(len(TENANTS))
+        for instance in instances:
+            load.end(instance)
+
+        self.assertEqual(load.holders, {"a", "b", "c"})
+        for tenant in TENANTS:
+            self.assertEqual(set(instances[0].list(tenant).items), load.added[tenant])
+        for instance in instances:
+            self.stop(instance)
+        self.assertEqual(set(self.database.query("SELECT items FROM tenants").split()), set().union(*load.added.values()))
+
+    def test_durable_items_survive_a_kill(self):
+        a, b, c = self.start_three()
+        wait_until(lambda: "c" in {a.add(tenant, "before") for tenant in TENANTS}, "c holds a tenant")
+        c.process.kill()
+        c.process.wait()
+        for tenant in TENANTS:
+            self.assertIn(a.add(tenant, "after"), ("a", "b"))
+            self.assertEqual(b.list(tenant).items, ["after", "before"])
+
+    def stall_c(self, marker):
+        """Freezes c while its statement with this marker is on the way, and lets a successor write the tenant's row.
+        Returns what the database answers to the late statement."""
+        proxy = DelayingProxy(self.database, self.cleanup)
+        a, _, c = self.start_three(database_of_c=proxy)
+        proxy.marker = marker
+        for number in itertools.count():  # Only the calls for c's tenants reach the proxy.
+            tenant = f"tenant-{number}"
+            late_call = in_background(c.add, tenant, "late")
+            wait_until(lambda: late_call.done() or proxy.is_holding.is_set(), "the call has reached the database")
+            if proxy.is_holding.is_set():
+                break
+            late_call.result()
+        c.process.send_signal(signal.SIGSTOP)
+        self.assertIn(a.add(tenant, "successor"), ("a", "b"))
+        answer = proxy.let_pass()
+        self.assertIn("successor", self.database.items(tenant))
+
+        # When c wakes, it repeats its call at the tenant's new holder, unless it has been trying for too long.
+        c.process.send_signal(signal.SIGCONT)
+        if late_call.exception(PATIENCE):
+            c.add(tenant, "late")
+        self.assertEqual(self.database.items(tenant), {"late", "successor"})
+        return answer
+
+    def test_database_refuses_the_write_of_a_stalled_holder(self):
+        self.assertIn(b"UPDATE 0\0", self.stall_c(b"UPDATE tenants SET items"))
+
+    def test_stalled_acquire_does_not_shut_out_the_successor(self):
+        self.assertIn(b"INSERT 0 0\0", self.stall_c(b"INSERT INTO tenants"))
+
+    def test_holder_loads_again_after_a_refused_write(self):
+        a = self.start("a", "--expect", "1")
+        a.add("acme", "first")
+        self.database.query("UPDATE tenants SET epoch = epoch + 1, items = items || E'foreign\\n'")
+        a.add("acme", "second")
+        self.assertEqual(self.database.items("acme"), {"first", "foreign", "second"})
+
+    def test_limits_and_client(self):
+        a, _, _ = self.start_three()
+
+        def error_of(call, *arguments, **options):
+            try:
+                call(*arguments, **options)
+            except grpc.RpcError as error:
+                return error.details()
+            return ""
+
+        for name in "", "two\nlines", "null\0character", "x" * 257:
+            self.assertIn("1 to 256 bytes", error_of(a.add, name, "item"))
+            self.assertIn("1 to 256 bytes", error_of(a.add, "acme", name))
+        four_hops = [("x-hop", "1")] * 4
+        wait_until(lambda: any("too often" in error_of(a.list, tenant, metadata=four_hops) for tenant in TENANTS),
+                   "a call is refused for its hops")
+        printed = subprocess.check_output([sys.executable, "-B", f"{MODULES}/client.py", a.address, "acme", "anvil"], text=True)
+        self.assertRegex(printed, "^acme is held by [abc]: anvil\n$")
+
+
+unittest.main(argv=[sys.argv[0], *sys.argv[3:]], verbosity=2, warnings="ignore")
