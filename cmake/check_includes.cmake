@@ -28,6 +28,7 @@ set(rules
   "include/lifering/keyring.hpp  : std impure value"
   "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
+  "include/lifering/routing.hpp  : std public"
   "include/lifering/shards.hpp   : std public"
   "include/lifering/ownership.hpp : std public"
   "include                       : std value"
@@ -37,6 +38,7 @@ set(rules
   "lib/control                   : std impure system public base control local sodium"
   "lib/ring                      : std impure system value base ring"
   "lib/shards/shell              : std impure system public base shards asio"
+  "lib/shards/ownership          : std impure value base shards"
   "lib/shards/framing.cpp        : std value base shards sodium"
   "lib/shards/key_hash.cpp       : std base shards sodium"
   "lib/shards/memory_store.cpp   : std impure value shards"
@@ -76,7 +78,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers config endpoint error event hash keyring member message metrics options placement ring store transport weight)
+set(value_headers claims config endpoint error event hash keyring member message metrics options placement ring store transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

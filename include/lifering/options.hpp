@@ -17,6 +17,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <lifering/claims.hpp>
 #include <lifering/config.hpp>
 #include <lifering/error.hpp>
 #include <lifering/member.hpp>
@@ -277,6 +278,19 @@ struct LIFERING_API options {
   /// Set it to `joining` if the application must warm up: we then own no keys until ready().
   member_phase phase = member_phase::serving;
 
+  /// Slow start: whenever we begin to serve, as after start() or ready(), we take a tenth of our
+  /// weight, and raise it in equal steps until we have all of it after this time. Keys move only to
+  /// us meanwhile, and pins apply at once. member::weight shows the current step. 0 (off), or
+  /// 100 ms to 1 day.
+  std::chrono::milliseconds warm_up{0};
+
+  /// The keys that are pinned to this member from its start, such as `{{"big-tenant"}}`; see
+  /// <lifering/claims.hpp>. routing::pin() and unpin() can change them while the process runs.
+  std::vector<pinned_key> pins{};
+
+  /// Whether this member takes only the keys that are pinned to it, on every ring.
+  bool dedicated = false;
+
   /// Whether we own keys before we have joined another member. True suits a cache, which is useful
   /// without peers. Choose false if a member that can't reach its seeds must not take all keys. Our
   /// phase then stays `joining` until we have joined once, or have founded a new cluster. We found
@@ -285,7 +299,7 @@ struct LIFERING_API options {
   /// therefore owns nothing until a second member has started.
   ///
   /// This protects only the start. It does not keep two members from owning one key during a later
-  /// partition, so the ring alone is not a lock.
+  /// partition, so the ring alone is not a lock. <lifering/ownership.hpp> gives a key one holder.
   bool serve_alone = true;
 
   /// The number of members with which a new cluster begins, as in Consul. Our phase stays `joining`
@@ -313,10 +327,6 @@ struct LIFERING_API options {
   /// come for a third of this time. That extra wait ends after the time of ten rebuilds, or after
   /// ten times this time, whichever is shorter.
   std::chrono::milliseconds ring_gather{300};
-
-  /// How long monitor::previous_owner() remembers a replaced ring. At most eight rings are kept,
-  /// 0.5 MB each with the default placement. 0 (none) to 1 h.
-  std::chrono::milliseconds previous_owner_time{10000};
 
   health_options health{};  ///< When an unhealthy application gives its keys away.
 

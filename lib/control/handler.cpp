@@ -31,12 +31,17 @@ constexpr route routes[] = {
     {"POST", "/leave", post_leave},
     {"POST", "/join", post_join},
     {"POST", "/forget", post_forget},
+    {"POST", "/force-quorum", post_force_quorum},
     {"POST", "/log", post_log},
     {"GET", "/status", get_status},
     {"GET", "/why", get_why},
     {"GET", "/keys", get_keys},
     {"POST", "/keys/rotate", post_rotate},
     {"POST", "/phase", post_phase},
+    {"GET", "/pins", get_pins},
+    {"POST", "/pin", post_pin},
+    {"POST", "/unpin", post_unpin},
+    {"POST", "/dedicate", post_dedicate},
 };
 // clang-format on
 
@@ -68,6 +73,8 @@ int status_of(const std::error_code& error) {
   if (error.category() != error_category()) return 500;
   switch (static_cast<errc>(error.value())) {
     case errc::invalid_seed:
+    case errc::empty_key:
+    case errc::invalid_claim:
       return 400;
     case errc::unknown_member:
       return 404;

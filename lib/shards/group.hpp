@@ -8,10 +8,18 @@
 // every expelled session is fenced. This is the flush of virtual synchrony (Birman and Joseph
 // 1987).
 //
+// If every node pinged every other, the traffic would grow with the square of their number. So only
+// a small group does that. In a large one, a node that needs no lease *rests*: it lets its lease
+// run out, and only checks on one peer in each lease period. A node that needs a lease *borrows* it
+// from the oldest node, the *lender*, which alone pings all. That is safe because a borrower can be
+// fenced only if the lender agrees, and thus stops lending, or if the lender is fenced too, which
+// outlasts whatever it has lent. A node whose loan runs low pings all others itself.
+//
 // Two groups that have served independently are *rivals*. When they meet, the nodes of one are
 // *ousted*: they drop their entries and join the other as new sessions.
 #pragma once
 
+#include <algorithm>
 #include <map>
 #include <optional>
 #include <set>
@@ -38,10 +46,15 @@ class group {
   /// The addresses of the other nodes that gossip takes for present.
   void discover(const std::set<std::string>& addresses);
   void update_self(const std::string& address, std::uint32_t weight, bool leaving);
+  void update_claims(const node_claims& claims);
   /// Lets this node found a group if none of the discovered nodes belongs to one.
   void allow_founding(bool allowed = true) { may_found_ = allowed; }
   /// While this is set, the lease is renewed without a break, even if no request needs it.
   void keep_lease(bool wanted) { keeps_lease_ = wanted; }
+  /// Gets a lease with the next flush(), and renews it for a while.
+  void need_lease() { lease_needed_until_ = shared_.now + 2 * shared_.settings.lease; }
+  /// The operator vouches that the missing nodes are gone. Holds until we have a lease.
+  void force_quorum() { forced_ = !has_lease(); }
   /// We have dialed one of addresses(), and that session has answered.
   void connected(session_id to);
   void disconnected(session_id to);
@@ -60,9 +73,9 @@ class group {
 
   /// This process didn't run for that long, which doesn't count as its peers' silence.
   void forgive_stall(duration stall);
-  /// Pings, expels, fences and founds. True if a new view has settled.
+  /// Expels, fences and founds. True if a new view has settled.
   bool advance();
-  /// Sends the reports and acks that are due.
+  /// Sends the reports, pings and acks that are due.
   void flush(const std::vector<assignment>& table);
   /// Tells all peers that this session has ended.
   void announce_leave(const std::vector<assignment>& table);
@@ -89,8 +102,11 @@ class group {
   /// We were ousted by a group from which we had seceded, so it lacks our writes since then.
   bool lost_secession() const { return lost_secession_; }
   bool has_lease() const { return shared_.now < lease_until_; }
-  /// Until then, nobody else takes over from this session. It is instant::max() in a group of one.
-  instant lease_until() const { return lease_until_; }
+  /// We have a lease, or have none only because we have been resting.
+  bool can_serve() const { return has_lease() || shared_.now < lease_presumed_until_; }
+  /// Until then, nobody else takes over from this session. Unlike the lease, this doesn't end when
+  /// newcomers have yet to vote. It is instant::max() in a group of one.
+  instant unchallenged_until() const { return std::max(lease_until_, unchallenged_until_); }
   /// For a request that needs a lease: true if we have none, and either most peers are silent or
   /// requests have been asking for `peer_timeout`.
   bool lease_is_overdue();
@@ -112,8 +128,11 @@ class group {
     std::optional<instant> awaited_since{};  ///< The first ping since it was last heard.
     std::optional<pong> last_pong{};         ///< Repeated on each new connection.
     instant lease_until{};
+    bool awaits_loan = false;  ///< It has asked to borrow our lease when we had too little left.
     view reported{};
-    bool has_table = false;  ///< It has had all assignments on the current connection.
+    bool reported_fully = false;  ///< That view came with the assignments.
+    bool agrees = false;          ///< It has fully reported the view that we have.
+    bool has_table = false;       ///< It has had all assignments on the current connection.
     std::optional<instant> refused_at{};
     instant announced{};  ///< When gossip last listed it. Kept only while we have no lease.
 
@@ -134,13 +153,25 @@ class group {
   void stop_relaying_through(session_id relay);
   void choose_relays();
   bool can_relay(const peer& other) const;
+  void announce();
+  instant report_to_all_at() const;
+  void rest_or_wake();
+  void expect_loan();
+  void send_pings();
+  void send_pong(session_id id, peer& other);
   void send_ping(session_id id, peer& other);
   void send_report(session_id to, const std::vector<assignment>& table);
   void expel_failed();
   void secede_if_stuck();
   void fence();
+  bool majority_has_restarted() const;
   void found();
   void update_lease();
+  bool is_small() const { return view_.members.size() <= shared_.small_group_max; }
+  bool rests() const { return lease_presumed_until_ == instant::max(); }
+  bool has_rested() const { return can_serve() && !has_lease(); }
+  session_id lender() const { return view_.members.front().id; }
+  duration ping_interval() const;
   bool cut_off() const;
   bool stuck_for(duration time) const;
   duration reconnect_time() const;
@@ -159,9 +190,13 @@ class group {
   std::map<session_id, peer> peers_;  ///< The other members of `view_`.
   std::map<session_id, tombstone> tombstones_;
   std::size_t unfenced_ = 0;
+  std::map<session_id, std::string> vacated_;  ///< The addresses of sessions that we have expelled.
+  instant promised_until_{};  ///< Until then, an expelled session may count on our own votes.
+  instant others_promised_until_{};            ///< The same for the votes of our peers.
   std::map<std::string, instant> discovered_;  ///< Addresses, and since when gossip lists each.
   std::set<session_id> connections_;           ///< Direct or through a relay.
   std::set<session_id> reports_due_;
+  std::optional<instant> announced_at_;  ///< The last change that not all peers have been told of.
   std::set<session_id> replies_wanted_;  ///< Connections on which we haven't reported yet.
   std::set<session_id> rivals_;
   instant next_rival_report_{};
@@ -175,10 +210,21 @@ class group {
   std::optional<instant> stuck_since_;  ///< Since when we have had no lease.
   std::optional<instant> lease_wanted_since_;
   instant no_expulsion_until_{};
-  instant lease_until_{};
+  instant lease_until_{};  ///< The later of the next two.
+  instant voted_until_{};  ///< The end of the lease that a majority has granted to ourselves.
+  instant borrowed_until_{};
+  bool has_new_votes_ = false;  ///< Pongs have arrived since `voted_until_` was computed.
+  instant lease_needed_until_{};
+  /// instant::max() while we rest. After waking, the time by which we should have a lease again.
+  instant lease_presumed_until_{};
+  instant lender_trusted_until_{};  ///< After waking, we wait this long for the first loan.
+  session_id last_checked_ = 0;     ///< A large group's nodes check on their peers in turn.
+  instant next_check_{};
+  instant next_ping_{};
   instant unchallenged_until_{};  ///< Until then, nobody can have fenced us.
   std::set<session_id> ended_during_lease_;
   bool may_found_ = false;
+  bool forced_ = false;
   bool keeps_lease_ = false;
   bool written_ = false;
   bool ousted_ = false;

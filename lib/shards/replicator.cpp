@@ -17,12 +17,6 @@ bool has(const session_list& ids, session_id id) {
   return std::ranges::find(ids, id) != ids.end();
 }
 
-placement_options placement_of(const options& settings) {
-  auto placement = placement_options::slots();
-  placement.segments = std::max(settings.shard_bits, 10U);
-  return placement;
-}
-
 }  // namespace
 
 void rate_limit::refill(duration elapsed, std::uint64_t per_second, std::size_t sharers) {
@@ -42,7 +36,7 @@ void rate_limit::spend(std::size_t units) {
 replicator::replicator(context& shared, group& members)
     : shared_(shared),
       group_(members),
-      ring_(placement_of(shared.settings)),
+      ring_(placement_options::slots(shared.settings.shard_bits)),
       shards_(shared.shard_count()) {
   for (shard_id id = 0; id < shared.shard_count(); ++id)
     table_.push_back({.shard = id});
@@ -122,6 +116,8 @@ void replicator::commit_writes(shard_id id) {
   }
 }
 
+// Computes the service's named ring, but from the settled view instead of from gossip, because all
+// nodes must name the same heirs. The two are equal as soon as gossip and the view agree.
 void replicator::place() {
   // If a node leaves and all others have weight 0, they take its shards nevertheless.
   const auto& members = group_.current().members;
@@ -131,7 +127,7 @@ void replicator::place() {
   for (const participant& each : members) {
     const weight share =
         unwanted && !each.leaving ? weight{} : *weight::from_thousandths(each.weight);
-    by_name[each.name] = {each.name, share, each.zone, each.id};
+    by_name[each.name] = {each.name, share, each.zone, each.id, each.claims};
   }
   std::vector<ring_node> nodes;
   for (auto& [name, node] : by_name)
@@ -205,7 +201,7 @@ void replicator::refresh_backups() {
 bool replicator::step(shard_id id) {
   if (table_[id].owner() != group_.self()) return false;
   shard& state = shards_[id];
-  state.paused = false;
+  state.paused = state.held_back = false;
   commit_writes(id);
   if (check(state.announcement) != progress::ready) return true;
   state.announcement.clear();
@@ -216,6 +212,8 @@ bool replicator::step(shard_id id) {
   if (!next) return true;
   if (*next == table_[id].holders) return !state.writes.empty();
   if (std::ranges::any_of(*next, [&](auto holder) { return group_.silent(holder); })) return true;
+  state.held_back = next->front() != group_.self() && !shared_.out.may_hand_over(id);
+  if (state.held_back) return true;
 
   state.paused = true;
   const auto& job = state.outgoing;
@@ -358,6 +356,30 @@ progress replicator::check(const barrier& marks) {
 session_list replicator::survivors(session_list holders) const {
   std::erase_if(holders, [&](session_id id) { return !group_.contains(id); });
   return holders;
+}
+
+bool replicator::is_arriving(shard_id id) const {
+  const session_list& targets = shards_[id].targets;
+  return table_[id].first_backup() == group_.self() && !targets.empty() &&
+         targets[0] == group_.self();
+}
+
+std::vector<std::string> replicator::waiting_for() const {
+  std::set<session_id> ids;
+  for (const assignment& each : table_) {
+    const shard& state = shards_[each.shard];
+    if (state.targets.empty() || each.holders == state.targets) continue;
+    if (each.owner() == group_.self()) {
+      ids.insert(state.held_back ? group_.self() : state.targets[0]);
+    } else if (has(state.targets, group_.self())) {
+      ids.insert(each.owner());
+    }
+  }
+  std::set<std::string> names;
+  for (const participant& each : group_.current().members) {
+    if (group_.settled() ? ids.contains(each.id) : group_.silent(each.id)) names.insert(each.name);
+  }
+  return {names.begin(), names.end()};
 }
 
 void replicator::describe(status& out) const {

@@ -5,7 +5,6 @@
 No case depends on how fast the machine is. The rolling restart has a lease that no stall outlasts, and the other cases
 make only durable calls, which survive the loss of a lease.
 """
-import base64
 import concurrent.futures
 import contextlib
 import glob
@@ -204,7 +203,7 @@ class TenantService(unittest.TestCase):
         cls.addClassCleanup(cleanup.close)
         cls.database = Database(cleanup)
         cls.key_file = cleanup.enter_context(tempfile.NamedTemporaryFile("w"))
-        print(base64.b64encode(secrets.token_bytes(32)).decode(), file=cls.key_file, flush=True)
+        print(secrets.token_hex(32), file=cls.key_file, flush=True)
 
     def setUp(self):
         self.cleanup = contextlib.ExitStack()
