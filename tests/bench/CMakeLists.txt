@@ -26,12 +26,9 @@ lifering_benchmark(bench_blocking cluster net wire ring swim base)
 
 if(TARGET lifering::shards)
   lifering_program(bench_ownership SOURCES bench_ownership.cpp LINKS lifering::shards)
+  lifering_program(holder SOURCES holder.cpp LINKS lifering::shards)
 endif()
 
 if(TARGET lifering::lifering)
   lifering_program(bench_cluster SOURCES bench_cluster.cpp)
-endif()
-
-if(TARGET lifering::shards)
-  lifering_program(holder SOURCES holder.cpp LINKS lifering::shards)
 endif()
