@@ -13,6 +13,9 @@ endfunction()
 # pins.md
 
 # ownership.md
+if(LIFERING_SHARDS)
+  guide_program(hold_tenants LINKS lifering::shards)
+endif()
 
 # clients.md
 
