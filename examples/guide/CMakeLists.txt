@@ -7,10 +7,15 @@ function(guide_program name)
 endfunction()
 
 # cache.md
+if(LIFERING_SHARDS)
+  guide_program(user_cache LINKS lifering::shards)
+  guide_program(counter_store LINKS lifering::shards)
+endif()
 
 # tenants.md
 
 # pins.md
+guide_program(pins)
 
 # ownership.md
 if(LIFERING_SHARDS)
@@ -18,6 +23,9 @@ if(LIFERING_SHARDS)
 endif()
 
 # clients.md
+if(LIFERING_CONTROL)
+  guide_program(outside_client LINKS lifering::control)
+endif()
 
 # testing.md
 guide_program(service_test)

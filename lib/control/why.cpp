@@ -186,6 +186,12 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
   const auto& found = evidence.found = await(std::move(pending));
   if (!evidence.has_answered()) return evidence;
   const auto members = cluster_.members();
+  evidence.bootstrap_expect = monitor(cluster_).settings().bootstrap_expect;
+  for (const auto& each : members) {
+    if (each.weight.owns_nothing()) continue;
+    ++evidence.weighted_members;
+    if (each.phase != member_phase::joining) evidence.is_founded = true;
+  }
   if (const auto* holder = members.find(found.name)) evidence.name_holder = *holder;
   if (found.advertised != address) {
     evidence.answers_as_advertised = is_inspectable(found.advertised) &&

@@ -3,6 +3,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <lifering/claims.hpp>
 #include <lifering/store.hpp>
 #include <optional>
 #include <set>
@@ -31,6 +32,11 @@ inline constexpr std::size_t tombstones_max = 1024;
 /// The limit for the requests that wait in the router, and likewise for those in the server.
 inline constexpr std::size_t waiting_bytes_max = std::size_t{256} << 20;
 
+/// A node's pins and claims on the named ring of the service.
+struct node_claims : ring_claims {
+  static auto fields(auto& m) { return std::tie(m.pins, m.segments, m.dedicated, m.claims_only); }
+};
+
 struct participant {
   session_id id = 0;
   std::string name{};
@@ -39,9 +45,10 @@ struct participant {
   std::uint32_t weight = 0;   ///< In thousandths.
   std::uint64_t version = 0;  ///< Raised by the participant with each change.
   bool leaving = false;
+  node_claims claims{};
 
   static auto fields(auto& m) {
-    return std::tie(m.id, m.name, m.zone, m.address, m.weight, m.version, m.leaving);
+    return std::tie(m.id, m.name, m.zone, m.address, m.weight, m.version, m.leaving, m.claims);
   }
   friend bool operator==(const participant&, const participant&) = default;
 };
@@ -97,21 +104,30 @@ struct report {
   bool written = false;  ///< Some node of the sender's group has executed a write.
   /// Asks for the receiver's report, since the sender may have ignored earlier ones.
   bool wants_reply = false;
+  /// The sender has no lease only because it has been resting, so `serving` says nothing yet.
+  bool rested = false;
+  /// The sender has left out the assignments, because the receiver may still ignore its reports.
+  /// Such a report can't settle a view.
+  bool preliminary = false;
 
   static auto fields(auto& m) {
-    return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply);
+    return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply,
+                    m.rested, m.preliminary);
   }
 };
 
 struct ping {
   std::uint64_t sent_at = 0;
-  static auto fields(auto& m) { return std::tie(m.sent_at); }
+  bool borrows = false;  ///< Asks the receiver to keep a lease, and to lend it to the sender.
+  static auto fields(auto& m) { return std::tie(m.sent_at, m.borrows); }
 };
 
-/// Grants a lease, counted from when the ping was sent.
+/// A vote for a lease, which is counted from when the ping was sent.
 struct pong {
   std::uint64_t sent_at = 0;
-  static auto fields(auto& m) { return std::tie(m.sent_at); }
+  /// The microseconds that were left of the sender's own lease, if the ping asked to borrow it.
+  std::uint32_t lent = 0;
+  static auto fields(auto& m) { return std::tie(m.sent_at, m.lent); }
 };
 
 /// All messages up to this sequence number have been applied.
@@ -228,6 +244,8 @@ class effects {
   /// Appends to our connection to that session. If that breaks, any suffix may be lost.
   virtual void send(session_id to, const message& what) = 0;
   virtual void complete(call_id id, outcome result, std::string body) = 0;
+  /// The shard's assignment is about to change. No other node has been told yet.
+  virtual void reassigned(shard_id) {}
 
  protected:
   ~effects() = default;
@@ -240,6 +258,9 @@ struct context {
   effects& out;
   status& counters;
   instant now{};
+  /// In a group of up to this many nodes, all ping each other all the time. The simulator varies
+  /// it.
+  std::size_t small_group_max = 5;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
 };

@@ -12,6 +12,7 @@ using counter = std::shared_ptr<std::atomic<int>>;  // A tenant's state in memor
 
 std::atomic<int> database = 40;  // Stands for the tenant's row in your database.
 
+// One instance of your service. The long timeouts are only for running this on a busy machine.
 struct instance {
   explicit instance(const lifering::options& options) : cluster(options) {
     lifering::ownership_handlers handlers;
@@ -53,8 +54,7 @@ int main() {
   for (const char* name : {"a", "b", "c"}) {
     auto options = network.options(name);
     options.bootstrap_expect = 3;
-    options.protocol.tolerated_outage =
-        30s;  // With the long lease, this suits a busy test machine.
+    options.protocol.tolerated_outage = 30s;
     instances.try_emplace(name, options);
   }
   for (auto& [name, each] : instances)

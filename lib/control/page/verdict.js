@@ -2,6 +2,9 @@
 
 const isPresent = member => member.state === 'alive' || member.state === 'suspect';
 
+// A failed member is a fault only while the cluster misses it, as for `lifering status`.
+const isMissed = member => member.state === 'failed' && member.missing;
+
 // The time of the most recent change of state among these members, if this process saw it.
 function lastChange(members, now) {
   const age = now - Math.max(...members.map(m => m.since ?? -Infinity));
@@ -57,6 +60,8 @@ function allIsWell({ members, present, self, now }) {
   });
   const left = members.filter(m => m.state === 'left');
   if (left.length) notes.push(words`${namesOf(left)} left${lastChange(left, now)}.`);
+  const failed = members.filter(m => m.state === 'failed');
+  if (failed.length) notes.push(words` ${namesOf(failed)} failed${lastChange(failed, now)}.`);
   const agreeing = present.filter(m => m === self || m.ring === 'same').length;
   const agreed = agreeing === present.length;
   return {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <asio/post.hpp>
 #include <lifering/monitor.hpp>
+#include <lifering/routing.hpp>
 
 #include "shards/shell/threads.hpp"
 
@@ -11,7 +12,9 @@ namespace {
 
 using namespace std::chrono_literals;
 
+/// The work of maintenance grows with the number of nodes, so a large group does it less often.
 constexpr duration maintenance_interval = 100ms;
+constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration fault_log_interval = 10s;
 /// How long a founder waits for members that have not published a node, and may be about to.
 constexpr duration founding_delay = 2s;
@@ -67,6 +70,8 @@ engine::engine(cluster& members, store& entries, options given)
       network_(io_, monitor(members).settings(), bound_, ours_, *this) {
   bound_ = network_.address();
   address_ = own_address();
+  const auto stated = routing(cluster_, settings().name).set_segment_bits(settings().shard_bits);
+  if (stated.error == errc::too_many_claims) stated.or_throw();
   cluster_.update({.services = {{settings().name, address_}}});
   start_session();
   schedule_turn(std::unique_lock(mutex_));
@@ -159,10 +164,38 @@ std::optional<std::string> engine::try_read(std::string_view key, std::string_vi
   const shard_id shard = shard_of(key, settings());
   const std::lock_guard lock(mutex_);
   if (closed_) return std::nullopt;
-  machine_->set_time(clock_now());
+  const instant now = clock_now();
+  machine_->set_time(now);
   auto answer = machine_->try_read(shard, key, body);
   if (!answer || answer->result != outcome::done) return std::nullopt;
+  if (gate_ != nullptr && machine_->replicated(shard)) {
+    // Readers come back here several times in each lease, so that the group sees it is in use.
+    const instant until = now + duration(settings().lease) / 8;
+    gate_->open(shard, now, std::min(until, machine_->members().lease_until()));
+  }
   return std::move(answer->body);
+}
+
+void engine::admit_readers(read_gate& gate) {
+  const std::lock_guard lock(mutex_);
+  gate_ = &gate;
+}
+
+void engine::reassigned(shard_id shard) {
+  if (gate_ != nullptr) gate_->close(shard);
+}
+
+// A change of the view can shorten the lease. Requires the lock.
+void engine::limit_readers() {
+  if (gate_ == nullptr) return;
+  const bool serves = !closed_ && !machine_->members().ousted();
+  gate_->limit(serves ? machine_->members().lease_until() : instant{});
+}
+
+bool engine::owns(std::string_view key) {
+  const std::lock_guard lock(mutex_);
+  return machine_ &&
+         machine_->table()[shard_of(key, settings())].owner() == machine_->members().self();
 }
 
 result<> engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
@@ -204,6 +237,7 @@ void engine::feed(auto input) {
   if (!machine_) return;
   machine_->set_time(clock_now());
   input();
+  limit_readers();
   schedule_turn(std::move(lock));
 }
 
@@ -271,12 +305,17 @@ void engine::turn() {
     const std::uint32_t round = machine_->members().current().round;
     if (std::exchange(maintained_round_, round) != round || maintain) {
       addresses = machine_->members().addresses();
-      next_maintenance_ = now + maintenance_interval;
+      next_maintenance_ =
+          now + std::max<duration>(maintenance_interval,
+                                   maintenance_interval_per_node * std::ssize(*addresses));
       report_to_cluster();
     }
-    set_timer(
-        std::min(machine_->next_deadline(), waiters_.empty() ? next_maintenance_ : now + tick));
+    instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);
+    for (const waiter& each : waiters_)
+      next = std::min(next, each.deadline);
+    set_timer(next);
   }
+  limit_readers();
   lock.unlock();
 
   network_.flush();
@@ -298,6 +337,10 @@ void engine::observe_cluster() {
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
   weight_ = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
+  claims_ = {self.claims_on(settings().name)};
+  claims_.segment_bits = 0;  // It is not sent, because all nodes have the same `shard_bits`.
+  if (!claims_.segments.empty() && claims_.segments.back() >> settings().shard_bits != 0)
+    claims_.segments.clear();  // As the named ring does.
   const std::string previous = std::exchange(address_, own_address());
   const bool moved = address_ != previous;
   if (moved) publish_address(address_);
@@ -341,6 +384,7 @@ void engine::advance_machine(instant now) {
   machine_->set_time(now);
   group& members = machine_->members();
   members.update_self(address_, weight_, leaving_);
+  members.update_claims(claims_);
   members.allow_founding(may_found(now));
   for (auto& [asked, done] : inbox_) {
     asked.id = ++last_call_;
