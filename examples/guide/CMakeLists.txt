@@ -9,6 +9,7 @@ endfunction()
 # cache.md
 if(LIFERING_SHARDS)
   guide_program(user_cache LINKS lifering::shards)
+  guide_program(counter_store LINKS lifering::shards)
 endif()
 
 # tenants.md
@@ -18,6 +19,9 @@ guide_program(route_tenants LINKS lifering::balancer)
 guide_program(pins)
 
 # ownership.md
+if(LIFERING_SHARDS)
+  guide_program(hold_tenants LINKS lifering::shards)
+endif()
 
 # clients.md
 if(LIFERING_CONTROL)
