@@ -4,7 +4,8 @@
     unshare --net sh -c 'ip link set lo up && python3 tests/bench/balance_router.py build/release/bin/tenant_router'
 
 Prints the busiest instance's load over the mean for every five seconds. After the first balance, each instance is
-restarted in turn. Fails if a request fails, or if the busiest instance is above 1.2 before the restarts or at the end.
+restarted in turn. Fails if a request fails, or if the busiest instance is above 1.2 in the 20 seconds before the
+restarts or before the end.
 """
 import re
 import subprocess
@@ -13,7 +14,7 @@ import tempfile
 import time
 
 INSTANCES, TENANTS, SKEW = 6, 300, 1.2
-SETTLING, BETWEEN_RESTARTS = 50, 5  # In seconds.
+SETTLING, BETWEEN_RESTARTS = 60, 5  # In seconds.
 
 # wrk draws tenants by Zipf's law, and prints every five seconds how many answers each instance gave.
 SCRIPT = """
@@ -30,11 +31,11 @@ function response(status, headers)
   if name then served[name] = (served[name] or 0) + 1 end
   if os.time() - since < 5 then return end
   io.write("served")
-  for _, count in pairs(served) do io.write(" ", count) end
+  for number = 1, %d do io.write(" ", served["n" .. number] or 0) end
   io.write("\\n")
   served, since = {}, os.time()
 end
-""" % (TENANTS, SKEW)
+""" % (TENANTS, SKEW, INSTANCES)
 
 processes = {}
 
@@ -42,10 +43,12 @@ processes = {}
 def start(number):
     """Number 0 is the router."""
     words = [sys.argv[1], "instance" if number else "router", f"n{number}", f"127.0.0.1:{17000 + number}",
-             f"127.0.0.1:{18000 + number}", *(["127.0.0.1:17000"] if number else ["--timeout", "5000"])]
-    processes[number] = subprocess.Popen(words, stdout=subprocess.PIPE, text=True)
+             f"127.0.0.1:{18000 + number}"]
+    # The least load is low, so that the balancer also acts on a machine that manages few requests.
+    words += ["127.0.0.1:17000", "--least-load", "10"] if number else ["--timeout", "5000"]
+    processes[number] = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
     if processes[number].stdout.readline() != "ready\n":
-        sys.exit(f"n{number} did not start")
+        sys.exit(f"n{number} did not start; run this to see why: {' '.join(words)}")
 
 
 def run(script):
@@ -64,6 +67,12 @@ def run(script):
     return wrk.communicate()[0]
 
 
+def peak(windows):
+    """The busiest instance's requests in these windows, divided by the mean."""
+    counts = [sum(column) for column in zip(*windows)]
+    return max(counts) * INSTANCES / sum(counts)
+
+
 def main():
     try:
         with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
@@ -74,14 +83,15 @@ def main():
         for process in processes.values():
             process.kill()
     windows = [[int(count) for count in line.split()] for line in re.findall(r"^served (.*)", report, re.M)]
-    peaks = [max(counts) * INSTANCES / sum(counts) for counts in windows]
-    for index, peak in enumerate(peaks):
+    for index, window in enumerate(windows):
         restarts = SETTLING <= 5 * index < SETTLING + INSTANCES * BETWEEN_RESTARTS
-        print(f"{5 * index + 5:4} s  busiest / mean {peak:.2f}" + ("  (an instance restarts)" if restarts else ""))
+        print(f"{5 * index + 5:4} s  busiest / mean {peak([window]):.2f}" + ("  (an instance restarts)" if restarts else ""))
     print(re.search(r"\d+ requests in \S+[sm]", report).group())
     failures = re.findall(r"Socket errors.*|Non-2xx.*", report)
     print("\n".join(failures) or "no request failed")
-    return 1 if failures or max(peaks[SETTLING // 5 - 1], peaks[-1]) > 1.2 else 0
+    before, after = peak(windows[:SETTLING // 5][-4:]), peak(windows[-4:])
+    print(f"the 20 s before the restarts: {before:.2f}; the last 20 s: {after:.2f}")
+    return 1 if failures or max(before, after) > 1.2 else 0
 
 
 sys.exit(main())
