@@ -7,6 +7,9 @@ function(guide_program name)
 endfunction()
 
 # cache.md
+if(LIFERING_SHARDS)
+  guide_program(user_cache LINKS lifering::shards)
+endif()
 
 # tenants.md
 guide_program(route_tenants LINKS lifering::balancer)
@@ -17,6 +20,9 @@ guide_program(pins)
 # ownership.md
 
 # clients.md
+if(LIFERING_CONTROL)
+  guide_program(outside_client LINKS lifering::control)
+endif()
 
 # testing.md
 guide_program(service_test)

@@ -21,6 +21,7 @@ constexpr route routes[] = {
     {"GET", "/", get_page},
     {"GET", "/members", get_members},
     {"GET", "/ring", get_ring},
+    {"GET", "/ring/table", get_table},
     {"GET", "/owner", get_owner},
     {"GET", "/events", get_events},
     {"GET", "/metrics", get_metrics},
@@ -99,7 +100,7 @@ response handler::operator()(const request& asked) const {
     const route& found = find_route(asked);
     // Logged first, since the request may end the process or turn the log off.
     if (found.method == "POST")
-      monitor(context_->cluster).log(log_level::info, describe_change(asked));
+      monitor(context_->cluster).log(log_level::warning, describe_change(asked));
     return found.answer(*context_, asked);
   } catch (const http_error& error) {
     return error_reply(error.status, error.what());

@@ -26,7 +26,7 @@ function makeView(listing, ring, before) {
     return { ...member, share, fullShare, differsSince, differs: differsSince !== null && listing.now - differsSince > settleSeconds };
   });
   return { ...listing, members, fingerprint: ring.fingerprint, self: members.find(m => m.name === listing.self),
-    present: members.filter(isPresent), failed: members.filter(m => m.state === 'failed'),
+    present: members.filter(isPresent), failed: members.filter(isMissed),
     suspects: members.filter(m => m.state === 'suspect') };
 }
 

@@ -31,7 +31,7 @@ function layOut(members) {
 }
 
 function drawArc(arc, radiusAt, rimStyle) {
-  const gapStyle = `gap ${arc.state === 'failed' ? 'alarm' : 'quiet'} ${arc.length < 0.012 ? 'thin' : ''}`;
+  const gapStyle = `gap ${isMissed(arc) ? 'alarm' : 'quiet'} ${arc.length < 0.012 ? 'thin' : ''}`;
   const style = arc.state === 'suspect' || arc.differs ? 'doubtful' : `zone${arc.shade}`;
   return svg('g', {}, svg('title', {}, `${arc.name}: ${percent(arc.share)} of the keys`),
     arc.fill < 0.99 && sector(gapStyle, arc, radiusAt(0), radiusAt(1)),
@@ -63,7 +63,7 @@ function drawRibbons(arcs, radius) {
       const half = 0.4 * Math.min(room, heir.to - heir.from) * (1 - gap.fill);
       const edge = middle => point(middle - half, radius) + along(middle - half, middle + half, radius);
       lane += room;
-      return svg('path', { class: gap.state === 'failed' ? 'ribbon alarm' : 'ribbon',
+      return svg('path', { class: isMissed(gap) ? 'ribbon alarm' : 'ribbon',
         d: `M${edge(source)}Q0,0 ${edge(heir.middle)}Q0,0 ${point(source - half, radius)}` });
     });
   });
@@ -98,7 +98,7 @@ function drawRing(members, owners) {
   const outer = Math.min(220, width * 0.3), inner = outer * 0.66;
   const fillMax = Math.max(1.25, ...arcs.map(arc => arc.fill));
   const radiusAt = fill => Math.sqrt(inner ** 2 + (outer ** 2 - inner ** 2) * fill / fillMax);
-  const rimStyle = arcs.some(arc => arc.state === 'failed') ? 'rim alarm' : 'rim';
+  const rimStyle = arcs.some(isMissed) ? 'rim alarm' : 'rim';
   byId('ring').setAttribute('viewBox', [-width / 2, -outer - 48, width, 2 * outer + 96].join(' '));
   show('drawing', svg('g', { 'text-anchor': 'middle' },
     drawRibbons(arcs, inner - 3),

@@ -12,7 +12,9 @@ namespace {
 
 using namespace std::chrono_literals;
 
+/// The work of maintenance grows with the number of nodes, so a large group does it less often.
 constexpr duration maintenance_interval = 100ms;
+constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration fault_log_interval = 10s;
 /// How long a founder waits for members that have not published a node, and may be about to.
 constexpr duration founding_delay = 2s;
@@ -162,10 +164,38 @@ std::optional<std::string> engine::try_read(std::string_view key, std::string_vi
   const shard_id shard = shard_of(key, settings());
   const std::lock_guard lock(mutex_);
   if (closed_) return std::nullopt;
-  machine_->set_time(clock_now());
+  const instant now = clock_now();
+  machine_->set_time(now);
   auto answer = machine_->try_read(shard, key, body);
   if (!answer || answer->result != outcome::done) return std::nullopt;
+  if (gate_ != nullptr && machine_->replicated(shard)) {
+    // Readers come back here several times in each lease, so that the group sees it is in use.
+    const instant until = now + duration(settings().lease) / 8;
+    gate_->open(shard, now, std::min(until, machine_->members().lease_until()));
+  }
   return std::move(answer->body);
+}
+
+void engine::admit_readers(read_gate& gate) {
+  const std::lock_guard lock(mutex_);
+  gate_ = &gate;
+}
+
+void engine::reassigned(shard_id shard) {
+  if (gate_ != nullptr) gate_->close(shard);
+}
+
+// A change of the view can shorten the lease. Requires the lock.
+void engine::limit_readers() {
+  if (gate_ == nullptr) return;
+  const bool serves = !closed_ && !machine_->members().ousted();
+  gate_->limit(serves ? machine_->members().lease_until() : instant{});
+}
+
+bool engine::owns(std::string_view key) {
+  const std::lock_guard lock(mutex_);
+  return machine_ &&
+         machine_->table()[shard_of(key, settings())].owner() == machine_->members().self();
 }
 
 result<> engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
@@ -207,6 +237,7 @@ void engine::feed(auto input) {
   if (!machine_) return;
   machine_->set_time(clock_now());
   input();
+  limit_readers();
   schedule_turn(std::move(lock));
 }
 
@@ -274,12 +305,17 @@ void engine::turn() {
     const std::uint32_t round = machine_->members().current().round;
     if (std::exchange(maintained_round_, round) != round || maintain) {
       addresses = machine_->members().addresses();
-      next_maintenance_ = now + maintenance_interval;
+      next_maintenance_ =
+          now + std::max<duration>(maintenance_interval,
+                                   maintenance_interval_per_node * std::ssize(*addresses));
       report_to_cluster();
     }
-    set_timer(
-        std::min(machine_->next_deadline(), waiters_.empty() ? next_maintenance_ : now + tick));
+    instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);
+    for (const waiter& each : waiters_)
+      next = std::min(next, each.deadline);
+    set_timer(next);
   }
+  limit_readers();
   lock.unlock();
 
   network_.flush();
