@@ -119,8 +119,8 @@ class preference_reader {
     const auto is_claimant = [this](node_number number) {
       return std::ranges::find(claimants_, state_.by_number()[number]) != claimants_.end();
     };
-    std::ranges::remove_if(numbers_.first(std::min(numbers_.size(), size_ - unhashed_)),
-                           is_claimant);
+    const auto hashed = numbers_.first(std::min(numbers_.size(), size_ - unhashed_));
+    static_cast<void>(std::remove_if(hashed.begin(), hashed.end(), is_claimant));
     const std::size_t leading = std::min(claimants_.size(), numbers_.size());
     std::shift_right(numbers_.begin(), numbers_.end(), static_cast<std::ptrdiff_t>(leading));
     for (std::size_t i = 0; i < leading; ++i)

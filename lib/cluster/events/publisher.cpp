@@ -215,7 +215,9 @@ void publisher::publish(batch& next) {
   std::vector<ring_event> rings;
   if (auto main = next.ring_changes > 0 ? publish_ring(next) : std::nullopt)
     rings.push_back(std::move(*main));
-  publish_named_rings(next, rings);
+  // A batch without ring changes is always published on the strand.
+  if (next.ring_changes > 0 || next.services_digest != concluded_services_)
+    publish_named_rings(next, rings);
   std::optional<member_list> old;  // Freed outside of the lock.
   {
     const std::lock_guard lock(mutex_);

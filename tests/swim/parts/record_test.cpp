@@ -93,7 +93,7 @@ TEST_CASE("claims survive their encoding, and damaged ones are refused or encode
                   {"history", {.claims_only = true, .segment_bits = 18}}};
   const std::string text(make_record(given)->text(text_field::claims));
   CHECK(text.size() == encoded_claims_size(given.claims));
-  CHECK(fields_of(*make_record(given)) == given);
+  CHECK((fields_of(*make_record(given)) == given));
   const auto check = [](const std::string& damaged) {
     record_fields read;
     if (from_text(damaged, read.claims))
