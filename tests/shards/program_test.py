@@ -61,8 +61,9 @@ class Instances(dict):
         self.count = count
         self.options = ["--peer-timeout", "60000", "--threads", "2", *options]
 
-    def start(self, n, *more, files=None, wait=True):
-        command = f"--name {n} --cluster test --clients {HOST}:1130{n} --peers {HOST}:1131{n} --bind {HOST}:1132{n}"
+    def start(self, n, *more, files=None, wait=True, clients=None):
+        clients = clients or f"{HOST}:1130{n}"
+        command = f"--name {n} --cluster test --clients {clients} --peers {HOST}:1131{n} --bind {HOST}:1132{n}"
         command += "".join(f" --join {HOST}:1132{other}" for other in self if other != n)
         limit = ["prlimit", f"--nofile={files}"] if files else []
         self[n] = subprocess.Popen([*limit, sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE)
@@ -426,10 +427,14 @@ def metrics():
         control.request("GET", path)
         return control.getresponse().read().decode()
 
-    with Instances(count=0) as instances:
-        instances.start(3, "--control", f"{HOST}:11333", "--clients", "0.0.0.0:11393")
-        assert f'"{HOST}:11393"' in fetch("/members")
-        with socket.create_connection((HOST, 11393), PATIENCE) as client:
+    with Instances(count=0) as instances, socket.socket() as reserved:
+        # A wildcard would collide with the fixed ports of other tests, so this holds a free port without listening.
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("0.0.0.0", 0))
+        port = reserved.getsockname()[1]
+        instances.start(3, "--control", f"{HOST}:11333", clients=f"0.0.0.0:{port}")
+        assert f'"{HOST}:{port}"' in fetch("/members")
+        with socket.create_connection((HOST, port), PATIENCE) as client:
             client.sendall(b"set a 0 0 1\r\nx\r\nget a b c\r\nquit\r\n")
             client.makefile().read()
         figures = {line.split()[0].split("{")[0]: float(line.split()[-1]) for line in fetch("/metrics").splitlines()
