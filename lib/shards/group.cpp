@@ -322,7 +322,6 @@ void group::expel(tombstone gone) {
     stop_relaying_through(gone.id);
     view_.members.erase(position_in(view_.members, gone.id));
     ended_at = member.mapped().refused_at.value_or(ended_at);
-    vacated_.emplace(gone.id, member.mapped().address);
     // A session that has said goodbye may have voted until now, and we take over its promises.
     const instant last_vote = gone.fenced() ? shared_.now : member.mapped().heard;
     promised_until_ = std::max(promised_until_, last_vote + shared_.settings.lease);
@@ -336,6 +335,7 @@ void group::expel(tombstone gone) {
     fence_at_.reset();
   } else if (gone.state > known->second.state) {
     known->second.state = gone.state;
+    known->second.address.clear();
     if (gone.fenced()) --unfenced_;
     announce();
   }
@@ -435,7 +435,6 @@ bool group::advance() {
   settled_round_ = view_.round;
   electorates_ = {member_ids()};
   ended_during_lease_.clear();
-  vacated_.clear();
   update_lease();
   return true;
 }
@@ -469,7 +468,7 @@ void group::expel_failed() {
     if (absent && other.refused_at) {
       failed.push_back({id, view_.round, fate::ended});
     } else if (silent_for(other, patience) && may_expel && !cut_off()) {
-      failed.push_back({id, view_.round, fate::silent});
+      failed.push_back({id, view_.round, fate::silent, other.address});
     }
   }
   for (const tombstone& each : failed)
@@ -523,7 +522,7 @@ void group::fence() {
   }
   if (shared_.now < *fence_at_ && (expelled_may_serve() || !shared_.trusts_refusals)) return;
   for (auto& [id, gone] : tombstones_)
-    gone.state = fate::fenced;
+    gone = {id, gone.round, fate::fenced};
   unfenced_ = 0;
   announce();
 }
@@ -533,13 +532,11 @@ void group::fence() {
 // Going on is no more dangerous than that.
 bool group::majority_has_restarted() const {
   const auto is_replaced = [&](const auto& each) {
-    if (each.second.state != fate::silent) return true;
-    const auto address = vacated_.find(each.first);
-    return address != vacated_.end() &&
-           std::ranges::count(view_.members, address->second, &participant::address) != 0;
+    const tombstone& gone = each.second;
+    return gone.state != fate::silent ||
+           std::ranges::count(view_.members, gone.address, &participant::address) != 0;
   };
-  return shared_.exclusive && !electorates_.empty() &&
-         view_.members.size() >= shared_.founders_min && knows_all() &&
+  return shared_.exclusive && view_.members.size() >= shared_.founders_min && knows_all() &&
          std::ranges::all_of(tombstones_, is_replaced);
 }
 

@@ -192,7 +192,6 @@ class group {
   std::map<session_id, peer> peers_;  ///< The other members of `view_`.
   std::map<session_id, tombstone> tombstones_;
   std::size_t unfenced_ = 0;
-  std::map<session_id, std::string> vacated_;  ///< The addresses of sessions that we have expelled.
   instant promised_until_{};  ///< Until then, an expelled session may count on our own votes.
   instant others_promised_until_{};            ///< The same for the votes of our peers.
   std::map<std::string, instant> discovered_;  ///< Addresses, and since when gossip lists each.

@@ -79,9 +79,10 @@ struct tombstone {
   session_id id = 0;
   std::uint32_t round = 0;
   fate state = fate::silent;
+  std::string address{};  ///< Where it listened. Known only while the state is `silent`.
 
   bool fenced() const { return state == fate::fenced; }
-  static auto fields(auto& m) { return std::tie(m.id, m.round, m.state); }
+  static auto fields(auto& m) { return std::tie(m.id, m.round, m.state, m.address); }
 };
 
 /// Who holds a shard. Of two assignments, the one with the greater term is valid.
