@@ -368,9 +368,9 @@ class LIFERING_API ownership {
   /// `lifering force-quorum` does the same through the control address. Call it on one member, and
   /// only when you know that the missing processes have ended: if they are merely cut off, both
   /// sides hold the same keys until they meet. It also founds a group with fewer members than
-  /// `bootstrap_expect`. It does nothing if this member has a lease.
+  /// `bootstrap_expect`. It does nothing if a majority answers.
   ///
-  /// Waits as wait_balanced() does, which takes up to two leases.
+  /// Waits as wait_balanced() does, which takes up to three leases.
   result<> force_quorum(std::chrono::milliseconds timeout = default_timeout);
 
   /// The current state and the counters. The time is linear in the number of shards.

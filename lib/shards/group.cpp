@@ -421,10 +421,8 @@ bool group::advance() {
     next_rival_report_ = shared_.now + ping_interval();
     reports_due_.insert(rivals_.begin(), rivals_.end());
   }
-  if (has_lease()) {
-    lease_wanted_since_.reset();
-    forced_ = false;
-  }
+  if (has_lease()) lease_wanted_since_.reset();
+  if (forced_ && lease_until_ >= *forced_ + shared_.settings.lease) forced_.reset();
   choose_relays();
   expel_failed();
   secede_if_stuck();

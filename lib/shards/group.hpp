@@ -53,8 +53,9 @@ class group {
   void keep_lease(bool wanted) { keeps_lease_ = wanted; }
   /// Gets a lease with the next flush(), and renews it for a while.
   void need_lease() { lease_needed_until_ = shared_.now + 2 * shared_.settings.lease; }
-  /// The operator vouches that the missing nodes are gone. Holds until we have a lease.
-  void force_quorum() { forced_ = !has_lease(); }
+  /// The operator vouches that the missing nodes are gone. Holds until a majority answers again.
+  void force_quorum() { forced_ = shared_.now; }
+  bool is_forced() const { return forced_.has_value(); }
   /// We have dialed one of addresses(), and that session has answered.
   void connected(session_id to);
   void disconnected(session_id to);
@@ -225,7 +226,7 @@ class group {
   instant unchallenged_until_{};  ///< Until then, nobody can have fenced us.
   std::set<session_id> ended_during_lease_;
   bool may_found_ = false;
-  bool forced_ = false;
+  std::optional<instant> forced_;  ///< When force_quorum() was called.
   bool keeps_lease_ = false;
   bool written_ = false;
   bool ousted_ = false;

@@ -221,6 +221,17 @@ TEST_CASE("a node that has lost its majority waits for it, or for the operator")
   CHECK(await_job(world) < 2s);
 }
 
+TEST_CASE("a forced quorum outlasts the old lease, but not a majority's answer") {
+  shard_simulator world(1, with_lease(), 3, holder_rules{});
+  world.hosts[0].node->members().force_quorum();
+  const bool majority_answers = GENERATE(false, true);
+  if (majority_answers) world.run_for(300ms);
+  world.crash(1);
+  world.crash(2);
+  world.run_for(3s);
+  CHECK((job_holder(world) == nullptr) == majority_answers);
+}
+
 TEST_CASE("a release that hangs delays its shard until the deadline") {
   shard_simulator world(1, with_lease(), 3, holder_rules{.limits = {1s, {}}});
   await_job(world);

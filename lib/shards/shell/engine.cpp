@@ -107,13 +107,10 @@ void engine::stop() {
 void engine::obey(service_command command) {
   with_machine([&](machine* node) {
     if (node == nullptr) return false;
-    if (command == service_command::force_quorum) {
-      node->members().force_quorum();
-    } else {
-      leaving_ = true;
-      // At once, so that cluster::leave() doesn't go by a report from before.
-      monitor(cluster_).report_service(settings().name, service_report{});
-    }
+    if (command == service_command::force_quorum) node->members().force_quorum();
+    if (command == service_command::leave) leaving_ = true;
+    // At once, so that whoever waits for the command doesn't go by a report from before.
+    monitor(cluster_).report_service(settings().name, service_report{});
     return true;
   });
 }
