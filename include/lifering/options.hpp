@@ -299,7 +299,7 @@ struct LIFERING_API options {
   /// therefore owns nothing until a second member has started.
   ///
   /// This protects only the start. It does not keep two members from owning one key during a later
-  /// partition, so the ring alone is not a lock.
+  /// partition, so the ring alone is not a lock. <lifering/ownership.hpp> gives a key one holder.
   bool serve_alone = true;
 
   /// The number of members with which a new cluster begins, as in Consul. Our phase stays `joining`
@@ -327,10 +327,6 @@ struct LIFERING_API options {
   /// come for a third of this time. That extra wait ends after the time of ten rebuilds, or after
   /// ten times this time, whichever is shorter.
   std::chrono::milliseconds ring_gather{300};
-
-  /// How long monitor::previous_owner() remembers a replaced ring. At most eight rings are kept,
-  /// 0.5 MB each with the default placement. 0 (none) to 1 h.
-  std::chrono::milliseconds previous_owner_time{10000};
 
   health_options health{};  ///< When an unhealthy application gives its keys away.
 

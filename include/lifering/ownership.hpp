@@ -47,7 +47,7 @@
 //     make every write conditional on that epoch, as examples/tenant_service does.
 //   - After `lose`, what the member had not stored is gone. A network outage or a pause of more
 //   than
-//     two thirds of the lease can cause that, even if no other member takes over.
+//     half the lease can cause that, even if no other member takes over.
 //   - Two groups can be founded apart, and each then holds all keys until they meet. Members found
 //     a group when they find none, so a process that starts while it is cut off founds its own. Set
 //     the cluster's `options::bootstrap_expect` to prevent that: a group is then founded only by
@@ -368,9 +368,9 @@ class LIFERING_API ownership {
   /// `lifering force-quorum` does the same through the control address. Call it on one member, and
   /// only when you know that the missing processes have ended: if they are merely cut off, both
   /// sides hold the same keys until they meet. It also founds a group with fewer members than
-  /// `bootstrap_expect`. It does nothing if this member has a lease.
+  /// `bootstrap_expect`. It does nothing if a majority answers.
   ///
-  /// Waits as wait_balanced() does, which takes up to two leases.
+  /// Waits as wait_balanced() does, which takes up to three leases.
   result<> force_quorum(std::chrono::milliseconds timeout = default_timeout);
 
   /// The current state and the counters. The time is linear in the number of shards.

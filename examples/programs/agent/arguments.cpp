@@ -31,7 +31,6 @@ Commands, of which each is answered by one line, in order. After `@ID COMMAND`, 
   members             the present members
   owner KEY           who owns the key, which is the rest of the line
   owners KEY N        the first N of the key's preference order
-  previous-owner KEY  its owner before a move in the last 10 s
   connectivity        alone, joined, refused or isolated
   fingerprint         the ring's; equal on members that agree
   stats               every counter and gauge
