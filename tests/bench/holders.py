@@ -120,25 +120,31 @@ class Cluster:
         wait_until(lambda: all(each.is_balanced for each in self.running.values()), "all instances are balanced")
 
     def settle(self):
-        """Waits until every tenant is held, and none has moved for three seconds."""
+        """Waits until every tenant is held, and none has moved for three seconds. An instance that was away must have
+        come back by itself and taken its share. Only in large clusters can that share be empty."""
+        called = now()
+
         def is_settled():
-            active = {tenant for each in self.running.values() for tenant in each.active_tenants()}
-            last_move = max((tenure.acquiring for each in self.all for tenure in each.tenures), default=0)
-            return len(active) == TENANTS and now() > last_move + 3
-        wait_until(is_settled, "every tenant is held and none moves")
+            shares = [each.active_tenants() for each in self.running.values()]
+            last_move = max([called, *(tenure.acquiring for each in self.all for tenure in each.tenures)])
+            return len(set().union(*shares)) == TENANTS and (all(shares) or self.size > 9) and now() > last_move + 3
+
+        wait_until(is_settled, "every tenant is held, every instance has its share, and nothing moves")
 
     def mark_failed(self, hosts):
         print(f"fault of {hosts} at {now():.6f}", file=self.log, flush=True)
         for host in hosts:
             self.running[host].failed_at = now()
 
-    def filter(self, hosts, rules, seconds):
-        """Applies these rules of nftables to what arrives at the hosts, for a time."""
+    def filter(self, rules, victims):
+        """Applies rules of nftables to what arrives at hosts, for eight seconds. `rules` has the text for each host."""
         table = "table inet fault {\n chain input {\n type filter hook input priority 0\n iif eth0 jump peers\n}\n"
-        for host in hosts:
-            run(f"ip netns exec h{host} nft -f -", table + f"chain peers {{\n{rules(host)}\n}}\n}}\n")
-        time.sleep(seconds)
-        for host in hosts:
+        for host, text in rules.items():
+            run(f"ip netns exec h{host} nft -f -", table + f"chain peers {{\n{text}\n}}\n}}\n")
+            if host in victims:
+                self.mark_failed([host])
+        time.sleep(8)
+        for host in rules:
             run(f"ip netns exec h{host} nft flush ruleset")
 
     def report(self):
@@ -189,28 +195,18 @@ def freeze(cluster, host, seconds):
 def cut_off(cluster, hosts, seconds):
     """Moves the hosts to a bridge of their own, so that packets between the two sides vanish."""
     run("ip link add island up type bridge mcast_snooping 0")
-    cluster.mark_failed(hosts)
     run("ip -batch -", "".join(f"link set p{host} master island\n" for host in hosts))
+    cluster.mark_failed(hosts)
     time.sleep(seconds)
     run("ip -batch -", "".join(f"link set p{host} master hub\n" for host in hosts))
 
 
-def deafen(cluster, host):
-    cluster.mark_failed([host])
-    cluster.filter([host], lambda _: "drop", 8)
-
-
-def break_one_direction(cluster):
-    cluster.filter([0], lambda _: f"ip saddr {address(1)} drop", 8)
-
-
 def reject(cluster, victim):
     """Firewalls between the victim and the others answer as if the ports were closed."""
-    def rules(host):
-        source = "" if host == victim else f"ip saddr {address(victim)}"
+    def rejecting(source):
         return f"{source} tcp flags & rst == 0 reject with tcp reset\n{source} meta l4proto udp reject"
-    cluster.mark_failed([victim])
-    cluster.filter(range(cluster.size), rules, 8)
+    others = {host: rejecting(f"ip saddr {address(victim)}") for host in cluster.running if host != victim}
+    cluster.filter({victim: rejecting(""), **others}, victims=[victim])
 
 
 def count_packets(cluster):
@@ -232,8 +228,8 @@ SCENARIOS = {
     "cut-off-first-8s": (4, lambda cluster: cut_off(cluster, [0], 8)),
     "two-against-two": (4, lambda cluster: cut_off(cluster, [2, 3], 8)),
     "two-of-nine": (9, lambda cluster: cut_off(cluster, [0, 8], 12)),
-    "one-way-link": (4, break_one_direction),
-    "receives-nothing": (4, lambda cluster: deafen(cluster, 3)),
+    "one-way-link": (4, lambda cluster: cluster.filter({0: f"ip saddr {address(1)} drop"}, victims=[])),
+    "receives-nothing": (4, lambda cluster: cluster.filter({3: "drop"}, victims=[3])),
     "rejecting-firewall": (4, lambda cluster: reject(cluster, 3)),
     "packets-5": (5, count_packets),
     "packets-20": (20, count_packets),
@@ -248,9 +244,6 @@ def play(name):
     try:
         cluster.set_up()
         remark = scenario(cluster)
-        if not remark:
-            # An instance that was away has to come back by itself, and take its share again.
-            wait_until(lambda: all(each.active_tenants() for each in cluster.running.values()), "all hold tenants again")
         cluster.settle()
         two_holders, no_holder, lost = cluster.report()
         print(f"{name:20} two holders {two_holders:.3f} s, no holder {no_holder:.2f} s, {lost:2} lost", remark or "", sep="  ")
