@@ -68,9 +68,11 @@ void network::on_accepted(const endpoint& from, std::shared_ptr<stream> accepted
 
 void network::maintain(std::set<std::string> addresses) {
   wanted_ = std::move(addresses);
-  const instant now = clock_now();
+  // If our own thread is late, an answer may be waiting unread. So deadlines are judged by the time
+  // of the previous call, after which we have polled the streams again.
+  const instant polled = std::exchange(maintained_at_, clock_now());
   for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
-    const bool overdue = link->frames.peer() == 0 && now > link->deadline;
+    const bool overdue = link->frames.peer() == 0 && polled > link->deadline;
     const bool unwanted = link->dialed && !wanted_.contains(link->address);
     if (overdue && link->dialed && !unwanted) {
       events_.on_fault("the node at " + link->address +

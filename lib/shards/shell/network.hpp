@@ -68,6 +68,7 @@ class network {
   listener& events_;
   const std::unique_ptr<stream_port> port_;
   std::set<std::string> wanted_;
+  instant maintained_at_{};
   std::list<connection_ptr> connections_;          ///< The oldest first.
   std::map<session_id, connection_ptr> outgoing_;  ///< Dialed, and past the handshake.
   std::map<session_id, connection_ptr> incoming_;  ///< The latest that each session has dialed.
