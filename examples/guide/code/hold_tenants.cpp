@@ -60,13 +60,13 @@ int main() {
   for (auto& [name, each] : instances)
     each.tenants->wait_balanced(60s).or_throw();
 
-  std::cout << count_visit("a", "acme") + '\n';
   std::cout << count_visit("b", "acme") + '\n';
+  std::cout << count_visit("c", "acme") + '\n';
 
-  std::cout << "c leaves\n";
-  instances.at("c").cluster.leave(60s).or_throw();
-  instances.erase("c");
-  std::cout << count_visit("a", "acme") + '\n';
+  std::cout << "a leaves\n";
+  instances.at("a").cluster.leave(60s).or_throw();
+  instances.erase("a");
+  std::cout << count_visit("b", "acme") + '\n';
 
   std::cout << "the others stop\n";
   instances.clear();
