@@ -102,10 +102,6 @@ ring_agreement monitor::agreement() const {
   return on.agreement();
 }
 
-std::optional<member> monitor::previous_owner(std::string_view key) const {
-  return engine::of(*cluster_).publisher().previous_owner(key);
-}
-
 result<> monitor::suspect(std::string_view name) const {
   auto& on = engine::of(*cluster_);
   auto check = check_peer(on, name);
@@ -142,6 +138,14 @@ void monitor::report_service(const std::string& name, std::optional<service_repo
 
 std::map<std::string, service_report> monitor::service_reports() const {
   return engine::of(*cluster_).service_reports();
+}
+
+listener monitor::on_command(std::function<void(service_command)> obey) const {
+  return engine::of(*cluster_).on_command(std::move(obey));
+}
+
+std::size_t monitor::command_services(service_command command) const {
+  return engine::of(*cluster_).command_services(command);
 }
 
 listener monitor::add_collector(std::function<void(std::vector<service_metric>&)> collect) const {

@@ -64,7 +64,6 @@ TEST_CASE("our own phase and weight are in our ring when the call returns", "[ha
     key += 'k';
   second.drain();
   CHECK_FALSE(second.owns(key));
-  CHECK(monitor(second).previous_owner(key).value().name == "b");
   REQUIRE(second.agreed(patience).or_throw().empty());
   second.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), event_kind::updated,

@@ -47,10 +47,7 @@ struct batch {
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
   explicit publisher(const options& given)
-      : gather_(given.ring_gather),
-        history_time_(given.previous_owner_time),
-        ring_(given.placement),
-        named_(given.placement) {}
+      : gather_(given.ring_gather), ring_(given.placement), named_(given.placement) {}
 
   // For readers; the functions of lifering::cluster with the same names document these.
 
@@ -63,7 +60,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   member_list members() const;
   std::vector<member> owners(std::string_view key, std::size_t n,
                              std::string_view service = {}) const;
-  std::optional<member> previous_owner(std::string_view key) const;
   bool wait_for(std::size_t n, std::chrono::milliseconds timeout) const;
 
   /// Waits until the published members satisfy `condition`, which is called under the lock.
@@ -107,9 +103,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// discovers cause only one ring build.
   void expect_join();
 
-  /// Frees the replaced rings that previous_owner() no longer needs.
-  void expire_history();
-
   /// Calls disconnect(), and then publishes the batch that is still gathered. If disconnect() was
   /// called earlier, nobody reads any more, and the batch is dropped.
   void close();
@@ -119,12 +112,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   void disconnect();
 
  private:
-  struct replaced_view {
-    ring_snapshot ring;
-    roster::list members;
-    base::time_point expires;
-  };
-
   void start_gathering(base::duration last_build);
   base::time_point due() const;
   bool hand_to_builder();
@@ -135,7 +122,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   void conclude(const batch& done);
 
   const base::duration gather_;
-  const base::duration history_time_;
   hash_ring ring_;
   mutable named_rings named_;
   std::optional<environment> environment_;
@@ -146,7 +132,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   roster::list records_ = std::make_shared<const record_list>();
   mutable std::optional<member_list> members_;  ///< `records_` in public form, made on demand.
   roster::list incoming_;                       ///< The next `records_`, while its ring is built.
-  std::vector<replaced_view> history_;          ///< Newest first.
   /// The gathered batch. The builder reads it only while `handed_over_` is set; at other times the
   /// strand may use it without the mutex.
   std::optional<batch> pending_;
