@@ -100,6 +100,7 @@ response handler::operator()(const request& asked) const {
   try {
     const route& found = find_route(asked);
     // Logged first, since the request may end the process or turn the log off.
+    // Runbook: Control request
     if (found.method == "POST")
       monitor(context_->cluster).log(log_level::warning, describe_change(asked));
     return found.answer(*context_, asked);
