@@ -46,17 +46,16 @@
 //     that you write to can stop that. Let `acquire` raise an epoch in the key's record there, and
 //     make every write conditional on that epoch, as examples/tenant_service does.
 //   - After `lose`, what the member had not stored is gone. A network outage or a pause of more
-//   than
-//     half the lease can cause that, even if no other member takes over.
+//     than half the lease can cause that, even if no other member takes over.
 //   - Two groups can be founded apart, and each then holds all keys until they meet. Members found
 //     a group when they find none, so a process that starts while it is cut off founds its own. Set
 //     the cluster's `options::bootstrap_expect` to prevent that: a group is then founded only by
 //     that many members together. More than half of your members is enough unless that many
 //     processes start while they are all cut off from a running group. The full number always is.
 //   - If the majority is lost, nobody serves until it is back. If its processes have died, the
-//   group
-//     is founded again as soon as every one of them has been restarted at its old address, under
-//     the same rule of `bootstrap_expect`. If they won't come back, see ownership::force_quorum().
+//     group is founded again as soon as every one of them has been restarted at its old address,
+//     under the same rule of `bootstrap_expect`. If they won't come back, see
+//     ownership::force_quorum().
 //   - Run at least three members. Of two, the younger one stops serving when the older one fails.
 //   - While a member doesn't answer but has not yet been removed, no planned move proceeds.
 //
@@ -323,6 +322,7 @@ class LIFERING_API ownership {
   /// Releases the keys that are still active, within `release_timeout`, leaves the group, and waits
   /// for handlers that are blocking. So declare what the handlers use before this object. Calling
   /// cluster::leave() first is better, because requests are then forwarded instead of failing.
+  /// A handler whose completion is still outstanding then gets no `lose`; its tenure is invalid.
   ///
   /// After cluster::leave() or cluster::stop() the object has left its group for good. To take part
   /// again after another join, construct a new one.
