@@ -300,8 +300,8 @@ struct LIFERING_API cache_options {
 
   /// How long a member reuses its local copy of a value that another member owns, so that a popular
   /// key doesn't overload its owner. set() and remove() wait this long for the copies to expire,
-  /// and a value may be returned for this long after its `expiry`. Up to 1 min; 0 means no local
-  /// copies.
+  /// and a value may be returned for this long after its `expiry`, or after the host has woken
+  /// from a suspend. Up to 1 min; 0 means no local copies.
   std::chrono::milliseconds near_time{100};
 
   /// A load that has not ended after this long is given up, and the key is loaded anew for those

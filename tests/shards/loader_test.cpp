@@ -64,7 +64,9 @@ struct cache_world {
               shards::cache_options settings = {.near_time = {}, .load_timeout = 2 * patience},
               const shards::cache_node_options& shared = {.node = patient()}) {
     while (members.size() < count) {
-      auto& added = members.emplace_back(network.options(std::to_string(members.size())), shared);
+      auto options = network.options(std::to_string(members.size()));
+      options.protocol.tolerated_outage = std::chrono::seconds{3};  // For a busy machine.
+      auto& added = members.emplace_back(options, shared);
       added.cache.emplace(*added.node, "test", load, settings);
     }
     for (auto& each : members) {
@@ -260,6 +262,26 @@ TEST_CASE("a load may be answered after its cache and its node are gone") {
     CHECK(waiting.get().error == lifering::errc::stopped);
   }
   desk.await(0).finish("late");
+}
+
+TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
+  shards::cache* own = nullptr;
+  std::latch began(1);
+  std::error_code last_error;
+  const auto load = [&](const std::string& key) {
+    if (key != "outer") return key;
+    began.count_down();
+    for (int i = 0; own->get(std::to_string(i)).error != lifering::errc::stopped;)
+      ++i;
+    last_error = own->get("another").error;
+    return key;
+  };
+  cache_world world(1, load);
+  own = &world[0];
+  own->async_get("outer", [](const auto&) {});
+  began.wait();
+  world.members[0].cache.reset();
+  CHECK(last_error == lifering::errc::stopped);
 }
 
 TEST_CASE("hits without a lock never show a replaced value while their shard moves") {

@@ -213,6 +213,11 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
     const time_point now = cache_clock::now();
     const time_point deadline = now + std::clamp<milliseconds>(timeout, {}, std::chrono::hours{1});
     std::unique_lock lock(mutex_);
+    if (stopping_) {  // The caller is a loader, for which the destructor is waiting.
+      lock.unlock();
+      --host_.callers;
+      return done(result_of(errc::stopped, "the cache is being destroyed"));
+    }
     const auto [found, is_new] = flights_.try_emplace(key);
     found->second.callers.push_back({now, deadline, std::move(done)});
     wake_at(deadline);
@@ -344,10 +349,15 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
     write(key, cache_store::request(verb::acquire, settings_.load_timeout, replaced, lease),
           [self = shared_from_this(), key, id, with = std::move(with), asked = cache_clock::now()](
               std::error_code error, const std::string& entry) mutable {
-            // After an error, the lease may be ours nevertheless.
-            if (error || load_lease::in(entry).id == id)
+            if (!error && load_lease::in(entry).id == id)
               return self->load(key, id, std::move(with));
             self->host_.uncount_lease();
+            if (error) {
+              // Our request may yet arrive, even after a remove() of the key. So we give the lease
+              // back unused, and load the value only for ourselves.
+              self->write(key, self->request(verb::fill, id, {}, {}), [](auto, auto) {});
+              return self->load(key, 0, std::move(with));
+            }
             self->on_entry(key, entry, asked, std::move(with));
           });
   }
