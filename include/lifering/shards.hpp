@@ -4,8 +4,8 @@
 // The simplest use is a cache that loads missing values with a function of yours:
 //
 //     lifering::shards::cache_node caches(cluster);
-//     lifering::shards::cache users(caches, "users", [](const std::string& id) { return query(id);
-//     }); const auto user = users.get(id);  // or co_await users.async_get(id, asio::use_awaitable)
+//     lifering::shards::cache users(caches, "users", query_user);
+//     const auto user = users.get(id);  // or co_await users.async_get(id, asio::use_awaitable)
 //     if (user) show(user.value);
 //
 // For any other service, implement a store (<lifering/store.hpp>) and run a node on it:
