@@ -20,8 +20,8 @@
 // The members that have an `ownership` object of the same name form a *group*. Keys are hashed into
 // shards, and each shard is assigned to one member. That member holds keys only while it has a
 // *lease*, which a majority of the group renews by answering its pings. A member takes shards in
-// proportion to its weight while its phase is `serving`. Ask enter() where a key is, and not
-// cluster::owner(), whose answer usually differs.
+// proportion to its weight while its phase is `serving`. Ask enter() where a key is. Once moves
+// have ended, the named ring `cluster.ring(name)` names the same member.
 //
 // Guarantees:
 //   - Two members never have a valid tenure of one key at the same moment. This holds in crashes,
