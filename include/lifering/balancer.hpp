@@ -57,9 +57,9 @@ struct balancer_options {
   /// Lower values give a better balance, and move more tenants.
   double tolerance = 0.1;
 
-  /// A member with less load than this gives nothing away; above 0. Set it to a load that doesn't
-  /// trouble a member. It should amount to 200 requests in a round or more, or else chance moves
-  /// tenants about. The default suits a cost of 1 for each request.
+  /// A member with less load than this gives nothing away; from 0.001. Set it to a load that
+  /// doesn't trouble a member. It should amount to 200 requests in a round or more, or else chance
+  /// moves tenants about. The default suits a cost of 1 for each request.
   double least_load = 50;
 
   /// Whether a member whose large tenant can be neither moved nor shared may give up all of its
@@ -80,7 +80,8 @@ struct balancer_options {
 ///
 /// Every function may be called from any thread. The object has one thread, "lifering-load". It
 /// takes 8 bytes for each segment of the ring, which is 2 MB by default, and under 1 MB besides,
-/// whatever keys you count.
+/// whatever keys you count. A round briefly takes up to 48 bytes for each segment that had
+/// requests.
 ///
 /// monitor::service_metrics() and the status page show the load of each member, and the ten hottest
 /// tenants of this member, by the first 100 bytes of their keys.

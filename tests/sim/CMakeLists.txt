@@ -67,8 +67,9 @@ lifering_test(sim
   LAYERS base ring swim wire sim)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
-lifering_test(sim_balancing SOURCES balancing/balancing_test.cpp
-  LAYERS base ring swim wire sim sim_balancing balancer_machine LABELS long)
+lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp
+  LAYERS base ring swim wire sim sim_balancing balancer_machine)
+lifering_add_test(sim_balancing COMMAND sim_balancing_test LABELS long TIMEOUT 1200)
 
 # What clusters do: each scenario is one test. Those of a thousand members and more, and those of an hour, are left to
 # manual runs; README.md has their numbers.
