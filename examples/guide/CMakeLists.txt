@@ -7,8 +7,12 @@ function(guide_program name)
 endfunction()
 
 # cache.md
+if(LIFERING_SHARDS)
+  guide_program(user_cache LINKS lifering::shards)
+endif()
 
 # tenants.md
+guide_program(route_tenants LINKS lifering::balancer)
 
 # pins.md
 guide_program(pins)
@@ -16,6 +20,9 @@ guide_program(pins)
 # ownership.md
 
 # clients.md
+if(LIFERING_CONTROL)
+  guide_program(outside_client LINKS lifering::control)
+endif()
 
 # testing.md
 guide_program(service_test)

@@ -197,9 +197,10 @@ bool run(settings given) {
   join_or_try_on(cluster, given.seeds);
   cluster.ready();
   // A rolling restart should wait for "ready" before it stops the next instance.
-  while (!stop.is_pending() && !keys.wait_balanced(1s)) {
-  }
-  if (!stop.is_pending()) std::cout << "ready" << std::endl;
+  auto balanced = keys.wait_balanced(1s);
+  while (balanced.error == lifering::errc::timed_out && !stop.is_pending())
+    balanced = keys.wait_balanced(1s);
+  if (balanced) std::cout << "ready" << std::endl;
 
   stop.wait();
   // The server keeps running while the tenants are stored and handed over, to forward late calls.

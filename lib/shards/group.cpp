@@ -305,12 +305,14 @@ void group::admit(const participant& newcomer) {
     if (newcomer.id != self()) peers_.at(newcomer.id).address = newcomer.address;
   } else if (view_.members.size() < nodes_max) {
     view_.members.insert(position, newcomer);
+    // Its connections take longer to open the more nodes there are.
+    const duration connect_time = shared_.settings.lease * (2 + std::ssize(peers_) / 10);
     const channel link([this, id = newcomer.id](const message& what) { transmit(id, what); });
     peers_.emplace(newcomer.id, peer{.link = link,
                                      .address = newcomer.address,
                                      .added = shared_.now,
                                      .heard = shared_.now,
-                                     .relay_at = shared_.now + 2 * shared_.settings.lease});
+                                     .relay_at = shared_.now + connect_time});
   }
 }
 
@@ -322,7 +324,6 @@ void group::expel(tombstone gone) {
     stop_relaying_through(gone.id);
     view_.members.erase(position_in(view_.members, gone.id));
     ended_at = member.mapped().refused_at.value_or(ended_at);
-    vacated_.emplace(gone.id, member.mapped().address);
     // A session that has said goodbye may have voted until now, and we take over its promises.
     const instant last_vote = gone.fenced() ? shared_.now : member.mapped().heard;
     promised_until_ = std::max(promised_until_, last_vote + shared_.settings.lease);
@@ -336,6 +337,7 @@ void group::expel(tombstone gone) {
     fence_at_.reset();
   } else if (gone.state > known->second.state) {
     known->second.state = gone.state;
+    known->second.address.clear();
     if (gone.fenced()) --unfenced_;
     announce();
   }
@@ -421,10 +423,8 @@ bool group::advance() {
     next_rival_report_ = shared_.now + ping_interval();
     reports_due_.insert(rivals_.begin(), rivals_.end());
   }
-  if (has_lease()) {
-    lease_wanted_since_.reset();
-    forced_ = false;
-  }
+  if (has_lease()) lease_wanted_since_.reset();
+  if (forced_ && lease_until_ >= *forced_ + shared_.settings.lease) forced_.reset();
   choose_relays();
   expel_failed();
   secede_if_stuck();
@@ -435,7 +435,6 @@ bool group::advance() {
   settled_round_ = view_.round;
   electorates_ = {member_ids()};
   ended_during_lease_.clear();
-  vacated_.clear();
   update_lease();
   return true;
 }
@@ -459,17 +458,20 @@ void group::expel_failed() {
   }
   const bool may_expel = has_lease() && shared_.now >= no_expulsion_until_;
   // A peer that gossip still reaches may be behind a broken link, for which relays are tried first.
+  // A newcomer gets longer, since it has to connect to everybody.
   const duration blocked_time =
       std::min<duration>(2 * reconnect_time(), shared_.settings.partition_timeout);
   std::vector<tombstone> failed;
   for (const auto& [id, other] : peers_) {
     if (!other.refused_at && !other.awaited_since) continue;
     const bool absent = !discovered_.contains(other.address);
-    const duration patience = absent ? shared_.settings.lease : blocked_time;
+    const bool has_answered = other.lease_until != instant{};
+    duration patience = has_answered ? blocked_time : shared_.settings.partition_timeout;
+    if (absent) patience = shared_.settings.lease;
     if (absent && other.refused_at) {
       failed.push_back({id, view_.round, fate::ended});
     } else if (silent_for(other, patience) && may_expel && !cut_off()) {
-      failed.push_back({id, view_.round, fate::silent});
+      failed.push_back({id, view_.round, fate::silent, other.address});
     }
   }
   for (const tombstone& each : failed)
@@ -523,7 +525,7 @@ void group::fence() {
   }
   if (shared_.now < *fence_at_ && (expelled_may_serve() || !shared_.trusts_refusals)) return;
   for (auto& [id, gone] : tombstones_)
-    gone.state = fate::fenced;
+    gone = {id, gone.round, fate::fenced};
   unfenced_ = 0;
   announce();
 }
@@ -533,13 +535,11 @@ void group::fence() {
 // Going on is no more dangerous than that.
 bool group::majority_has_restarted() const {
   const auto is_replaced = [&](const auto& each) {
-    if (each.second.state != fate::silent) return true;
-    const auto address = vacated_.find(each.first);
-    return address != vacated_.end() &&
-           std::ranges::count(view_.members, address->second, &participant::address) != 0;
+    const tombstone& gone = each.second;
+    return gone.state != fate::silent ||
+           std::ranges::count(view_.members, gone.address, &participant::address) != 0;
   };
-  return shared_.exclusive && !electorates_.empty() &&
-         view_.members.size() >= shared_.founders_min && knows_all() &&
+  return shared_.exclusive && view_.members.size() >= shared_.founders_min && knows_all() &&
          std::ranges::all_of(tombstones_, is_replaced);
 }
 
@@ -647,8 +647,8 @@ void group::rest_or_wake() {
                       std::ranges::any_of(peers_, [&](auto& each) {
                         return silent_for(each.second, shared_.settings.lease);
                       });
-  if (has_lease()) {
-    lease_presumed_until_ = wanted ? instant{} : instant::max();
+  if (!wanted && has_lease()) {
+    lease_presumed_until_ = instant::max();
   } else if (wanted && rests()) {
     lease_presumed_until_ = shared_.now + shared_.settings.lease;
     expect_loan();
@@ -795,7 +795,11 @@ std::set<std::string> group::addresses() const {
 }
 
 instant group::next_deadline() const {
-  const instant next = announced_at_ ? std::min(next_ping_, report_to_all_at()) : next_ping_;
+  instant next = announced_at_ ? std::min(next_ping_, report_to_all_at()) : next_ping_;
+  for (const auto& [id, other] : peers_) {  // A peer may be expelled after a lease of silence.
+    if (other.awaited_since && !silent_for(other, shared_.settings.lease))
+      next = std::min(next, *other.awaited_since + shared_.settings.lease);
+  }
   return fence_at_ && *fence_at_ > shared_.now ? std::min(next, *fence_at_) : next;
 }
 

@@ -45,6 +45,7 @@ class machine {
 
   status describe() const;
   const replicator& shards() const { return shards_; }
+  bool replicated(shard_id shard) const { return shards_.replicated(shard); }
   const std::vector<assignment>& table() const { return shards_.table(); }
 
  private:

@@ -21,6 +21,7 @@ endfunction()
 
 lifering_benchmark(bench_wire wire swim base)
 lifering_benchmark(bench_ring ring base)
+lifering_benchmark(bench_balancer sim_balancing balancer_machine sim wire swim ring base)
 
 lifering_benchmark(bench_blocking cluster net wire ring swim base)
 
@@ -31,4 +32,10 @@ endif()
 
 if(TARGET lifering::lifering)
   lifering_program(bench_cluster SOURCES bench_cluster.cpp)
+endif()
+if(TARGET lifering::shards)
+  lifering_program(bench_loader SOURCES bench_loader.cpp LINKS lifering::shards)
+endif()
+if(TARGET lifering::control)
+  lifering_program(bench_clients SOURCES bench_clients.cpp LINKS lifering::control)
 endif()

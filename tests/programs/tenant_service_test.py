@@ -217,7 +217,9 @@ class TenantService(unittest.TestCase):
         instance.connect()
         return instance
 
-    def start_three(self, *options, database_of_c=None):
+    def start_three(self, lease_ms=8000, database_of_c=None):
+        """The lease is long, so that a busy machine doesn't cost the group a member before the test takes one."""
+        options = "--lease", str(lease_ms)
         a = self.start("a", "--expect", "3", *options)
         b = self.start("b", "--expect", "3", a.gossip, *options)
         c = self.start("c", "--expect", "3", a.gossip, *options, database=database_of_c)
@@ -230,8 +232,7 @@ class TenantService(unittest.TestCase):
         self.assertEqual(instance.process.wait(PATIENCE), 0)
 
     def test_rolling_restart_fails_no_call_and_loses_no_update(self):
-        options = "--lease", "60000"
-        instances = self.start_three(*options)
+        instances = self.start_three(lease_ms=60000)
         load = Load(instances)
         for _ in range(3):
             load.wait_for_calls(2 * len(TENANTS))
@@ -239,7 +240,7 @@ class TenantService(unittest.TestCase):
             load.end(old)
             self.stop(old)
             load.wait_for_calls(len(TENANTS))
-            instances.append(self.start(old.name, instances[0].gossip, *options))
+            instances.append(self.start(old.name, instances[0].gossip, "--lease", "60000"))
             instances[-1].wait_until_ready()
             load.begin(instances[-1])
         load.wait_for_calls(len(TENANTS))

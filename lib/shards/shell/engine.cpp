@@ -12,7 +12,9 @@ namespace {
 
 using namespace std::chrono_literals;
 
+/// The work of maintenance grows with the number of nodes, so a large group does it less often.
 constexpr duration maintenance_interval = 100ms;
+constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration fault_log_interval = 10s;
 /// How long a founder waits for members that have not published a node, and may be about to.
 constexpr duration founding_delay = 2s;
@@ -84,7 +86,7 @@ engine::engine(cluster& members, store& entries, options given, keeper* keys, bo
     schedule_turn(std::move(lock));
   });
   if (keeper_ != nullptr)
-    commands_ = monitor(cluster_).on_command([this](service_command given) { obey(given); });
+    commands_ = monitor(cluster_).on_command([this](service_command asked) { obey(asked); });
 }
 
 engine::~engine() {
@@ -107,13 +109,10 @@ void engine::stop() {
 void engine::obey(service_command command) {
   with_machine([&](machine* node) {
     if (node == nullptr) return false;
-    if (command == service_command::force_quorum) {
-      node->members().force_quorum();
-    } else {
-      leaving_ = true;
-      // At once, so that cluster::leave() doesn't go by a report from before.
-      monitor(cluster_).report_service(settings().name, service_report{});
-    }
+    if (command == service_command::force_quorum) node->members().force_quorum();
+    if (command == service_command::leave) leaving_ = true;
+    // At once, so that whoever waits for the command doesn't go by a report from before.
+    monitor(cluster_).report_service(settings().name, service_report{});
     return true;
   });
 }
@@ -190,10 +189,38 @@ std::optional<std::string> engine::try_read(std::string_view key, std::string_vi
   const shard_id shard = shard_of(key, settings());
   const std::lock_guard lock(mutex_);
   if (closed_) return std::nullopt;
-  machine_->set_time(clock_now());
+  const instant now = clock_now();
+  machine_->set_time(now);
   auto answer = machine_->try_read(shard, key, body);
   if (!answer || answer->result != outcome::done) return std::nullopt;
+  if (gate_ != nullptr && machine_->replicated(shard)) {
+    // Readers come back here several times in each lease, so that the group sees it is in use.
+    const instant until = now + duration(settings().lease) / 8;
+    gate_->open(shard, now, std::min(until, machine_->members().lease_until()));
+  }
   return std::move(answer->body);
+}
+
+void engine::admit_readers(read_gate& gate) {
+  const std::lock_guard lock(mutex_);
+  gate_ = &gate;
+}
+
+void engine::reassigned(shard_id shard) {
+  if (gate_ != nullptr) gate_->close(shard);
+}
+
+// A change of the view can shorten the lease. Requires the lock.
+void engine::limit_readers() {
+  if (gate_ == nullptr) return;
+  const bool serves = !closed_ && !machine_->members().ousted();
+  gate_->limit(serves ? machine_->members().lease_until() : instant{});
+}
+
+bool engine::owns(std::string_view key) {
+  const std::lock_guard lock(mutex_);
+  return machine_ &&
+         machine_->table()[shard_of(key, settings())].owner() == machine_->members().self();
 }
 
 result<> engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
@@ -239,6 +266,7 @@ void engine::feed(auto input) {
   if (!machine_) return;
   machine_->set_time(clock_now());
   input();
+  limit_readers();
   schedule_turn(std::move(lock));
 }
 
@@ -306,7 +334,9 @@ void engine::turn() {
     const std::uint32_t round = machine_->members().current().round;
     if (std::exchange(maintained_round_, round) != round || maintain) {
       addresses = machine_->members().addresses();
-      next_maintenance_ = now + maintenance_interval;
+      next_maintenance_ =
+          now + std::max<duration>(maintenance_interval,
+                                   maintenance_interval_per_node * std::ssize(*addresses));
       report_to_cluster();
     }
     instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);
@@ -315,6 +345,7 @@ void engine::turn() {
       next = std::min(next, each.deadline);
     set_timer(next);
   }
+  limit_readers();
   lock.unlock();
 
   network_.flush();
