@@ -20,8 +20,6 @@
 //
 // X-Tenant is believed as it comes, so whatever authenticates your clients must set it.
 // This file has the routing. The handling of HTTP, with its limits, is in http_proxy.hpp.
-#include <signal.h>
-
 #include <algorithm>
 #include <charconv>
 #include <condition_variable>
@@ -36,6 +34,7 @@
 
 #include "http_proxy.hpp"
 #include "join.hpp"
+#include "stop_signals.hpp"
 
 namespace {
 
@@ -260,24 +259,6 @@ class router {
   web::connection_pool pool_;
   std::multiset<std::string> in_flight_;  ///< The instance's name, for each request in flight.
   std::mt19937 random_;
-};
-
-/// Blocks SIGTERM and SIGINT for this thread and for all that it starts from now on.
-class stop_signals {
- public:
-  stop_signals() {
-    sigemptyset(&signals_);
-    sigaddset(&signals_, SIGTERM);
-    sigaddset(&signals_, SIGINT);
-    pthread_sigmask(SIG_BLOCK, &signals_, nullptr);
-  }
-  void wait() const {
-    int number = 0;
-    sigwait(&signals_, &number);
-  }
-
- private:
-  sigset_t signals_;
 };
 
 /// The errors of agreed() and leave() are no reason to stop: the others catch up by gossip.
