@@ -20,8 +20,8 @@
 // The members that have an `ownership` object of the same name form a *group*. Keys are hashed into
 // shards, and each shard is assigned to one member. That member holds keys only while it has a
 // *lease*, which a majority of the group renews by answering its pings. A member takes shards in
-// proportion to its weight while its phase is `serving`. Ask enter() where a key is, and not
-// cluster::owner(), whose answer usually differs.
+// proportion to its weight while its phase is `serving`. Ask enter() where a key is. Once moves
+// have ended, the named ring `cluster.ring(name)` names the same member.
 //
 // Guarantees:
 //   - Two members never have a valid tenure of one key at the same moment. This holds in crashes,
@@ -46,17 +46,16 @@
 //     that you write to can stop that. Let `acquire` raise an epoch in the key's record there, and
 //     make every write conditional on that epoch, as examples/tenant_service does.
 //   - After `lose`, what the member had not stored is gone. A network outage or a pause of more
-//   than
-//     half the lease can cause that, even if no other member takes over.
+//     than half the lease can cause that, even if no other member takes over.
 //   - Two groups can be founded apart, and each then holds all keys until they meet. Members found
 //     a group when they find none, so a process that starts while it is cut off founds its own. Set
 //     the cluster's `options::bootstrap_expect` to prevent that: a group is then founded only by
 //     that many members together. More than half of your members is enough unless that many
 //     processes start while they are all cut off from a running group. The full number always is.
 //   - If the majority is lost, nobody serves until it is back. If its processes have died, the
-//   group
-//     is founded again as soon as every one of them has been restarted at its old address, under
-//     the same rule of `bootstrap_expect`. If they won't come back, see ownership::force_quorum().
+//     group is founded again as soon as every one of them has been restarted at its old address,
+//     under the same rule of `bootstrap_expect`. If they won't come back, see
+//     ownership::force_quorum().
 //   - Run at least three members. Of two, the younger one stops serving when the older one fails.
 //   - While a member doesn't answer but has not yet been removed, no planned move proceeds.
 //

@@ -697,6 +697,9 @@ void group::send_pong(session_id id, peer& other) {
 }
 
 void group::send_ping(session_id id, peer& other) {
+  // Pings travel on the peer's connection. If ours carried nothing, a broken link would not end it
+  // for a long time, and no relay would be tried.
+  if (silent_for(other, ping_interval() / 2)) other.link.send_ack();
   other.pinged = shared_.now;
   if (!other.awaited_since) other.awaited_since = shared_.now;
   if (other.link.is_open()) {

@@ -334,6 +334,7 @@ void engine::turn() {
       addresses = machine_->members().addresses();
       next_maintenance_ = now + maintenance_interval;
       report_to_cluster();
+      if (keeper_ != nullptr) report_silent_peers(now);
     }
     instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);
     next = std::min(next, keeper_deadline_);
@@ -376,6 +377,10 @@ void engine::observe_cluster() {
   for (const member& each : cluster_.members()) {
     if (each.name == self.name) continue;
     alone_ = false;
+    // A member that has been silent for a lease has lost its keys, so waiting for gossip's verdict
+    // would only leave them without a holder. A suspicion shows that it isn't just our link.
+    if (keeper_ && each.state == member_state::suspect && machine_->members().current().origin != 0)
+      continue;
     const auto service = each.services.find(settings().name);
     if (service == each.services.end()) {
       all_advertise_ = false;
@@ -403,6 +408,17 @@ void engine::report_to_cluster() {
   }
   report.summary += std::to_string(state.shards_moving) + " shards moving";
   monitor(cluster_).report_service(settings().name, std::move(report));
+}
+
+// Has gossip probe them now instead of in their turn, since their keys wait for its opinion.
+void engine::report_silent_peers(instant now) {
+  if (now < next_silence_report_) return;
+  const group& members = machine_->members();
+  for (const participant& each : members.current().members) {
+    if (!members.silent(each.id) || !discovered_.contains(each.address)) continue;
+    static_cast<void>(monitor(cluster_).suspect(each.name));  // It may have gone just now.
+    next_silence_report_ = now + settings().peer_timeout;
+  }
 }
 
 bool engine::may_found(instant now) const {

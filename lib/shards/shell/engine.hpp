@@ -81,6 +81,7 @@ class engine final : effects, network::listener {
   void turn();
   void observe_cluster();
   void report_to_cluster();
+  void report_silent_peers(instant now);
   bool may_found(instant now) const;
   void advance_machine(instant now);
   bool holds_keys(instant now) const { return keeper_ != nullptr && !keeper_->holds_nothing(now); }
@@ -119,6 +120,7 @@ class engine final : effects, network::listener {
   instant next_maintenance_{};
   std::uint32_t maintained_round_ = 0;
   instant next_fault_log_{};
+  instant next_silence_report_{};
   std::unordered_map<call_id, callback> callbacks_;
   call_id last_call_ = 0;
   std::vector<completion> completions_;
