@@ -215,12 +215,18 @@ void group::meet_rival(session_id from, const report& theirs) {
   need_lease();
   const bool can_decide = !has_rested() && !theirs.rested;
   if (view_.origin != other.origin) {
-    // We may have admitted it while it had no group. It has never been in a settled view of ours,
-    // so it holds none of our shards, and its vote must not be missed.
-    if (contains(from)) {
-      expel({from, view_.round, fate::fenced});
-      view_changed();
+    // We may have admitted it, or an earlier session at its address, while that had no group. Such
+    // a session has never been in a settled view of ours, so it holds none of our shards, and its
+    // vote must not be missed.
+    const std::string address = lists(other, from) ? position_in(other.members, from)->address : "";
+    session_list strays;
+    for (const auto& [id, each] : peers_) {
+      if (id == from || (each.address == address && each.reported.origin != view_.origin))
+        strays.push_back(id);
     }
+    for (const session_id id : strays)
+      expel({id, view_.round, fate::fenced});
+    if (!strays.empty()) view_changed();
     ousted_ = can_decide && yields_to_other_origin(theirs);
   } else {
     ousted_ = can_decide && yields_to_other_part(from, theirs);
