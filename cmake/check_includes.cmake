@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net cluster control shards    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control shards balancer    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
@@ -28,17 +28,27 @@ set(rules
   "include/lifering/keyring.hpp  : std impure value"
   "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
+  "include/lifering/ring_client.hpp : std impure value"
+  "include/lifering/routing.hpp  : std public"
   "include/lifering/shards.hpp   : std public"
+  "include/lifering/ownership.hpp : std public"
   "include                       : std value"
+  "lib/balancer/balancer.cpp     : std impure system public base balancer"
+  "lib/balancer/counter.hpp      : std impure balancer"
+  "lib/balancer                  : std value base balancer"
   "lib/base                      : std impure system value base spdlog"
+  "lib/client                    : std impure system public base ring net client"
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
   "lib/control                   : std impure system public base control local sodium"
   "lib/ring                      : std impure system value base ring"
   "lib/shards/shell              : std impure system public base shards asio"
+  "lib/shards/ownership          : std impure value base shards"
   "lib/shards/framing.cpp        : std value base shards sodium"
   "lib/shards/key_hash.cpp       : std base shards sodium"
+  "lib/shards/lru_table.hpp      : std impure value shards"
   "lib/shards/memory_store.cpp   : std impure value shards"
+  "lib/shards/read_gate.hpp      : std impure system shards"
   "lib/shards                    : std value base shards"
   "lib/swim/values               : std value base swim_values"
   "lib/swim/state                : std value base swim_values swim_state"
@@ -51,13 +61,17 @@ set(rules
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "examples/programs/common/command_line.cpp : std system value programs cli11"
   "examples/programs             : std impure system public asio local programs"
+  "examples/tenant_service       : std impure system public local protobuf"
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure system public asio"
   "tests/support                 : std impure system value local support catch"
+  "tests/balancer                : std impure public base balancer support catch"
+  "tests/sim/balancing           : std impure value base ring balancer sim support catch"
+  "tests/bench/bench_balancer.cpp : std impure balancer sim"
   "tests/base                    : std impure system value base local support catch"
   "tests/ring                    : std impure system value base ring local support catch"
   "tests/compat                  : std impure system value base ring compat compat_api local support catch"
-  "tests/control                 : std impure system public base cluster control local support catch"
+  "tests/control                 : std impure system public base client cluster control local support catch"
   "tests/stress                  : std impure system value base ring compat_api local support catch"
   "tests/model                   : std impure system value base ring local support catch"
   "tests/swim                    : std impure system value base swim local support catch"
@@ -65,6 +79,7 @@ set(rules
   "tests/net                     : std impure system value base swim wire net local support catch asio"
   "tests/shards                  : std impure system public base shards local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
+  "tests/fuzz/ring_table.cpp     : std public base client local"
   "tests/fuzz/control.cpp        : std impure system public base local"
   "tests/fuzz                    : std impure system value base ring swim wire net shards sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
@@ -74,7 +89,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers config endpoint error event hash keyring member message metrics options placement ring store transport weight)
+set(value_headers balancer claims config endpoint error event hash keyring member message metrics options placement ring store transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -108,7 +123,7 @@ function(kind_of include own_folder out)
     set(kind "catch")
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(base|ring|compat|swim|wire|net|cluster|control|shards|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|ring|compat|swim|wire|net|client|cluster|control|shards|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")

@@ -1,6 +1,6 @@
 # The tests: one folder for each layer of lib/, and the kinds that need more than one. README.md is the map.
 
-set(LIFERING_TESTS base ring compat swim wire net cluster programs control hosts shards sim stress model fuzz package guide
+set(LIFERING_TESTS base ring compat swim wire net cluster programs control hosts balancer shards sim stress model fuzz package guide
   CACHE STRING "Folders of tests/ to build")
 
 if(LIFERING_BUILD_TESTS)
@@ -22,7 +22,7 @@ if(LIFERING_BUILD_TESTS)
   endforeach()
   # Clang takes three times as long to optimize sanitized code as to compile it. That pays only where tests compute.
   foreach(target lifering_base lifering_ring lifering_compat lifering_swim lifering_wire lifering_sim
-      ring_test stress_test swim_test wire_test)
+      lifering_balancer_machine lifering_sim_balancing ring_test stress_test swim_test wire_test)
     if(LIFERING_SANITIZE MATCHES "^address" AND TARGET ${target})
       target_compile_options(${target} PRIVATE -O1)
     endif()

@@ -7,14 +7,26 @@ function(guide_program name)
 endfunction()
 
 # cache.md
+if(LIFERING_SHARDS)
+  guide_program(user_cache LINKS lifering::shards)
+  guide_program(counter_store LINKS lifering::shards)
+endif()
 
 # tenants.md
+guide_program(route_tenants LINKS lifering::balancer)
 
 # pins.md
+guide_program(pins)
 
 # ownership.md
+if(LIFERING_SHARDS)
+  guide_program(hold_tenants LINKS lifering::shards)
+endif()
 
 # clients.md
+if(LIFERING_CONTROL)
+  guide_program(outside_client LINKS lifering::control)
+endif()
 
 # testing.md
 guide_program(service_test)

@@ -21,8 +21,8 @@
 // computes a consistent-hash *ring* from that view. Lookups read the ring and send nothing.
 //
 // What you can rely on:
-//   - The ring depends only on the names, weights and zones of the serving members. Members with
-//     equal views therefore name the same owner for every key, on any machine.
+//   - The ring depends only on the names, weights, zones and pins of the serving members. Members
+//     with equal views therefore name the same owner for every key, on any machine.
 //   - When a member joins or goes, only the keys that it gains or had change their owner. No key
 //     moves when a member is merely suspected, or restarts under its name before it is declared
 //     failed.
@@ -34,11 +34,13 @@
 //
 // What you cannot rely on: there is no consensus, so two members can both believe that they own a
 // key. That lasts for tenths of a second while an update spreads, and for as long as a partition
-// lasts. Your service must tolerate a request for a key that has moved.
+// lasts. Your service must tolerate a request for a key that has moved. If a key must be on one
+// member at a time, use <lifering/ownership.hpp>.
 //
 // Other headers:
 //   <lifering/messenger.hpp>  messages and queries between members
 //   <lifering/monitor.hpp>    metrics, health, connectivity and tools for operators
+//   <lifering/routing.hpp>    pins, dedicated members, and the events of named rings
 //   <lifering/asio.hpp>       running on your io_context, and asynchronous operations
 //   <lifering/testing.hpp>    a network in memory, for the tests of your service
 //   <lifering/error.hpp>      which errors are returned and which are thrown
@@ -197,14 +199,16 @@ class LIFERING_API cluster {
 
   /// Leaves the cluster so that no request is lost. Keep serving requests until it returns. It
   /// first drains, and waits until every member has the ring without us, for at most three quarters
-  /// of the timeout. It then announces the leave and waits for acknowledgements. Peers get the
-  /// event `updated` and then `left`. Overlapping calls share one leave and the earliest deadline.
+  /// of the timeout. In that time it also waits for services, such as `ownership` and the cache, to
+  /// hand over what they hold. It then announces the leave and waits for acknowledgements. Peers
+  /// get the event `updated` and then `left`. Overlapping calls share one leave and the earliest
+  /// deadline.
   ///
   /// Afterwards the port stays open, members() and ring() are no longer updated, and join() would
   /// start a new instance under the same name.
   ///
-  /// Errors: timed_out if we have left, but some members had not confirmed the ring or too few
-  /// acknowledged the leave; stopped if we had left before.
+  /// Errors: timed_out if we have left, but some members had not confirmed the ring, a service had
+  /// not finished, or too few acknowledged the leave; stopped if we had left before.
   result<leave_report> leave(std::chrono::milliseconds timeout = default_timeout);
 
   /// Stops for good without leaving, which peers see as a crash. Closes the port, and ends pending
@@ -219,6 +223,16 @@ class LIFERING_API cluster {
   /// nanoseconds, without a lock or an allocation. Pointers that you get from the view are valid
   /// only while you hold the view. Release it before the cluster object is destroyed.
   ring_view ring() const noexcept;
+
+  /// The *named ring* of a service: the ring of the serving members that have this name in
+  /// member::services. Other members never move its keys. It has the cluster's placement, unless
+  /// the service has its own number of segments, as lifering::shards does. The empty name gives the
+  /// main ring, and a name that nobody offers an empty ring.
+  ///
+  /// The first call for a name builds the ring, which takes a lock and some milliseconds. From then
+  /// on the ring is kept up to date, and a call costs what ring() does, plus comparing the name.
+  /// Throws too_many_rings for the 65th name, so don't pass names from a request unchecked.
+  ring_view ring(std::string_view service) const;
 
   /// The member that owns a key, with its addresses. Returns nothing for an empty key, and when no
   /// member owns keys, as before start(). Copies the member, which takes about 200 ns. If you need
@@ -255,10 +269,11 @@ class LIFERING_API cluster {
   /// Gives our keys to the other members, by changing our phase to `draining`. We stay a member.
   void drain();
 
-  /// Waits until every present member has confirmed that it has the same ring as we do, including
-  /// the effect of our earlier calls. After drain() and a successful agreed(), for example, no
-  /// member routes new requests to us. Costs at least one ping to each member. A member that is
-  /// alone succeeds at once.
+  /// Waits until every present member has confirmed that it has the same rings as we do, with all
+  /// named rings and pins, and including the effect of our earlier calls. After drain() and a
+  /// successful agreed(), for example, no member routes new requests to us, and services such as
+  /// `ownership` have handed everything over. Costs at least one ping to each member. A member that
+  /// is alone succeeds at once.
   ///
   /// Errors: timed_out, and the value then names the members that have not confirmed; stopped after
   /// a leave.

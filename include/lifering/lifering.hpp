@@ -1,9 +1,10 @@
 // All of lifering, except <lifering/asio.hpp> and <lifering/testing.hpp>. The headers of compat,
-// control and shards are included if your program links those libraries.
+// balancer, control and shards are included if your program links those libraries.
 //
 // Most programs need only <lifering/cluster.hpp>, and those without a network <lifering/ring.hpp>.
 #pragma once
 
+#include <lifering/claims.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/config.hpp>
 #include <lifering/endpoint.hpp>
@@ -19,12 +20,19 @@
 #include <lifering/options.hpp>
 #include <lifering/placement.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring_client.hpp>
+#include <lifering/routing.hpp>
 #include <lifering/transport.hpp>
 #include <lifering/weight.hpp>
 
 // Defined for programs that link lifering::compat.
 #if defined(LIFERING_COMPAT)
 #include <lifering/compat.hpp>
+#endif
+
+// Likewise for lifering::balancer.
+#if defined(LIFERING_BALANCER)
+#include <lifering/balancer.hpp>
 #endif
 
 // Likewise for lifering::control.
@@ -34,5 +42,6 @@
 
 // Likewise for lifering::shards, which includes Asio.
 #if defined(LIFERING_SHARDS)
+#include <lifering/ownership.hpp>
 #include <lifering/shards.hpp>
 #endif

@@ -12,6 +12,7 @@ peer_service::peer_service(cluster& member) : cluster_(member) {
     listeners_.push_back(messenger(cluster_).on_query(name, std::bind_front(answer, this)));
   };
   serve(topic::view, &peer_service::answer_view);
+  serve(topic::services, &peer_service::answer_services);
   serve(topic::phase, &peer_service::answer_phase);
   serve(topic::keys, &peer_service::answer_keys);
   serve(topic::reach, &peer_service::answer_reach);
@@ -24,8 +25,8 @@ peer_service::~peer_service() {
 }
 
 void peer_service::log_change(const incoming_query& query, const std::string& what) const {
-  monitor(cluster_).log(
-      log_level::info, "Control request from the member " + base::quoted(query.from) + ": " + what);
+  monitor(cluster_).log(log_level::warning, "Control request from the member " +
+                                                base::quoted(query.from) + ": " + what);
 }
 
 std::chrono::milliseconds query_timeout(const cluster& asker) {

@@ -57,12 +57,18 @@ class replicator {
   /// The acknowledgements that the key's latest write still lacks, or null if there are none. A
   /// read must wait for them too, or it could show a value that a failure then undoes.
   const barrier* unreplicated(shard_id id, std::string_view key) const;
+  /// Whether all writes to the shard have reached all its backups.
+  bool replicated(shard_id id) const { return shards_[id].writes.empty(); }
   progress check(const barrier& marks);
 
   const std::vector<assignment>& table() const { return table_; }
   bool busy() const { return !active_.empty(); }
   /// Fills in the numbers of shards, and `balanced`.
   void describe(status& out) const;
+  /// Whether another node owns the shard, and is about to hand it over to us.
+  bool is_arriving(shard_id id) const;
+  /// The sorted names of the nodes that hold up a change of the view, or a move to us or from us.
+  std::vector<std::string> waiting_for() const;
 
  private:
   struct copy {
@@ -84,6 +90,7 @@ class replicator {
     barrier announcement;  ///< Holders, also dropped ones, that must learn of this term.
     std::optional<copy> outgoing;
     bool paused = false;
+    bool held_back = false;  ///< By effects::may_hand_over().
   };
 
   void place();
