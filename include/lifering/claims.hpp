@@ -6,7 +6,7 @@
 //   1. A node that has *pinned* one of the segment's keys owns it, alone.
 //   2. Otherwise the nodes that have *claimed* it share it, and one of them is its owner.
 //   3. Otherwise the hash decides, among the nodes that are neither `dedicated` nor `claims_only`.
-//      If every node is one of the two, the hash decides among all of them.
+//      If there is none, it decides among those that are not `dedicated`, or else among all.
 //
 // Pins are for people, and claims for lifering::balancer. Both move a whole segment, so a pin takes
 // along the other keys of its segment: one key in 262,144 with the default placement.

@@ -73,7 +73,8 @@ snapshot::snapshot(placement_options placement, std::vector<ring_node> nodes, st
     by_number_.push_back(&node);
     digests += hash64{2}.add(node.name).add(node.weight.thousandths()).add(node.zone).value();
     digests += digest_of_claims(node);
-    hashes_all_ = hashes_all_ && (node.weight.owns_nothing() || avoids_hash(node));
+    all_avoid_hash_ = all_avoid_hash_ && (node.weight.owns_nothing() || avoids_hash(node));
+    all_dedicated_ = all_dedicated_ && (node.weight.owns_nothing() || node.claims.dedicated);
   }
   fingerprint_ = hash64{4}.add(placement_.id()).add(digests).add(nodes_.size()).value();
 }

@@ -42,7 +42,9 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   }
 
   /// Whether the node gets segments from the hash, if it has a weight.
-  bool is_hashed(const ring_node& node) const noexcept { return hashes_all_ || !avoids_hash(node); }
+  bool is_hashed(const ring_node& node) const noexcept {
+    return !avoids_hash(node) || (all_avoid_hash_ && (all_dedicated_ || !node.claims.dedicated));
+  }
 
   node_number number_of(const ring_node& node) const noexcept {
     return static_cast<node_number>(&node - nodes_.data() + 1);
@@ -90,7 +92,9 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The placement's table, which knows no claims. It is `table_` itself if there are none.
   std::shared_ptr<const owner_table> hashed_;
   claim_list claims_;
-  bool hashes_all_ = true;  ///< Every node with a weight avoids the hash, so none of them may.
+  bool all_avoid_hash_ =
+      true;  ///< Every node with a weight avoids the hash, so some must stand in.
+  bool all_dedicated_ = true;
   std::uint64_t version_;
   std::uint64_t fingerprint_ = 0;
   std::uint64_t moved_ = 0;

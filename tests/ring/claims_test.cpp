@@ -43,12 +43,14 @@ ring_node random_node(std::mt19937& random, bool has_zones) {
 
 /// The ring of the same nodes without claims, and without those that avoid the hash.
 ring_snapshot hashed_part(const ring_table& ring) {
-  std::vector<ring_node> all, willing;
+  std::vector<ring_node> all, undedicated, willing;
   for (const ring_node* node : ring.nodes()) {
     if (node->weight.owns_nothing()) continue;
     all.push_back({node->name, node->weight, node->zone});
+    if (!node->claims.dedicated) undedicated.push_back(all.back());
     if (!node->claims.dedicated && !node->claims.claims_only) willing.push_back(all.back());
   }
+  if (willing.empty()) willing = undedicated;
   return ring_with(willing.empty() ? all : willing, ring.placement().segments);
 }
 
