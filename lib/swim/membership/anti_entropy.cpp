@@ -70,7 +70,7 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   if ((far_apart || ++compares_without_change_ % 4 == 0) && streams_.exchanges() < exchanges_max) {
     const endpoint address = shared_.address_of(peer);
     const std::uint32_t process = shared_.process_of(peer);
-    if (streams_.exchange(address, process, introduce_if_refused(address, process))) return;
+    if (streams_.exchange(address, process, introduce_if_blocked(address, process))) return;
   }
   tries_ = 0;
   compare_with(peer);
@@ -83,14 +83,16 @@ void anti_entropy::catch_up_with(row_id peer) {
   const endpoint address = shared_.address_of(peer);
   const std::uint32_t process = shared_.process_of(peer);
   if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return;
-  streams_.fetch_view(address, process, introduce_if_refused(address, process));
+  streams_.fetch_view(address, process, introduce_if_blocked(address, process));
 }
 
-/// A firewall that refuses TCP may still let datagrams through.
-stream_sessions::completion anti_entropy::introduce_if_refused(const endpoint& address,
+/// A firewall that refuses or drops TCP may still let datagrams through.
+stream_sessions::completion anti_entropy::introduce_if_blocked(const endpoint& address,
                                                                std::uint32_t process) {
   return [this, address, process](const stream_outcome& how) {
-    if (how.error == errc::unreachable) introduce_to(address, process);
+    const bool is_dropped =
+        how.error == errc::timed_out && !how.connected && !shared_.is_in_mass_start();
+    if (how.error == errc::unreachable || is_dropped) introduce_to(address, process);
   };
 }
 

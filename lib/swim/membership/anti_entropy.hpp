@@ -67,7 +67,7 @@ class anti_entropy {
 
  private:
   void catch_up_with(row_id peer);
-  stream_sessions::completion introduce_if_refused(const endpoint& address, std::uint32_t process);
+  stream_sessions::completion introduce_if_blocked(const endpoint& address, std::uint32_t process);
   std::size_t body_budget() const;
   void send_compare(row_id peer);
   void compare_with(row_id peer);
