@@ -168,7 +168,10 @@ def main():
         sys.exit(str(error))
     for line in sys.stdin.buffer:
         owner = client.table.owner(line.rstrip(b"\n"))
-        print(f"{owner.name} {owner.service}" if owner else "-", flush=True)
+        if owner is None:
+            print("-", flush=True)
+        else:
+            print(owner.name, owner.services[given.ring] if given.ring else owner.service, flush=True)
 
 
 if __name__ == "__main__":

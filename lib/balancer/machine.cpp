@@ -96,8 +96,9 @@ double machine::capacity_of(const ring_node& node) const {
 }
 
 bool machine::takes_offers() const {
+  // The answer to an offer of our own may add a claim, so there must be room for that one too.
   return rounds_ >= 2 && !is_paused_ && !is_warming_up_ &&
-         claims().segments.size() < claimed_segments_max;
+         claims().segments.size() + (asked_ ? 1U : 0U) < claimed_segments_max;
 }
 
 // Measuring.

@@ -140,7 +140,10 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
       std::to_address(latest.members.begin()) == std::to_address(members.begin()))
     return latest.edition;
   // A ring is published a moment before its members, so the two may not fit each other yet.
-  const auto is_listed = [&](const ring_node* node) { return members.find(node->name) != nullptr; };
+  const auto is_listed = [&](const ring_node* node) {
+    const member* found = members.find(node->name);
+    return found != nullptr && (name.empty() || found->services.contains(name));
+  };
   if (!std::ranges::all_of(ring.nodes(), is_listed))
     return latest.edition ? latest.edition : refusal(503, "the ring is changing; try again");
   source next{ring, members, alone, {}, {}};

@@ -139,7 +139,9 @@ void publisher::advance() {
     if (pending_->can_wait() && environment_->now() < due()) return environment_->wake_at(due());
     const auto estimate = ring_detail::estimated_change(
         ring_.placement(), ring_.points(), pending_->members->size(), pending_->ring_changes);
-    if (estimate > environment_->inline_build_max && hand_to_builder()) return;
+    // The estimate covers only the main ring.
+    const bool is_long = estimate > environment_->inline_build_max || named_.in_use();
+    if (is_long && hand_to_builder()) return;
   }
   publish_now(*std::exchange(pending_, std::nullopt));
 }
