@@ -48,7 +48,8 @@
 //     written to, or else a single node, or else the younger group. A firewall that rejects
 //     connections looks like a crash, and can undo writes likewise.
 //   - While a node doesn't answer but is not yet expelled, writes to its shards wait, and no shards
-//     move.
+//     move. If gossip still reaches it, it is expelled after ten times `options::lease`.
+//   - If half of the nodes or more crash at once, the rest may wait for `partition_timeout`.
 //   - After a backup has taken over a shard, it is the only holder until it has copied the shard to
 //     new backups. More than two replicas therefore protect against nodes that fail at the same
 //     time, but not against a further failure during that copy.
@@ -57,8 +58,10 @@
 // have ended, node::owner(), that ring and `lifering owner --ring NAME` name the same member. A pin
 // on that ring (<lifering/routing.hpp>) moves the key's whole shard, with its entries.
 //
-// Every node connects to every other, which suits clusters of up to about a hundred members. If the
-// cluster encrypts its packets, these connections are authenticated and encrypted with the same
+// Every node connects to every other, which suits clusters of up to about a hundred members. Up to
+// five nodes ping each other all the time. With more, an idle node sends about ten packets a
+// second, gossip included, and its first request after a pause waits for two more round trips. If
+// the cluster encrypts its packets, these connections are authenticated and encrypted with the same
 // keyring. A node listens only to nodes that gossip has announced, but without a key it can't tell
 // an impostor from them.
 #pragma once

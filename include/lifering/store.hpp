@@ -182,8 +182,8 @@ struct LIFERING_API options {
 
   /// A node may serve requests for this long after a majority of the nodes last answered its pings.
   /// The others wait equally long before they take over from a node that may still be running, so
-  /// that a shard never has two owners. Each node pings every other four times in this period. 100
-  /// ms to 1 min, and at least four round-trip times.
+  /// that a shard never has two owners. A lease is renewed four times in this period; with more
+  /// than five nodes, only while it is needed. 100 ms to 1 min, and at least four round-trip times.
   std::chrono::milliseconds lease{1000};
 
   /// How long nodes that can't reach a majority refuse requests. Afterwards they serve again, as a
@@ -208,7 +208,7 @@ struct LIFERING_API options {
 
 /// A node's state, and its counters since it was constructed.
 struct status {
-  bool serving = false;          ///< A majority has answered it within `options::lease`.
+  bool serving = false;          ///< It has a lease, or is idle and expects to get one at once.
   bool balanced = false;         ///< All nodes agree on the set of nodes, and `shards_moving` is 0.
   std::size_t nodes = 0;         ///< The number of nodes of the service, including this one.
   std::size_t shards_owned = 0;  ///< The number of shards that this node owns.
