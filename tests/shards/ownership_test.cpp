@@ -163,6 +163,19 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   CHECK_THROWS_AS(a.keys->enter(""), std::system_error);
 }
 
+TEST_CASE("thousands of keys are acquired from several threads at once", "[ownership]") {
+  lifering::testing::network network;
+  instance a(network.options("a"), 1, {});
+  const auto enter_all = [&] {
+    for (int key = 0; key < 3000; ++key)
+      a.keys->enter(std::to_string(key), patience).or_throw();
+  };
+  auto other = std::async(std::launch::async, enter_all);
+  enter_all();
+  other.get();
+  CHECK(a.keys->status().acquired == 3000);
+}
+
 TEST_CASE("a member that is cut off loses its keys, and serves again when forced", "[ownership]") {
   lifering::testing::network network;
   journal calls;

@@ -484,6 +484,7 @@ void engine::shut_down() {
   machine_->end();
   machine_.reset();
   timer_.cancel();
+  work_.reset();
 }
 
 void engine::set_timer(instant at) {

@@ -1,6 +1,7 @@
 // Runs the machine on a thread, between the cluster, the network and the application's threads.
 #pragma once
 
+#include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
 #include <asio/steady_timer.hpp>
 #include <lifering/monitor.hpp>
@@ -104,6 +105,9 @@ class engine final : effects, network::listener {
 
   // Used on our thread only.
   asio::io_context io_{1};
+  /// A custom transport leaves the context without work between a timer and the turn that another
+  /// thread is about to post. The thread must not end then.
+  asio::executor_work_guard<asio::io_context::executor_type> work_{io_.get_executor()};
   network network_;
   asio::steady_timer timer_{io_};
   std::optional<instant> timer_at_;
