@@ -29,6 +29,9 @@ QUESTIONS = [
     ("move a hot tenant to another instance", "Route tenants"),
     ("leader election", "Jobs and singletons"),
     ("Python client", "Python and other languages"),
+    ("split brain", "split brain"),
+    ("TTL for cache entries", "TTL"),
+    ("callback when a node dies", "get notified"),
     ("FetchContent", "Add it to your build"),
     ("Why is a member missing?", "Why is a member missing?"),
     ("graceful shutdown on SIGTERM", "Signals and shutdown"),
@@ -44,6 +47,7 @@ if not shutil.which("chromium"):
 with Browser() as browser:
     browser.open((pathlib.Path(sys.argv[1]).resolve() / "index.html").as_uri())
     eventually(lambda: browser.evaluate("document.querySelector('#site-search') !== null"))
+    eventually(lambda: browser.evaluate("document.querySelectorAll('#nav-tree a').length > 10"), lambda: "the side bar is empty")
     missed = []
     for question, answer in QUESTIONS:
         titles = browser.evaluate(f"""
