@@ -226,12 +226,18 @@ void group::meet_rival(session_id from, const report& theirs) {
   need_lease();
   const bool can_decide = !has_rested() && !theirs.rested;
   if (view_.origin != other.origin) {
-    // We may have admitted it while it had no group. It has never been in a settled view of ours,
-    // so it holds none of our shards, and its vote must not be missed.
-    if (contains(from)) {
-      expel({from, view_.round, fate::fenced});
-      view_changed();
+    // We may have admitted it, or an earlier session at its address, while that had no group. Such
+    // a session has never been in a settled view of ours, so it holds none of our shards, and its
+    // vote must not be missed.
+    const std::string address = lists(other, from) ? position_in(other.members, from)->address : "";
+    session_list strays;
+    for (const auto& [id, each] : peers_) {
+      if (id == from || (each.address == address && each.reported.origin != view_.origin))
+        strays.push_back(id);
     }
+    for (const session_id id : strays)
+      expel({id, view_.round, fate::fenced});
+    if (!strays.empty()) view_changed();
     ousted_ = can_decide && yields_to_other_origin(theirs);
   } else {
     ousted_ = can_decide && yields_to_other_part(from, theirs);
@@ -702,6 +708,9 @@ void group::send_pong(session_id id, peer& other) {
 }
 
 void group::send_ping(session_id id, peer& other) {
+  // Pings travel on the peer's connection. If ours carried nothing, a broken link would not end it
+  // for a long time, and no relay would be tried.
+  if (silent_for(other, ping_interval() / 2)) other.link.send_ack();
   other.pinged = shared_.now;
   if (!other.awaited_since) other.awaited_since = shared_.now;
   if (other.link.is_open()) {
