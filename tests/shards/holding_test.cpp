@@ -247,6 +247,15 @@ TEST_CASE("a release that hangs delays its shard until the deadline") {
   CHECK(await_job(world) < 300ms);
 }
 
+TEST_CASE("a request that can't wait still makes its key active") {
+  shard_simulator world(1, with_lease(), 1, holder_rules{});
+  simulated_holder& holder = *world.hosts[0].holder;
+  holder.keeper.enter(0, "key", world.now);
+  world.run_for(200ms);
+  CHECK(holder.refused == 1);
+  CHECK(holder.keys.contains("key"));
+}
+
 TEST_CASE("an idle key is released, and a key that is kept active is not") {
   shard_simulator world(1, with_lease(), 1, holder_rules{.limits = {5s, 1s}});
   simulated_holder& holder = *world.hosts[0].holder;

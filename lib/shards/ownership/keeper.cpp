@@ -201,7 +201,6 @@ void keeper::find_idle_keys(instant now) {
 bool keeper::step(const std::string& key, key_state& state, machine& node, instant now) {
   shard& home = shard_for(key);
   if (state.held) step_holding(home, state, now);
-  answer_waiters(key, state, node, now);
   const bool wanted = !state.waiters.empty() || (state.kept && now >= state.retry_at);
   if (!state.held && home.serves && wanted) {
     state.held = std::make_shared<holding>(key, lease_);
@@ -209,6 +208,7 @@ bool keeper::step(const std::string& key, key_state& state, machine& node, insta
     node.members().note_write();
     start(handler_kind::acquire, state);
   }
+  answer_waiters(key, state, node, now);  // Last, so that even a timeout of 0 starts `acquire`.
   if (state.held) return state.at != stage::active || !state.waiters.empty();
   return !state.waiters.empty() || (state.kept && home.serves);
 }
