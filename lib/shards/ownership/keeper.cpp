@@ -203,13 +203,13 @@ bool keeper::step(const std::string& key, key_state& state, machine& node, insta
   if (state.held) step_holding(home, state, now);
   // A request starts the acquire even if it has no time to wait for it.
   const bool wanted = !state.waiters.empty() || (state.kept && now >= state.retry_at);
-  answer_waiters(key, state, node, now);
   if (!state.held && home.serves && wanted) {
     state.held = std::make_shared<holding>(key, lease_);
     ++counters_.active;
     node.members().note_write();
     start(handler_kind::acquire, state);
   }
+  answer_waiters(key, state, node, now);  // Last, so that even a timeout of 0 starts `acquire`.
   if (state.held) return state.at != stage::active || !state.waiters.empty();
   return !state.waiters.empty() || (state.kept && home.serves);
 }
