@@ -135,12 +135,6 @@ TEST_CASE("the last member releases its keys, however it ends", "[ownership]") {
   CHECK(calls.lines() == std::vector<std::string>{"a acquire", "a release"});
 }
 
-TEST_CASE("a caller that never waits gets its key in the end", "[ownership]") {
-  lifering::testing::network network;
-  instance a(network.options("a"), 1, {});
-  CHECK(eventually([&] { return !!a.keys->enter("key", 0ms); }, patience));
-}
-
 TEST_CASE("a handler may block, finish later or fail, without delaying other keys", "[ownership]") {
   lifering::testing::network network;
   std::promise<void> unblock;

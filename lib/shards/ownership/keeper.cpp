@@ -201,7 +201,6 @@ void keeper::find_idle_keys(instant now) {
 bool keeper::step(const std::string& key, key_state& state, machine& node, instant now) {
   shard& home = shard_for(key);
   if (state.held) step_holding(home, state, now);
-  // A request starts the acquire even if it has no time to wait for it.
   const bool wanted = !state.waiters.empty() || (state.kept && now >= state.retry_at);
   if (!state.held && home.serves && wanted) {
     state.held = std::make_shared<holding>(key, lease_);
