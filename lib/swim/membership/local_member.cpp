@@ -173,10 +173,11 @@ void local_member::update_connectivity() {
   // A denial is an ack that says that its sender does not count us as a member. News of our join
   // takes time to spread, so we conclude that we are refused only if the denials go on for a while.
   // While the view keeps changing, as it does when many members join, we wait up to five times as
-  // long.
+  // long. We also do so in a large cluster, whose members don't gossip joins during a mass start.
   const base::duration patience = 4 * shared_.probe_interval();
+  const base::time_point last_excuse = shared_.is_large() ? shared_.now : shared_.view_changed;
   const base::time_point from =
-      std::clamp(shared_.view_changed, denied_since_, denied_since_ + 4 * patience);
+      std::clamp(last_excuse, denied_since_, denied_since_ + 4 * patience);
   const bool is_denied =
       denials_ >= denials_needed && (shared_.is_refused() || last_denial_ - from >= patience);
   if (shared_.others() == 0 || !shared_.running()) {
