@@ -268,7 +268,13 @@ void both_sides_write(std::uint64_t seed) {
   std::fill_n(expected.begin(), 10, "");
   world.heal();
   world.run_until_balanced();
-  require(read_all() == expected, "not exactly the keys that the minority wrote were erased");
+  const std::vector<std::string> found = read_all();
+  std::string wrong;
+  for (std::size_t i = 0; i < found.size(); ++i) {
+    if (found[i] != expected[i])
+      wrong += "; key " + std::to_string(i) + " is '" + found[i] + "', not '" + expected[i] + "'";
+  }
+  require(wrong.empty(), ("not exactly the minority's keys were erased" + wrong).c_str());
 }
 
 TEST_CASE("histories stay linearizable under random moves and faults") {
