@@ -207,10 +207,11 @@ bool group::yields_to_other_part(session_id from, const report& theirs) const {
   const bool we_took_over =
       !theirs.serving &&
       std::ranges::any_of(other.members, [&](const auto& each) { return is_fenced(each.id); });
-  const bool they_took_over =
-      !has_lease() && std::ranges::any_of(theirs.tombstones, [&](const auto& each) {
-        return each.fenced() && contains(each.id);
-      });
+  // A node that has just joined, or whose group is admitting newcomers, lacks a lease for a moment.
+  const bool they_took_over = stuck_for(shared_.settings.lease) &&
+                              std::ranges::any_of(theirs.tombstones, [&](const auto& each) {
+                                return each.fenced() && contains(each.id);
+                              });
   if (we_took_over != they_took_over) return they_took_over;
   const auto order = [](const view& of, session_id sender) {
     return std::tuple(of.secessions(), ~of.members.size(), of.branch, of.members.front().id,
