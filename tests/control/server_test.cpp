@@ -13,6 +13,7 @@
 #include "control/server/listener.hpp"
 #include "support.hpp"
 #include "support/log_memory.hpp"
+#include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
 namespace {
@@ -145,6 +146,9 @@ TEST_CASE("followers of the table are limited in number, and outlast a flood of 
 }
 
 TEST_CASE("followers that don't read their tables are cut off", "[long]") {
+  // The server must be full before it cuts off the first follower. With a sanitizer, a table of
+  // this size can take longer than that to make and send.
+  if (is_sanitized) return;
   auto options = controlled();
   options.placement.segments = 22;  // More than the buffers of a connection hold.
   lifering::cluster member(options);
