@@ -66,6 +66,7 @@
 // an impostor from them.
 #pragma once
 
+#include <asio/io_context.hpp>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -230,6 +231,12 @@ class LIFERING_API node {
   /// shards.
   status stats() const;
 
+  /// The context that the node's thread runs. A server can put its clients' sockets there. A
+  /// request that goes to another node then never changes threads, which saves a quarter of its
+  /// processor time. Handlers there delay the node's own work, so they must be short and must never
+  /// block. leave() and the destructor wait until no operation of yours is pending on this context.
+  asio::io_context& context() const noexcept;
+
  private:
   friend class cache;
   friend class detail::cache_engine;
@@ -386,7 +393,8 @@ struct batch_loader {
 ///     loads again. Other members get the first 4096 bytes of the message, and std::errc::io_error
 ///     for a code of a category of your own.
 ///   - While a key's owner is unreachable, each member loads the key for itself.
-///   - A hit in this member's memory normally takes no lock, and checks the lease by the clock.
+///   - A hit in this member's memory normally takes no lock. It checks the lease by the kernel's
+///     coarse clock, which can lag for a few milliseconds after a virtual machine has been paused.
 ///
 /// The rules for threads and errors are those of `node`. The cache's name and one more byte count
 /// towards the size of each key.

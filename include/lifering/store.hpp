@@ -19,6 +19,7 @@ namespace lifering::shards {
 
 namespace detail {
 class cache_store;
+struct hashed_key;
 class read_gate;
 }  // namespace detail
 
@@ -112,6 +113,9 @@ class LIFERING_API memory_store : public store {
   explicit memory_store(std::size_t bytes_max = SIZE_MAX);
   ~memory_store() override;
 
+  /// Changes the limit for `usage::bytes`, and evicts the entries that no longer fit.
+  void set_limit(std::size_t bytes_max);
+
   /// Returns the key's entry, unless there is none or it has expired. Marks the entry as recently
   /// used.
   std::optional<entry> find(shard_id shard, std::string_view key);
@@ -137,7 +141,8 @@ class LIFERING_API memory_store : public store {
   /// From now on, each change closes its shard at the gate first.
   void admit_readers(detail::read_gate& gate);
   /// Like find(), for a thread that has passed the gate. Empty if find() has to be asked.
-  std::string_view find_as_reader(shard_id shard, std::string_view key, clock::time_point now);
+  std::string_view find_as_reader(shard_id shard, const detail::hashed_key& key,
+                                  clock::time_point now);
 
   struct table;
   std::unique_ptr<table> table_;

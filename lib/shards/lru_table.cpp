@@ -2,11 +2,19 @@
 
 #include <algorithm>
 #include <new>
+#include <string>
 #include <utility>
 
 #include "base/check.hpp"
 
 namespace lifering::shards::detail {
+
+namespace {
+
+/// By chance, about one bucket in a million gets a longer chain.
+constexpr std::size_t chain_max = 8;
+
+}  // namespace
 
 lru_table::~lru_table() {
   for (const index& keys : shards_) {
@@ -17,12 +25,23 @@ lru_table::~lru_table() {
   }
 }
 
-lru_table::item* lru_table::find(shard_id shard, std::string_view key) noexcept {
+std::uint32_t lru_table::bucket_hash(const index& keys, const hashed_key& key) const {
+  if (!keys.hashes_secretly) [[likely]]
+    return key.token;
+  if (key.prefix.empty()) return static_cast<std::uint32_t>(secret_hash_(key.rest));
+  return static_cast<std::uint32_t>(secret_hash_(std::string(key.prefix).append(key.rest)));
+}
+
+lru_table::item* lru_table::find(shard_id shard, const hashed_key& key) {
   if (shard >= shards_.size() || shards_[shard].size == 0) return nullptr;
-  const std::uint32_t hash = bucket_hash(key);
+  const std::uint32_t hash = bucket_hash(shards_[shard], key);
   item* at = shards_[shard].bucket(hash);
-  while (at != nullptr && (at->hash != hash || at->key() != key))
-    at = at->next_in_bucket;
+  for (; at != nullptr; at = at->next_in_bucket) {
+    // The key and the value lie in the next cache lines, which thus arrive together with the first.
+    __builtin_prefetch(reinterpret_cast<const char*>(at) + 64);
+    __builtin_prefetch(reinterpret_cast<const char*>(at) + 128);
+    if (at->hash == hash && key == at->key()) break;
+  }
   return at;
 }
 
@@ -31,18 +50,25 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   LIFERING_CHECK(std::in_range<std::uint32_t>(key.size() + value.size()));
   if (shard >= shards_.size()) shards_.resize(shard + 1);
   index& keys = shards_[shard];
-  if (keys.size == keys.buckets.size()) grow(shard);
+  if (keys.size == keys.buckets.size())
+    rebuild(shard, std::max<std::size_t>(2 * keys.buckets.size(), 2));
+  const std::uint32_t hash = bucket_hash(keys, hashed_key(key));
 
   auto* storage = static_cast<char*>(::operator new(sizeof(item) + key.size() + value.size()));
   key.copy(storage + sizeof(item), key.size());
   value.copy(storage + sizeof(item) + key.size(), value.size());
-  item* added = new (storage) item{shard, bucket_hash(key), static_cast<std::uint32_t>(key.size()),
+  item* added = new (storage) item{shard, hash, static_cast<std::uint32_t>(key.size()),
                                    static_cast<std::uint32_t>(value.size())};
   added->next_in_bucket = std::exchange(keys.bucket(added->hash), added);
   added->expires = expires;
   ++keys.size;
   by_use_.add(*added, used);
   if (expires != time_point::max()) by_expiry_.add(*added, expires);
+
+  std::size_t chain = 0;
+  for (const item* at = added; at != nullptr; at = at->next_in_bucket)
+    ++chain;
+  if (chain > chain_max && !keys.hashes_secretly) switch_to_secret_hash(shard);
   return *added;
 }
 
@@ -75,10 +101,18 @@ std::vector<lru_table::item*> lru_table::unsorted_items_of(shard_id shard) {
   return all;
 }
 
-void lru_table::grow(shard_id shard) {
+void lru_table::switch_to_secret_hash(shard_id shard) {
+  index& keys = shards_[shard];
+  keys.hashes_secretly = true;
+  for (item* each : unsorted_items_of(shard))
+    each->hash = bucket_hash(keys, hashed_key(each->key()));
+  rebuild(shard, keys.buckets.size());
+}
+
+void lru_table::rebuild(shard_id shard, std::size_t bucket_count) {
   const std::vector<item*> all = unsorted_items_of(shard);
   index& keys = shards_[shard];
-  keys.buckets = std::vector<item*>(std::max<std::size_t>(2 * keys.buckets.size(), 2));
+  keys.buckets = std::vector<item*>(bucket_count);
   for (item* each : all)
     each->next_in_bucket = std::exchange(keys.bucket(each->hash), each);
 }

@@ -2,6 +2,10 @@
 // last use, and a heap by expiry. An item is a single allocation. With the standard containers it
 // would be three, and shards would take about twice as long to move.
 //
+// The bucket is chosen by the key's token, which a caller has computed anyway to find the shard.
+// But a client can compute keys with equal tokens. So a shard in which one chain grows long
+// switches to a secret hash function, which is slower, and keeps it until it is empty.
+//
 // Recency is a heap, not a list, because an item that arrives from another member must be placed
 // by its age. Half of a heap's items are leaves, so marking one as used is O(1) on average.
 #pragma once
@@ -47,7 +51,8 @@ class lru_table {
 
   /// Afterwards, a change of one of these shards doesn't disturb a find() in another.
   void reserve_shards(std::size_t count) { shards_.resize(count); }
-  item* find(shard_id shard, std::string_view key) noexcept;
+  item* find(shard_id shard, const hashed_key& key);
+  item* find(shard_id shard, std::string_view key) { return find(shard, hashed_key(key)); }
   /// Adds an item. Another item of the same key stays, and is for the caller to erase.
   item& insert(shard_id shard, std::string_view key, std::string_view value, time_point used,
                time_point expires);
@@ -63,7 +68,8 @@ class lru_table {
  private:
   struct index {
     std::vector<item*> buckets;  ///< None, or a power of two that is at least `size`.
-    std::size_t size = 0;
+    std::uint32_t size = 0;
+    bool hashes_secretly = false;
 
     item*& bucket(std::uint32_t hash) noexcept { return buckets[hash & (buckets.size() - 1)]; }
   };
@@ -91,13 +97,12 @@ class lru_table {
     std::vector<slot> slots_;
   };
 
-  std::uint32_t bucket_hash(std::string_view key) const noexcept {
-    return static_cast<std::uint32_t>(hash_(key));
-  }
+  std::uint32_t bucket_hash(const index& keys, const hashed_key& key) const;
   std::vector<item*> unsorted_items_of(shard_id shard);
-  void grow(shard_id shard);
+  void rebuild(shard_id shard, std::size_t bucket_count);
+  void switch_to_secret_hash(shard_id shard);
 
-  key_hash hash_;
+  key_hash secret_hash_;
   std::vector<index> shards_;
   heap by_use_{&item::use_position};
   heap by_expiry_{&item::expiry_position};

@@ -4,15 +4,13 @@
 // advance() at next_deadline(). Once members().ousted(), it calls end() and makes a new machine.
 #pragma once
 
-#include <lifering/hash.hpp>
-
+#include "shards/key_hash.hpp"
 #include "shards/router.hpp"
 
 namespace lifering::shards::detail {
 
-/// The leading bits of the key's token in a ring with the placement `slots`.
 inline shard_id shard_of(std::string_view key, const options& settings) noexcept {
-  return mix32(crc32(key)) >> (32 - settings.shard_bits);
+  return hashed_key(key).shard(settings.shard_bits);
 }
 
 class machine {

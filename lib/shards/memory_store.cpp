@@ -61,9 +61,11 @@ struct memory_store::table {
   /// the generation in which its backups last saw it. They fill at about our rate, so after two
   /// generations it has gone up to a quarter of its way to eviction there.
   void count_written(std::size_t size) {
-    bytes_written += size;
-    const auto next = static_cast<std::uint32_t>(bytes_written / (bytes_max / 8 + 1));
-    if (next != current_generation) current_generation = next;
+    const std::size_t generation_size = bytes_max / 8 + 1;
+    written_in_generation += size;
+    if (written_in_generation < generation_size) return;
+    current_generation += static_cast<std::uint32_t>(written_in_generation / generation_size);
+    written_in_generation %= generation_size;
   }
 
   bool put(shard_id shard, std::string_view key, std::string_view value, clock::time_point used,
@@ -82,6 +84,11 @@ struct memory_store::table {
       ++entries;
     }
     if (replaced != nullptr) erase(*replaced);
+    evict_to_limit();
+    return fits;
+  }
+
+  void evict_to_limit() {
     while (bytes > bytes_max) {
       item* victim = items.next_to_expire();
       if (victim == nullptr || !has_expired(*victim)) {
@@ -90,7 +97,6 @@ struct memory_store::table {
       }
       erase(*victim);
     }
-    return fits;
   }
 
   void erase(item& erased) {
@@ -103,7 +109,7 @@ struct memory_store::table {
   std::size_t bytes_max = 0;
   detail::lru_table items;
   clock::time_point latest_use{};
-  std::uint64_t bytes_written = 0;
+  std::uint64_t written_in_generation = 0;
   detail::read_gate* gate = nullptr;
   std::atomic<std::uint32_t> current_generation = 0;
   std::atomic<bool> has_backups = false;  ///< Somebody calls keys_to_refresh().
@@ -118,6 +124,11 @@ memory_store::memory_store(std::size_t bytes_max) : table_(std::make_unique<tabl
 }
 
 memory_store::~memory_store() = default;
+
+void memory_store::set_limit(std::size_t bytes_max) {
+  table_->bytes_max = bytes_max;
+  table_->evict_to_limit();
+}
 
 std::optional<memory_store::entry> memory_store::find(shard_id shard, std::string_view key) {
   table::item* at = table_->find(shard, key);
@@ -135,7 +146,7 @@ void memory_store::admit_readers(detail::read_gate& gate) {
   table_->items.reserve_shards(gate.shards());
 }
 
-std::string_view memory_store::find_as_reader(shard_id shard, std::string_view key,
+std::string_view memory_store::find_as_reader(shard_id shard, const detail::hashed_key& key,
                                               clock::time_point now) {
   table::item* at = table_->items.find(shard, key);
   if (at == nullptr || now >= at->expires || table_->needs_refresh(*at)) return {};

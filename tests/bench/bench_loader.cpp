@@ -6,10 +6,13 @@
 // entries over at the end of the input.
 //   settle                              waits until all members have their shares
 //   keys PREFIX COUNT all|own|foreign   chooses keys by their owner; answers how many
+//   shuffle                             puts the keys into a random order
 //   get PASSES THREADS                  gets each key once in each pass; answers the seconds
 //   loads                               answers how often the loader has been called
+#include <algorithm>
 #include <iostream>
 #include <lifering/shards.hpp>
+#include <random>
 #include <span>
 #include <thread>
 
@@ -80,6 +83,9 @@ int main(int argc, char** argv) {
         if (which == "all" || (cache.owner(key) == name) == (which == "own")) keys.push_back(key);
       }
       std::cout << keys.size() << std::endl;
+    } else if (command == "shuffle") {
+      std::ranges::shuffle(keys, std::mt19937(1));
+      std::cout << 0 << std::endl;
     } else if (command == "get") {
       std::size_t passes = 0, threads = 0;
       std::cin >> passes >> threads;

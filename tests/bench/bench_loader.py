@@ -9,6 +9,7 @@ The two caches take turns, since the speed of a shared machine drifts.
 Each figure is a median, with the range beside it.
 """
 import ctypes
+import itertools
 import os
 import statistics
 import subprocess
@@ -86,11 +87,13 @@ def in_own_network(function):
 
 def local(programs):
     clusters = [in_own_network(lambda: start_cluster(each, 2)) for each in programs]
-    for count in (2000, 200_000):
+    for count, order in itertools.product((2000, 200_000), ("load", "random")):
         nanoseconds, gains = ([], []), ([], [])
         keys = [members[0].ask("keys user:", count, "own") for members in clusters]
         for members in clusters:
             members[0].ask("get 1 32")
+            if order == "random":
+                members[0].ask("shuffle")
         for _ in range(TURNS):
             for side, (member, _) in enumerate(clusters):
                 passes = int(2_000_000 // keys[side])
@@ -98,7 +101,7 @@ def local(programs):
                 alone = member.ask("get", passes, 1)
                 nanoseconds[side].append((member.processor_seconds() - before) / (passes * keys[side]) * 1e9)
                 gains[side].append(2 * alone / member.ask("get", 2 * passes, 2))
-        compare(f"a local hit among {count // 2} keys", "ns", *nanoseconds)
+        compare(f"a local hit among {count // 2} keys in {order} order", "ns", *nanoseconds)
         report("  hits of two threads, one thread = 1: lifering", gains[0])
         report("  hits of two threads, one thread = 1: groupcache", gains[1])
     stop(*clusters)

@@ -1,4 +1,6 @@
 // The loaders of shards::cache, and its hits that take no lock, on the in-memory network.
+#include <asio/post.hpp>
+#include <asio/steady_timer.hpp>
 #include <asio/use_future.hpp>
 #include <atomic>
 #include <deque>
@@ -44,6 +46,24 @@ class load_desk {
  private:
   std::mutex mutex_;
   std::vector<shards::pending_load> loads_;
+};
+
+/// Keeps a node's thread from running for as long as it exists.
+class frozen_node {
+ public:
+  explicit frozen_node(shards::node& node) {
+    const auto frozen = std::make_shared<std::promise<void>>();
+    auto has_frozen = frozen->get_future();
+    asio::post(node.context(), [frozen, thawed = thaw_.get_future()] {
+      frozen->set_value();
+      thawed.wait();
+    });
+    has_frozen.wait();
+  }
+  ~frozen_node() { thaw_.set_value(); }
+
+ private:
+  std::promise<void> thaw_;
 };
 
 struct caching_member {
@@ -250,6 +270,57 @@ TEST_CASE("set replaces near copies, and wins against a load that is under way")
   world[0].async_set(key, std::nullopt, asio::use_future).get().or_throw();
   CHECK(world[1].get(key).error == lifering::errc::not_found);
   CHECK_THROWS_AS(world[0].set(key, std::string(shards::value_size_max, 'v')), std::system_error);
+}
+
+TEST_CASE("a lease that arrives after a remove() is returned, and not filled with an older value") {
+  load_desk desk;
+  auto settings = patient();
+  settings.peer_timeout = std::chrono::seconds{1};
+  cache_world world(3, desk.loader(), {.near_time = {}, .load_timeout = 2 * patience},
+                    {.node = settings});
+  const std::string key = world.key_of(0);
+  shards::node& asker = world.members[1].node->node();
+
+  // The link is cut between the owner's "miss" and the request for a lease. If a slow machine makes
+  // us cut it earlier, the asker never requests a lease, and all checks still hold.
+  std::optional<frozen_node> owner_frozen(world.members[0].node->node());
+  auto loading = world[1].async_get(key, asio::use_future);
+  REQUIRE(soon([&] { return asker.stats().forwarded != 0 || desk.size() != 0; }));
+  {
+    const frozen_node asker_frozen(asker);
+    owner_frozen.reset();
+    std::this_thread::sleep_for(milliseconds{100});
+    world.network.partition({"1"});
+  }
+  const auto load = desk.await(0);
+  world[0].remove(key).or_throw();
+  world.network.heal();
+  load.finish("old");
+  CHECK(loading.get().or_throw() == "old");
+
+  // A write through the same connection follows whatever the asker has sent before.
+  std::string other = "other";
+  while (world[1].owner(other) != "0")
+    other += '+';
+  world[1].set(other, "value").or_throw();
+  auto later = world[0].async_get(key, asio::use_future);
+  desk.await(1).finish("new");
+  CHECK(later.get().or_throw() == "new");
+}
+
+TEST_CASE("a node's thread runs the application's handlers until the node is destroyed") {
+  cache_world world(1, [](const std::string& key) { return key; });
+  shards::node& node = world.members[0].node->node();
+  world.members[0].member.stop();
+  REQUIRE(soon([&] { return node.read("key", {}).error == lifering::errc::stopped; }));
+  asio::post(node.context(), asio::use_future).get();
+
+  bool has_run = false;
+  auto timer = std::make_shared<asio::steady_timer>(node.context(), milliseconds{50});
+  timer->async_wait([&has_run, timer](std::error_code) { has_run = true; });
+  timer.reset();
+  world.members.clear();
+  CHECK(has_run);
 }
 
 TEST_CASE("a load may be answered after its cache and its node are gone") {

@@ -27,21 +27,35 @@ TEST_CASE("a full memory store evicts the least recently used entry") {
   CHECK(entries.used().bytes == 0);
 }
 
-TEST_CASE("keys that share a bucket in one table are spread in the next, and listed alike") {
+TEST_CASE("a lower limit evicts at once, and a higher one makes room") {
+  register_store entries(10'000);
+  for (const char* key : {"a", "b", "c"})
+    entries.put(0, key, std::string(1000, 'v'));
+  entries.set_limit(2500);
+  CHECK(entries.keys(0) == std::vector<std::string>{"b", "c"});
+  entries.set_limit(10'000);
+  entries.put(0, "d", std::string(1000, 'v'));
+  CHECK(entries.used().entries == 3);
+}
+
+TEST_CASE("keys that were chosen to share a bucket are spread, and found in one part or two") {
+  using lifering::shards::detail::hashed_key;
   using lifering::shards::detail::lru_table;
-  const auto add = [](lru_table& table, const std::string& key) {
-    table.insert(0, key, "", {}, lru_table::time_point::max());
-    return table.find(0, key)->hash % 256;
-  };
-  lru_table studied;
   lru_table attacked;
-  std::set<std::uint32_t> buckets;
-  for (int i = 0, chosen = 0; chosen < 64; ++i) {
-    const std::string key = std::to_string(i);
-    if (add(studied, key) != 0) continue;
-    buckets.insert(add(attacked, key));
-    ++chosen;
+  std::vector<std::string> keys;
+  for (int i = 0; keys.size() < 64; ++i) {
+    const std::string key = "key " + std::to_string(i);
+    if (hashed_key(key).token % 256 != 0) continue;
+    attacked.insert(0, keys.emplace_back(key), "", {}, lru_table::time_point::max());
+    for (const std::string_view each : keys) {
+      const lru_table::item* found = attacked.find(0, each);
+      REQUIRE((found != nullptr && found->key() == each));
+      REQUIRE(attacked.find(0, {"ke", lifering::crc32("ke"), each.substr(2)}) == found);
+    }
   }
+  std::set<std::uint32_t> buckets;
+  for (const lru_table::item* each : attacked.items_of(0))
+    buckets.insert(each->hash % 256);
   CHECK(buckets.size() > 24);  // 57 are expected. A hash without a secret gives 1.
   CHECK(std::ranges::is_sorted(attacked.items_of(0), {}, &lru_table::item::key));
 }

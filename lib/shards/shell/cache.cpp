@@ -11,7 +11,6 @@
 // All caches of a cache_node share one store. A stored key is the size of the cache's name in one
 // byte, that name, and the user's key.
 #include <algorithm>
-#include <array>
 #include <asio/executor_work_guard.hpp>
 #include <asio/post.hpp>
 #include <asio/steady_timer.hpp>
@@ -29,7 +28,7 @@
 #include "shards/key_hash.hpp"
 #include "shards/shell/cache_store.hpp"
 #include "shards/shell/engine.hpp"
-#include "shards/shell/loader_pool.hpp"
+#include "shards/shell/thread_pool.hpp"
 #include "shards/shell/threads.hpp"
 
 namespace lifering::shards {
@@ -167,7 +166,7 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
     metrics_.remove();
     stopping_ = true;
     expire(time_point::max(), {});
-    pool_.stop();
+    pool_.finish();
     load_ = nullptr;
     expire(time_point::max(), time_point::max());
     const std::scoped_lock lock(mutex_, host_.mutex);
@@ -181,18 +180,11 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
 
   /// Answers from this member's memory, without a lock. Declines an invalid key.
   bool try_hit(std::string_view key, result<std::string>& outcome) {
-    std::array<char, 256> buffer;
-    std::string long_key;
-    std::string_view stored;
-    if (prefix_.size() + key.size() <= buffer.size()) {
-      stored = {buffer.data(),
-                std::ranges::copy(key, std::ranges::copy(prefix_, buffer.data()).out).out};
-    } else {
-      stored = long_key.append(prefix_).append(key);
-    }
-    const shard_id shard = shard_of(stored, host_.settings);
-    if (!host_.entries.try_hit(shard, stored, outcome) &&
-        !host_.near.try_hit(shard, stored, outcome)) {
+    const hashed_key stored(prefix_, prefix_crc_, key);
+    const shard_id shard = stored.shard(host_.settings.shard_bits);
+    // Should the kernel's tick be late, a lease has a second to spare, but a near copy has not.
+    if (!host_.entries.try_hit(shard, stored, clock_bound, outcome) &&
+        !host_.near.try_hit(shard, stored, clock_now, outcome)) {
       return false;
     }
     hits_.here().fetch_add(1, std::memory_order_relaxed);
@@ -306,6 +298,12 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
                                  {}, std::move(done));
   }
 
+  /// Waits for a silent owner, since other members would otherwise wait for the lease to run out.
+  void return_lease(const std::string& key, std::uint64_t lease_id) {
+    host_.holder.start_write(key, request(verb::fill, lease_id, {}, {}), settings_.load_timeout,
+                             [](auto, auto) {});
+  }
+
   void look_up(const std::string& key, batch_ptr with = {}) {
     host_.holder.engine_->submit(
         {.key = key}, {},
@@ -355,7 +353,7 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
             if (error) {
               // Our request may yet arrive, even after a remove() of the key. So we give the lease
               // back unused, and load the value only for ourselves.
-              self->write(key, self->request(verb::fill, id, {}, {}), [](auto, auto) {});
+              self->return_lease(key, id);
               return self->load(key, 0, std::move(with));
             }
             self->on_entry(key, entry, asked, std::move(with));
@@ -387,6 +385,7 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
   void call_loader(std::vector<pending_load> loads) {
     if (loads.empty()) return;
     pool_.post([this, loads = std::move(loads)] {
+      if (stopping_) return;
       const auto fail_all = [&](const std::string& message, std::error_code error) {
         for (const pending_load& each : loads)
           each.fail(message, error);
@@ -432,7 +431,7 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
   void give_up(const std::string& key, std::uint64_t lease_id) {
     if (lease_id != 0) {
       // Unless we are stopping, the lease is overdue, and stays for the sake of a late value.
-      if (stopping_) write(key, request(verb::fill, lease_id, {}, {}), [](auto, auto) {});
+      if (stopping_) return_lease(key, lease_id);
       host_.uncount_lease();
     }
     land(key, time_point::min(), {});
@@ -527,6 +526,7 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
 
   cache_host& host_;
   const std::string prefix_;
+  const std::uint32_t prefix_crc_ = crc32(prefix_);
   const cache_options settings_;
   const bool batches_;
   per_processor<std::atomic<std::uint64_t>> hits_;
@@ -542,7 +542,7 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
   std::atomic<std::uint64_t> misses_ = 0;
   std::atomic<std::uint64_t> loads_ = 0;
   std::atomic<std::uint64_t> load_failures_ = 0;
-  loader_pool pool_{settings_.loaders, settings_.load_timeout};
+  thread_pool pool_{"lifering-load", settings_.loaders, settings_.load_timeout};
 };
 
 load_state::~load_state() {

@@ -4,7 +4,6 @@
 #include <array>
 
 #include "shards/codec.hpp"
-#include "shards/shell/network.hpp"
 
 namespace lifering::shards::detail {
 namespace {
@@ -116,10 +115,11 @@ std::string cache_store::write(shard_id shard, std::string_view key, std::string
   return "done";
 }
 
-bool cache_store::try_hit(shard_id shard, std::string_view key, result<std::string>& outcome) {
+bool cache_store::try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
+                          result<std::string>& outcome) {
   const read_gate::pass inside = gate_.enter(shard);
   if (!inside) return false;
-  const instant now = clock_now();
+  const instant now = read_clock();
   if (!gate_.is_valid_at(now)) return false;
   const std::string_view found = find_as_reader(shard, key, gate_.steady_time(now));
   if (found.starts_with(cache_entry::value)) {

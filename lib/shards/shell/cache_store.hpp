@@ -5,6 +5,7 @@
 #include <string>
 #include <string_view>
 
+#include "shards/key_hash.hpp"
 #include "shards/read_gate.hpp"
 
 namespace lifering::shards::detail {
@@ -60,7 +61,9 @@ class cache_store final : public memory_store {
   std::string write(shard_id shard, std::string_view key, std::string_view request) override;
 
   /// Looks for a hit without a lock, on any thread. After false, ask again under the lock.
-  bool try_hit(shard_id shard, std::string_view key, result<std::string>& outcome);
+  /// `read_clock` is clock_now() or clock_bound().
+  bool try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
+               result<std::string>& outcome);
   read_gate& gate() { return gate_; }
 
  private:

@@ -100,6 +100,7 @@ void engine::stop() {
     std::unique_lock lock(mutex_);
     stopping_ = true;
     schedule_turn(std::move(lock));
+    until_stop_.reset();
     thread_.join();
     monitor(cluster_).report_service(settings().name, std::nullopt);
     publish_address("");
@@ -195,7 +196,7 @@ std::optional<std::string> engine::try_read(std::string_view key, std::string_vi
   if (!answer || answer->result != outcome::done) return std::nullopt;
   if (gate_ != nullptr && machine_->replicated(shard)) {
     // Readers come back here several times in each lease, so that the group sees it is in use.
-    const instant until = now + duration(settings().lease) / 8;
+    const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
     gate_->open(shard, now, std::min(until, machine_->members().lease_until()));
   }
   return std::move(answer->body);
@@ -478,7 +479,7 @@ void engine::check_waiters(instant now) {
   });
 }
 
-// The thread ends when the network has stopped too, since the context then has no work.
+// The network stops next, and then we have no more work on the context.
 void engine::shut_down() {
   closed_ = true;
   if (keeper_ != nullptr) {

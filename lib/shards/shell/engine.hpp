@@ -51,6 +51,7 @@ class engine final : effects, network::listener {
   }
   std::optional<std::string> owner(std::string_view key);
   status stats();
+  asio::io_context& io() { return io_; }
   const options& settings() const { return ours_.settings; }
 
  private:
@@ -108,6 +109,8 @@ class engine final : effects, network::listener {
   /// A custom transport leaves the context without work between a timer and the turn that another
   /// thread is about to post. The thread must not end then.
   asio::executor_work_guard<asio::io_context::executor_type> work_{io_.get_executor()};
+  /// The application's handlers run until stop(), even if the node has stopped with its cluster.
+  asio::executor_work_guard<asio::io_context::executor_type> until_stop_{io_.get_executor()};
   network network_;
   asio::steady_timer timer_{io_};
   std::optional<instant> timer_at_;

@@ -28,6 +28,20 @@ instant clock_now() noexcept {
   return std::chrono::seconds{time.tv_sec} + duration{time.tv_nsec / 1000};
 }
 
+instant clock_bound() noexcept {
+  thread_local timespec last_tick{};
+  thread_local instant bound{};
+  // This is the only coarse clock that also shows a suspend of the host. That it can be set does no
+  // harm, since we only ask whether it has changed.
+  timespec this_tick{};
+  ::clock_gettime(CLOCK_REALTIME_COARSE, &this_tick);
+  if (this_tick.tv_nsec != last_tick.tv_nsec || this_tick.tv_sec != last_tick.tv_sec) {
+    last_tick = this_tick;
+    bound = clock_now() + clock_bound_excess;
+  }
+  return bound;
+}
+
 struct network::connection {
   connection(const credentials& ours, std::string peer_address, bool dials)
       : address(std::move(peer_address)), dialed(dials), frames(ours, dials) {}

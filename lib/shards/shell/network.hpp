@@ -23,6 +23,12 @@ namespace lifering::shards::detail {
 /// Counts time in which the host was suspended too, as a lease must.
 instant clock_now() noexcept;
 
+/// The kernel's timer ticks at least 100 times a second. This allows for a tick that comes late.
+inline constexpr duration clock_bound_excess = std::chrono::milliseconds{20};
+/// A time that is not before clock_now(), and at most `clock_bound_excess` after it. It costs a
+/// quarter as much, because each thread reads the precise clock only once in each tick.
+instant clock_bound() noexcept;
+
 class network {
  public:
   /// Never called from within send().

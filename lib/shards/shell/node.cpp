@@ -146,6 +146,10 @@ std::optional<std::string> node::owner(std::string_view key) const {
   return engine_->owner(key);
 }
 
+asio::io_context& node::context() const noexcept {
+  return engine_->io();
+}
+
 status node::stats() const {
   return engine_->stats();
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"math/rand"
 	"net"
 	"net/http"
 	"os"
@@ -74,6 +75,13 @@ func main() {
 				}
 			}
 			fmt.Println(len(keys))
+		case "shuffle":
+			rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+			// As in C++, the caller's keys lie in memory in the order in which it asks for them.
+			for i := range keys {
+				keys[i] = strings.Clone(keys[i])
+			}
+			fmt.Println(0)
 		case "get":
 			var passes, threads int
 			fmt.Scan(&passes, &threads)
