@@ -18,8 +18,8 @@ find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache)
   set(cases binary_protocol bootstrap_expect protocol rolling_restart statistics web_requests)
   if(NOT LIFERING_SANITIZE)
-    list(APPEND cases descriptors failures fragmentation memcaslap memccapable memory pymemcache slow_clients
-      translated_addresses)
+    list(APPEND cases descriptors failures fragmentation memcaslap memccapable memory pinned_pages pymemcache
+      slow_clients translated_addresses waiting_for_memory)
   endif()
   if(LIFERING_CONTROL)
     list(APPEND cases drain metrics)

@@ -292,6 +292,49 @@ def fragmentation():
         expect_memory_within(128, instances)
 
 
+def pinned_pages():
+    """A client keeps one tiny entry alive in each page that it has filled, and then fills more pages with larger ones."""
+    def store_large_values(batch):
+        talk(0, "".join(f"set {batch}-{i} 0 0 100000 noreply\r\n{'x' * 100_000}\r\n" for i in range(100)))
+
+    with Instances("--memory", "64", count=1) as instances:
+        talk(0, "".join(f"set {i} 0 0 250 noreply\r\n{'x' * 250}\r\n" for i in range(185_000)))
+        for i in range(12):
+            talk(0, "get" + "".join(f" {j}" for j in range(0, 185_000, 10)) + "\r\n")
+            store_large_values(i)
+        expect_memory_within(128, instances)
+        # Once those entries are no longer in use, the cache gets all its room back.
+        for i in range(12, 40):
+            store_large_values(i)
+        assert stat(0, "bytes") > 63 * MIB
+
+
+def waiting_for_memory():
+    """Behind any number of slow but steady clients, a command waits only for a limited time, and its connection stays usable."""
+    value = "x" * 1_000_000
+    store = f"set big 0 0 {len(value)}\r\n"
+
+    def upload_slowly():
+        while not done.wait(0.1):
+            for each in connections:
+                with contextlib.suppress(OSError):
+                    each.send(b"x" * 16_000)
+
+    with Instances("--memory", "64", count=1), ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+        done = threading.Event()
+        expect(talk(0, f"{store}{value}\r\n"), "STORED\r\n")
+        connections = [stack.enter_context(socket.create_connection(client_address(0))) for _ in range(200)]
+        for each in connections:  # One after the other, they would take longer than PATIENCE.
+            each.sendall(f"set other 0 0 {len(value)} noreply\r\n{value[:40_000]}".encode())
+            each.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 16_000)
+            each.setblocking(False)
+        pool.submit(upload_slowly)
+        stack.callback(done.set)
+        # If this machine stalls the uploads, they are disconnected, and the command gets its memory after all.
+        answer = talk(0, f"{store}{value}\r\nadd big 0 0 1\r\ny\r\n")
+        assert answer in ("SERVER_ERROR out of memory storing object\r\nSTORED\r\n", "STORED\r\nNOT_STORED\r\n"), answer
+
+
 def expect_memory_within(mib, instances):
     for process in instances.values():
         with open(f"/proc/{process.pid}/status") as status:

@@ -61,7 +61,7 @@ std::vector<programs::flag> cache_flags(arguments& to) {
        [&to](const flag_value& given) {
          to.node.peer_timeout = std::chrono::milliseconds{given.number(1, 3'600'000)};
        }},
-      {"threads", "N", "threads for clients (default: one for each core; at most one for 32 MiB)",
+      {"threads", "N", "threads for clients (default: one for two cores; at most one for 32 MiB)",
        [&to](const flag_value& given) { to.threads = given.number(1, 256); }},
   };
 }
@@ -87,7 +87,7 @@ void fill_in_defaults(arguments& given) {
 
 std::optional<arguments> read_arguments(std::span<const char* const> words) {
   arguments result;
-  result.threads = std::max(std::thread::hardware_concurrency(), 1U);
+  result.threads = std::max(std::thread::hardware_concurrency() / 2, 1U);
   result.node.peer_timeout = {};
   const auto own = cache_flags(result);
   programs::syntax syntax{.program = "lifering-cache",

@@ -22,6 +22,7 @@ command take_command(std::string_view& request) {
   command asked;
   asked.name = take_big_endian<verb>(request);
   asked.room = take_big_endian<std::uint32_t>(request);
+  if (asked.name == verb::get) return asked;
   asked.flags = take_big_endian<std::uint32_t>(request);
   asked.expiry = take_big_endian<std::int64_t>(request);
   asked.unique = take_big_endian<std::uint64_t>(request);

@@ -104,14 +104,14 @@ void append_big_endian(std::string& bytes, Number value) {
   bytes.append(digits, sizeof value);
 }
 
-/// Removes a number from the front. Returns 0 if `bytes` is empty.
+/// Removes a number from the front. Returns 0 if `bytes` is too short.
 template <class Number>
 Number take_big_endian(std::string_view& bytes) {
-  const std::string_view digits = bytes.substr(0, sizeof(Number));
-  bytes.remove_prefix(digits.size());
+  if (bytes.size() < sizeof(Number)) return Number{};
   std::uint64_t value = 0;
-  for (const char digit : digits)
-    value = value << 8 | static_cast<std::uint8_t>(digit);
+  for (std::size_t i = 0; i < sizeof(Number); ++i)
+    value |= std::uint64_t{static_cast<std::uint8_t>(bytes[i])} << 8 * (sizeof(Number) - 1 - i);
+  bytes.remove_prefix(sizeof(Number));
   return static_cast<Number>(value);
 }
 

@@ -118,16 +118,25 @@ std::string item_store::put_item(shard_id shard, const command& asked, answer it
 }
 
 // When values become larger, they don't fit into the gaps that evicted ones leave between those
-// that stay. glibc keeps such gaps resident unless it is told to return them to the system.
+// that stay. glibc keeps such gaps resident unless it is told to return them to the system. Even
+// then a page stays if one small entry is left in it. The entries get that much less room.
 void item_store::limit_fragmentation(std::size_t bytes_written) {
   const std::size_t headroom = std::max<std::size_t>(bytes_max_, 64 << 20);
   written_since_check_ += bytes_written + 128;  // With about an entry's overhead.
   if (written_since_check_ < headroom / 16) return;
   written_since_check_ = 0;
-  if (resident_bytes() <= bytes_max_ + headroom / 2) return;
 #if defined(__GLIBC__)
-  ::malloc_trim(0);
+  if (resident_bytes() > bytes_max_ + headroom / 2) ::malloc_trim(0);
 #endif
+  const std::size_t resident = resident_bytes();
+  const std::size_t resident_max = bytes_max_ + headroom / 4 * 3;
+  if (resident > resident_max) {
+    const std::size_t in_use = used().bytes;
+    limit_ = std::max(in_use - std::min(in_use, resident - resident_max), bytes_max_ / 16);
+  } else {
+    limit_ = std::min(limit_ + (resident_max - resident), bytes_max_);
+  }
+  set_limit(limit_);
 }
 
 }  // namespace memcache

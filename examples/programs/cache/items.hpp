@@ -28,6 +28,7 @@ class item_store final : public lifering::shards::memory_store {
   void limit_fragmentation(std::size_t bytes_written);
 
   const std::size_t bytes_max_;
+  std::size_t limit_ = bytes_max_;  ///< Lower than that while the process is too large.
   std::size_t written_since_check_ = 0;
   std::uint64_t last_unique_;  ///< Starts at random, so that instances don't repeat each other's.
 };

@@ -72,28 +72,25 @@ int run(const memcache::arguments& given) {
   const programs::watchdog liveness(cluster);
   memcache::item_store items(given.memory);
   lifering::shards::node node(cluster, items, given.node);
-  {
-    memcache::server clients(given.clients, given.threads, cluster, node, items, given.memory);
-    join(cluster, given.member);
-    // With --bootstrap-expect or --no-serve-alone there may be no cluster yet that could serve.
-    const auto awaits_cluster = [&] {
-      const auto joining = lifering::member_phase::joining;
-      return cluster.self().phase == joining && given.member.options.phase != joining;
-    };
-    for (bool ready = false;
-         carries_on(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
-      publish_clients_address(cluster, given);
-      if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
-      clients.start();
-      lifering::monitor(cluster).report_service("clients", std::nullopt);
-      programs::notify_service_manager("READY=1");
-      programs::write_line(STDOUT_FILENO, "ready");
-      ready = true;
-    }
-    programs::notify_service_manager("STOPPING=1");
-    programs::exit_at_the_latest_in(hand_over_timeout + 10s);
+  memcache::server clients(given.clients, given.threads, cluster, node, items, given.memory);
+  join(cluster, given.member);
+  // With --bootstrap-expect or --no-serve-alone there may be no cluster yet that could serve.
+  const auto awaits_cluster = [&] {
+    const auto joining = lifering::member_phase::joining;
+    return cluster.self().phase == joining && given.member.options.phase != joining;
+  };
+  for (bool ready = false; carries_on(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
+    publish_clients_address(cluster, given);
+    if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
+    clients.start();
+    lifering::monitor(cluster).report_service("clients", std::nullopt);
+    programs::notify_service_manager("READY=1");
+    programs::write_line(STDOUT_FILENO, "ready");
+    ready = true;
   }
-  const auto handed_over = node.leave(hand_over_timeout);
+  programs::notify_service_manager("STOPPING=1");
+  programs::exit_at_the_latest_in(hand_over_timeout + 10s);
+  const auto handed_over = clients.leave(hand_over_timeout);
   if (!handed_over)
     programs::write_line(STDERR_FILENO, "lifering-cache: not all entries were handed over");
   static_cast<void>(cluster.leave(2s));  // Peers that miss the leave find the port closed.

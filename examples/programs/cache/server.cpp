@@ -5,8 +5,10 @@
 
 #include <algorithm>
 #include <asio/bind_executor.hpp>
+#include <asio/packaged_task.hpp>
 #include <asio/post.hpp>
 #include <ctime>
+#include <future>
 
 #include "session.hpp"
 
@@ -14,7 +16,9 @@ namespace memcache {
 namespace {
 
 /// Clients get at least the resources that go with this much memory for entries.
-constexpr std::size_t memory_floor = 8 * worker::memory_min;
+constexpr std::size_t memory_floor = 16 * worker::memory_min;
+/// However busy these clients are, the node still answers its peers in time.
+constexpr std::size_t node_clients_max = 128;
 
 /// Raises the process's limit of descriptors as far as it may, and returns the clients' share. The
 /// rest is for other instances, gossip and the control address.
@@ -25,14 +29,6 @@ std::size_t descriptors_for_clients() {
   if (::setrlimit(RLIMIT_NOFILE, &raised) == 0) files = raised;
   const auto limit = static_cast<std::size_t>(std::min<rlim_t>(files.rlim_cur, SIZE_MAX));
   return limit - std::min<std::size_t>(limit / 2, 2048);
-}
-
-std::deque<worker> make_workers(std::size_t threads, std::size_t memory) {
-  threads = std::min(threads, memory / worker::memory_min);
-  std::deque<worker> workers;
-  while (workers.size() < threads)
-    workers.emplace_back(memory / threads);
-  return workers;
 }
 
 void add_figure(std::string& text, std::string_view name, auto value) {
@@ -50,16 +46,27 @@ server::server(const lifering::endpoint& at, unsigned threads, const lifering::c
       port_(at.port),
       clients_max_(std::min(descriptors_for_clients(),
                             std::max(memory, memory_floor) / 4 / session::own_memory)),
-      workers_(make_workers(threads, std::max(memory, memory_floor) / 8)),
-      acceptor_(workers_[0].io),
-      accept_timer_(workers_[0].io),
-      flush_timer_(workers_[0].io) {
+      threads_(
+          std::min<std::size_t>(threads, std::max(memory, memory_floor) / 8 / worker::memory_min)),
+      own_threads_(std::max<std::size_t>(threads_ - 1, 1)),
+      acceptor_(own_threads_[0].io),
+      accept_timer_(own_threads_[0].io),
+      flush_timer_(own_threads_[0].io) {
   asio::ip::tcp::endpoint local(asio::ip::address_v6(at.bytes, at.scope), at.port);
   if (at.is_v4()) local.address(make_address_v4(asio::ip::v4_mapped, local.address().to_v6()));
   acceptor_.open(local.protocol());
   acceptor_.set_option(asio::socket_base::reuse_address(true));
   if (std::error_code error; acceptor_.bind(local, error), error) {
     throw std::system_error(error, "can't listen for clients on " + at.to_string());
+  }
+  const std::size_t to_lend = std::max(memory, memory_floor) / 8 / (own_threads_.size() + 1);
+  workers_.emplace_back(node.context(), to_lend);
+  for (own_thread& each : own_threads_) {
+    workers_.emplace_back(each.io, to_lend);
+    each.thread = std::jthread([&each](const std::stop_token& stop) {
+      const std::stop_callback on_error(stop, [&each] { each.io.stop(); });
+      each.io.run();
+    });
   }
   metrics_ = lifering::monitor(cluster).add_collector([this](auto& all) { collect(all); });
 }
@@ -76,50 +83,70 @@ void server::collect(std::vector<lifering::service_metric>& all) const {
   all.push_back(
       {"cache_misses", "Retrievals that didn't.", {}, true, retrievals(outcome::not_found)});
   all.push_back(
-      {"cache_clients", "Open connections of clients.", {}, false, static_cast<double>(clients_)});
+      {"cache_clients", "Open connections of clients.", {}, false, static_cast<double>(clients())});
 }
 
 void server::start() {
   acceptor_.listen();
-  accept();
-  for (worker& each : workers_)
-    each.thread = std::jthread([&each] { each.io.run(); });
+  asio::post(acceptor_.get_executor(), [this] { accept(); });
 }
 
 server::~server() {
+  if (!has_left_) static_cast<void>(leave({}));
+}
+
+lifering::result<> server::leave(std::chrono::milliseconds timeout) {
+  has_left_ = true;
   metrics_.remove();
-  asio::post(workers_[0].io, [this] {
-    acceptor_.close();
-    flush_timer_.cancel();
-    for (worker& each : workers_) {
-      asio::post(each.io, [&each] {
-        for (session* client : std::set(each.sessions))
-          client->shut_down();
-        each.work.reset();
-      });
-    }
-  });
-  for (worker& each : workers_)
-    each.thread = {};
+  asio::post(acceptor_.get_executor(), std::packaged_task<void()>([this] {
+               acceptor_.close();
+               flush_timer_.cancel();
+             }))
+      .get();
+  for (worker& each : workers_) {
+    asio::post(each.io, [&each] {
+      for (session* client : std::set(each.sessions))
+        client->shut_down();
+    });
+  }
+  while (clients() != 0)
+    std::this_thread::sleep_for(std::chrono::milliseconds{1});
+  for (own_thread& each : own_threads_) {
+    each.work.reset();
+    each.thread.join();
+  }
   // Nobody else knows of a delayed flush, and early is better than never.
   if (flush_pending_) static_cast<void>(node_.clear());
+  return node_.leave(timeout);
+}
+
+std::size_t server::clients() const {
+  std::size_t total = 0;
+  for (const worker& each : workers_)
+    total += each.clients;
+  return total;
+}
+
+worker& server::next_home() {
+  if (workers_[0].clients < node_clients_max) return workers_[accepted_ % threads_];
+  return workers_[1 + accepted_ % own_threads_.size()];
 }
 
 void server::accept() {
-  worker& home = workers_[accepted_ % workers_.size()];
+  worker& home = next_home();
   acceptor_.async_accept(home.io, [this, &home](std::error_code error, client_socket socket) {
     if (!acceptor_.is_open()) return;
     if (error) {  // Most likely out of descriptors.
       accept_timer_.expires_after(std::chrono::milliseconds{50});
       return accept_timer_.async_wait([this](std::error_code) { accept(); });
     }
-    if (clients_ >= clients_max_) {
+    if (clients() >= clients_max_) {
       ++rejected_;
       // A new socket has room for this, so the write doesn't block.
       socket.write_some(asio::buffer(std::string_view("ERROR Too many open connections\r\n")),
                         error);
     } else {
-      ++clients_;
+      ++home.clients;
       ++accepted_;
       asio::post(home.io, [this, &home, client = std::move(socket)]() mutable {
         std::make_shared<session>(std::move(client), *this, home)->proceed();
@@ -130,17 +157,17 @@ void server::accept() {
 }
 
 void server::schedule_flush(std::chrono::seconds delay) {
-  asio::post(workers_[0].io, [this, delay] {
+  asio::post(flush_timer_.get_executor(), [this, delay] {
     flush_timer_.expires_after(delay);
     flush_pending_ = delay.count() != 0;
     if (!flush_pending_ || !acceptor_.is_open()) return;
     flush_timer_.async_wait([this](std::error_code canceled) {
       if (canceled) return;
       flush_pending_ = false;
-      node_.async_clear(
-          asio::bind_executor(workers_[0].io, [this](const lifering::result<>& cleared) {
-            if (!cleared) schedule_flush(std::chrono::seconds{1});
-          }));
+      node_.async_clear(asio::bind_executor(flush_timer_.get_executor(),
+                                            [this](const lifering::result<>& cleared) {
+                                              if (!cleared) schedule_flush(std::chrono::seconds{1});
+                                            }));
     });
   });
 }
@@ -154,7 +181,7 @@ std::optional<std::string> server::stats(std::string_view group) const {
   add_figure(text, "maxconns", clients_max_);
   add_figure(text, "tcpport", port_);
   add_figure(text, "udpport", 0);
-  add_figure(text, "num_threads", workers_.size());
+  add_figure(text, "num_threads", threads_);
   add_figure(text, "item_size_max", item_max);
   return text;
 }
@@ -171,9 +198,9 @@ std::string server::general_stats() const {
   add("pid", ::getpid());
   add("uptime", (std::chrono::steady_clock::now() - started_) / std::chrono::seconds{1});
   add("time", std::time(nullptr));
-  add("threads", workers_.size());
+  add("threads", threads_);
   add("max_connections", clients_max_);
-  add("curr_connections", clients_.load());
+  add("curr_connections", clients());
   add("total_connections", accepted_.load());
   add("rejected_connections", rejected_.load());
 

@@ -1,6 +1,8 @@
-// Accepts clients, and spreads them over threads that each run an io_context.
+// Accepts clients, and spreads them over threads that each run an io_context. The first of these
+// threads is the node's own, where a request for another instance is cheapest.
 #pragma once
 
+#include <asio/executor_work_guard.hpp>
 #include <asio/ip/tcp.hpp>
 #include <asio/steady_timer.hpp>
 #include <atomic>
@@ -10,6 +12,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <thread>
 #include <vector>
 
 #include "worker.hpp"
@@ -30,10 +33,12 @@ class server {
   server(const lifering::endpoint& at, unsigned threads, const lifering::cluster& cluster,
          lifering::shards::node& node, const lifering::shards::memory_store& items,
          std::size_t memory);
-  /// Answers the commands that are under way, and closes all connections.
+  /// Stops the node, unless leave() has done so.
   ~server();
 
   void start();
+  /// Answers the commands that are under way, closes all connections, and calls node::leave().
+  lifering::result<> leave(std::chrono::milliseconds timeout);
 
   // For sessions, from any thread.
   lifering::shards::node& node() const { return node_; }
@@ -41,10 +46,17 @@ class server {
   std::optional<std::string> stats(std::string_view group) const;
   /// Replaces the delayed flush that is pending at this instance; 0 only cancels it.
   void schedule_flush(std::chrono::seconds delay);
-  void client_left() { --clients_; }
 
  private:
+  struct own_thread {
+    asio::io_context io{1};
+    asio::executor_work_guard<executor> work{io.get_executor()};
+    std::jthread thread;
+  };
+
   void accept();
+  worker& next_home();
+  std::size_t clients() const;
   std::string general_stats() const;
   void collect(std::vector<lifering::service_metric>& all) const;
 
@@ -54,13 +66,15 @@ class server {
   const std::uint16_t port_;
   const std::size_t clients_max_;
   const std::chrono::steady_clock::time_point started_ = std::chrono::steady_clock::now();
-  std::atomic<std::size_t> clients_ = 0;
   std::atomic<std::uint64_t> accepted_ = 0;
   std::atomic<std::uint64_t> rejected_ = 0;
-  std::deque<worker> workers_;
+  const std::size_t threads_;
+  std::deque<own_thread> own_threads_;  ///< At least one.
+  std::deque<worker> workers_;          ///< That of the node's thread, and one for each own thread.
+  bool has_left_ = false;
   lifering::listener metrics_;
 
-  // Used on the first worker's thread.
+  // Used on the first of our own threads.
   asio::ip::tcp::acceptor acceptor_;
   asio::steady_timer accept_timer_;
   asio::steady_timer flush_timer_;

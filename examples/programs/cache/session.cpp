@@ -52,7 +52,7 @@ session::session(client_socket socket, server& owner, worker& home)
 session::~session() {
   home_.sessions.erase(this);
   home_.give_back(borrowed_);
-  server_.client_left();
+  --home_.clients;
 }
 
 void session::shut_down() {
@@ -129,15 +129,17 @@ void session::start(operation& next) {
   if (asked.data_size > item_max + protocol_->data_end().size() && asked.stores()) {
     asked.refusal = outcome::too_large;
   }
-  if (asked.refusal != outcome::done) {
-    to_skip_ = asked.data_size;
-    // As in memcached, the value that was to be overwritten must not stay.
-    if (asked.name == verb::set) return submit(next, encode(command{.name = verb::erase}));
-    return complete(next, {});
-  }
+  if (asked.refusal != outcome::done) return refuse(next);
   if (!asked.has_key()) return administer(next);
   if (asked.retrieves()) try_make_room(next, usual_size_);
   execute_with_room(next, static_cast<std::size_t>(asked.data_size));
+}
+
+void session::refuse(operation& next) {
+  to_skip_ += next.asked.data_size;
+  // As in memcached, the value that was to be overwritten must not stay.
+  if (next.asked.name == verb::set) return submit(next, encode(command{.name = verb::erase}));
+  complete(next, {});
 }
 
 void session::administer(operation& next) {
@@ -279,8 +281,14 @@ void session::wait_for_room() {
   operation& first = operations_.front();
   const std::size_t missing = first.asked.room + operation_overhead - first.reserved;
   if (first.asked.stores()) receiving_since_ = std::chrono::steady_clock::now();
-  home_.borrow(missing, [this, self = shared_from_this(), &first, missing] {
+  home_.borrow(missing, [this, self = shared_from_this(), &first, missing](bool granted) {
     borrowing_ = false;
+    if (!granted) {
+      receiving_since_ = time_point::max();
+      first.asked.refusal = first.asked.stores() ? outcome::no_memory : outcome::not_found;
+      refuse(first);
+      return proceed();
+    }
     borrowed_ += missing;
     held_ += missing;
     first.reserved += missing;

@@ -56,6 +56,7 @@ class session : public std::enable_shared_from_this<session> {
   step receive_data();
   bool may_start(const command& asked) const;
   void start(operation& next);
+  void refuse(operation& next);
   void administer(operation& next);
   void execute(operation& next);
   void submit(operation& next, std::string request);

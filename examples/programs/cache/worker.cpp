@@ -15,6 +15,8 @@ using namespace std::chrono_literals;
 // while others merely can't work ahead.
 constexpr auto patience_while_blocked = 1s;
 constexpr auto patience_while_slowed = 10s;
+/// Any number of slow clients may be ahead of a command that waits for memory.
+constexpr auto wait_max = 10s;
 
 }  // namespace
 
@@ -27,8 +29,8 @@ bool worker::try_borrow(std::size_t bytes) {
   return true;
 }
 
-void worker::borrow(std::size_t bytes, std::function<void()> granted) {
-  waiters_.push_back({bytes, std::move(granted)});
+void worker::borrow(std::size_t bytes, std::function<void(bool)> done) {
+  waiters_.push_back({bytes, std::chrono::steady_clock::now() + wait_max, std::move(done)});
   give_back(0);
   if (!waiters_.empty()) watch_slow_clients();
 }
@@ -38,7 +40,7 @@ void worker::give_back(std::size_t bytes) {
   waiters_.remove_if([this](waiter& each) {
     if (lent_ + each.bytes > memory_) return false;
     lent_ += each.bytes;
-    asio::post(io, std::move(each.granted));
+    asio::post(io, std::bind_front(std::move(each.done), true));
     return true;
   });
 }
@@ -49,10 +51,12 @@ void worker::watch_slow_clients() {
   timer_.async_wait([this](std::error_code) {
     watching_ = false;
     const auto patience = waiters_.empty() ? patience_while_slowed : patience_while_blocked;
-    const auto deadline = std::chrono::steady_clock::now() - patience;
+    const auto now = std::chrono::steady_clock::now();
     for (session* each : sessions) {
-      if (each->stalled_before(deadline)) each->shut_down();
+      if (each->stalled_before(now - patience)) each->shut_down();
     }
+    for (; !waiters_.empty() && waiters_.front().deadline <= now; waiters_.pop_front())
+      asio::post(io, std::bind_front(std::move(waiters_.front().done), false));
     if (!waiters_.empty()) watch_slow_clients();
   });
 }

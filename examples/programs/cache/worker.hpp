@@ -1,16 +1,15 @@
-// One thread that serves clients, with the memory that its sessions may borrow for large values and
-// for pipelined commands.
+// The sessions of one thread, with the memory that they may borrow for large values and for
+// pipelined commands.
 #pragma once
 
 #include <array>
-#include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
 #include <asio/steady_timer.hpp>
 #include <atomic>
+#include <chrono>
 #include <functional>
 #include <list>
 #include <set>
-#include <thread>
 
 #include "command.hpp"
 
@@ -30,12 +29,12 @@ class alignas(64) worker {
   /// Half of this holds the largest value.
   static constexpr std::size_t memory_min = 4 * item_max;
 
-  explicit worker(std::size_t memory) : memory_(memory) {}
+  worker(asio::io_context& context, std::size_t memory) : io(context), memory_(memory) {}
 
   // Only on the worker's thread.
   bool try_borrow(std::size_t bytes);
-  /// Posts `granted` when the bytes are the caller's.
-  void borrow(std::size_t bytes, std::function<void()> granted);
+  /// Posts `done` with true when the bytes are the caller's, or with false after ten seconds.
+  void borrow(std::size_t bytes, std::function<void(bool)> done);
   void give_back(std::size_t bytes);
   void count(verb name, outcome result);
 
@@ -43,15 +42,15 @@ class alignas(64) worker {
   std::uint64_t counted(verb name, outcome result) const;
   std::uint64_t counted(verb name) const;
 
+  asio::io_context& io;
   std::set<session*> sessions;
-  asio::io_context io{1};
-  asio::executor_work_guard<executor> work{io.get_executor()};
-  std::jthread thread;
+  std::atomic<std::size_t> clients = 0;  ///< Includes those whose session is about to be made.
 
  private:
   struct waiter {
     std::size_t bytes;
-    std::function<void()> granted;
+    std::chrono::steady_clock::time_point deadline;
+    std::function<void(bool)> done;
   };
 
   void watch_slow_clients();
