@@ -407,6 +407,7 @@ void group::update_lease() {
     ends.push_back(other.lease_until);
   std::ranges::sort(ends);
   const auto beyond = std::partition_point(ends.begin(), ends.end(), [&](instant end) {
+    if (shared_.now < needs_all_votes_until_ && end > ends.front()) return false;
     return has_majority([end](const peer& other) { return other.lease_until >= end; });
   });
   voted_until_ = beyond == ends.begin() ? instant{} : *std::prev(beyond);
@@ -419,6 +420,10 @@ void group::forgive_stall(duration stall) {
   }
   if (stuck_since_) *stuck_since_ += stall;
   if (lease_wanted_since_) *lease_wanted_since_ += stall;
+  // If a majority was frozen for this long, the others may have gone on without it. It must not
+  // serve its old values before it has had time to hear of that.
+  if (stall >= shared_.settings.partition_timeout && !shared_.exclusive)
+    needs_all_votes_until_ = shared_.now + reconnect_time();
 }
 
 bool group::advance() {

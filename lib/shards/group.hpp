@@ -215,7 +215,8 @@ class group {
   instant lease_until_{};  ///< The later of the next two.
   instant voted_until_{};  ///< The end of the lease that a majority has granted to ourselves.
   instant borrowed_until_{};
-  bool has_new_votes_ = false;  ///< Pongs have arrived since `voted_until_` was computed.
+  instant needs_all_votes_until_{};  ///< Until then, a majority is not enough for a lease.
+  bool has_new_votes_ = false;       ///< Pongs have arrived since `voted_until_` was computed.
   instant lease_needed_until_{};
   /// instant::max() while we rest. After waking, the time by which we should have a lease again.
   instant lease_presumed_until_{};
