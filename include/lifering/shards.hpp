@@ -231,10 +231,14 @@ class LIFERING_API node {
   /// shards.
   status stats() const;
 
-  /// The context that the node's thread runs. A server can put its clients' sockets there. A
-  /// request that goes to another node then never changes threads, which saves a quarter of its
-  /// processor time. Handlers there delay the node's own work, so they must be short and must never
-  /// block. leave() and the destructor wait until no operation of yours is pending on this context.
+  /// The context that the node's thread runs. A server can put its clients' sockets there, and bind
+  /// its completion handlers to it. A request that goes to another node then never changes threads,
+  /// which saves about a fifth of its processor time.
+  ///
+  /// Handlers on this context delay the node's own work, so they must be short and must not throw.
+  /// They must not call the functions that wait, which would deadlock: use try_read() and the
+  /// `async_` functions. leave() and the destructor wait until no operation of yours is pending
+  /// here. Destroy your sockets and timers before the node.
   asio::io_context& context() const noexcept;
 
  private:
@@ -393,8 +397,9 @@ struct batch_loader {
 ///     loads again. Other members get the first 4096 bytes of the message, and std::errc::io_error
 ///     for a code of a category of your own.
 ///   - While a key's owner is unreachable, each member loads the key for itself.
-///   - A hit in this member's memory normally takes no lock. It checks the lease by the kernel's
-///     coarse clock, which can lag for a few milliseconds after a virtual machine has been paused.
+///   - A hit in this member's memory normally takes no lock, and checks the lease by the kernel's
+///     coarse clock. So if a virtual machine was paused until its member was expelled, a hit in the
+///     first milliseconds afterwards may return a value that has been replaced.
 ///
 /// The rules for threads and errors are those of `node`. The cache's name and one more byte count
 /// towards the size of each key.

@@ -107,6 +107,7 @@ class LIFERING_API memory_store : public store {
     std::size_t entries = 0;      ///< The number of stored entries.
     std::size_t bytes = 0;        ///< Keys, values and 80 bytes for each entry.
     std::uint64_t evictions = 0;  ///< Entries that were removed to make room.
+    std::size_t key_bytes = 0;    ///< The keys alone. A shard's keys are copied while it moves.
   };
 
   /// `bytes_max` is the limit for `usage::bytes`.
@@ -203,9 +204,12 @@ struct LIFERING_API options {
   std::uint64_t move_bytes_per_second = 256 << 20;
 
   /// The limit for this node's own unanswered requests, and separately for the requests of other
-  /// nodes that wait here. Further requests fail with errc::busy. So do requests that would make
-  /// the waiting ones exceed 256 MiB together. 1 to 10,000,000.
+  /// nodes that wait here. Further requests fail with errc::busy. 1 to 10,000,000.
   std::size_t requests_max = 65536;
+
+  /// The same two limits for the size of those requests together, in bytes; at least 1. The last
+  /// request that is accepted may exceed it.
+  std::size_t request_bytes_max = std::size_t{256} << 20;
 
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;

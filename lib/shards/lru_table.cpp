@@ -11,8 +11,8 @@ namespace lifering::shards::detail {
 
 namespace {
 
-/// By chance, about one bucket in a million gets a longer chain.
-constexpr std::size_t chain_max = 8;
+/// By chance, fewer than one insertion in 10^13 makes a longer chain.
+constexpr std::size_t chain_max = 16;
 
 }  // namespace
 
@@ -84,14 +84,8 @@ void lru_table::erase(item& erased) noexcept {
   ::operator delete(&erased);
 }
 
-std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
-  std::vector<item*> all = unsorted_items_of(shard);
-  std::ranges::sort(all, {}, &item::key);
-  return all;
-}
-
 // Breadth first, so that the processor fetches the items of many buckets at once.
-std::vector<lru_table::item*> lru_table::unsorted_items_of(shard_id shard) {
+std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
   if (shard >= shards_.size()) return {};
   std::vector<item*> all = shards_[shard].buckets;
   std::erase(all, nullptr);
@@ -104,13 +98,13 @@ std::vector<lru_table::item*> lru_table::unsorted_items_of(shard_id shard) {
 void lru_table::switch_to_secret_hash(shard_id shard) {
   index& keys = shards_[shard];
   keys.hashes_secretly = true;
-  for (item* each : unsorted_items_of(shard))
+  for (item* each : items_of(shard))
     each->hash = bucket_hash(keys, hashed_key(each->key()));
   rebuild(shard, keys.buckets.size());
 }
 
 void lru_table::rebuild(shard_id shard, std::size_t bucket_count) {
-  const std::vector<item*> all = unsorted_items_of(shard);
+  const std::vector<item*> all = items_of(shard);
   index& keys = shards_[shard];
   keys.buckets = std::vector<item*>(bucket_count);
   for (item* each : all)

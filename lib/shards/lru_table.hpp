@@ -62,7 +62,7 @@ class lru_table {
   void set_last_use(item& of, time_point used) noexcept { by_use_.change(of, used); }
   item* least_recently_used() const noexcept { return by_use_.earliest(); }
   item* next_to_expire() const noexcept { return by_expiry_.earliest(); }
-  /// Sorted by key, so that nothing outside depends on the random hash.
+  /// In the order of the buckets, which is the same in every run unless the hash is secret.
   std::vector<item*> items_of(shard_id shard);
 
  private:
@@ -98,7 +98,6 @@ class lru_table {
   };
 
   std::uint32_t bucket_hash(const index& keys, const hashed_key& key) const;
-  std::vector<item*> unsorted_items_of(shard_id shard);
   void rebuild(shard_id shard, std::size_t bucket_count);
   void switch_to_secret_hash(shard_id shard);
 

@@ -53,6 +53,7 @@ void machine::advance() {
   if (shared_.now > deadline_ + tick) group_.forgive_stall(shared_.now - deadline_);
   if (group_.advance()) shards_.on_settled();
   shards_.advance();
+  server_.begin_turn();
   for (bool answered = true; answered;) {
     router_.advance();
     server_.advance();
@@ -67,6 +68,7 @@ void machine::advance() {
   if (router_.busy() || server_.busy() || shards_.busy()) {
     deadline_ = std::min(deadline_, shared_.now + tick);
   }
+  if (server_.turn_is_full()) deadline_ = shared_.now;
 }
 
 // A peer sends us no request after it has acknowledged our last hand-over. So once everything is

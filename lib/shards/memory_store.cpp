@@ -81,6 +81,7 @@ struct memory_store::table {
       items.insert(shard, key, value, used, expires).generation = current_generation.load();
       count_written(size);
       bytes += size;
+      key_bytes += key.size();
       ++entries;
     }
     if (replaced != nullptr) erase(*replaced);
@@ -102,6 +103,7 @@ struct memory_store::table {
   void erase(item& erased) {
     if (gate != nullptr) gate->close(erased.shard);
     bytes -= erased.key_size + erased.value_size + overhead;
+    key_bytes -= erased.key_size;
     --entries;
     items.erase(erased);
   }
@@ -116,6 +118,7 @@ struct memory_store::table {
   std::vector<std::pair<shard_id, std::string>> refreshes;
   std::atomic<std::size_t> entries = 0;
   std::atomic<std::size_t> bytes = 0;
+  std::atomic<std::size_t> key_bytes = 0;
   std::atomic<std::uint64_t> evictions = 0;
 };
 
@@ -167,7 +170,7 @@ void memory_store::erase(shard_id shard, std::string_view key) {
 }
 
 memory_store::usage memory_store::used() const noexcept {
-  return {table_->entries, table_->bytes, table_->evictions};
+  return {table_->entries, table_->bytes, table_->evictions, table_->key_bytes};
 }
 
 // The format is two numbers of microseconds, and then the value. The first is the remaining
@@ -210,8 +213,10 @@ std::vector<std::pair<shard_id, std::string>> memory_store::keys_to_refresh() {
 }
 
 std::vector<std::string> memory_store::keys(shard_id shard) {
+  const std::vector<table::item*> items = table_->items.items_of(shard);
   std::vector<std::string> all;
-  for (const table::item* each : table_->items.items_of(shard))
+  all.reserve(items.size());
+  for (const table::item* each : items)
     all.emplace_back(each->key());
   return all;
 }

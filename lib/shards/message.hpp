@@ -29,8 +29,6 @@ using key_log = std::set<std::pair<shard_id, std::string>>;
 
 inline constexpr std::size_t nodes_max = 1024;
 inline constexpr std::size_t tombstones_max = 1024;
-/// The limit for the requests that wait in the router, and likewise for those in the server.
-inline constexpr std::size_t waiting_bytes_max = std::size_t{256} << 20;
 
 /// A node's pins and claims on the named ring of the service.
 struct node_claims : ring_claims {

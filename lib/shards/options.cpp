@@ -29,6 +29,7 @@ std::optional<problem> options::validate() const {
   check.range("move_keys_per_second", move_keys_per_second, 0, rate_max);
   check.range("move_bytes_per_second", move_bytes_per_second, 0, rate_max);
   check.range("requests_max", requests_max, 1, 10'000'000);
+  check.range("request_bytes_max", request_bytes_max, 1, SIZE_MAX);
   return check.result();
 }
 

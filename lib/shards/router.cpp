@@ -5,7 +5,8 @@
 namespace lifering::shards::detail {
 
 void router::submit(request asked) {
-  if (calls_.size() >= shared_.settings.requests_max || bytes_ > waiting_bytes_max) {
+  if (calls_.size() >= shared_.settings.requests_max ||
+      bytes_ > shared_.settings.request_bytes_max) {
     return shared_.out.complete(asked.id, outcome::busy, {});
   }
   add(std::move(asked));

@@ -8,12 +8,15 @@ namespace {
 /// Beyond this size, the log of writes names whole shards instead of keys.
 constexpr std::size_t key_log_bytes_max = std::size_t{4} << 20;
 constexpr std::size_t key_log_overhead = 96;
+/// The writes of one node wait while this much of them is on its way to the backups. That leaves
+/// room in the channels for the writes of other nodes.
+constexpr std::size_t replication_window = channel::backlog_max / 4;
 
 }  // namespace
 
 void server::on_request(session_id from, request asked) {
   if (queue_.size() + held_.size() >= shared_.settings.requests_max ||
-      queued_bytes_ > waiting_bytes_max) {
+      queued_bytes_ > shared_.settings.request_bytes_max) {
     return respond(from, {asked.id, outcome::busy});
   }
   const instant deadline = shared_.now + std::chrono::milliseconds{asked.timeout_ms};
@@ -32,14 +35,14 @@ bool server::withdraw(call_id id) {
 }
 
 void server::advance() {
+  replicated_bytes_.clear();
+  for (held_response& each : std::exchange(held_, {}))
+    release_or_hold(std::move(each));
   std::erase_if(queue_, [&](const queued_request& next) {
-    if (!serve(next)) return false;
+    if (turn_is_full() || !serve(next)) return false;
     queued_bytes_ -= next.asked.size();
     return true;
   });
-  for (held_response& each : std::exchange(held_, {})) {
-    if (!release(each)) held_.push_back(std::move(each));
-  }
 }
 
 // Returns false if the request has to wait.
@@ -69,7 +72,9 @@ bool server::serve(const queued_request& next) {
   const progress state = reads ? progress::ready : shards_.writable(asked.shard);
   if (state == progress::stalled && !asked.patient) return refuse(outcome::unavailable);
   if (state != progress::ready || group_.congested(next.from)) return false;
+  if (!reads && replicated_bytes_[next.from] >= replication_window) return false;
 
+  ++executed_;
   held_response held{next.from,
                      next.deadline,
                      asked.patient,
@@ -78,12 +83,15 @@ bool server::serve(const queued_request& next) {
   held.answer.id = asked.id;
   if (!reads) {
     log_write(asked);
+    const channel* backup = group_.channel_to(current.first_backup());
+    const std::size_t backlog = backup != nullptr ? backup->backlog() : 0;
     held.marks = shards_.replicate(asked.shard, asked.key);
+    if (backup != nullptr) held.replicated_bytes = backup->backlog() - backlog;
   } else if (const barrier* marks = shards_.unreplicated(asked.shard, asked.key)) {
     held.marks = *marks;
   }
   if (!owns) ++shared_.counters.backup_reads;
-  if (!release(held)) held_.push_back(std::move(held));
+  release_or_hold(std::move(held));
   return true;
 }
 
@@ -95,15 +103,16 @@ void server::log_write(const request& asked) {
   if (written_.insert(entry).second) written_bytes_ += entry.second.size() + key_log_overhead;
 }
 
-// Returns false if the response has to wait.
-bool server::release(held_response& held) {
+void server::release_or_hold(held_response held) {
   if (const progress state = shards_.check(held.marks); state != progress::ready) {
     const bool gives_up = held.patient ? shared_.now > held.deadline : state == progress::stalled;
-    if (!gives_up) return false;
+    if (!gives_up) {
+      replicated_bytes_[held.to] += held.replicated_bytes;
+      return held_.push_back(std::move(held));
+    }
     held.answer = {held.answer.id, outcome::unknown};
   }
   respond(held.to, std::move(held.answer));
-  return true;
 }
 
 std::optional<response> server::try_read(shard_id shard, std::string_view key,

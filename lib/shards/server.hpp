@@ -2,6 +2,7 @@
 #pragma once
 
 #include <deque>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -21,7 +22,11 @@ class server {
   void on_request(session_id from, request asked);
   /// Removes a request of this node from the queue. False if it has been executed or answered.
   bool withdraw(call_id id);
+  /// Allows the following calls of advance() to execute another batch of requests.
+  void begin_turn() { executed_ = 0; }
   void advance();
+  /// Whether requests may be waiting only for the next turn.
+  bool turn_is_full() const { return executed_ == executions_per_turn; }
 
   /// Executes a read if we own the shard and nothing has to be waited for.
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
@@ -33,6 +38,9 @@ class server {
   bool busy() const { return !queue_.empty() || !held_.empty(); }
 
  private:
+  /// A small request can cost as much as a copy of the largest entry, and pings wait meanwhile.
+  static constexpr std::size_t executions_per_turn = 256;
+
   struct queued_request {
     session_id from;
     instant deadline;
@@ -45,10 +53,11 @@ class server {
     bool patient;
     barrier marks;
     response answer;
+    std::size_t replicated_bytes = 0;
   };
 
   bool serve(const queued_request& next);
-  bool release(held_response& held);
+  void release_or_hold(held_response held);
   response execute(operation kind, shard_id shard, std::string_view key, std::string_view body);
   void log_write(const request& asked);
   void respond(session_id to, response answer);
@@ -59,6 +68,8 @@ class server {
   std::deque<queued_request> queue_;
   std::size_t queued_bytes_ = 0;
   std::vector<held_response> held_;
+  std::map<session_id, std::size_t> replicated_bytes_;  ///< Of `held_`, by the requesting node.
+  std::size_t executed_ = 0;
   std::vector<response> own_responses_;
   key_log written_;
   std::size_t written_bytes_ = 0;

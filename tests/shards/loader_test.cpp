@@ -317,7 +317,7 @@ TEST_CASE("a node's thread runs the application's handlers until the node is des
 
   bool has_run = false;
   auto timer = std::make_shared<asio::steady_timer>(node.context(), milliseconds{50});
-  timer->async_wait([&has_run, timer](std::error_code) { has_run = true; });
+  timer->async_wait([&, timer](std::error_code) { has_run = !node.try_read("key", {}); });
   timer.reset();
   world.members.clear();
   CHECK(has_run);

@@ -32,10 +32,11 @@ TEST_CASE("a lower limit evicts at once, and a higher one makes room") {
   for (const char* key : {"a", "b", "c"})
     entries.put(0, key, std::string(1000, 'v'));
   entries.set_limit(2500);
-  CHECK(entries.keys(0) == std::vector<std::string>{"b", "c"});
+  CHECK((!entries.find(0, "a") && entries.used().entries == 2));
   entries.set_limit(10'000);
   entries.put(0, "d", std::string(1000, 'v'));
   CHECK(entries.used().entries == 3);
+  CHECK(entries.used().key_bytes == 3);
 }
 
 TEST_CASE("keys that were chosen to share a bucket are spread, and found in one part or two") {
@@ -57,7 +58,6 @@ TEST_CASE("keys that were chosen to share a bucket are spread, and found in one 
   for (const lru_table::item* each : attacked.items_of(0))
     buckets.insert(each->hash % 256);
   CHECK(buckets.size() > 24);  // 57 are expected. A hash without a secret gives 1.
-  CHECK(std::ranges::is_sorted(attacked.items_of(0), {}, &lru_table::item::key));
 }
 
 TEST_CASE("an entry moves with its remaining lifetime") {

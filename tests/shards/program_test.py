@@ -335,6 +335,20 @@ def waiting_for_memory():
         assert answer in ("SERVER_ERROR out of memory storing object\r\nSTORED\r\n", "STORED\r\nNOT_STORED\r\n"), answer
 
 
+def greedy_client():
+    """A client whose commands take long can't keep the thread from another client's command."""
+    with Instances("--threads", "1", count=1) as instances:
+        greedy, modest = (socket.create_connection(client_address(0), PATIENCE) for _ in range(2))
+        eventually(lambda: stat(0, "curr_connections") == 3)
+        instances[0].send_signal(signal.SIGSTOP)  # So that the instance finds both at once, in this order.
+        os.waitpid(instances[0].pid, os.WUNTRACED)
+        greedy.sendall(b"stats\r\n" * 20 + b"quit\r\n")
+        modest.sendall(b"get missing\r\n")
+        instances[0].send_signal(signal.SIGCONT)
+        with greedy, modest:
+            assert b"STAT get_misses 1\r\n" in greedy.makefile("rb").read()
+
+
 def expect_memory_within(mib, instances):
     for process in instances.values():
         with open(f"/proc/{process.pid}/status") as status:

@@ -277,6 +277,25 @@ void both_sides_write(std::uint64_t seed) {
   require(wrong.empty(), ("not exactly the minority's keys were erased" + wrong).c_str());
 }
 
+/// Three of five nodes are frozen until the other two have gone on without them. Gossip needs a
+/// moment after the thaw, in which the three reach only each other.
+void frozen_majority(std::uint64_t seed) {
+  auto settings = simulated(1 + seed % 3);
+  settings.partition_timeout = 2s;
+  shard_simulator world(seed, settings, 5);
+  world.workload = true;
+  world.run_for(500ms);
+  for (std::size_t i = 0; i < 3; ++i)
+    world.hosts[(seed + i) % 5].frozen = true;
+  world.run_for(5s);
+  require(world.hosts[(seed + 3) % 5].node->describe().serving, "the minority doesn't serve");
+  world.heal();
+  world.partition(std::uint64_t{1} << (seed + 3) % 5 | std::uint64_t{1} << (seed + 4) % 5);
+  world.run_for(300ms);
+  world.heal();
+  world.verify(loss::allowed);
+}
+
 TEST_CASE("histories stay linearizable under random moves and faults") {
   sweep(0, 6, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
 }
@@ -305,8 +324,12 @@ TEST_CASE("no replaced value comes back after both sides of a partition have ser
   sweep(0, 6, {both_sides_write});
 }
 
-TEST_CASE("outages, pauses and broken links do no harm in five hundred more runs", "[long]") {
-  sweep(6, 100, {outage, scale_out, hiccup, broken_link, both_sides_write});
+TEST_CASE("a majority that wakes from a long freeze doesn't serve what others have replaced") {
+  sweep(0, 5, {frozen_majority});
+}
+
+TEST_CASE("outages, pauses and broken links do no harm in six hundred more runs", "[long]") {
+  sweep(6, 100, {outage, scale_out, hiccup, broken_link, both_sides_write, frozen_majority});
 }
 
 /// The pings that each host sends in ten lease periods.
@@ -626,7 +649,7 @@ TEST_CASE("concurrent reads of a key share requests") {
 TEST_CASE("a request ends at its deadline, and those over the limit at once") {
   auto settings = simulated(1);
   settings.peer_timeout = 1h;
-  settings.requests_max = 1;
+  (GENERATE(true, false) ? settings.requests_max : settings.request_bytes_max) = 1;
   shard_simulator world(1, settings, 2);
   const std::size_t owner = world.owner_of("key");
   world.hosts[owner].frozen = true;
@@ -637,6 +660,31 @@ TEST_CASE("a request ends at its deadline, and those over the limit at once") {
   CHECK(!waiting.result);
   world.run_for(20ms);
   CHECK(waiting.result == outcome::unknown);
+}
+
+TEST_CASE("large writes through one node don't keep the writes of another from the backup") {
+  auto settings = simulated(2);
+  settings.request_timeout = 1min;
+  shard_simulator world(1, settings, 3);
+  const std::size_t owner = world.owner_of("key");
+  world.bytes_per_second = 2 << 20;
+  for (int i = 0; i < 100; ++i)
+    world.submit(owner, "key", std::string(200'000, 'v'));
+  const auto& small = world.submit((owner + 1) % 3, "key", "small");
+  world.run_for(3s);  // The large ones take ten seconds.
+  CHECK(small.result == outcome::done);
+}
+
+TEST_CASE("an owner executes a flood of requests in several turns") {
+  shard_simulator world(1, simulated(1), 1);
+  for (int i = 0; i < 1000; ++i)
+    world.submit(0, std::to_string(i), "value");
+  detail::machine& node = *world.hosts[0].node;
+  node.advance();
+  CHECK(world.hosts[0].entries.used().entries == 256);
+  CHECK(node.next_deadline() == world.now);
+  world.run_for(100ms);
+  CHECK(all_succeeded(world));
 }
 
 TEST_CASE("a cold owner gets keys at the configured rate, however many send them") {

@@ -24,7 +24,8 @@ run three or more to survive the loss of a host. --bind is [::]:7946 by default.
 )";
 
 constexpr const char* help_after_flags = R"(
-Exit codes: 2 wrong options; 75 an address or the key file isn't available; 76 the name is taken.
+Exit codes: 1 the entries couldn't be handed over within 60 s, or another failure; 2 wrong options;
+75 an address or the key file isn't available; 76 the name is taken.
 )";
 
 lifering::endpoint address_of(const flag_value& given) {
@@ -72,6 +73,7 @@ void fill_in_defaults(arguments& given) {
     // Without a backup to ask, giving up early would turn a short delay into misses.
     given.node.peer_timeout = std::chrono::milliseconds{given.node.replicas > 1 ? 120 : 500};
   }
+  given.node.request_bytes_max = std::max<std::size_t>(given.memory, 64 << 20) / 4;
   lifering::options& options = given.member.options;
   // For a wildcard, the address is published once the cluster knows which one is ours.
   if (options.service.empty() && !given.clients.is_unspecified()) {

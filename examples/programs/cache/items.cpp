@@ -121,22 +121,26 @@ std::string item_store::put_item(shard_id shard, const command& asked, answer it
 // that stay. glibc keeps such gaps resident unless it is told to return them to the system. Even
 // then a page stays if one small entry is left in it. The entries get that much less room.
 void item_store::limit_fragmentation(std::size_t bytes_written) {
+  bytes_written += 128;  // About an entry's overhead.
   const std::size_t headroom = std::max<std::size_t>(bytes_max_, 64 << 20);
-  written_since_check_ += bytes_written + 128;  // With about an entry's overhead.
-  if (written_since_check_ < headroom / 16) return;
-  written_since_check_ = 0;
+  const usage now = used();
+  written_since_check_ += bytes_written;
+  if (written_since_check_ >= headroom / 16) {
+    written_since_check_ = 0;
 #if defined(__GLIBC__)
-  if (resident_bytes() > bytes_max_ + headroom / 2) ::malloc_trim(0);
+    if (resident_bytes() > bytes_max_ + headroom / 2) ::malloc_trim(0);
 #endif
-  const std::size_t resident = resident_bytes();
-  const std::size_t resident_max = bytes_max_ + headroom / 4 * 3;
-  if (resident > resident_max) {
-    const std::size_t in_use = used().bytes;
-    limit_ = std::max(in_use - std::min(in_use, resident - resident_max), bytes_max_ / 16);
-  } else {
-    limit_ = std::min(limit_ + (resident_max - resident), bytes_max_);
+    // A move lists the keys of some shards, and a client can put all keys into one.
+    const std::size_t needed = resident_bytes() + now.key_bytes + now.entries * sizeof(std::string);
+    const std::size_t allowed = bytes_max_ + headroom / 4 * 3;
+    if (needed > allowed) {
+      limit_ = std::max(now.bytes - std::min(now.bytes, (needed - allowed) / 2), bytes_max_ / 16);
+    } else {
+      limit_ = std::min(limit_ + (allowed - needed) / 2, bytes_max_);
+    }
   }
-  set_limit(limit_);
+  // We approach a lower limit in steps, so that no single write has to evict very much.
+  set_limit(std::max(limit_, now.bytes - std::min(now.bytes, bytes_written)));
 }
 
 }  // namespace memcache

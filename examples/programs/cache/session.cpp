@@ -12,6 +12,11 @@ namespace {
 
 constexpr std::size_t operations_max = 64;
 constexpr std::size_t work_ahead_max = 512 << 10;  ///< A session that holds this much waits.
+/// Any number of slow clients may be ahead of a command that waits for memory.
+constexpr std::chrono::seconds borrowing_time_max{10};
+/// After this much work, the thread turns to other sessions and to the node. A command counts as
+/// the size of its reply plus `operation_overhead`, and `stats` as a whole turn.
+constexpr std::size_t work_per_turn = 128 << 10;
 
 constexpr std::uint32_t small_value = 2048;
 constexpr std::size_t operation_overhead = 1024;  ///< The key, its copies and the reply's header.
@@ -62,7 +67,7 @@ void session::shut_down() {
 }
 
 bool session::stalled_before(time_point limit) {
-  if (borrowing_ && receiving_since_ < limit) {
+  if (borrowing_ && operations_.front().asked.stores() && receiving_since_ < limit) {
     // Clients that send no value are found while they are in the queue, and so all at once.
     // Otherwise each in its turn would get the memory and keep it unused.
     std::error_code ignored;
@@ -78,12 +83,21 @@ bool session::stalled_before(time_point limit) {
 // The session ends when no asynchronous call is left that holds it.
 void session::proceed() {
   step last = step::blocked;
+  work_done_ = 0;
   do {
     for (last = reading_ ? step::blocked : step::taken; last == step::taken;)
       last = next_command();
   } while (write() && last == step::blocked);
   wait_for_room();
+  if (last == step::has_had_its_turn) {
+    reading_ = true;
+    return asio::defer(socket_.get_executor(), [self = shared_from_this()] {
+      self->reading_ = false;
+      self->proceed();
+    });
+  }
   if (last != step::needs_input) return;
+  if (operations_.empty()) borrowing_deadline_ = time_point::max();
   // A read right after the reply would find nothing, so other clients are served first.
   reading_ = true;
   asio::defer(socket_.get_executor(), [self = shared_from_this()] { self->read(); });
@@ -106,6 +120,7 @@ session::step session::next_command() {
     parsed_ = protocol_->parse(input_);
     if (!parsed_) return step::needs_input;
   }
+  if (work_done_ >= work_per_turn) return step::has_had_its_turn;
   if (!may_start(*parsed_) || !try_reserve(small_operation)) return step::blocked;
   operations_.push_back({.asked = *std::exchange(parsed_, {}), .reserved = small_operation});
   start(operations_.back());
@@ -151,6 +166,7 @@ void session::administer(operation& next) {
     const auto figures = server_.stats(asked.key);
     if (!figures) return complete(next, encode(answer{outcome::unknown_command}));
     text = *figures;
+    work_done_ += work_per_turn;
   } else if (asked.name == verb::flush) {
     const auto delay = std::max<std::int64_t>(seconds_until(asked.expiry), 0);
     server_.schedule_flush(std::chrono::seconds{delay});
@@ -216,6 +232,7 @@ void session::submit(operation& next, std::string request) {
 
 // May destroy `finished`.
 void session::complete(operation& finished, std::string bytes) {
+  work_done_ += bytes.size() + operation_overhead;
   const answer given = decode_answer(bytes);
   if (std::size_t size = 0; given.result == outcome::needs_room && parse_number(given.data, size)) {
     // Rounded up, so that a value that keeps growing can't make us ask again and again.
@@ -280,22 +297,28 @@ void session::wait_for_room() {
   }
   operation& first = operations_.front();
   const std::size_t missing = first.asked.room + operation_overhead - first.reserved;
-  if (first.asked.stores()) receiving_since_ = std::chrono::steady_clock::now();
-  home_.borrow(missing, [this, self = shared_from_this(), &first, missing](bool granted) {
-    borrowing_ = false;
-    if (!granted) {
-      receiving_since_ = time_point::max();
-      first.asked.refusal = first.asked.stores() ? outcome::no_memory : outcome::not_found;
-      refuse(first);
-      return proceed();
-    }
-    borrowed_ += missing;
-    held_ += missing;
-    first.reserved += missing;
-    if (shutting_down_ && first.asked.stores()) return;  // Its value would never be read.
-    execute(first);
-    proceed();
-  });
+  const time_point now = std::chrono::steady_clock::now();
+  if (first.asked.stores()) receiving_since_ = now;
+  borrowing_deadline_ = std::min(borrowing_deadline_, now + borrowing_time_max);
+  home_.borrow(missing, borrowing_deadline_,
+               [this, self = shared_from_this(), &first, missing](bool granted) {
+                 borrowing_ = false;
+                 if (!granted) {
+                   if (first.asked.stores()) receiving_since_ = time_point::max();
+                   first.asked.refusal =
+                       first.asked.stores() ? outcome::no_memory : outcome::not_found;
+                   refuse(first);
+                   return proceed();
+                 }
+                 borrowing_deadline_ = time_point::max();
+                 borrowed_ += missing;
+                 held_ += missing;
+                 first.reserved += missing;
+                 if (shutting_down_ && first.asked.stores())
+                   return;  // Its value would never be read.
+                 execute(first);
+                 proceed();
+               });
 }
 
 void session::release(std::size_t bytes) {

@@ -42,7 +42,7 @@ class session : public std::enable_shared_from_this<session> {
 
  private:
   enum class stage : std::uint8_t { needs_memory, receiving, running, done };
-  enum class step : std::uint8_t { taken, needs_input, blocked };
+  enum class step : std::uint8_t { taken, needs_input, blocked, has_had_its_turn };
 
   struct operation {
     command asked;
@@ -92,10 +92,13 @@ class session : public std::enable_shared_from_this<session> {
   std::size_t output_held_ = 0;  ///< The output's part of `held_`.
   std::size_t borrowed_ = 0;
   std::size_t usual_size_ = 0;  ///< Room that would have sufficed for the latest values.
+  std::size_t work_done_ = 0;   ///< In this turn, counted in bytes.
+  /// Shared by the commands that have arrived together, until one of them gets its memory.
+  time_point borrowing_deadline_ = time_point::max();
   time_point receiving_since_ = time_point::max();
   time_point writing_since_ = time_point::max();
 
-  bool reading_ = false;
+  bool reading_ = false;  ///< Or waiting for its next turn.
   bool writing_ = false;
   bool borrowing_ = false;
   bool closing_ = false;

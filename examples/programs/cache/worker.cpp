@@ -15,9 +15,6 @@ using namespace std::chrono_literals;
 // while others merely can't work ahead.
 constexpr auto patience_while_blocked = 1s;
 constexpr auto patience_while_slowed = 10s;
-/// Any number of slow clients may be ahead of a command that waits for memory.
-constexpr auto wait_max = 10s;
-
 }  // namespace
 
 bool worker::try_borrow(std::size_t bytes) {
@@ -29,9 +26,11 @@ bool worker::try_borrow(std::size_t bytes) {
   return true;
 }
 
-void worker::borrow(std::size_t bytes, std::function<void(bool)> done) {
-  waiters_.push_back({bytes, std::chrono::steady_clock::now() + wait_max, std::move(done)});
+void worker::borrow(std::size_t bytes, std::chrono::steady_clock::time_point deadline,
+                    std::function<void(bool)> done) {
+  waiters_.push_back({bytes, deadline, std::move(done)});
   give_back(0);
+  refuse_overdue_waiters();
   if (!waiters_.empty()) watch_slow_clients();
 }
 
@@ -41,6 +40,14 @@ void worker::give_back(std::size_t bytes) {
     if (lent_ + each.bytes > memory_) return false;
     lent_ += each.bytes;
     asio::post(io, std::bind_front(std::move(each.done), true));
+    return true;
+  });
+}
+
+void worker::refuse_overdue_waiters() {
+  waiters_.remove_if([this, now = std::chrono::steady_clock::now()](waiter& each) {
+    if (now < each.deadline) return false;
+    asio::post(io, std::bind_front(std::move(each.done), false));
     return true;
   });
 }
@@ -55,8 +62,7 @@ void worker::watch_slow_clients() {
     for (session* each : sessions) {
       if (each->stalled_before(now - patience)) each->shut_down();
     }
-    for (; !waiters_.empty() && waiters_.front().deadline <= now; waiters_.pop_front())
-      asio::post(io, std::bind_front(std::move(waiters_.front().done), false));
+    refuse_overdue_waiters();
     if (!waiters_.empty()) watch_slow_clients();
   });
 }

@@ -33,8 +33,9 @@ class alignas(64) worker {
 
   // Only on the worker's thread.
   bool try_borrow(std::size_t bytes);
-  /// Posts `done` with true when the bytes are the caller's, or with false after ten seconds.
-  void borrow(std::size_t bytes, std::function<void(bool)> done);
+  /// Posts `done` with true when the bytes are the caller's, or with false at the deadline.
+  void borrow(std::size_t bytes, std::chrono::steady_clock::time_point deadline,
+              std::function<void(bool)> done);
   void give_back(std::size_t bytes);
   void count(verb name, outcome result);
 
@@ -54,6 +55,7 @@ class alignas(64) worker {
   };
 
   void watch_slow_clients();
+  void refuse_overdue_waiters();
 
   const std::size_t memory_;
   std::size_t lent_ = 0;

@@ -182,7 +182,8 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
   bool try_hit(std::string_view key, result<std::string>& outcome) {
     const hashed_key stored(prefix_, prefix_crc_, key);
     const shard_id shard = stored.shard(host_.settings.shard_bits);
-    // Should the kernel's tick be late, a lease has a second to spare, but a near copy has not.
+    // A late tick does no harm to our own entries, since other nodes take over only long after our
+    // lease has ended. But set() relies on near copies to expire on time.
     if (!host_.entries.try_hit(shard, stored, clock_bound, outcome) &&
         !host_.near.try_hit(shard, stored, clock_now, outcome)) {
       return false;

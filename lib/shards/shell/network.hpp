@@ -25,8 +25,9 @@ instant clock_now() noexcept;
 
 /// The kernel's timer ticks at least 100 times a second. This allows for a tick that comes late.
 inline constexpr duration clock_bound_excess = std::chrono::milliseconds{20};
-/// A time that is not before clock_now(), and at most `clock_bound_excess` after it. It costs a
-/// quarter as much, because each thread reads the precise clock only once in each tick.
+/// A time that is at most `clock_bound_excess` after clock_now(), and not before it unless the
+/// kernel's tick is more than 10 ms late. It costs a quarter as much, because each thread reads the
+/// precise clock only once in each tick.
 instant clock_bound() noexcept;
 
 class network {

@@ -89,6 +89,7 @@ node::node(cluster& members, store& entries, options settings)
 
 node::~node() {
   metrics_.remove();
+  engine_->stop();  // The application's last handlers on our thread may still call us.
 }
 
 void node::start_read(std::string key, std::string request, milliseconds timeout, callback done) {

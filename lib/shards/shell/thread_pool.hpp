@@ -22,7 +22,7 @@ class thread_pool {
  public:
   /// At most `limit` tasks run at once. A task that has run for `hung_after` no longer counts.
   thread_pool(const char* name, std::size_t limit,
-              std::chrono::milliseconds hung_after = std::chrono::years{100})
+              std::chrono::milliseconds hung_after = std::chrono::years{10})
       : name_(name), limit_(limit), hung_after_(hung_after) {
     const std::lock_guard lock(mutex_);
     add_thread();
