@@ -58,12 +58,19 @@ class LIFERING_API routing {
 
   // Reading.
 
+  /// This ring as it is now. Unlike cluster::ring(service), this and the following functions don't
+  /// count against the 64 named rings that a member can keep, so the name may come from a request.
+  /// For a ring that is not kept, they take a lock, and some milliseconds after a change.
+  ring_snapshot snapshot() const;
+
   /// As cluster::owner() and cluster::owners(), but on this ring.
   std::optional<member> owner(std::string_view key) const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
 
   /// Registers a function that is called for every later change of this ring. It is the only way to
-  /// get the events of a named ring, since cluster::on_event() reports only the main ring.
+  /// get the events of a named ring, since cluster::on_event() reports only the main ring. The
+  /// member keeps the ring from then on, as after cluster::ring(service), so this may throw
+  /// too_many_rings.
   listener on_change(std::function<void(const ring_event&)> function) const;
 
   /// The pins of all present members on this ring, sorted by key and member.
@@ -74,9 +81,10 @@ class LIFERING_API routing {
   /// Pins a key, and with it the key's segment, to a member. A key that is pinned elsewhere moves
   /// directly from there to the new member.
   ///
-  /// Errors: pin_conflict if another key of the same segment is pinned to another member;
-  /// too_many_claims if the member's record is full; unknown_member also if the member doesn't
-  /// offer this ring's service. Throws empty_key, and invalid_claim if the key is too long.
+  /// Errors: pin_conflict if another key of the same segment is pinned to another member, or if
+  /// somebody pins this key elsewhere at the same time and that pin wins; too_many_claims if the
+  /// member's record is full; unknown_member also if the member doesn't offer this ring's service.
+  /// Throws empty_key, and invalid_claim if the key is too long.
   result<> pin(std::string_view key, std::string_view member,
                std::chrono::milliseconds timeout = default_timeout) const;
 

@@ -17,7 +17,7 @@ struct claim_change {
 };
 
 /// The topic of the query with which one member asks another to change its pins. The answer is
-/// empty on success, and otherwise the error message.
+/// the member's incarnation after the change, in decimal digits, or else the error message.
 inline constexpr std::string_view pin_topic = "lifering.pin";
 
 /// The first byte of such a query. The length of the ring's name follows in one byte, then that

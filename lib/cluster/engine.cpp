@@ -728,8 +728,9 @@ void engine::on_pin_request(const swim::query_received& query) {
   if (!change) return;
   post([reply, change = *change, from = query.from](engine& e) {
     e.log_(log_level::info, "Changing our pins at the request of " + base::quoted(from) + '.');
-    e.change_claims(change, [reply, max = e.state_.query_payload_max](const outcome& done) {
-      reply->send(done.reason.substr(0, max));
+    e.change_claims(change, [reply, &e](const outcome& done) {
+      reply->send(done.reason.empty() ? std::to_string(e.driver_->protocol().self()->incarnation)
+                                      : done.reason.substr(0, e.state_.query_payload_max));
     });
   });
 }

@@ -170,13 +170,14 @@ std::string heading(const std::string& name, std::string_view help, bool counter
 }
 
 /// Prometheus refuses a whole page for one label that is not UTF-8. A label may be a client's key,
-/// so all bytes that are not ASCII are written as %XX.
+/// so all bytes that are not ASCII are written as %XX, and so are control characters other than
+/// the line feed, for which the format has an escape.
 std::string ascii_only(std::string_view text) {
   constexpr std::string_view digits = "0123456789ABCDEF";
   std::string result;
   for (const char c : text) {
     const auto byte = static_cast<unsigned char>(c);
-    if (byte < 0x80 && c != '%') {
+    if ((c == '\n' || (byte >= 0x20 && byte < 0x7f)) && c != '%') {
       result += c;
     } else {
       result += {'%', digits[byte >> 4], digits[byte & 15]};

@@ -55,22 +55,26 @@ result<> require_slots(const ring_table& ring) {
 /// Asks a member to change its claims, and waits until our own ring shows the change.
 result<> ask_member(cluster& asker, const std::string& name, const std::string& request,
                     base::time_point deadline) {
-  if (!asker.members().find(name))
-    return {errc::unknown_member, "no present member is called " + base::quoted(name)};
+  const auto asked = find_member(*engine::of(asker).publisher().records(), name);
+  if (!asked) return {errc::unknown_member, "no present member is called " + base::quoted(name)};
   const auto replies =
       messenger(asker).query({std::string(pin_topic), request, {name}}, time_left(deadline));
   if (!replies) return {replies.error, replies.message};
   if (replies.value.answers.empty())
     return {errc::timed_out, base::quoted(name) + " did not answer in time"};
   // The caller has checked everything else that the member checks.
-  if (const std::string& refusal = replies.value.answers.begin()->second; !refusal.empty())
-    return {errc::too_many_claims, base::quoted(name) + " refuses: " + refusal};
+  const std::string& answer = replies.value.answers.begin()->second;
+  std::uint64_t incarnation = 0;
+  if (!base::parse_number(answer, incarnation))
+    return {errc::too_many_claims, base::quoted(name) + " refuses: " + answer};
 
-  // Our view has the change when applying it once more would make no difference.
+  // Our view has the change when applying it once more would make no difference. If somebody else
+  // undoes the change at once, we may never see it, but we then see a later record.
   const claim_change change = *read_pin_request(request);
   const auto shows_change = [&](const record_list& members) {
     const auto found = find_member(members, name);
-    if (!found) return true;  // Its claims have gone with it.
+    if (!found || found->epoch != asked->epoch) return true;  // Its claims have gone with it.
+    if (found->incarnation > incarnation) return true;
     const ring_claims known = swim::to_member(*found).claims_on(change.ring);
     ring_claims changed = known;
     change.edit(changed);
@@ -113,6 +117,10 @@ using cluster_detail::engine;
 using cluster_detail::pin_verb;
 using std::chrono::milliseconds;
 
+ring_snapshot routing::snapshot() const {
+  return engine::of(*cluster_).publisher().snapshot(service_);
+}
+
 std::optional<member> routing::owner(std::string_view key) const {
   auto first = owners(key, 1);
   return first.empty() ? std::nullopt : std::optional(std::move(first.front()));
@@ -123,7 +131,7 @@ std::vector<member> routing::owners(std::string_view key, std::size_t n) const {
 }
 
 listener routing::on_change(std::function<void(const ring_event&)> function) const {
-  cluster_->ring(service_);  // A named ring has events only once it has been asked for.
+  cluster_->ring(service_);  // A named ring has events only while it is kept.
   auto& listeners = engine::of(*cluster_).dispatcher();
   auto filtered = [service = service_, function = std::move(function)](const ring_event& change) {
     if (function && change.service == service) function(change);
@@ -134,7 +142,7 @@ listener routing::on_change(std::function<void(const ring_event&)> function) con
 std::vector<pin_status> routing::pins() const {
   std::vector<pin_status> all;
   const member_list members = cluster_->members();
-  const ring_view ring = cluster_->ring(service_);
+  const ring_snapshot ring = snapshot();
   if (!cluster_detail::require_slots(ring)) return all;
   for (const member& each : members) {
     for (const std::string& key : each.claims_on(service_).pins) {
@@ -159,7 +167,7 @@ result<> routing::pin(std::string_view key, std::string_view member, millisecond
     return {errc::unknown_member, "no member called " + base::quoted(name) +
                                       " offers the service " + base::quoted(service_)};
   }
-  const ring_snapshot ring = cluster_->ring(service_).keep();
+  const ring_snapshot ring = snapshot();
   if (auto suitable = cluster_detail::require_slots(ring); !suitable) return suitable;
   for (const pin_status& other : pins()) {
     if (other.segment != ring.segment(key) || other.key == key || other.member == name) continue;
@@ -167,11 +175,28 @@ result<> routing::pin(std::string_view key, std::string_view member, millisecond
                                     base::quoted(other.key) + ", which is pinned to " +
                                     base::quoted(other.member) + "; unpin that key first"};
   }
+  const auto ask = [&](pin_verb verb) {
+    const auto request = cluster_detail::pin_request(verb, service_, key);
+    return cluster_detail::ask_member(*cluster_, name, request, deadline);
+  };
+  const auto is_elsewhere = [&](const pin_status& pin) {
+    return pin.key == key && pin.member != name;
+  };
   // The new pin comes first, so that the key doesn't visit a third member on its way.
-  auto pinned = cluster_detail::ask_member(
-      *cluster_, name, cluster_detail::pin_request(pin_verb::pin, service_, key), deadline);
-  return pinned ? cluster_detail::unpin_elsewhere(*cluster_, service_, key, name, deadline)
-                : pinned;
+  auto done = ask(pin_verb::pin);
+  if (!done || std::ranges::none_of(pins(), is_elsewhere)) return done;
+  done = cluster_detail::unpin_elsewhere(*cluster_, service_, key, name, deadline);
+  // Somebody who pins the key at the same time may have removed our pin while we removed theirs.
+  // So both pin it again. If both pins are then there, the one that the ring ignores is withdrawn.
+  if (done) done = ask(pin_verb::pin);
+  if (!done) return done;
+  for (const pin_status& rival : pins()) {
+    if (!is_elsewhere(rival) || rival.owner != rival.member) continue;
+    if (done = ask(pin_verb::unpin); !done) return done;
+    return {errc::pin_conflict, base::quoted(key) + " was pinned to " + base::quoted(rival.member) +
+                                    " at the same time, and that pin stays"};
+  }
+  return {};
 }
 
 result<> routing::unpin(std::string_view key, milliseconds timeout) const {
@@ -195,7 +220,7 @@ result<> routing::claim(std::vector<std::uint32_t> segments, bool claims_only) c
   segments.erase(std::unique(segments.begin(), segments.end()), segments.end());
   const ring_node self{.name = on.options().name,
                        .claims = {.segments = segments, .claims_only = claims_only}};
-  throw_if(ring_detail::check_claims(cluster_->ring(service_).placement(), self));
+  throw_if(ring_detail::check_claims(snapshot().placement(), self));
   return cluster_detail::change_own_claims(on, {service_, [=](ring_claims& claims) {
                                                   claims.segments = segments;
                                                   claims.claims_only = claims_only;

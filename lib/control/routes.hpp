@@ -57,7 +57,7 @@ std::chrono::milliseconds timeout_of(const request& asked);
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
 
 /// The value of the parameter `ring`, or the empty name of the main ring. Throws status 404 unless
-/// a member offers that service, so that requests can't use up the member's named rings.
+/// a member offers that service.
 std::string ring_name_of(const context& on, const request& asked);
 
 /// The reason why this member's view of the cluster can't be trusted, such as "not running", or an

@@ -7,6 +7,8 @@
 #include <charconv>
 #include <lifering/hash.hpp>
 #include <lifering/monitor.hpp>
+#include <lifering/routing.hpp>
+#include <unordered_map>
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
@@ -17,6 +19,11 @@ namespace {
 constexpr unsigned flag_alone = 1;
 constexpr unsigned flag_changes = 2;
 constexpr std::size_t table_members_max = 0xffff;
+
+/// So many named rings can be followed at once. Each takes 1.3 MB with the default placement.
+constexpr std::size_t followed_rings_max = 64;
+/// A ring that nobody has asked or waited for in this time is no longer followed.
+constexpr std::chrono::seconds followed_time{5};
 
 /// Appends a big-endian number of `size` bytes.
 void put(std::string& to, std::uint64_t number, std::size_t size) {
@@ -29,13 +36,19 @@ void put(std::string& to, const std::string& text) {
   to += text;
 }
 
-/// A node's index in nodes() plus one, or 0 for null. The nodes of a ring lie in one array.
-std::uint16_t number_in(std::span<const ring_node* const> nodes, const ring_node* node) {
-  return static_cast<std::uint16_t>(node == nullptr ? 0 : node - nodes.front() + 1);
+/// The number of each node in the table, from 1. Null, which is no owner, has the number 0.
+using node_numbers = std::unordered_map<const ring_node*, std::uint16_t>;
+
+node_numbers number_nodes(const ring_table& ring) {
+  node_numbers numbers{{nullptr, 0}};
+  for (const ring_node* node : ring.nodes())
+    numbers.emplace(node, static_cast<std::uint16_t>(numbers.size()));
+  return numbers;
 }
 
 /// The fields from `bits` to the shared segments, which a whole table and changes have in common.
-std::string describe_members(const ring_table& ring, const member_list& members) {
+std::string describe_members(const ring_table& ring, const node_numbers& numbers,
+                             const member_list& members) {
   std::string bytes;
   put(bytes, ring.placement().segments, 1);
   put(bytes, ring.size(), 2);
@@ -57,7 +70,7 @@ std::string describe_members(const ring_table& ring, const member_list& members)
     put(bytes, each.segment, 4);
     put(bytes, each.claimants.size(), 2);
     for (const ring_node* sharer : each.claimants)
-      put(bytes, number_in(ring.nodes(), sharer), 2);
+      put(bytes, numbers.at(sharer), 2);
   }
   return bytes;
 }
@@ -116,11 +129,16 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   if (const auto reason = reason_out_of_touch(cluster_, true); !reason.empty())
     return refusal(503, "this member is " + std::string(reason) + "; ask another one");
   const std::lock_guard lock(mutex_);
-  // A cluster keeps only a few named rings, so none is made for a service that nobody offers.
+  // All services that nobody offers share one empty table, so that wrong names take no room.
   const auto offers = [&name](const member& each) { return each.services.contains(name); };
   const bool exists =
       name.empty() || sources_.contains(name) || std::ranges::any_of(cluster_.members(), offers);
-  const auto ring = exists ? cluster_.ring(name).keep() : empty_ring_;
+  if (exists && !make_room_for(name)) {
+    return refusal(503,
+                   "clients follow " + std::to_string(followed_rings_max) +
+                       " other named rings at this member, which is the limit; ask another one");
+  }
+  const auto ring = exists ? routing(cluster_, name).snapshot() : empty_ring_;
   const auto members = cluster_.members();
   const bool alone = monitor(cluster_).connectivity() == connectivity::alone;
   if (ring.placement().kind != placement_kind::slots || ring.placement().hash != nullptr ||
@@ -134,8 +152,9 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   if (alone && ring.empty())
     return refusal(503, "this member is alone and knows no owners; ask another one");
 
+  table_source& latest = exists ? sources_[name] : unoffered_;
+  latest.asked_at = std::chrono::steady_clock::now();
   // Lists of members share their elements for as long as nothing has changed.
-  source& latest = exists ? sources_[name] : unoffered_;
   if (latest.edition && latest.ring.fingerprint() == ring.fingerprint() && latest.alone == alone &&
       std::to_address(latest.members.begin()) == std::to_address(members.begin()))
     return latest.edition;
@@ -146,60 +165,69 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   };
   if (!std::ranges::all_of(ring.nodes(), is_listed))
     return latest.edition ? latest.edition : refusal(503, "the ring is changing; try again");
-  source next{ring, members, alone, {}, {}};
-  encode(next, latest);
+  table_source next{ring, members, alone, latest.asked_at};
+  next.encode(latest);
   latest = std::move(next);
   return latest.edition;
-} catch (const std::exception& error) {  // Too many named rings, or no memory.
+} catch (const std::exception& error) {  // No memory.
   return refusal(503, error.what());
 }
 
-/// Fills in `next.owners` and `next.edition`.
-void table_feed::encode(source& next, const source& previous) {
-  const auto& ring = next.ring;
-  const auto common = describe_members(ring, next.members);
-  table_edition made{.tag = tag_of(common, ring.fingerprint(), next.alone)};
+/// Forgets the named rings that are no longer followed, if that is needed to make room for this
+/// one.
+bool table_feed::make_room_for(const std::string& ring) {
+  const auto has_room = [&] { return sources_.size() - sources_.count("") < followed_rings_max; };
+  if (ring.empty() || sources_.contains(ring) || has_room()) return true;
+  const auto oldest = std::chrono::steady_clock::now() - followed_time;
+  std::erase_if(sources_, [oldest](const auto& each) { return each.second.asked_at < oldest; });
+  return has_room();
+}
+
+void table_source::encode(const table_source& previous) {
+  const node_numbers numbers = number_nodes(ring);
+  const auto common = describe_members(ring, numbers, members);
+  table_edition made{.tag = tag_of(common, ring.fingerprint(), alone)};
   if (previous.edition && previous.edition->tag == made.tag) {
-    next.owners = previous.owners;
-    next.edition = previous.edition;
+    owners = previous.owners;
+    edition = previous.edition;
     return;
   }
-  const auto respond = [&](unsigned flags, const std::string& owners) {
+  const auto respond = [&](unsigned flags, const std::string& ending) {
     response answer{.content_type = "application/octet-stream", .body = "LRT1"};
     put(answer.body, made.tag, 8);
     put(answer.body, ring.fingerprint(), 8);
-    put(answer.body, flags | (next.alone ? flag_alone : 0U), 1);
-    answer.body.append(common).append(owners);
+    put(answer.body, flags | (alone ? flag_alone : 0U), 1);
+    answer.body.append(common).append(ending);
     put(answer.body, crc32(answer.body), 4);
     return answer;
   };
 
-  const auto nodes = ring.nodes();
   const auto bits = ring.placement().segments;
-  std::string owners;
+  const std::size_t number_size = ring.size() > 255 ? 2 : 1;
+  std::string all;
   for (std::uint32_t segment = 0; segment >> bits == 0; ++segment) {
-    next.owners.push_back(number_in(nodes, ring.owner_at(segment << (32 - bits))));
-    put(owners, next.owners.back(), nodes.size() > 255 ? 2 : 1);
+    owners.push_back(numbers.at(ring.owner_at(segment << (32 - bits))));
+    put(all, owners.back(), number_size);
   }
-  made.whole = respond(0, owners);
+  made.whole = respond(0, all);
 
-  if (previous.owners.size() == next.owners.size()) {
+  if (previous.owners.size() == owners.size()) {
     std::vector<std::uint16_t> renumbered{0};
     for (const ring_node* old : previous.ring.nodes())
-      renumbered.push_back(number_in(nodes, ring.find(old->name)));
+      renumbered.push_back(numbers.at(ring.find(old->name)));
     std::string moves;
-    for (std::size_t i = 0; i < next.owners.size() && moves.size() < owners.size(); ++i) {
-      if (renumbered[previous.owners[i]] == next.owners[i]) continue;
+    for (std::size_t i = 0; i < owners.size() && moves.size() < all.size(); ++i) {
+      if (renumbered[previous.owners[i]] == owners[i]) continue;
       put(moves, i, 4);
-      put(moves, next.owners[i], 2);
+      put(moves, owners[i], 2);
     }
     made.previous_tag = previous.edition->tag;
     std::string start;
     put(start, made.previous_tag, 8);
     put(start, moves.size() / 6, 4);
-    if (moves.size() < owners.size()) made.changes = respond(flag_changes, start + moves);
+    if (moves.size() < all.size()) made.changes = respond(flag_changes, start + moves);
   }
-  next.edition = std::make_shared<table_edition>(std::move(made));
+  edition = std::make_shared<table_edition>(std::move(made));
 }
 
 /// The route for a server of the application, where a request may block its thread. The built-in

@@ -33,6 +33,19 @@ struct table_edition {
   response changes{};  ///< To the table of `previous_tag`. Without a body if `whole` is shorter.
 };
 
+/// The latest edition of a ring, and what it was made from.
+struct table_source {
+  /// Encodes `ring`, all of whose nodes must be in `members`. Fills in `owners` and `edition`.
+  void encode(const table_source& previous);
+
+  ring_snapshot ring{};
+  member_list members{};
+  bool alone = false;
+  std::chrono::steady_clock::time_point asked_at{};
+  std::vector<std::uint16_t> owners{};  ///< The owner's number, for each segment.
+  std::shared_ptr<const table_edition> edition{};
+};
+
 /// Encodes the tables of a member's rings when somebody asks for them. Thread-safe.
 class table_feed {
  public:
@@ -43,27 +56,18 @@ class table_feed {
 
   /// The current edition of a ring, which may be an error. It compares the ring and the members
   /// with those of the last call, and does not rely on events, which a slow listener can delay.
-  /// Takes about a millisecond after a change, and a microsecond otherwise.
+  /// Takes some milliseconds after a change, and a microsecond otherwise.
   std::shared_ptr<const table_edition> current(const std::string& ring);
 
  private:
-  /// The latest edition of a ring, and what it was made from.
-  struct source {
-    ring_snapshot ring;
-    member_list members;
-    bool alone = false;
-    std::vector<std::uint16_t> owners;
-    std::shared_ptr<const table_edition> edition;
-  };
-
-  static void encode(source& next, const source& previous);
+  bool make_room_for(const std::string& ring);
 
   cluster& cluster_;
   const ring_snapshot empty_ring_ =
       hash_ring({.kind = placement_kind::slots, .segments = 10}).snapshot();
   std::mutex mutex_;
-  std::map<std::string, source> sources_;  ///< By the name of the ring.
-  source unoffered_;  ///< Stands for the rings of all services that nobody offers.
+  std::map<std::string, table_source> sources_;  ///< By the name of the ring.
+  table_source unoffered_;  ///< Stands for the rings of all services that nobody offers.
 };
 
 }  // namespace lifering::control

@@ -1,5 +1,6 @@
 // Pins, dedicated members, named rings and slow start, on a network in memory.
 #include <algorithm>
+#include <future>
 #include <lifering/monitor.hpp>
 #include <lifering/routing.hpp>
 #include <lifering/testing.hpp>
@@ -71,6 +72,29 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
   CHECK_THROWS(routing(b).pin("", "a"));
   REQUIRE(routing(b).unpin("big", long_enough));
   CHECK(b.ring().fingerprint() == unpinned);
+}
+
+TEST_CASE("of two pins of one key at the same time, one stays", "[cluster][routing][long]") {
+  site all;
+  cluster& a = all.add(all.options_of("a"));
+  cluster& b = all.add(all.options_of("b"));
+  all.add(all.options_of("c"));
+  all.add(all.options_of("d"));
+  for (const std::string before : {"", "a", "c", "d", "", "a", "c", "d"}) {
+    CAPTURE(before);
+    REQUIRE((before.empty() ? routing(a).unpin("big", long_enough)
+                            : routing(a).pin("big", before, long_enough)));
+    REQUIRE(a.agreed(long_enough));
+    auto other =
+        std::async(std::launch::async, [&] { return routing(b).pin("big", "d", long_enough); });
+    const result<> to_c = routing(a).pin("big", "c", long_enough), to_d = other.get();
+    for (const result<>& each : {to_c, to_d})
+      CHECK((each || each.error == errc::pin_conflict));
+    REQUIRE(a.agreed(long_enough));
+    const auto pins = routing(a).pins();
+    REQUIRE_FALSE(pins.empty());
+    CHECK(((pins[0].owner == "c" && to_c) || (pins[0].owner == "d" && to_d)));
+  }
 }
 
 TEST_CASE("a dedicated member takes only its pins, which fall back when it goes",

@@ -1,4 +1,5 @@
 // Clients that are not members: GET /ring/table, ring_client, and the client in Python.
+#include <netinet/in.h>
 #include <sys/socket.h>
 
 #include <atomic>
@@ -16,6 +17,7 @@
 #include "client/table.hpp"
 #include "control/json.hpp"
 #include "control/server/listener.hpp"
+#include "control/table_feed.hpp"
 #include "support.hpp"
 #include "support/thrown_by.hpp"
 
@@ -99,7 +101,8 @@ std::string with_right_checksum(std::string table) {
 /// A server that answers every request with the bytes that it was last given.
 class scripted_server {
  public:
-  explicit scripted_server(const std::string& path) : listener_(path) {}
+  /// `listening` is a non-blocking socket, and must outlive the server.
+  explicit scripted_server(int listening) : listening_(listening) {}
 
   void answer_with(const std::string& bytes) {
     const std::lock_guard lock(mutex_);
@@ -115,7 +118,7 @@ class scripted_server {
  private:
   void serve(const std::stop_token& stop) {
     for (; !stop.stop_requested(); std::this_thread::sleep_for(2ms)) {
-      const int accepted = ::accept4(listener_.socket(), nullptr, nullptr, SOCK_CLOEXEC);
+      const int accepted = ::accept4(listening_, nullptr, nullptr, SOCK_CLOEXEC);
       if (accepted < 0) continue;
       const lifering::base::descriptor client(accepted);
       char request[4096];
@@ -126,7 +129,7 @@ class scripted_server {
     }
   }
 
-  const lifering::control::listener listener_;
+  const int listening_;
   std::mutex mutex_;
   std::string bytes_;
   std::atomic<int> answered_ = 0;
@@ -139,7 +142,8 @@ const std::string status_200 = "HTTP/1.1 200 OK\r\n\r\n";
 
 TEST_CASE("the client gives the answers that the specification's test vectors state") {
   const scratch_folder folder;
-  scripted_server server(folder / "s");
+  const lifering::control::listener listener(folder / "s");
+  scripted_server server(listener.socket());
   const auto tables = specified_tables();
   server.answer_with(status_200 + tables[0]);
   const lifering::ring_client client({.members = {folder / "s"}});
@@ -206,7 +210,8 @@ TEST_CASE("every truncated or damaged table is refused") {
 
 TEST_CASE("a client keeps its table when the answers are malformed", "[long]") {
   const scratch_folder folder;
-  scripted_server server(folder / "s");
+  const lifering::control::listener listener(folder / "s");
+  scripted_server server(listener.socket());
   const auto tables = specified_tables();
   server.answer_with(status_200 + tables[0]);
   const lifering::ring_client client({.members = {folder / "s"}, .timeout = 60s});
@@ -413,20 +418,92 @@ TEST_CASE("the ring of a service that nobody offers is empty, and uses up no nam
   CHECK(eventually([&] { return members_of("99") == 1; }));
 }
 
-TEST_CASE("with more than 255 members, an owner takes two bytes") {
-  auto bytes = from_hex(
-      "4c525431"
-      "1111111111111111"
-      "0123456789abcdef"
-      "0001"
-      "0100");
-  for (int i = 0; i < 256; ++i)
-    bytes += '\4' + std::to_string(1000 + i) + std::string(3, '\0');
-  bytes += from_hex(
-      "00000000"
-      "0100"
-      "0001"
-      "00000000");
-  const auto table = parse_table(with_right_checksum(bytes), {}).or_throw();
-  CHECK(table.owners == std::vector<std::uint16_t>{256, 1});
+TEST_CASE("no number of requests uses up the named rings of the application") {
+  served_cluster all;
+  auto given = all.options('a');
+  given.control = {};
+  given.placement.segments = 10;
+  lifering::cluster member(given);
+  const lifering::control::handler handle(member);
+  member.start();
+  const auto offer = [&](int number) {
+    const auto name = "service-" + std::to_string(number);
+    member.update({.services = {{name, "a:" + std::to_string(number)}}});
+    return name;
+  };
+  for (int i = 1; i <= 70; ++i) {
+    const auto name = offer(i);
+    for (const char* path : {"/ring", "/pins"})
+      REQUIRE(handle({"GET", path, {{"ring", name}}}).status == 200);
+    CHECK_THAT(handle({"GET", "/owner", {{"ring", name}, {"key", "k"}}}).body,
+               Contains("\"a:" + std::to_string(i) + '"'));
+    // Only the latest tables are remembered, and the first 64 may all still be in use.
+    const auto table = handle({"GET", "/ring/table", {{"ring", name}}});
+    if (i <= 64 || table.status == 200) {
+      CHECK(parse_table(table.body, {}).or_throw().members.size() == 1);
+    } else {
+      CHECK_THAT(table.body, Contains("clients follow 64 other named rings"));
+    }
+  }
+  CHECK(handle({"GET", "/ring/table"}).status == 200);
+  for (int i = 101; i <= 164; ++i)
+    REQUIRE(member.ring(offer(i)).size() == 1);
+  CHECK(thrown_by([&] { member.ring("one more"); }) == lifering::errc::too_many_rings);
+  CHECK(lifering::routing(member, offer(165)).snapshot().size() == 1);
+}
+
+TEST_CASE("tables and changes name the ring's owners on both sides of 255 members") {
+  lifering::hash_ring ring(lifering::placement_options::slots(12));
+  lifering::control::table_source before;
+  lifering::client_detail::table held;
+  for (const std::size_t size : {254U, 255U, 256U, 257U, 270U, 255U}) {
+    CAPTURE(size);
+    // New members come first by name, so that all others get new numbers. The last two share a
+    // segment.
+    std::vector<lifering::member> members(size);
+    std::vector<lifering::ring_node> nodes;
+    for (std::size_t i = 0; i < size; ++i) {
+      members[i].name = std::to_string(2000 - size + i);
+      nodes.push_back({members[i].name});
+      if (i >= size - 2) nodes.back().claims.segments = {5};
+    }
+    ring.assign(nodes);
+    lifering::control::table_source now{ring.snapshot(), lifering::member_list(members)};
+    now.encode(before);
+
+    const auto whole = parse_table(now.edition->whole.body, {}).or_throw();
+    const auto name_of = [&](std::size_t number) { return whole.members.at(number - 1).name; };
+    for (std::uint32_t segment = 0; segment < 1 << 12; ++segment) {
+      if (name_of(whole.owners.at(segment)) != now.ring.owner_at(segment << 20)->name)
+        FAIL("segment " << segment << " has the wrong owner");
+    }
+    CHECK(name_of(whole.shared.at(5).at(1)) == now.ring.claim_of(5)->claimants[1]->name);
+    if (before.edition)
+      CHECK(parse_table(now.edition->changes.body, held).or_throw().owners == whole.owners);
+    before = now;
+    held = whole;
+  }
+}
+
+TEST_CASE("a client finds a member by a host name, and goes on after a name that is unknown") {
+  const std::string unknown = "nowhere.onion:80";  // Resolvers refuse it without asking a server.
+  const lifering::ring_client lost({.members = {unknown}});
+  REQUIRE(eventually([&] { return !lost.last_error(); }));
+  CHECK(lost.last_error().error == lifering::errc::unreachable);
+  CHECK_THAT(lost.last_error().message, Contains("no table from " + unknown));
+
+  // The name localhost stands for 127.0.0.1, where only the kernel knows a free port.
+  const lifering::base::descriptor socket(
+      ::socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+  sockaddr_in address{AF_INET, 0, {htonl(INADDR_LOOPBACK)}, {}};
+  socklen_t size = sizeof address;
+  REQUIRE(::bind(socket.get(), reinterpret_cast<sockaddr*>(&address), size) == 0);
+  REQUIRE(::listen(socket.get(), 16) == 0);
+  REQUIRE(::getsockname(socket.get(), reinterpret_cast<sockaddr*>(&address), &size) == 0);
+  const auto known = "localhost:" + std::to_string(ntohs(address.sin_port));
+  scripted_server server(socket.get());
+  server.answer_with(status_200 + specified_tables()[0]);
+  const lifering::ring_client client({.members = {unknown, known}});
+  REQUIRE(client.wait_for_table(agent_patience));
+  CHECK(client.ring().fingerprint() == 0x0123456789abcdef);
 }

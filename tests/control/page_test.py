@@ -86,6 +86,23 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
         ["Fill"], ["0.26"], ["Cache", "Hits", "Misses"], ["users", "1,234,567", "2"], [HOSTILE, "1", ""]]
     assert not browser.exceptions, browser.exceptions
 
+# A named ring has its own picture, members, pins and owners.
+with Browser() as browser, Cluster(sys.argv[1]) as cluster:
+    cluster.start("web")
+    cluster.start("old", "--named-service", "history=10.0.0.1:1")
+    cluster.start("new", "--named-service", "history=10.0.0.2:2", "--named-pin", "history=acme")
+    browser.open(cluster.url + "?key=acme")
+    browser.await_text("h1", "All 3 members agree")
+    browser.await_text("#ring", "old: 33")
+    browser.evaluate("""const menu = document.getElementById('service');
+        menu.value = 'history'; menu.dispatchEvent(new Event('change'))""")
+    for selector, text in [("#members-title", "Members that offer history"), ("#ring", "old: 50"), ("#members", "10.0.0.2:2"),
+                           ("#answer", "new has it. Next in line: old."), ("#services", "historyacme"),
+                           ("h1", "All 3 members agree")]:
+        browser.await_text(selector, text)
+    assert browser.evaluate("[...document.querySelectorAll('#members tbody th')].map(cell => cell.textContent)") == ["new", "old"]
+    assert not browser.exceptions, browser.exceptions
+
 # The read token, as the browser's password, opens the page and its stream of events.
 with Browser() as browser, Cluster(sys.argv[1]) as cluster, tempfile.NamedTemporaryFile("w") as token:
     print("token-for-reading", file=token, flush=True)

@@ -37,7 +37,12 @@ int run_ready(const invocation& call) {
 int run_pin(const invocation& call) {
   const auto answer = post_with_timeout(
       call, "/pin", {{"key", call.words[0]}, {"member", call.words[1]}, {"ring", call.ring}});
-  return print_new_owner(call, answer, " is pinned to " + call.words[1]);
+  print_new_owner(call, answer, " is pinned to " + call.words[1]);
+  if (call.as_json) return 0;
+  if (answer.at("owner") != call.words[1])
+    print(call, answer, "A pin counts only while its member is serving and has a weight.");
+  return print(call, answer,
+               "The pin ends when " + call.words[1] + " restarts, unless its options have it too.");
 }
 
 int run_unpin(const invocation& call) {

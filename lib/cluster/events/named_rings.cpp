@@ -1,5 +1,6 @@
 #include "cluster/events/named_rings.hpp"
 
+#include <algorithm>
 #include <chrono>
 #include <utility>
 
@@ -11,6 +12,21 @@ ring_view named_rings::view(std::string_view service) {
   named_ring* const found = find(service);
   const auto pin = (found != nullptr ? *found : add(service)).published.acquire();
   return ring_detail::snapshot::as_view(pin.state, pin.hazard);
+}
+
+ring_snapshot named_rings::build(std::string_view service, const roster::list& members) {
+  const std::lock_guard lock(cache_mutex_);
+  const auto found = std::ranges::find(cache_, service, &cached_ring::service);
+  if (found != cache_.end()) {
+    cache_.splice(cache_.begin(), cache_, found);
+  } else {
+    cache_.push_front({std::string(service), {}, ring_detail::snapshot::make_empty(placement_)});
+    if (cache_.size() > rings_max) cache_.pop_back();
+  }
+  cached_ring& cached = cache_.front();
+  if (cached.members != members) cached.ring = successor(cached.ring, service, *members);
+  cached.members = members;
+  return cached.ring->keep();
 }
 
 named_rings::named_ring* named_rings::find(std::string_view service) const noexcept {
@@ -48,17 +64,25 @@ void named_rings::update(const roster::list& members, std::vector<ring_event>& e
   }
 }
 
-std::optional<ring_event> named_rings::rebuild(named_ring& ring, const record_list& members) const {
+/// The ring of these members, which is `current` itself if nothing has changed.
+named_rings::snapshot_ptr named_rings::successor(const snapshot_ptr& current,
+                                                 std::string_view service,
+                                                 const record_list& members) const {
   placement_options placement = placement_;
-  auto nodes = ring_nodes(members, ring.service, placement);
+  auto nodes = ring_nodes(members, service, placement);
+  const auto start =
+      placement == current->placement() ? current : ring_detail::snapshot::make_empty(placement);
+  return start->successor(std::move(nodes), current->version() + 1);
+}
+
+std::optional<ring_event> named_rings::rebuild(named_ring& ring, const record_list& members) const {
   const auto current = ring.published.latest();
-  const bool has_same_placement = placement == current->placement();
-  const auto next = (has_same_placement ? current : ring_detail::snapshot::make_empty(placement))
-                        ->successor(std::move(nodes), current->version() + 1);
+  const auto next = successor(current, ring.service, members);
   if (next == current) return std::nullopt;
   ring.published.publish(next);
   const ring_snapshot before = current->keep();
   const ring_snapshot after = next->keep();
+  const bool has_same_placement = next->placement() == current->placement();
   const auto moved = has_same_placement ? next->moved() : diff(before, after).moved();
   return ring_event{.time = std::chrono::system_clock::now(),
                     .version = next->version(),

@@ -5,6 +5,7 @@
 #include <atomic>
 #include <cstddef>
 #include <lifering/event.hpp>
+#include <list>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -18,8 +19,10 @@
 
 namespace lifering::cluster_detail {
 
-/// A ring is built when somebody first asks for it, and kept up to date from then on. So services
-/// whose ring nobody uses cost neither memory nor time, however many of them the peers announce.
+/// A ring is *kept* once the application has asked for a view of it: from then on it is rebuilt
+/// with every change, and has events. Any other ring is built only when somebody reads it. So
+/// services whose ring nobody uses cost neither memory nor time, however many of them the peers
+/// announce.
 class named_rings {
  public:
   static constexpr std::size_t rings_max = 64;
@@ -30,7 +33,12 @@ class named_rings {
   /// Any thread. Takes no lock unless the ring has to be built. Throws if it would be one too many.
   ring_view view(std::string_view service);
 
-  /// Whether any ring has been asked for. Any thread.
+  /// Returns the ring of these members without keeping it. The latest `rings_max` results are
+  /// cached, so that a call is quick unless the members have changed. Any thread.
+  ring_snapshot build(std::string_view service, const roster::list& members);
+
+  /// Whether that ring, or any ring, is kept. Any thread.
+  bool keeps(std::string_view service) const noexcept { return find(service) != nullptr; }
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
 
   /// Publishes the rings of these members, and appends an event for each ring that has changed.
@@ -45,7 +53,17 @@ class named_rings {
     ring_detail::publication<ring_detail::snapshot> published;
   };
 
+  using snapshot_ptr = std::shared_ptr<const ring_detail::snapshot>;
+
+  struct cached_ring {
+    std::string service;
+    roster::list members;
+    snapshot_ptr ring;
+  };
+
   named_ring* find(std::string_view service) const noexcept;
+  snapshot_ptr successor(const snapshot_ptr& current, std::string_view service,
+                         const record_list& members) const;
   named_ring& add(std::string_view service);
   std::optional<ring_event> rebuild(named_ring& ring, const record_list& members) const;
 
@@ -57,6 +75,9 @@ class named_rings {
 
   std::mutex mutex_;  ///< Held to add a ring, to change one, and for `members_`.
   roster::list members_ = std::make_shared<const record_list>();
+
+  std::mutex cache_mutex_;
+  std::list<cached_ring> cache_;  ///< The most recently used comes first.
 };
 
 }  // namespace lifering::cluster_detail

@@ -54,10 +54,20 @@ member_list publisher::members() const {
   return result;
 }
 
+ring_snapshot publisher::snapshot(std::string_view service) const {
+  return keeps(service) ? ring(service).keep() : named_.build(service, records());
+}
+
 std::vector<member> publisher::owners(std::string_view key, std::size_t n,
                                       std::string_view service) const {
   std::vector<member> result;
-  if (!service.empty()) ring(service);  // If it has to be built, that happens without the lock.
+  if (!keeps(service)) {
+    const roster::list present = records();
+    const ring_snapshot built = named_.build(service, present);
+    for (const ring_node* node : built.owners(key, n))
+      result.push_back(swim::to_member(*find_member(*present, node->name)));
+    return result;
+  }
   // Under the lock the ring is that of `records_`, or already that of `incoming_`.
   const std::lock_guard lock(mutex_);
   const auto view = ring(service);

@@ -55,6 +55,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   ring_view ring(std::string_view service) const {
     return service.empty() ? ring_.view() : named_.view(service);
   }
+  ring_snapshot snapshot(std::string_view service) const;  ///< See routing::snapshot().
   lifering::connectivity connectivity() const noexcept { return connectivity_; }
   roster::list records() const;
   member_list members() const;
@@ -112,6 +113,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   void disconnect();
 
  private:
+  bool keeps(std::string_view service) const { return service.empty() || named_.keeps(service); }
   void start_gathering(base::duration last_build);
   base::time_point due() const;
   bool hand_to_builder();

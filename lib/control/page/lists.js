@@ -23,13 +23,13 @@ const columns = [
   { title: 'Round trip', value: m => m.rtt && `${(m.rtt / 1000).toFixed(1)} ms`, style: 'number' },
 ];
 
-function showMembers({ members, self, now, fingerprint }, expanded) {
+function showMembers({ members, now, fingerprint }, expanded) {
   const urgency = m => isTroubled(m) ? 0 : conditionOf(m) === 'serving' ? 2 : 1;
   const rows = [...members].sort((a, b) => urgency(a) - urgency(b) || compareNames(a.name, b.name));
   const filled = columns.filter(({ value }) => rows.some(m => value(m, now)));
-  const equal = filled.filter(({ value, common }) => common && rows.length > 1 && rows.every(m => value(m) === value(self)));
+  const equal = filled.filter(({ value, common }) => common && rows.length > 1 && rows.every(m => value(m) === value(rows[0])));
   const shown = filled.filter(column => !equal.includes(column));
-  show('common', equal.length > 0 && words`All have ${series(equal.map(c => `${c.title.toLowerCase()} ${c.value(self)}`))}. `,
+  show('common', equal.length > 0 && words`All have ${series(equal.map(c => `${c.title.toLowerCase()} ${c.value(rows[0])}`))}. `,
     `The ring is ${fingerprint}.`);
   show('members',
     html('thead', {}, html('tr', {},

@@ -5,7 +5,7 @@ const answerTimeoutMs = 5000;
 const eventsMax = 200;
 const settleSeconds = 3;  // Rings differ while an update travels. Only a difference that lasts is a fault.
 
-const state = { view: null, answeredAt: 0, stale: false, events: [], lookup: null, metrics: [], expanded: false };
+const state = { view: null, namedView: null, answeredAt: 0, stale: false, events: [], lookup: null, metrics: [], expanded: false };
 
 // If the page's URL contains a password, fetch() refuses relative URLs. So they are resolved against a URL without one.
 const addressOf = path => new URL(path, location.origin + location.pathname);
@@ -30,6 +30,16 @@ function makeView(listing, ring, before) {
     suspects: members.filter(m => m.state === 'suspect') };
 }
 
+// The view of a named ring has only the members that offer its service, with their shares of that ring.
+function makeNamedView(view, service, ring) {
+  const shares = new Map(Object.entries(ring.shares));
+  const members = view.members.filter(m => shares.has(m.name)).map(member => {
+    const [share, fullShare] = shares.get(member.name);
+    return { ...member, share, fullShare, service: member.services?.[service] };
+  });
+  return { ...view, service, members, fingerprint: ring.fingerprint, suspects: members.filter(m => m.state === 'suspect') };
+}
+
 function answerOf(lookup) {
   if (!lookup) return 'Type one to see its owner and who is next in line.';
   const [owner, ...next] = lookup.owners.map(named);
@@ -38,7 +48,8 @@ function answerOf(lookup) {
     lookup.previous && words` ${named(lookup.previous.name)} had it until ${timeOfDay(lookup.previous.until)}.`];
 }
 
-// Offers the named rings for the lookup. The list is replaced only when it changes, so that an open menu stays open.
+// Offers the named rings for the picture, the table of members and the lookup. The list is replaced only when it
+// changes, so that an open menu stays open.
 function showRingNames(members) {
   const menu = byId('service'), chosen = menu.value;
   const names = ['', ...new Set(members.flatMap(m => Object.keys(m.services ?? {})))].sort();
@@ -61,12 +72,14 @@ function render() {
     showVerdict(verdictOn(view));
   }
   show('viewpoint', words`${html('b', {}, named(view.cluster))} as ${named(view.self.name)} sees it`);
-  show('caption', captionOf(view));
+  const chosen = state.namedView ?? view;
+  show('caption', captionOf(chosen));
+  show('members-title', chosen.service ? words`Members that offer ${named(chosen.service)}` : 'Members');
   showRingNames(view.present);
   show('answer', answerOf(lookup));
-  showRing(view.members, lookup?.owners ?? []);
+  showRing(chosen.members, lookup?.owners ?? []);
   showEvents(state.events, view);
-  showMembers(view, state.expanded);
+  showMembers(chosen, state.expanded);
   showServices(state.metrics);
 }
 
@@ -76,13 +89,15 @@ async function load() {
   // A named ring disappears with its last member. That must not look as if this member didn't answer.
   const lookUp = () => !service ? get(`owner?${new URLSearchParams({ key })}`)
     : get(`owner?${new URLSearchParams({ key, ring: service })}`).then(found => ({ ...found, ring: service }), () => null);
-  const [listing, ring, { metrics }, lookup] = await Promise.all(
-    [get('members'), get('ring'), get('services'), key ? lookUp() : null]);
+  const [listing, ring, { metrics }, lookup, namedRing] = await Promise.all(
+    [get('members'), get('ring'), get('services'), key ? lookUp() : null,
+      service ? get(`ring?${new URLSearchParams({ ring: service })}`).catch(() => null) : null]);
   if (lookup && lookup.key === state.lookup?.key && lookup.ring === state.lookup.ring) {
     const { owner, previous } = state.lookup;
     lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: listing.now };
   }
-  Object.assign(state, { view: makeView(listing, ring, state.view), lookup, metrics, answeredAt: Date.now() });
+  const view = makeView(listing, ring, state.view), namedView = namedRing && makeNamedView(view, service, namedRing);
+  Object.assign(state, { view, namedView, lookup, metrics, answeredAt: Date.now() });
 }
 
 let loading = false, outdated = false;
