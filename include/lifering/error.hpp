@@ -79,7 +79,7 @@ enum class errc {
   // Pins, claims and named rings.
   invalid_claim,    ///< A pinned key or a claimed segment is outside its range.
   too_many_claims,  ///< The member's record has no room for more pins or claims.
-  pin_conflict,     ///< Another key of the same segment is pinned to another member.
+  pin_conflict,     ///< The key, or another one of its segment, is pinned to another member.
   too_many_rings,   ///< This member uses 64 named rings already.
 };
 

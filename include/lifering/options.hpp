@@ -286,10 +286,19 @@ struct LIFERING_API options {
 
   /// The keys that are pinned to this member from its start, such as `{{"big-tenant"}}`; see
   /// <lifering/claims.hpp>. routing::pin() and unpin() can change them while the process runs.
+  /// They apply again at every start, except for a key that has been pinned to another member.
   std::vector<pinned_key> pins{};
 
   /// Whether this member takes only the keys that are pinned to it, on every ring.
   bool dedicated = false;
+
+  /// A file in which we keep the keys that routing::pin() has pinned to this member, and whether
+  /// routing::dedicate() has dedicated it, so that both survive a restart. They apply in addition
+  /// to `pins` and `dedicated`. Give each member a file of its own. Empty: no file.
+  ///
+  /// A separate thread replaces the file atomically before those calls return. If the file can't be
+  /// written, is damaged or belongs to another member, we log a warning and run without it.
+  std::string pins_file{};
 
   /// Whether we own keys before we have joined another member. True suits a cache, which is useful
   /// without peers. Choose false if a member that can't reach its seeds must not take all keys. Our
@@ -340,6 +349,11 @@ struct LIFERING_API options {
   /// start() checks and opens it, and the destructor closes it. Needs the library
   /// lifering::control; lifering/control.hpp says who may ask what. Empty: nowhere.
   control_address control{};
+
+  /// The named ring that a request to `control` means if it names none. Set it if the application
+  /// places all its keys by one named ring, so that operators and outside clients are not answered
+  /// from a ring that it doesn't use. It doesn't affect cluster::ring(). Empty: the main ring.
+  std::string control_ring{};
 
   /// The secret that a TCP client of `control` needs for everything but GET /ready and GET
   /// /metrics, also on loopback. It has 16 to 255 visible ASCII characters, which should be random.

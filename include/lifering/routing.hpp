@@ -31,7 +31,7 @@ struct pin_status {
   std::uint32_t segment = 0;  ///< The key's segment, all of whose keys move with it.
 
   /// The member that owns the key now, or empty if none does. It differs from `member` while that
-  /// is not serving or has the weight 0, and if another member has pinned the same segment.
+  /// is not serving or has the weight 0, and if another member's pin of the same segment wins.
   std::string owner;
 };
 
@@ -43,8 +43,10 @@ LIFERING_API std::string to_string(const pin_status& pin);
 /// and errors apply here too.
 ///
 /// A pin is stored in the record of the member to which the key is pinned, and nowhere else. So it
-/// has no effect while that member is drained or failed, and ends with that member's process. Use
-/// `options::pins` and `options::dedicated` for what is to survive a restart.
+/// has no effect while that member is drained or failed. It ends with that member's process, unless
+/// the member has `options::pins_file`. The latest pin of a key wins, and a member drops its own
+/// pin as soon as it sees a later one in effect, also when it returns from a restart or a
+/// partition.
 ///
 /// pin(), unpin() and dedicate() may be called on any member. They ask the members concerned, and
 /// wait until our own ring shows the change; cluster::agreed() then waits for all others. Their
@@ -79,10 +81,10 @@ class LIFERING_API routing {
   // Pins.
 
   /// Pins a key, and with it the key's segment, to a member. A key that is pinned elsewhere moves
-  /// directly from there to the new member.
+  /// directly from there to the new member, as soon as that is serving and has a weight.
   ///
   /// Errors: pin_conflict if another key of the same segment is pinned to another member, or if
-  /// somebody pins this key elsewhere at the same time and that pin wins; too_many_claims if the
+  /// somebody changes this key's pin at the same time and that change wins; too_many_claims if the
   /// member's record is full; unknown_member also if the member doesn't offer this ring's service.
   /// Throws empty_key, and invalid_claim if the key is too long.
   result<> pin(std::string_view key, std::string_view member,
@@ -90,6 +92,9 @@ class LIFERING_API routing {
 
   /// Removes a key's pin, so that the key goes back to the member that the hash chooses. It is no
   /// error if the key is not pinned.
+  ///
+  /// Errors: unreachable if a failed member has a pin of the key, which would return with that
+  /// member; the pins of all others are removed then. Members that have left are not considered.
   result<> unpin(std::string_view key, std::chrono::milliseconds timeout = default_timeout) const;
 
   /// Makes a member take only what is pinned to it, or ends that. It applies to all rings alike.

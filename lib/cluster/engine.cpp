@@ -217,11 +217,16 @@ void engine::end_start() {
 std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
   std::shared_ptr<void> control_server;  // Opened first, so that it misses no event.
   if (auto found = options_.control.open(owner, control_server)) return found;
+  swim::record_ptr first_record = state_.self;
+  if (!options_.pins_file.empty()) {
+    pins_file_ = std::make_unique<pins_file>(options_, log_);
+    first_record = pins_file_->restore(first_record);
+  }
   {  // Our first record has the first step of a slow start already.
     warm_up_.advance(role_.phase == member_phase::serving, steady_now());
     role_ = effective_role();
     const std::lock_guard lock(mutex_);
-    state_.self = with_own_role(state_.self);
+    state_.self = with_own_role(first_record);
   }
   auto settings = driver_options(towards);
   if (const auto given = net::advertise_text::parse(options_.advertise)) {
@@ -704,6 +709,45 @@ void engine::advance_health() {
     schedule(timers_->health, deadline, [](engine& e) { e.advance_health(); });
 }
 
+// --- Our pins ---
+
+/// The answer is sent after our rings have changed, so it carries their new fingerprint. The asker
+/// can then call agreed() without a race. It also waits for the pins file, so that no crash undoes
+/// a change that we have confirmed.
+void engine::on_pin_request(const swim::query_received& query) {
+  const auto reply = std::make_shared<responder>(weak_from_this(), query.ticket);
+  const auto change = read_pin_request(query.payload);
+  if (!change) return;
+  post([reply, change = *change, from = query.from](engine& e) {
+    e.log_(log_level::info, "Changing our pins at the request of " + base::quoted(from) + '.');
+    e.change_claims(change, [reply, &e](const outcome& done) {
+      if (!done.reason.empty())
+        return reply->send(done.reason.substr(0, e.state_.query_payload_max));
+      const auto& self = *e.driver_->protocol().self();
+      const auto confirm = [reply, answer = std::to_string(self.incarnation)] {
+        reply->send(answer);
+      };
+      e.pins_file_ ? e.pins_file_->save(self, confirm) : confirm();
+    });
+  });
+}
+
+void engine::drop_replaced_pins() {
+  const auto members = state_.members;
+  for (const auto& [ring, claims] : swim::to_member(*state_.self).claims) {
+    for (const auto& pin : claims.pins) {
+      const std::string& key = pin.first;
+      if (std::ranges::count(with_replaced_pin(*members, ring, key), options_.name) == 0) continue;
+      log_(log_level::info,
+           "Dropping our pin of " + base::quoted(key) + ", since another member has a later one.");
+      change_claims({ring, [key](ring_claims& own) { own.pins.erase(key); }},
+                    [this](const outcome&) {
+                      if (pins_file_) pins_file_->save(*driver_->protocol().self(), [] {});
+                    });
+    }
+  }
+}
+
 // --- Queries and inspections ---
 
 void engine::on_query(const swim::query_received& query) {
@@ -718,21 +762,6 @@ void engine::on_query(const swim::query_received& query) {
     to->send(std::move(payload));
   };
   dispatcher_->push(incoming_query{query.from, query.topic, query.payload, max, respond});
-}
-
-/// The answer is sent after our rings have changed, so it carries their new fingerprint. The asker
-/// can then call agreed() without a race.
-void engine::on_pin_request(const swim::query_received& query) {
-  const auto reply = std::make_shared<responder>(weak_from_this(), query.ticket);
-  const auto change = read_pin_request(query.payload);
-  if (!change) return;
-  post([reply, change = *change, from = query.from](engine& e) {
-    e.log_(log_level::info, "Changing our pins at the request of " + base::quoted(from) + '.');
-    e.change_claims(change, [reply, &e](const outcome& done) {
-      reply->send(done.reason.empty() ? std::to_string(e.driver_->protocol().self()->incarnation)
-                                      : done.reason.substr(0, e.state_.query_payload_max));
-    });
-  });
 }
 
 void engine::inspect(const endpoint& address, inspection_handler done) {
@@ -817,6 +846,8 @@ void engine::commit() {
   next.ring_changes = roster_.take_ring_changes();
   next.services_digest = roster_.services_digest();
   if (next.members == state_.members && next.can_wait()) return;
+  if (next.members != state_.members && !state_.self->text(swim::text_field::claims).empty())
+    post([](engine& e) { e.drop_replaced_pins(); });
   {
     const std::lock_guard lock(mutex_);
     state_.members = next.members;

@@ -25,12 +25,13 @@
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/publisher.hpp"
 #include "cluster/events/roster.hpp"
+#include "cluster/files/peers_file.hpp"
+#include "cluster/files/pins_file.hpp"
 #include "cluster/forked.hpp"
 #include "cluster/health.hpp"
 #include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
 #include "cluster/measurements.hpp"
-#include "cluster/peers_file.hpp"
 #include "cluster/status_log.hpp"
 #include "cluster/warm_up.hpp"
 #include "net/driver.hpp"
@@ -238,9 +239,12 @@ class engine : public std::enable_shared_from_this<engine> {
   void refresh_tombstones();
   void tick();
 
+  // Our pins.
+  void on_pin_request(const swim::query_received& query);
+  void drop_replaced_pins();
+
   // Queries and inspections.
   void on_query(const swim::query_received& query);
-  void on_pin_request(const swim::query_received& query);
   void on_inspection_ended(const swim::inspection_ended& ended);
 
   const fork_detector process_;
@@ -292,6 +296,7 @@ class engine : public std::enable_shared_from_this<engine> {
   };
   std::optional<timers> timers_;
   std::unique_ptr<peers_file> peers_file_;
+  std::unique_ptr<pins_file> pins_file_;
   roster roster_;
   batch batch_;
   std::map<swim::command_id, std::unique_ptr<operation>> operations_;

@@ -11,7 +11,7 @@ void add_claim_metrics(const member& of, std::vector<service_metric>& to) {
   const bool takes_keys = of.phase == member_phase::serving && !of.weight.owns_nothing();
   for (const auto& [ring, claims] : of.claims) {
     const double counts = takes_keys && (ring.empty() || of.services.contains(ring)) ? 1 : 0;
-    for (const std::string& key : claims.pins) {
+    for (const auto& [key, generation] : claims.pins) {
       to.push_back({"routing_pin",
                     "A pinned key: 1 while its member takes keys, else 0.",
                     {{"key", key}, {"member", of.name}, {"ring", ring}},

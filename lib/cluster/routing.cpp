@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <lifering/messenger.hpp>
 #include <lifering/routing.hpp>
-#include <tuple>
 
 #include "cluster/claim_change.hpp"
 #include "cluster/request.hpp"
@@ -13,25 +12,75 @@
 namespace lifering {
 namespace cluster_detail {
 
-std::string pin_request(pin_verb verb, std::string_view ring, std::string_view key) {
-  return std::string{static_cast<char>(verb), static_cast<char>(ring.size())}.append(ring).append(
-      key);
+namespace {
+
+std::optional<std::uint64_t> generation_of_pin(const member& at, std::string_view ring,
+                                               std::string_view key) {
+  const auto pins = at.claims_on(ring).pins;
+  const auto found = pins.find(key);
+  return found == pins.end() ? std::nullopt : std::optional(found->second);
+}
+
+struct held_pin {
+  std::string member;
+  std::uint64_t generation;
+  bool is_in_effect;  ///< Its member takes keys on this ring.
+};
+
+/// The pins of one key in the order in which a ring ranks them, the latest first.
+std::vector<held_pin> pins_of(const record_list& members, std::string_view ring,
+                              std::string_view key) {
+  std::vector<held_pin> pins;
+  for (const auto& record : members) {
+    // This spares us the decoding of nearly all records.
+    if (record->text(swim::text_field::claims).find(key) == std::string_view::npos) continue;
+    const member each = swim::to_member(*record);
+    const bool takes_keys = each.phase == member_phase::serving && !each.weight.owns_nothing() &&
+                            (ring.empty() || each.services.contains(ring));
+    if (const auto generation = generation_of_pin(each, ring, key))
+      pins.push_back({each.name, *generation, takes_keys});
+  }
+  std::ranges::stable_sort(pins, std::greater{}, &held_pin::generation);
+  return pins;
+}
+
+}  // namespace
+
+std::vector<std::string> with_replaced_pin(const record_list& members, std::string_view ring,
+                                           std::string_view key) {
+  std::vector<std::string> names;
+  bool is_replaced = false;
+  for (const held_pin& each : pins_of(members, ring, key)) {
+    if (is_replaced) names.push_back(each.member);
+    if (each.is_in_effect && each.generation != 0) is_replaced = true;
+  }
+  return names;
+}
+
+std::string pin_request(pin_verb verb, std::string_view ring, std::string_view key,
+                        std::uint64_t generation) {
+  return std::string{static_cast<char>(verb), static_cast<char>(ring.size())} + std::string(ring) +
+         std::to_string(generation) + ' ' + std::string(key);
 }
 
 std::optional<claim_change> read_pin_request(std::string_view request) {
   if (request.size() < 2) return std::nullopt;
   const auto verb = static_cast<pin_verb>(request[0]);
-  const std::size_t ring_size = static_cast<unsigned char>(request[1]);
-  if (request.size() < 2 + ring_size) return std::nullopt;
-  const std::string key(request.substr(2 + ring_size));
+  const std::size_t ring_end = std::size_t{2} + static_cast<unsigned char>(request[1]);
+  const std::size_t space = request.find(' ', ring_end);
+  std::uint64_t generation = 0;
+  if (space == request.npos ||
+      !base::parse_number(request.substr(ring_end, space - ring_end), generation))
+    return std::nullopt;
+  const std::string ring(request.substr(2, ring_end - 2));
+  const std::string key(request.substr(space + 1));
   switch (verb) {
     case pin_verb::pin:
-    case pin_verb::unpin:
-      return claim_change{std::string(request.substr(2, ring_size)), [=](ring_claims& claims) {
-                            if (verb == pin_verb::unpin) std::erase(claims.pins, key);
-                            if (verb == pin_verb::pin && std::ranges::count(claims.pins, key) == 0)
-                              claims.pins.push_back(key);
+      return claim_change{ring, [=](ring_claims& claims) {
+                            claims.pins[key] = std::max(claims.pins[key], generation);
                           }};
+    case pin_verb::unpin:
+      return claim_change{ring, [key](ring_claims& claims) { claims.pins.erase(key); }};
     case pin_verb::dedicate:
     case pin_verb::undedicate:
       return claim_change{
@@ -84,15 +133,17 @@ result<> ask_member(cluster& asker, const std::string& name, const std::string& 
   return {errc::timed_out, base::quoted(name) + " has made the change, but our ring lacks it yet"};
 }
 
-/// Removes a key's pin from all members but `keeper`.
-result<> unpin_elsewhere(cluster& asker, const std::string& ring, std::string_view key,
-                         std::string_view keeper, base::time_point deadline) {
-  for (const pin_status& each : routing(asker, ring).pins()) {
-    if (each.key != key || each.member == keeper) continue;
-    auto done = ask_member(asker, each.member, pin_request(pin_verb::unpin, ring, key), deadline);
-    if (!done && done.error != errc::unknown_member) return done;
-  }
-  return {};
+/// A generation above that of every pin of the key that we see, or remember from a member that has
+/// gone. It is also at least the time in milliseconds, which orders it after the pins that we can't
+/// know of, such as one in the file of a member that is down. A wrong clock loses only that.
+std::uint64_t next_generation(const engine& on, std::string_view ring, std::string_view key) {
+  const std::int64_t now = std::chrono::system_clock::now().time_since_epoch() / milliseconds(1);
+  auto highest = static_cast<std::uint64_t>(std::max<std::int64_t>(now, 0));
+  for (const held_pin& each : pins_of(*on.state().members, ring, key))
+    highest = std::max(highest, each.generation);
+  for (const member& gone : on.tombstones())
+    highest = std::max(highest, generation_of_pin(gone, ring, key).value_or(0));
+  return std::min(highest + 1, pin_generation_max);
 }
 
 result<> change_own_claims(engine& on, claim_change change) {
@@ -145,7 +196,7 @@ std::vector<pin_status> routing::pins() const {
   const ring_snapshot ring = snapshot();
   if (!cluster_detail::require_slots(ring)) return all;
   for (const member& each : members) {
-    for (const std::string& key : each.claims_on(service_).pins) {
+    for (const auto& [key, generation] : each.claims_on(service_).pins) {
       const ring_node* owner = ring.owner(key);
       all.push_back({key, each.name, ring.segment(key), owner != nullptr ? owner->name : ""});
     }
@@ -159,8 +210,9 @@ result<> routing::pin(std::string_view key, std::string_view member, millisecond
   const std::string name(member);
   if (key.empty()) throw_if(problem{errc::empty_key, "an empty key can't be pinned"});
   throw_if(ring_detail::check_claims(placement_options::slots(),
-                                     {.name = name, .claims = {.pins = {std::string(key)}}}));
-  cluster_detail::is_running(engine::of(*cluster_));
+                                     {.name = name, .claims = {.pins = {{std::string(key), 0}}}}));
+  const engine& on = engine::of(*cluster_);
+  cluster_detail::is_running(on);
   const member_list members = cluster_->members();
   if (const auto* target = members.find(name);
       !service_.empty() && (target == nullptr || !target->services.contains(service_))) {
@@ -175,34 +227,41 @@ result<> routing::pin(std::string_view key, std::string_view member, millisecond
                                     base::quoted(other.key) + ", which is pinned to " +
                                     base::quoted(other.member) + "; unpin that key first"};
   }
-  const auto ask = [&](pin_verb verb) {
-    const auto request = cluster_detail::pin_request(verb, service_, key);
-    return cluster_detail::ask_member(*cluster_, name, request, deadline);
+  const auto generation = cluster_detail::next_generation(on, service_, key);
+  const auto request = cluster_detail::pin_request(pin_verb::pin, service_, key, generation);
+  if (auto done = cluster_detail::ask_member(*cluster_, name, request, deadline); !done)
+    return done;
+  // Earlier holders drop their pins by themselves. Waiting for that leaves a settled ring for
+  // agreed(), but the key has moved even if one of them is too slow.
+  const auto is_settled = [&](const cluster_detail::record_list& present) {
+    return cluster_detail::with_replaced_pin(present, service_, key).empty();
   };
-  const auto is_elsewhere = [&](const pin_status& pin) {
-    return pin.key == key && pin.member != name;
-  };
-  // The new pin comes first, so that the key doesn't visit a third member on its way.
-  auto done = ask(pin_verb::pin);
-  if (!done || std::ranges::none_of(pins(), is_elsewhere)) return done;
-  done = cluster_detail::unpin_elsewhere(*cluster_, service_, key, name, deadline);
-  // Somebody who pins the key at the same time may have removed our pin while we removed theirs.
-  // So both pin it again. If both pins are then there, the one that the ring ignores is withdrawn.
-  if (done) done = ask(pin_verb::pin);
-  if (!done) return done;
-  for (const pin_status& rival : pins()) {
-    if (!is_elsewhere(rival) || rival.owner != rival.member) continue;
-    if (done = ask(pin_verb::unpin); !done) return done;
-    return {errc::pin_conflict, base::quoted(key) + " was pinned to " + base::quoted(rival.member) +
-                                    " at the same time, and that pin stays"};
-  }
-  return {};
+  on.publisher().wait_until(is_settled, cluster_detail::time_left(deadline));
+  const auto held = cluster_detail::pins_of(*on.publisher().records(), service_, key);
+  if (!held.empty() && held.front().member == name) return {};
+  return {errc::pin_conflict,
+          "the pin of " + base::quoted(key) + " was changed at the same time; it is now " +
+              (held.empty() ? "not pinned" : "pinned to " + base::quoted(held.front().member))};
 }
 
 result<> routing::unpin(std::string_view key, milliseconds timeout) const {
   const auto deadline = cluster_detail::steady_now() + cluster_detail::bounded(timeout);
-  if (!is_running(engine::of(*cluster_))) return {errc::stopped, "the cluster object was stopped"};
-  return cluster_detail::unpin_elsewhere(*cluster_, service_, key, {}, deadline);
+  const engine& on = engine::of(*cluster_);
+  if (!is_running(on)) return {errc::stopped, "the cluster object was stopped"};
+  const auto request = cluster_detail::pin_request(pin_verb::unpin, service_, key);
+  for (const auto& each : cluster_detail::pins_of(*on.publisher().records(), service_, key)) {
+    auto done = cluster_detail::ask_member(*cluster_, each.member, request, deadline);
+    if (!done && done.error != errc::unknown_member) return done;
+  }
+  for (const member& gone : on.tombstones()) {
+    if (gone.state == member_state::failed &&
+        cluster_detail::generation_of_pin(gone, service_, key)) {
+      return {errc::unreachable,
+              base::quoted(key) + " is still pinned to " + base::quoted(gone.name) +
+                  ", which has failed; unpin it when that member is back, or forget the member"};
+    }
+  }
+  return {};
 }
 
 result<> routing::dedicate(std::string_view member, bool dedicated, milliseconds timeout) const {

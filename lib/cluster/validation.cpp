@@ -72,10 +72,8 @@ swim::record_fields initial_record(const options& given) {
   record.service = given.service;
   record.services = given.services;
   record.metadata = given.metadata;
-  for (const pinned_key& pin : given.pins) {
-    auto& keys = record.claims[pin.ring].pins;
-    if (std::ranges::count(keys, pin.key) == 0) keys.push_back(pin.key);
-  }
+  for (const pinned_key& pin : given.pins)
+    record.claims[pin.ring].pins[pin.key] = 0;
   if (given.dedicated) record.claims[""].dedicated = true;
   return record;
 }

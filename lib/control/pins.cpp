@@ -1,5 +1,6 @@
 // The routes for pins and dedicated members, and the parameter that selects a named ring.
 #include <algorithm>
+#include <lifering/monitor.hpp>
 #include <lifering/routing.hpp>
 #include <set>
 
@@ -18,9 +19,14 @@ std::set<std::string> offered_services(const cluster& of) {
   return names;
 }
 
-/// Answers a request that has changed a pin, once all members have the new ring.
+/// Answers a request that has changed a pin, once all members have the new ring. If the answer is
+/// about a key, its owner at that time is added.
 response reply_when_agreed(cluster& of, const request& asked, json answer) {
   const auto agreed = of.agreed(timeout_of(asked));
+  if (answer.contains("key")) {
+    const auto owner = routing(of, answer.value("ring", "")).owner(answer.value("key", ""));
+    answer["owner"] = owner ? json(owner->name) : json();
+  }
   answer["lagging"] = agreed.value.empty() ? agreed.or_throw() : agreed.value;
   if (agreed) return reply(answer);
   answer["error"] =
@@ -28,17 +34,19 @@ response reply_when_agreed(cluster& of, const request& asked, json answer) {
   return reply(answer, 503);
 }
 
-/// The owner of the request's key after a change.
-json placement_of_key(cluster& of, const std::string& ring, const std::string& key) {
-  const auto owner = routing(of, ring).owner(key);
-  return {{"key", key}, {"ring", ring}, {"owner", owner ? json(owner->name) : json()}};
+/// JSON has no form for bytes that are not UTF-8, so a key with such bytes is escaped as \xHH.
+std::string readable_key(const std::string& key) {
+  const auto text = [&](json::error_handler_t how) { return json(key).dump(-1, ' ', false, how); };
+  const bool is_utf8 = text(json::error_handler_t::ignore) == text(json::error_handler_t::replace);
+  return is_utf8 ? key : base::escaped(key, "\\");
 }
 
 }  // namespace
 
 std::string ring_name_of(const context& on, const request& asked) {
   const auto given = asked.query.find("ring");
-  if (given == asked.query.end() || given->second.empty()) return {};
+  if (given == asked.query.end() || given->second.empty())
+    return monitor(on.cluster).settings().control_ring;
   const auto offered = offered_services(on.cluster);
   if (offered.contains(given->second)) return given->second;
   throw http_error(
@@ -46,6 +54,12 @@ std::string ring_name_of(const context& on, const request& asked) {
                (offered.empty() ? "there are no named rings"
                                 : "the named rings are " + base::name_list(member_names(
                                                                offered.begin(), offered.end()))));
+}
+
+std::string address_for_clients(const member& of, const std::string& ring) {
+  const auto named = of.services.find(ring);
+  const bool is_for_clients = named != of.services.end() && of.claims_on(ring).segment_bits == 0;
+  return is_for_clients ? named->second : of.service;
 }
 
 response get_pins(context& on, const request& asked) {
@@ -61,7 +75,7 @@ response get_pins(context& on, const request& asked) {
   auto rows = json::array();
   for (const std::string& ring : rings) {
     for (const pin_status& pin : routing(on.cluster, ring).pins()) {
-      rows.push_back({{"key", pin.key},
+      rows.push_back({{"key", readable_key(pin.key)},
                       {"ring", ring},
                       {"member", pin.member},
                       {"segment", pin.segment},
@@ -76,7 +90,7 @@ response post_pin(context& on, const request& asked) {
   const auto ring = ring_name_of(on, asked);
   const auto& key = parameter(asked, "key");
   routing(on.cluster, ring).pin(key, parameter(asked, "member"), timeout_of(asked)).or_throw();
-  return reply_when_agreed(on.cluster, asked, placement_of_key(on.cluster, ring, key));
+  return reply_when_agreed(on.cluster, asked, {{"key", key}, {"ring", ring}});
 }
 
 response post_unpin(context& on, const request& asked) {
@@ -84,12 +98,10 @@ response post_unpin(context& on, const request& asked) {
   const auto ring = ring_name_of(on, asked);
   const auto& key = parameter(asked, "key");
   const routing pins(on.cluster, ring);
-  // The library accepts this, but an operator has probably mistyped the key or forgotten the ring.
-  if (std::ranges::count(pins.pins(), key, &pin_status::key) == 0)
-    throw http_error(404,
-                     base::quoted(key) + " is not pinned on this ring; lifering pins lists all");
+  const bool was_pinned = std::ranges::count(pins.pins(), key, &pin_status::key) != 0;
   pins.unpin(key, timeout_of(asked)).or_throw();
-  return reply_when_agreed(on.cluster, asked, placement_of_key(on.cluster, ring, key));
+  return reply_when_agreed(on.cluster, asked,
+                           {{"key", key}, {"ring", ring}, {"was_pinned", was_pinned}});
 }
 
 response post_dedicate(context& on, const request& asked) {

@@ -56,9 +56,13 @@ std::chrono::milliseconds timeout_of(const request& asked);
 /// dangerous: /leave?name=other would make this member leave, not the other one.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
 
-/// The value of the parameter `ring`, or the empty name of the main ring. Throws status 404 unless
-/// a member offers that service.
+/// The value of the parameter `ring`, or else `options::control_ring`. Throws status 404 if no
+/// member offers the service that the parameter names.
 std::string ring_name_of(const context& on, const request& asked);
+
+/// Where a client sends its requests for a member of that ring. The named service of
+/// lifering::shards is a port on which only members are understood, so `service` stands in for it.
+std::string address_for_clients(const member& of, const std::string& ring);
 
 /// The reason why this member's view of the cluster can't be trusted, such as "not running", or an
 /// empty string. With `serve_alone`, an isolated member is trusted, unless `distrust_isolated`.

@@ -60,7 +60,7 @@ std::string describe_members(const ring_table& ring, const node_numbers& numbers
     put(bytes, each.services.size(), 1);
     for (const auto& [name, address] : each.services) {
       put(bytes, name);
-      put(bytes, address);
+      put(bytes, address_for_clients(each, name));
     }
   }
   const auto is_shared = [](const claimed_segment& each) { return each.claimants.size() > 1; };
@@ -117,6 +117,7 @@ table_request table_feed::read(const request& asked) const {
   table_request result{.ring = text_of("ring"),
                        .takes_changes = flag_of(asked, "changes"),
                        .deadline = std::chrono::steady_clock::now() + timeout};
+  if (result.ring.empty()) result.ring = monitor(cluster_).settings().control_ring;
   const auto after = text_of("after");
   const auto* const end = after.data() + after.size();
   if (after.empty() ||

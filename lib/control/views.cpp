@@ -152,12 +152,12 @@ response get_owner(context& on, const request& asked) {
   const auto count = static_cast<std::size_t>(number_of(asked, "n", 3, owners_max));
   json answer{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
   const auto ring = ring_name_of(on, asked);
-  auto owners = routing(on.cluster, ring).owners(key, count);
+  const auto owners = routing(on.cluster, ring).owners(key, count);
   for (const auto& each : owners)
     answer["owners"].push_back(each.name);
   if (!owners.empty()) {
     answer["owner"] = owners.front().name;
-    answer["service"] = ring.empty() ? owners.front().service : owners.front().services[ring];
+    answer["service"] = address_for_clients(owners.front(), ring);
   }
   return reply(answer);
 }

@@ -64,7 +64,11 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
                        "; only slots supports that",
                    errc::invalid_placement);
   }
-  for (const std::string& key : claims.pins) {
+  for (const auto& [key, generation] : claims.pins) {
+    if (generation > pin_generation_max) {
+      return invalid("has a pin of generation " + to_string(generation) + "; use at most " +
+                     to_string(pin_generation_max));
+    }
     if (key.empty() || key.size() > pinned_key_max) {
       return invalid("pins a key of " + to_string(key.size()) + " bytes; use 1 to " +
                      to_string(pinned_key_max));
@@ -88,8 +92,8 @@ std::uint64_t digest_of_claims(const ring_node& node) noexcept {
   const ring_claims& claims = node.claims;
   if (claims.pins.empty() && claims.segments.empty() && !avoids_hash(node)) return 0;
   std::uint64_t pins = 0;  // A sum, because the order of the pins has no meaning.
-  for (const std::string& key : claims.pins)
-    pins += hash64{5}.add(key).value();
+  for (const auto& [key, generation] : claims.pins)
+    pins += hash64{5}.add(key).add(generation).value();
   hash64 digest{6};
   digest.add(node.name).add(pins).add(claims.dedicated).add(claims.claims_only);
   for (const std::uint32_t segment : claims.segments)
@@ -98,19 +102,19 @@ std::uint64_t digest_of_claims(const ring_node& node) noexcept {
 }
 
 claim_list::claim_list(node_span nodes, const owner_table& hashed, std::uint32_t segment_bits) {
-  // Sorting these puts the pins of a segment before its claims, and each kind in the order of a
-  // hash. The pointer breaks ties by name, because the nodes lie sorted in one array.
+  // Sorting these puts the pins of a segment before its claims: the latest pin first, and the
+  // claims in the order of a hash. The pointer breaks ties by name, because the nodes lie sorted in
+  // one array.
   std::vector<std::tuple<std::uint32_t, bool, std::uint64_t, const ring_node*>> bids;
   for (const ring_node* node : nodes) {
     if (node->weight.owns_nothing()) continue;
-    const auto bid = [&](std::uint32_t segment, bool is_pin) {
-      bids.emplace_back(segment, !is_pin, hash64{7}.add(node->name).add(segment).value(), node);
-    };
-    for (const std::string& key : node->claims.pins)
-      bid(hashed.token(key) >> (32 - segment_bits), true);
+    for (const auto& [key, generation] : node->claims.pins) {
+      bids.emplace_back(hashed.token(key) >> (32 - segment_bits), false,
+                        pin_generation_max - generation, node);
+    }
     if (node->claims.dedicated) continue;
     for (const std::uint32_t segment : node->claims.segments)
-      bid(segment, false);
+      bids.emplace_back(segment, true, hash64{7}.add(node->name).add(segment).value(), node);
   }
   std::ranges::sort(bids);
   claimants_.reserve(bids.size());  // The spans below must not be invalidated.

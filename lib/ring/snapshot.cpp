@@ -185,8 +185,8 @@ std::size_t snapshot::bytes() const noexcept {
   for (const ring_node& node : nodes_) {
     sum += sizeof node + sizeof &node + on_heap(node.name) + on_heap(node.zone);
     sum += node.claims.segments.capacity() * sizeof(std::uint32_t);
-    for (const std::string& key : node.claims.pins)
-      sum += sizeof key + on_heap(key);
+    for (const auto& pin : node.claims.pins)
+      sum += sizeof pin + on_heap(pin.first);
   }
   return sum;
 }

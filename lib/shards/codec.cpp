@@ -30,6 +30,13 @@ struct writer {
     put_varint(body.index());
     std::visit([this](const auto& each) { this->put(each); }, body);
   }
+  void put(const decltype(ring_claims::pins)& pins) {
+    put_varint(pins.size());
+    for (const auto& [key, generation] : pins) {
+      put(key);
+      put(generation);
+    }
+  }
   template <class T>
   void put(const std::vector<T>& list) {
     put_varint(list.size());
@@ -88,6 +95,10 @@ struct reader {
   void get(std::variant<Types...>& body) {
     std::uint64_t index = get_varint(sizeof...(Types) - 1);
     ((index-- == 0 ? get(body.template emplace<Types>()) : void()), ...);
+  }
+  void get(decltype(ring_claims::pins)& pins) {
+    for (auto left = get_varint(list_size_max); left > 0 && good; --left)
+      get(pins[std::string(get_bytes(pinned_key_max))]);
   }
   template <class T>
   void get(std::vector<T>& list) {

@@ -1,6 +1,11 @@
 // Pins, dedicated members, named rings and slow start, on a network in memory.
+#include <unistd.h>
+
 #include <algorithm>
+#include <filesystem>
+#include <fstream>
 #include <future>
+#include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/routing.hpp>
 #include <lifering/testing.hpp>
@@ -10,6 +15,7 @@
 #include <vector>
 
 #include "support/catch.hpp"
+#include "support/log_memory.hpp"
 
 namespace routing_test {
 namespace {
@@ -41,6 +47,32 @@ struct site {
 
   testing::network network;
   std::vector<std::unique_ptr<cluster>> members;
+};
+
+/// The members that have a pin of this key, as `viewer` sees it.
+member_names holders(cluster& viewer, const std::string& key) {
+  member_names names;
+  for (const pin_status& each : routing(viewer).pins())
+    if (each.key == key) names.push_back(each.member);
+  return names;
+}
+
+/// Gives `holder` a pin of that generation, as a member with another clock would.
+void pin_with_generation(cluster& asker, const std::string& key, const std::string& holder,
+                         std::uint64_t generation) {
+  const std::string request = std::string{'p', '\0'} + std::to_string(generation) + ' ' + key;
+  REQUIRE(messenger(asker)
+              .query({"lifering.pin", request, {holder}}, long_enough)
+              .value.answers.size() == 1);
+}
+
+/// The generation of a pin that was made by a clock thousands of years ahead.
+constexpr std::uint64_t far_ahead = pin_generation_max / 2;
+
+struct scratch_file {
+  ~scratch_file() { std::filesystem::remove(path); }
+  std::string path =
+      std::filesystem::temp_directory_path() / ("lifering-pins-" + std::to_string(::getpid()));
 };
 
 /// A key other than `other` that is in the same segment.
@@ -90,11 +122,185 @@ TEST_CASE("of two pins of one key at the same time, one stays", "[cluster][routi
     const result<> to_c = routing(a).pin("big", "c", long_enough), to_d = other.get();
     for (const result<>& each : {to_c, to_d})
       CHECK((each || each.error == errc::pin_conflict));
-    REQUIRE(a.agreed(long_enough));
-    const auto pins = routing(a).pins();
-    REQUIRE_FALSE(pins.empty());
-    CHECK(((pins[0].owner == "c" && to_c) || (pins[0].owner == "d" && to_d)));
+    CHECK(eventually([&] {
+      const auto left = holders(a, "big");
+      return left == holders(b, "big") &&
+             ((to_c && left == member_names{"c"}) || (to_d && left == member_names{"d"}));
+    }));
   }
+}
+
+TEST_CASE("of two pins the later one stays, in whatever order they arrive", "[cluster][routing]") {
+  site all;
+  cluster& a = all.add(all.options_of("a"));
+  cluster& b = all.add(all.options_of("b"));
+  struct story {
+    std::string key;
+    std::uint64_t first_at_b, then_at_a;
+    std::string winner;
+  };
+  for (const story& each : {story{"older", 5, 4, "b"}, {"newer", 5, 6, "a"}, {"tie", 5, 5, "a"}}) {
+    CAPTURE(each.key);
+    pin_with_generation(a, each.key, "b", each.first_at_b);
+    pin_with_generation(b, each.key, "a", each.then_at_a);
+    CHECK(eventually([&] {
+      return holders(a, each.key) == member_names{each.winner} &&
+             holders(b, each.key) == member_names{each.winner};
+    }));
+    CHECK(a.ring().owns(each.winner, each.key));
+  }
+}
+
+TEST_CASE("a pin moves even if the earlier one was made by a clock that is ahead",
+          "[cluster][routing]") {
+  site all;
+  cluster& a = all.add(all.options_of("a"));
+  all.add(all.options_of("b"));
+  pin_with_generation(a, "big", "b", far_ahead);
+  REQUIRE(eventually([&] { return !holders(a, "big").empty(); }));
+  REQUIRE(routing(a).pin("big", "a", long_enough));
+  CHECK(holders(a, "big") == member_names{"a"});
+}
+
+TEST_CASE("a key stays with its pin until the member of the later pin serves",
+          "[cluster][routing]") {
+  site all;
+  auto given = all.options_of("a");
+  given.pins = {{"big"}};
+  cluster& a = all.add(given);
+  given = all.options_of("b");
+  given.phase = member_phase::joining;
+  cluster& b = all.add(given);
+  REQUIRE(routing(a).pin("big", "b", long_enough));
+  CHECK(holders(a, "big") == member_names{"a", "b"});
+  b.ready();
+  CHECK(eventually([&] { return holders(a, "big") == member_names{"b"}; }));
+}
+
+TEST_CASE(
+    "a member keeps a pin from its options while it overlaps with the member that it replaces",
+    "[cluster][routing]") {
+  site all;
+  for (const char* name : {"a", "b"}) {
+    auto given = all.options_of(name);
+    given.pins = {{"big"}};
+    all.add(given);
+  }
+  cluster& b = *all.members[1];
+  REQUIRE(b.agreed(long_enough));
+  CHECK(b.ring().owns("a", "big"));
+  CHECK(holders(b, "big") == member_names{"a", "b"});
+}
+
+TEST_CASE("a pin that was moved while its member was cut off doesn't return with it",
+          "[cluster][routing][long]") {
+  testing::network network;
+  cluster a(network.options("a")), b(network.options("b")), c(network.options("c"));
+  for (cluster* each : {&a, &b, &c})
+    each->start();
+  REQUIRE(eventually([&] { return a.ring().size() == 3 && c.ring().size() == 3; }));
+  // These members fail quickly, so on a stalled machine a request may have to be repeated.
+  REQUIRE(eventually([&] { return !!routing(a).pin("kept", "c"); }));
+  REQUIRE(eventually([&] { return !!routing(a).pin("moved", "c"); }));
+  network.partition({"c"});
+  CHECK(eventually([&] {
+    return routing(a).unpin("kept", std::chrono::milliseconds(100)).error == errc::unreachable;
+  }));
+  REQUIRE(eventually([&] { return !!routing(a).pin("moved", "b"); }));
+  network.heal();
+  CHECK(eventually([&] {
+    return holders(a, "moved") == member_names{"b"} && holders(a, "kept") == member_names{"c"};
+  }));
+}
+
+TEST_CASE("with a pins file a restart keeps pins and dedication, but not what was undone",
+          "[cluster][routing][long]") {
+  const scratch_file file;
+  site all;
+  cluster& a = all.add(all.options_of("a"));
+  auto given = all.options_of("b");
+  given.pins_file = file.path;
+  given.pins = {{"configured"}};
+  all.add(given);
+  const auto restart_b = [&](auto meanwhile) {
+    REQUIRE(all.members.back()->leave(long_enough));
+    all.members.pop_back();
+    REQUIRE(eventually([&] { return a.members().size() == 1; }));
+    meanwhile();
+    all.add(all.network.attach(given));
+  };
+  const std::string binary("\xff\0\n ", 4);
+  for (const std::string& key : member_names{binary, "unpinned", "moved"})
+    REQUIRE(routing(a).pin(key, "b", long_enough));
+  pin_with_generation(a, "away", "b", far_ahead);
+  REQUIRE(routing(a).unpin("unpinned", long_enough));
+  REQUIRE(routing(a).pin("moved", "a", long_enough));
+  REQUIRE(routing(a).unpin("moved", long_enough));
+  REQUIRE(routing(a).dedicate("b", true, long_enough));
+
+  given.pins.clear();
+  restart_b([&] {
+    REQUIRE(eventually([&] { return !monitor(a).tombstones().empty(); }));
+    REQUIRE(routing(a).pin("away", "a", long_enough));
+  });
+  CHECK(eventually([&] { return holders(a, "away") == member_names{"a"}; }));
+  CHECK(holders(a, binary) == member_names{"b"});
+  CHECK(routing(a).pins().size() == 2);
+  CHECK(all.members.back()->self().claims_on().dedicated);
+
+  REQUIRE(routing(a).dedicate("b", false, long_enough));
+  restart_b([] {});
+  CHECK(routing(a).pins().size() == 2);
+  CHECK_FALSE(all.members.back()->self().claims_on().dedicated);
+}
+
+TEST_CASE("a pins file that can't be used gets one warning, and the member runs",
+          "[cluster][routing]") {
+  const scratch_file file;
+  site all;
+  auto given = all.options_of("a");
+  given.pins_file = file.path;
+  given.level = log_level::warning;
+  {
+    cluster first(given);
+    first.start();
+    REQUIRE(routing(first).pin("big", "a", long_enough));
+    // The file is complete when the call returns, so a crash now would lose nothing.
+    std::filesystem::copy_file(file.path, file.path + ".copy");
+  }
+  std::filesystem::rename(file.path + ".copy", file.path);
+  const auto size = std::filesystem::file_size(file.path);
+  std::string warning = "Starting without the pins in";
+  SECTION("intact") {
+    warning.clear();
+  }
+  SECTION("cut off") {
+    std::filesystem::resize_file(file.path, size - 1);
+  }
+  SECTION("changed") {
+    std::fstream(file.path).seekp(-9, std::ios::end).put('x');
+  }
+  SECTION("of another cluster") {
+    given.cluster = "other";
+  }
+  SECTION("unfit for the placement") {
+    given.placement = placement_options::classic();
+  }
+  SECTION("in a folder that is missing") {
+    given.pins_file += ".missing/pins";
+    warning = "Can't keep our pins in";
+  }
+  lifering_test::log_memory log;
+  given.log = log.sink();
+  cluster second(all.network.attach(given));
+  second.start();
+  CHECK(second.self().claims_on().pins.contains("big") == warning.empty());
+  CHECK(eventually([&] { return warning.empty() || log.says(warning); }));
+  second.stop();
+  const auto is_about_file = [&](const std::string& line) {
+    return line.find("pins in") != line.npos;
+  };
+  CHECK(std::ranges::count_if(log.lines(), is_about_file) == (warning.empty() ? 0 : 1));
 }
 
 TEST_CASE("a dedicated member takes only its pins, which fall back when it goes",

@@ -72,10 +72,28 @@ TEST_CASE("lifering pins keys to another member, on the main ring and on a named
 
   CHECK(ask_at(at, {"owner", "1", "--ring", "nothing"}).code == 1);
   CHECK(ask_at(at, {"pin", "1", "a", "--ring", "history"}).code == 1);
-  CHECK(ask_at(at, {"unpin", "1"}).code == 1);
+  const auto needless = ask_at(at, {"unpin", "1", "--timeout=60"});
+  CHECK(needless.code == 0);
+  CHECK_THAT(needless.out, Contains("1 was not pinned on this ring"));
+  CHECK(ask_at(at, {"pin", "\xfe", "b", "--timeout=60"}).code == 0);
+  CHECK_THAT(ask_at(at, {"pins", "--json"}).out, Contains(R"("\\xfe")", Catch::CaseSensitive::No));
   CHECK(ask_at(at, {"drain", "--ring", "history"}).code == 2);
   CHECK(ask_at(at, {"unpin", "acme", "--timeout=60"}).code == 0);
   CHECK(second.owner("acme") == "a");
+}
+
+TEST_CASE("a pin survives the crash of an agent that has a pins file") {
+  const scratch_folder folder;
+  const auto at = folder / "a.sock";
+  const agent::words flags{"--control", at, "--pins-file", folder / "pins"};
+  {
+    agent crashing("a", {}, flags);
+    REQUIRE(ask_at(at, {"pin", "acme", "a", "--timeout=60"}).code == 0);
+    crashing.own().signal(SIGKILL);
+    REQUIRE(crashing.own().wait(agent_patience));
+  }
+  const agent restarted("a", {}, flags);
+  CHECK_THAT(ask_at(at, {"pins"}).out, Contains("\nacme  a "));
 }
 
 TEST_CASE("lifering finds the only socket, and never guesses among several") {

@@ -102,6 +102,7 @@ TEST_CASE("a wrong command line is one message that names the value, and exit co
       {with({"--bind", "255.255.255.255:0"}), "\"255.255.255.255:0\""},
       {with({"--bind", "::1:7000"}), "\"::1:7000\""},
       {with({"--join", "a..b"}), "\"a..b\""},
+      {with({"--named-pin", "hist=k"}), "add --named-service hist="},
       {with({"--quit-on-eof=yes"}), "takes no value"},
   };
   for (const auto& [words, named] : rows) {

@@ -35,7 +35,10 @@ ring_node random_node(std::mt19937& random, bool has_zones) {
   for (std::uint32_t segment = 0; segment < 8; ++segment) {
     if (random() % 6 == 0) node.claims.segments.push_back(segment);
   }
-  if (random() % 4 == 0) node.claims.pins.push_back("k" + std::to_string(random() % 4));
+  if (random() % 2 == 0) {
+    const std::string key = "k" + std::to_string(random() % 4);
+    node.claims.pins[key] = random() % 3;
+  }
   node.claims.dedicated = random() % 6 == 0;
   node.claims.claims_only = random() % 6 == 0;
   return node;
@@ -55,11 +58,12 @@ ring_snapshot hashed_part(const ring_table& ring) {
 }
 
 void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32_t segment) {
-  std::set<std::string> pinners, claimers;
+  std::set<std::pair<std::uint64_t, std::string>> pinners;  // The latest pin comes first.
+  std::set<std::string> claimers;
   for (const ring_node* node : ring.nodes()) {
     if (node->weight.owns_nothing()) continue;
-    for (const std::string& key : node->claims.pins) {
-      if (ring.segment(key) == segment) pinners.insert(node->name);
+    for (const auto& [key, generation] : node->claims.pins) {
+      if (ring.segment(key) == segment) pinners.emplace(~generation, node->name);
     }
     if (!node->claims.dedicated && std::ranges::count(node->claims.segments, segment) > 0)
       claimers.insert(node->name);
@@ -76,7 +80,7 @@ void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32
   REQUIRE(claimed != nullptr);
   const auto claimants = names_in(claimed->claimants);
   REQUIRE(claimed->pinned == !pinners.empty());
-  REQUIRE((claimed->pinned ? claimants.size() == 1 && pinners.contains(claimants[0])
+  REQUIRE((claimed->pinned ? claimants.size() == 1 && pinners.begin()->second == claimants[0]
                            : std::set(claimants.begin(), claimants.end()) == claimers));
   REQUIRE(ring.owner_at(token) == claimed->claimants[0]);
   std::set<std::string> expected(by_hash.begin(), by_hash.end());
@@ -131,7 +135,7 @@ TEST_CASE("a dedicated node owns only the segments of its pins, until it is the 
           "[ring][claims]") {
   const ring_snapshot plain = ring_with({{"a"}, {"b"}});
   const ring_snapshot ring =
-      plain.with({.name = "c", .claims = {.pins = {"big"}, .dedicated = true}});
+      plain.with({.name = "c", .claims = {.pins = {{"big", 0}}, .dedicated = true}});
   CHECK(ring.owns("c", "big"));
   CHECK(ring.share("c") == 1U << 22);
   CHECK(diff(plain, ring).moved() == 1U << 22);
@@ -141,6 +145,16 @@ TEST_CASE("a dedicated node owns only the segments of its pins, until it is the 
   const auto busy = [](const ring_node& node) { return std::uint64_t{node.name == "c" ? 9U : 0U}; };
   CHECK(ring.pick("big", idle, 1250)->name == "c");
   CHECK(ring.pick("big", busy, 1250)->name == plain.owner("big")->name);
+}
+
+TEST_CASE("the fingerprint covers the generations of pins", "[ring][claims]") {
+  const auto with_generation = [](std::uint64_t of_b) {
+    return ring_with({{.name = "a", .claims = {.pins = {{"big", 2}}}},
+                      {.name = "b", .claims = {.pins = {{"big", of_b}}}}});
+  };
+  CHECK(with_generation(2).owns("a", "big"));
+  CHECK(with_generation(3).owns("b", "big"));
+  CHECK(with_generation(2).fingerprint() != with_generation(3).fingerprint());
 }
 
 TEST_CASE("requests for a shared segment go to its claimants in turn", "[ring][claims]") {
@@ -164,13 +178,14 @@ TEST_CASE("invalid claims are refused with a message, and so are claims on other
     return {};
   };
   const auto slots = placement_options::slots(10);
-  CHECK(refusal(placement_options::classic(), {.pins = {"k"}}) == errc::invalid_placement);
+  CHECK(refusal(placement_options::classic(), {.pins = {{"k", 0}}}) == errc::invalid_placement);
   CHECK(refusal(placement_options::mixed(), {.dedicated = true}) == errc::invalid_placement);
-  CHECK(refusal(slots, {.pins = {""}}) == errc::invalid_claim);
-  CHECK(refusal(slots, {.pins = {std::string(256, 'k')}}) == errc::invalid_claim);
+  CHECK(refusal(slots, {.pins = {{"", 0}}}) == errc::invalid_claim);
+  CHECK(refusal(slots, {.pins = {{"k", pin_generation_max + 1}}}) == errc::invalid_claim);
+  CHECK(refusal(slots, {.pins = {{std::string(256, 'k'), 0}}}) == errc::invalid_claim);
   CHECK(refusal(slots, {.segments = {1024}}) == errc::invalid_claim);
   CHECK(refusal(slots, {.segments = {5, 5}}) == errc::invalid_claim);
-  CHECK_FALSE(refusal(slots, {.pins = {std::string(255, 'k')}, .segments = {0, 1023}}));
+  CHECK_FALSE(refusal(slots, {.pins = {{std::string(255, 'k'), 0}}, .segments = {0, 1023}}));
 }
 
 }  // namespace

@@ -22,7 +22,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache)
       translated_addresses)
   endif()
   if(LIFERING_CONTROL)
-    list(APPEND cases drain metrics)
+    list(APPEND cases drain metrics pins)
   endif()
   foreach(case IN LISTS cases)
     lifering_add_test(cache.${case}

@@ -1,6 +1,7 @@
 """Tests lifering-cache as processes, also with clients that others wrote: program_test.py PROGRAM CASE"""
 import contextlib
 import http.client
+import json
 import itertools
 import os
 import random
@@ -456,6 +457,29 @@ def drain():
         instances[3].kill()
         instances.pop(3).wait()
         expect(hits(0, "a"), 500)
+
+
+def pins():
+    """Operators and outside clients get one answer, whether or not they name the ring, and it leads to the clients' port."""
+    def ask(method, path):
+        control = http.client.HTTPConnection(HOST, 11333, timeout=PATIENCE)
+        control.request(method, path)
+        answer = control.getresponse()
+        expect(answer.status, 200)
+        return answer.read()
+
+    with Instances(count=1) as instances:
+        instances.start(3, "--control", f"{HOST}:11333", "--pin", "a")
+        expect(talk(0, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
+        eventually(lambda: (stat(3, "curr_items"), stat(0, "curr_items")) == (1, 0))
+        for holder, other in (0, 3), (3, 0):
+            ask("POST", f"/pin?key=a&member={holder}&timeout_ms=50000")
+            eventually(lambda: (stat(holder, "curr_items"), stat(other, "curr_items")) == (1, 0))
+            for ring in "", "memcache":
+                owner = json.loads(ask("GET", f"/owner?key=a&ring={ring}"))
+                expect((owner["owner"], owner["service"]), (str(holder), f"{HOST}:1130{holder}"))
+        eventually(lambda: ask("GET", "/ring/table") == ask("GET", "/ring/table?ring=memcache"))
+        assert f"memcache{chr(len(HOST) + 6)}{HOST}:11300".encode() in ask("GET", "/ring/table")
 
 
 globals()[sys.argv[2]]()

@@ -77,7 +77,8 @@ void fill_in_defaults(arguments& given) {
   if (options.service.empty() && !given.clients.is_unspecified()) {
     options.service = given.clients.to_string();
   }
-  // With one segment for each shard, the ring that operators see names the owners of the shards.
+  options.control_ring = given.node.name;
+  // The main ring, which the log and the metrics describe, then differs from that only by pins.
   if (options.placement == lifering::options{}.placement) {
     options.placement.segments = given.node.shard_bits;
   }

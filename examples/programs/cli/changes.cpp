@@ -41,14 +41,17 @@ int run_pin(const invocation& call) {
   if (call.as_json) return 0;
   if (answer.at("owner") != call.words[1])
     print(call, answer, "A pin counts only while its member is serving and has a weight.");
-  return print(call, answer,
-               "The pin ends when " + call.words[1] + " restarts, unless its options have it too.");
+  return print(
+      call, answer,
+      "The pin survives a restart of " + call.words[1] + " only if that has a --pins-file.");
 }
 
 int run_unpin(const invocation& call) {
   const auto answer =
       post_with_timeout(call, "/unpin", {{"key", call.words[0]}, {"ring", call.ring}});
-  return print_new_owner(call, answer, " is no longer pinned");
+  return print_new_owner(
+      call, answer,
+      answer.value("was_pinned", true) ? " is no longer pinned" : " was not pinned on this ring");
 }
 
 int run_dedicate(const invocation& call) {

@@ -79,7 +79,9 @@ int run_pins(const invocation& call) {
       "/pins", call.ring.empty() ? client::query{} : client::query{{"ring", call.ring}});
   if (call.as_json) return print(call, answer, "");
   std::vector<std::vector<std::string>> rows{{"KEY", "MEMBER", "RING", "SEGMENT", "OWNER"}};
+  bool all_apply = true;
   for (const auto& each : answer.at("pins")) {
+    all_apply = all_apply && each.at("owner") == each.at("member");
     rows.push_back({each.value("key", ""), each.value("member", ""), each.value("ring", ""),
                     each.at("segment").dump(),
                     each.at("owner").is_null() ? "" : each.value("owner", "")});
@@ -88,6 +90,10 @@ int run_pins(const invocation& call) {
     print_table(rows);
   } else {
     print(call, answer, "No key is pinned.");
+  }
+  if (!all_apply) {
+    print(call, answer,
+          "Where OWNER is not MEMBER, that member takes no keys now, or another pin wins.");
   }
   const auto dedicated = joined(answer.at("dedicated"));
   return dedicated.empty() ? 0 : print(call, answer, "Dedicated: " + dedicated);

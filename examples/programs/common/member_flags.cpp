@@ -203,6 +203,9 @@ std::vector<flag> member_flags(member_settings& to) {
        with(read_named_pin), list},
       {"dedicated", "", "take only the keys that are pinned to this member",
        store(options.dedicated)},
+      {"pins-file", "F",
+       "keep there what lifering pin and dedicate set, so that it survives a restart",
+       store(options.pins_file)},
       {"warm-up", "S", "raise the weight from a tenth to all of it over S seconds",
        with(read_warm_up)},
       {"control", "A",
@@ -264,6 +267,14 @@ void complete(member_settings& settings) {
   const char* token = std::getenv("LIFERING_CONTROL_TOKEN");
   if (token != nullptr && options.control_token.empty() && !options.control.text().empty())
     options.control_token = token;
+  for (lifering::pinned_key& pin : options.pins) {
+    if (pin.ring.empty()) pin.ring = options.control_ring;
+    if (pin.ring != options.control_ring && !options.services.contains(pin.ring)) {
+      throw usage_error("--named-pin " + pin.ring + '=' + pin.key +
+                        ": this member doesn't offer that service; add --named-service " +
+                        pin.ring + "=ADDRESS");
+    }
+  }
   if (const auto found = settings.options.validate()) throw usage_error(found->text);
   if (settings.logs_json) settings.options.log = json_log(settings.options.name);
 }

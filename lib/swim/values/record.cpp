@@ -35,6 +35,15 @@ std::string to_text(const service_map& value) {
 constexpr unsigned dedicated_flag = 0x80;
 constexpr unsigned claims_only_flag = 0x40;
 constexpr std::size_t segment_bytes = 3;
+constexpr std::size_t generation_bytes = 6;
+static_assert(pin_generation_max >> (8 * generation_bytes) == 0);
+
+std::uint64_t from_big_endian(std::string_view bytes) noexcept {
+  std::uint64_t number = 0;
+  for (const char byte : bytes)
+    number = number << 8 | static_cast<unsigned char>(byte);
+  return number;
+}
 
 /// wire/record.proto describes the format.
 std::string to_text(const claim_map& value) {
@@ -43,19 +52,22 @@ std::string to_text(const claim_map& value) {
     LIFERING_CHECK(byte <= 0xff);
     text += static_cast<char>(byte);
   };
+  const auto add_big_endian = [&text](std::uint64_t number, std::size_t size) {
+    while (size-- > 0)
+      text += static_cast<char>(number >> (8 * size));
+  };
   for (const auto& [ring, claims] : value) {
     add_byte(ring.size());
     text += ring;
     add_byte(claims.segment_bits | (claims.dedicated ? dedicated_flag : 0) |
              (claims.claims_only ? claims_only_flag : 0));
     add_byte(claims.segments.size() * segment_bytes);
-    for (const std::uint32_t segment : claims.segments) {
-      for (const std::uint32_t byte : {segment >> 16, (segment >> 8) & 0xff, segment & 0xff})
-        add_byte(byte);
-    }
-    for (const std::string& key : claims.pins) {
+    for (const std::uint32_t segment : claims.segments)
+      add_big_endian(segment, segment_bytes);
+    for (const auto& [key, generation] : claims.pins) {
       add_byte(key.size());
       text += key;
+      add_big_endian(generation, generation_bytes);
     }
     add_byte(0);
   }
@@ -85,15 +97,17 @@ bool take_claims(std::string_view& text, ring_claims& claims) {
     return false;
   }
   for (std::size_t at = 0; at < segments->size(); at += segment_bytes) {
-    std::uint32_t segment = 0;
-    for (const char byte : segments->substr(at, segment_bytes))
-      segment = segment << 8 | static_cast<unsigned char>(byte);
+    const auto segment =
+        static_cast<std::uint32_t>(from_big_endian(segments->substr(at, segment_bytes)));
     if (at > 0 && segment <= claims.segments.back()) return false;
     claims.segments.push_back(segment);
   }
   for (auto key = take_counted(text); key; key = take_counted(text)) {
     if (key->empty()) return true;
-    claims.pins.emplace_back(*key);
+    const bool is_in_order = claims.pins.empty() || claims.pins.rbegin()->first < *key;
+    if (!is_in_order || text.size() < generation_bytes) return false;
+    claims.pins.emplace(*key, from_big_endian(text.substr(0, generation_bytes)));
+    text.remove_prefix(generation_bytes);
   }
   return false;
 }
@@ -131,8 +145,8 @@ std::size_t encoded_claims_size(const claim_map& claims) noexcept {
   std::size_t sum = 0;
   for (const auto& [ring, each] : claims) {
     sum += 4 + ring.size() + each.segments.size() * segment_bytes;
-    for (const std::string& key : each.pins)
-      sum += 1 + key.size();
+    for (const auto& [key, generation] : each.pins)
+      sum += 1 + key.size() + generation_bytes;
   }
   return sum;
 }

@@ -1,5 +1,5 @@
 // Addresses of peers that outlast a restart, whatever became of the file.
-#include "cluster/peers_file.hpp"
+#include "cluster/files/peers_file.hpp"
 
 #include <unistd.h>
 

@@ -144,7 +144,7 @@ TEST_CASE("paused members move nothing until they resume", "[balancer]") {
 
 TEST_CASE("a pinned tenant stays, and its neighbours move away from it", "[balancer]") {
   balanced_cluster all(small_cluster(8));
-  all.set_claims(3, {.pins = {all.tenants()[0].key}});
+  all.set_claims(3, {.pins = {{all.tenants()[0].key, 0}}});
   all.run(120);
   const auto end = all.run(10);
   CHECK(all.holders(0) == std::vector<node_id>{3});

@@ -18,7 +18,7 @@ record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service
   made.service.assign(service, 's');
   if (service != 0) made.services = {{std::string(service, 'k'), made.service}};
   made.metadata.assign(metadata, 'm');
-  if (metadata != 0) made.claims = {{"", {.pins = {"key"}, .segments = {7, 70000}}}};
+  if (metadata != 0) made.claims = {{"", {.pins = {{"key", 1}}, .segments = {7, 70000}}}};
   made.unknown_fields.assign(unknown, 'u');
   return made;
 }
@@ -89,7 +89,10 @@ TEST_CASE("a member is believed as its record says, unless something newer is kn
 TEST_CASE("claims survive their encoding, and damaged ones are refused or encode alike",
           "[swim][record]") {
   record_fields given;
-  given.claims = {{"", {.pins = {"a", "key"}, .segments = {0, 0x3fffff}, .dedicated = true}},
+  given.claims = {{"",
+                   {.pins = {{"a", 0}, {"b", 258}, {"key", pin_generation_max}},
+                    .segments = {0, 0x3fffff},
+                    .dedicated = true}},
                   {"history", {.claims_only = true, .segment_bits = 18}}};
   const std::string text(make_record(given)->text(text_field::claims));
   CHECK(text.size() == encoded_claims_size(given.claims));

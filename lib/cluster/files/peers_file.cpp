@@ -1,4 +1,4 @@
-#include "cluster/peers_file.hpp"
+#include "cluster/files/peers_file.hpp"
 
 #include <algorithm>
 #include <asio/post.hpp>

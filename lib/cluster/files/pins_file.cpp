@@ -1,0 +1,69 @@
+#include "cluster/files/pins_file.hpp"
+
+#include <asio/post.hpp>
+#include <cerrno>
+#include <fstream>
+#include <system_error>
+#include <utility>
+
+#include "base/replace_file.hpp"
+#include "base/text.hpp"
+#include "cluster/validation.hpp"
+
+namespace lifering::cluster_detail {
+
+std::string pins_file::content_for(std::string_view encoded_claims) const {
+  return "lifering pins of " + base::quoted(options_.name) + " in " +
+         base::quoted(options_.cluster) + ", checksum " +
+         std::to_string(swim::hash_bytes(encoded_claims)) + '\n' + std::string(encoded_claims);
+}
+
+swim::record_ptr pins_file::restore(swim::record_ptr self) {
+  const auto ignore = [&](const std::string& reason) {
+    log_(log_level::warning,
+         "Starting without the pins in " + base::quoted(options_.pins_file) + ": " + reason + '.');
+    return self;
+  };
+  constexpr std::size_t size_max = 4096;  // The longest file that we write is shorter.
+  std::string text(size_max, '\0');
+  std::ifstream file(options_.pins_file, std::ios::binary);
+  if (!file.is_open() && errno != ENOENT) return ignore(std::generic_category().message(errno));
+  file.read(text.data(), size_max);
+  text.resize(static_cast<std::size_t>(file.gcount()));
+
+  const std::string encoded = text.substr(text.find('\n') + 1);
+  claim_map saved;
+  if (!text.empty() && (text != content_for(encoded) || !swim::from_text(encoded, saved)))
+    return ignore("the file is damaged, or is not the pins file of this member");
+  swim::record_fields record = swim::fields_of(*self);
+  for (const auto& [ring, claims] : saved) {
+    for (const auto& [key, generation] : claims.pins)
+      record.claims[ring].pins[key] = generation;
+    if (claims.dedicated) record.claims[ring].dedicated = true;
+  }
+  if (const auto found = check_record(options_, record, errc::too_many_claims))
+    return ignore(found->text);
+  self = swim::make_record(record);
+  save(*self, [] {});  // If the file can't be written, the operator learns it now.
+  return self;
+}
+
+void pins_file::save(const swim::record& self, std::function<void()> done) {
+  swim::record_fields kept;
+  for (const auto& [ring, claims] : swim::to_member(self).claims) {
+    for (const auto& [key, generation] : claims.pins)
+      if (generation != 0) kept.claims[ring].pins[key] = generation;
+    if (claims.dedicated && !options_.dedicated) kept.claims[ring].dedicated = true;
+  }
+  const auto text = content_for(swim::make_record(kept)->text(swim::text_field::claims));
+  // The task has copies of all it needs, because `done` may release the last owner of this object.
+  asio::post(writer_.executor(), [text, path = options_.pins_file, log = log_, done] {
+    if (const auto error = base::replace_file(path, text)) {
+      log(log_level::warning, "Can't keep our pins in " + base::quoted(path) + ": " +
+                                  error.message() + ". A restart will undo changes to them.");
+    }
+    done();
+  });
+}
+
+}  // namespace lifering::cluster_detail
