@@ -117,17 +117,12 @@ result<> ask_member(cluster& asker, const std::string& name, const std::string& 
   if (!base::parse_number(answer, incarnation))
     return {errc::too_many_claims, base::quoted(name) + " refuses: " + answer};
 
-  // Our view has the change when applying it once more would make no difference. If somebody else
-  // undoes the change at once, we may never see it, but we then see a later record.
-  const claim_change change = *read_pin_request(request);
+  // We wait for that incarnation and not for the change, which may have been undone since. A
+  // suspicion can bring us an incarnation without its record, but the refutation then follows.
   const auto shows_change = [&](const record_list& members) {
     const auto found = find_member(members, name);
-    if (!found || found->epoch != asked->epoch) return true;  // Its claims have gone with it.
-    if (found->incarnation > incarnation) return true;
-    const ring_claims known = swim::to_member(*found).claims_on(change.ring);
-    ring_claims changed = known;
-    change.edit(changed);
-    return changed == known;
+    if (!found || found->epoch != asked->epoch) return true;  // That instance has gone.
+    return found->incarnation >= incarnation && found->state == member_state::alive;
   };
   if (engine::of(asker).publisher().wait_until(shows_change, time_left(deadline))) return {};
   return {errc::timed_out, base::quoted(name) + " has made the change, but our ring lacks it yet"};

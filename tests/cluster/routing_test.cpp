@@ -151,7 +151,7 @@ TEST_CASE("of two pins the later one stays, in whatever order they arrive", "[cl
   }
 }
 
-TEST_CASE("a pin moves even if the earlier one was made by a clock that is ahead",
+TEST_CASE("a pin outranks one from a clock that is ahead, and a pin that loses is told",
           "[cluster][routing]") {
   site all;
   cluster& a = all.add(all.options_of("a"));
@@ -159,6 +159,11 @@ TEST_CASE("a pin moves even if the earlier one was made by a clock that is ahead
   pin_with_generation(a, "big", "b", far_ahead);
   REQUIRE(eventually([&] { return !holders(a, "big").empty(); }));
   REQUIRE(routing(a).pin("big", "a", long_enough));
+  CHECK(holders(a, "big") == member_names{"a"});
+
+  // No generation is above this one, so b drops its new pin at once, as if it had lost a race.
+  pin_with_generation(a, "big", "a", pin_generation_max);
+  CHECK(routing(a).pin("big", "b", long_enough).error == errc::pin_conflict);
   CHECK(holders(a, "big") == member_names{"a"});
 }
 
@@ -214,7 +219,7 @@ TEST_CASE("a pin that was moved while its member was cut off doesn't return with
 }
 
 TEST_CASE("with a pins file a restart keeps pins and dedication, but not what was undone",
-          "[cluster][routing][long]") {
+          "[cluster][routing]") {
   const scratch_file file;
   site all;
   cluster& a = all.add(all.options_of("a"));
