@@ -12,6 +12,7 @@
 #include <list>
 #include <mutex>
 #include <sstream>
+#include <utility>
 
 #include "base/descriptor.hpp"
 #include "client/table.hpp"
@@ -426,9 +427,11 @@ TEST_CASE("no number of requests uses up the named rings of the application") {
   lifering::cluster member(given);
   const lifering::control::handler handle(member);
   member.start();
+  std::string offered = "none";
   const auto offer = [&](int number) {
     const auto name = "service-" + std::to_string(number);
-    member.update({.services = {{name, "a:" + std::to_string(number)}}});
+    member.update(
+        {.services = {{std::exchange(offered, name), ""}, {name, "a:" + std::to_string(number)}}});
     return name;
   };
   for (int i = 1; i <= 70; ++i) {
