@@ -97,7 +97,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.evaluate("""const menu = document.getElementById('service');
         menu.value = 'history'; menu.dispatchEvent(new Event('change'))""")
     for selector, text in [("#members-title", "Members that offer history"), ("#ring", "old: 50"), ("#members", "10.0.0.2:2"),
-                           ("#answer", "new has it. Next in line: old."), ("#services", "historyacme"),
+                           ("#answer", "new has it. Next in line: old."), ("#services", "acmenewhistory"),
                            ("h1", "All 3 members agree")]:
         browser.await_text(selector, text)
     assert browser.evaluate("[...document.querySelectorAll('#members tbody th')].map(cell => cell.textContent)") == ["new", "old"]
