@@ -34,7 +34,7 @@ set(rules
   "include/lifering/ownership.hpp : std public"
   "include                       : std value"
   "lib/balancer/balancer.cpp     : std impure system public base balancer"
-  "lib/balancer/counter.hpp      : std impure balancer"
+  "lib/balancer/counter.hpp      : std impure value base balancer"
   "lib/balancer                  : std value base balancer"
   "lib/base                      : std impure system value base spdlog"
   "lib/client                    : std impure system public base ring net client"

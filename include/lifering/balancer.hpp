@@ -17,7 +17,8 @@
 // ring remains a function of the view, and a member's claims end with the member.
 //
 // What you can rely on:
-//   - Loads are compared in proportion to the members' weights.
+//   - Loads are compared in proportion to the members' weights. The members that share a tenant get
+//     equal parts of it, so a very large tenant is shared among the heavier members.
 //   - Among the peers that have room, a shared tenant goes to the zone that has the fewest of its
 //     members, and any other tenant stays in its zone.
 //   - A pinned key never moves. A member takes nothing while it is joining, warming up, draining,
@@ -59,7 +60,8 @@ struct balancer_options {
 
   /// A member with less load than this gives nothing away; from 0.001. Set it to a load that
   /// doesn't trouble a member. It should amount to 200 requests in a round or more, or else chance
-  /// moves tenants about. The default suits a cost of 1 for each request.
+  /// moves tenants about. The default suits a cost of 1 for each request. A member below it
+  /// keeps its claims for 48 rounds, so the balance outlasts a short outage of the traffic.
   double least_load = 50;
 
   /// Whether a member whose large tenant can be neither moved nor shared may give up all of its
@@ -100,7 +102,10 @@ class LIFERING_API balancer {
 
   /// Counts a request that this member has served, or has rejected for lack of capacity. `cost` is
   /// in any unit that all members use, such as requests, bytes or microseconds of processor time.
-  /// Takes no lock, allocates nothing, and costs about as much as one or two lookups.
+  ///
+  /// Takes no lock and allocates nothing. After about 10,000 calls in one round it counts only a
+  /// random sample, so that threads don't slow each other down. A call then costs less than a
+  /// lookup, and the loads have a standard error of less than 1 % of this member's load.
   void count(std::string_view key, std::uint32_t cost = 1) noexcept;
 
   /// After pause() has returned, this member makes no new offers and accepts none until resume().

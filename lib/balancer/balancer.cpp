@@ -1,6 +1,5 @@
 // The shell around the machine: a thread for the rounds, listeners for peers and rings, metrics.
 #include <pthread.h>
-#include <signal.h>
 
 #include <algorithm>
 #include <condition_variable>
@@ -18,6 +17,7 @@
 
 #include "balancer/counter.hpp"
 #include "balancer/machine.hpp"
+#include "base/signals_blocked.hpp"
 
 namespace lifering {
 
@@ -43,8 +43,7 @@ class balancer::shell {
       : cluster_(member),
         name_(member.self().name),
         interval_(options.interval),
-        empty_ring_(hash_ring(member.ring().placement()).snapshot()),
-        counter_(std::size_t{1} << empty_ring_.placement().segments),
+        counter_(member.ring().placement()),
         machine_(name_, options, base::rng(std::random_device{}())) {
     listeners_ = {
         messenger(member).on_query(std::string(balancer_detail::topic),
@@ -57,11 +56,8 @@ class balancer::shell {
         }),
         monitor(member).add_collector([this](auto& metrics) { add_metrics(metrics); })};
     // The thread inherits a mask that blocks all signals, like the cluster's own threads.
-    sigset_t all, before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
+    const base::signals_blocked blocked;
     thread_ = std::thread([this] { run(); });
-    pthread_sigmask(SIG_SETMASK, &before, nullptr);
   }
 
   ~shell() {
@@ -77,9 +73,7 @@ class balancer::shell {
       static_cast<void>(routing(cluster_).claim({}));  // It fails only if the member has stopped.
   }
 
-  void count(std::string_view key, std::uint32_t cost) noexcept {
-    counter_.add(empty_ring_.segment(key), key, cost);
-  }
+  void count(std::string_view key, std::uint32_t cost) noexcept { counter_.add(key, cost); }
 
   void set_paused(bool is_paused) {
     const std::lock_guard lock(mutex_);
@@ -180,7 +174,6 @@ class balancer::shell {
   cluster& cluster_;
   const std::string name_;
   const std::chrono::milliseconds interval_;
-  const ring_snapshot empty_ring_;  ///< Finds a key's segment without the cost of taking a view.
   balancer_detail::counter counter_;
 
   std::mutex mutex_;  ///< Guards the next four.

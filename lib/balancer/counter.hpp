@@ -1,21 +1,31 @@
 // Adds up costs by segment, from any number of threads and without a lock.
 //
-// Every segment has a counter in one large table. That alone would make all threads fight for the
-// cache line of a hot tenant. So in each round the first segment that arrives at one of a few
-// *slots* occupies it, and a hot segment is nearly always the first. A slot has a separate counter
-// for each group of threads. It also keeps the key that occupied it, which names the tenant.
+// Every segment has an atomic counter. If each request wrote to one, the threads of a busy member
+// would spend their time passing cache lines to each other. So a busy member counts a random
+// sample. A cost below the current *step* is counted as one whole step with the probability
+// cost / step, and is otherwise skipped, which leaves the expected sums exact. This is threshold
+// sampling (Duffield, Lund and Thorup, 2005). A skipped request writes no shared memory, and its
+// key is not even hashed.
+//
+// The step begins at 1 in each round, and grows with the total of the round's costs. So the first
+// 8,000 to 16,000 requests of a round are all counted, but only about 90,000 of ten million. The
+// standard error of any sum stays below 1 % of the total.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <atomic>
+#include <bit>
 #include <cstddef>
 #include <cstdint>
+#include <lifering/ring.hpp>
 #include <map>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "balancer/machine.hpp"
+#include "base/rng.hpp"
 
 namespace lifering::balancer_detail {
 
@@ -23,70 +33,88 @@ class counter {
  public:
   static constexpr std::size_t name_max = 100;
 
-  explicit counter(std::size_t segments) : table_(segments) {}
+  explicit counter(const placement_options& placement)
+      : empty_ring_(hash_ring(placement).snapshot()), sums_(std::size_t{1} << placement.segments) {}
 
-  void add(std::uint32_t segment, std::string_view key, std::uint32_t cost) noexcept {
-    const std::size_t slot = segment % slots;
-    std::uint32_t occupant = occupants_[slot].load(std::memory_order_relaxed);
-    // (1) The acquire pairs with (4): collect() has finished reading the previous name.
-    if (occupant == vacant &&
-        occupants_[slot].compare_exchange_strong(occupant, filling, std::memory_order_acquire,
-                                                 std::memory_order_relaxed)) {
-      names_[slot].size = key.copy(names_[slot].bytes.data(), name_max);
-      occupant = first_segment + segment;
-      occupants_[slot].store(occupant, std::memory_order_release);  // (2) Pairs with (3).
-    }
-    auto& sum = occupant == first_segment + segment ? stripes_[stripe()][slot] : table_[segment];
-    sum.fetch_add(cost, std::memory_order_relaxed);
+  void add(std::string_view key, std::uint64_t cost) noexcept {
+    const std::uint64_t step = step_.load(std::memory_order_relaxed);
+    const std::uint64_t random = random_bits();
+    if ((random & (step - 1)) >= cost) return;
+    cost = std::max(cost, step);
+    const std::uint32_t segment = empty_ring_.segment(key);
+    sums_[segment].fetch_add(cost, std::memory_order_relaxed);
+    remember_name(segment, key);
+
+    // All threads share the total, so only one in 16 counted calls adds to it, 16 times over. An
+    // error in the total changes the size of the sample, but biases no sum.
+    if (random >> 60 != 0) return;
+    const std::uint64_t total = total_.fetch_add(16 * cost, std::memory_order_relaxed) + 16 * cost;
+    if (total / steps_per_total >= 2 * step)
+      step_.store(std::bit_floor(total / steps_per_total), std::memory_order_relaxed);
   }
 
   struct harvest {
     std::vector<segment_load> loads;
-    std::map<std::uint32_t, std::string> names;  ///< A key of each segment that occupied a slot.
+    std::map<std::uint32_t, std::string> names;  ///< A key of some of the segments.
   };
 
-  /// Returns the costs since the last call, divided by `seconds`. Only one thread may call it. No
-  /// cost is lost, but an add() that overlaps this call may count for its slot's next occupant.
+  /// Returns the costs since the last call, divided by `seconds`. Only one thread may call it.
   harvest collect(double seconds) {
     harvest result;
-    for (std::size_t slot = 0; slot < slots; ++slot) {
-      const std::uint32_t occupant = occupants_[slot].load(std::memory_order_acquire);  // (3)
-      if (occupant < first_segment) continue;
-      const std::uint32_t segment = occupant - first_segment;
-      result.names[segment].assign(names_[slot].bytes.data(), names_[slot].size);
-      for (auto& each : stripes_)
-        table_[segment] += each[slot].exchange(0, std::memory_order_relaxed);
-      occupants_[slot].store(vacant, std::memory_order_release);  // (4)
+    for (name& each : names_) {
+      if (each.state.load(std::memory_order_acquire) != slot_state::filled) continue;  // (3)
+      result.names[each.segment].assign(each.bytes.data(), each.size);
+      each.state.store(slot_state::vacant, std::memory_order_release);  // (4)
     }
-    for (std::uint32_t segment = 0; segment < table_.size(); ++segment) {
-      if (table_[segment].load(std::memory_order_relaxed) == 0) continue;
-      const std::uint64_t cost = table_[segment].exchange(0, std::memory_order_relaxed);
+    for (std::uint32_t segment = 0; segment < sums_.size(); ++segment) {
+      if (sums_[segment].load(std::memory_order_relaxed) == 0) continue;
+      const std::uint64_t cost = sums_[segment].exchange(0, std::memory_order_relaxed);
       result.loads.push_back({segment, static_cast<double>(cost) / seconds});
     }
+    total_.store(0, std::memory_order_relaxed);
+    step_.store(1, std::memory_order_relaxed);
     return result;
   }
 
  private:
-  static constexpr std::size_t slots = 1024;
-  static constexpr unsigned stripe_count = 16;
-  enum : std::uint32_t { vacant, filling, first_segment };  ///< The values of `occupants_`.
+  static constexpr std::uint64_t steps_per_total = 8192;
 
-  /// The group of the calling thread. Threads get the groups in turn.
-  static unsigned stripe() noexcept {
-    static std::atomic<unsigned> threads = 0;
-    thread_local const unsigned own = threads++ % stripe_count;
-    return own;
-  }
+  enum class slot_state : std::uint8_t { vacant, filling, filled };
 
   struct name {
-    std::array<char, name_max> bytes;
+    std::atomic<slot_state> state;
+    std::uint32_t segment;
     std::size_t size;
+    std::array<char, name_max> bytes;
   };
 
-  std::vector<std::atomic<std::uint64_t>> table_;
-  std::array<std::atomic<std::uint32_t>, slots> occupants_{};
-  std::array<std::array<std::atomic<std::uint64_t>, slots>, stripe_count> stripes_{};
-  std::array<name, slots> names_{};
+  static std::uint64_t random_bits() noexcept {
+    static std::atomic<std::uint64_t> threads = 0;
+    thread_local base::rng random(threads++);
+    return random.next();
+  }
+
+  /// The metrics name the hottest tenants. Many segments share a slot for a name, and in each round
+  /// the first that arrives keeps it. A hot segment is nearly always the first.
+  void remember_name(std::uint32_t segment, std::string_view key) noexcept {
+    name& slot = names_[segment % names_.size()];
+    slot_state state = slot.state.load(std::memory_order_relaxed);
+    // (1) The acquire pairs with (4): collect() has finished reading the previous name.
+    if (state != slot_state::vacant ||
+        !slot.state.compare_exchange_strong(state, slot_state::filling, std::memory_order_acquire,
+                                            std::memory_order_relaxed)) {
+      return;
+    }
+    slot.segment = segment;
+    slot.size = key.copy(slot.bytes.data(), name_max);
+    slot.state.store(slot_state::filled, std::memory_order_release);  // (2) Pairs with (3).
+  }
+
+  const ring_snapshot empty_ring_;  ///< Finds a key's segment without the cost of taking a view.
+  std::vector<std::atomic<std::uint64_t>> sums_;      ///< By segment.
+  std::atomic<std::uint64_t> step_ = 1;               ///< A power of two.
+  alignas(64) std::atomic<std::uint64_t> total_ = 0;  ///< Often written, so it lies apart.
+  alignas(64) std::array<name, 1024> names_{};
 };
 
 }  // namespace lifering::balancer_detail

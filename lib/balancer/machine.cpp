@@ -24,8 +24,15 @@ constexpr double least_claimed = 0.005;
 // round of an overload doesn't count, because it may be a spike, or show only a part of a jump.
 constexpr unsigned rounds_until_offers = 2;
 constexpr unsigned rounds_until_stuck = 4;
+/// After so many overloaded rounds, we accept that many small tenants have to move.
+constexpr unsigned rounds_until_lasting = 7;
 /// After so many rounds with room for the evicted segments, we take them back.
 constexpr unsigned rounds_until_return = 12;
+/// After so many rounds in which a claim was not needed, we give it up. The wait lets us learn
+/// whether all loads have fallen. If ours has fallen below the least load, we wait much longer, so
+/// that the balance is still there when the traffic returns from an outage.
+constexpr unsigned rounds_until_withdrawal = 4;
+constexpr unsigned idle_rounds_until_withdrawal = 48;
 
 /// What a ring says about one member and one segment.
 struct holding {
@@ -91,6 +98,23 @@ void machine::add_load(double change) {
   latest_load_ += change;
 }
 
+bool machine::is_large(const held_segment& held) const {
+  return held.part() >= usual_ * capacity_ / 10;
+}
+
+double machine::large_load() const {
+  double sum = 0;
+  for (const auto& [segment, held] : held_)
+    sum += is_large(held) ? held.part() : 0;
+  return sum;
+}
+
+/// Whether we are still well overloaded although we have made offers.
+bool machine::is_stuck() const {
+  return overloaded_rounds_ >= rounds_until_stuck &&
+         low_load() > (1 + 1.5 * options_.tolerance) * usual_ * capacity_;
+}
+
 double machine::capacity_of(const ring_node& node) const {
   return node.weight.thousandths() / mean_weight_;
 }
@@ -121,6 +145,13 @@ std::optional<question> machine::begin_round(const ring_table& ring,
     }
     mean_weight_ = weights / static_cast<double>(serving_);
     capacity_ = capacity_of(*self);
+    // When traffic returns from a lull, we measure anew as after a start, but keep our claims.
+    if (rounds_ > 1 && average_load_ < options_.least_load &&
+        counted_load_ > 2 * options_.least_load) {
+      rounds_ = rest_.samples = 0;
+      for (auto& [segment, held] : held_)
+        held.load.samples = 0;
+    }
     // We have served for only a part of the first round, so its loads mean nothing.
     if (++rounds_ > 1) measure(ring, loads);
   } else {
@@ -173,6 +204,7 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
                                       latest * std::max(before, width));
       held.load.add(whole, least_jump * width);
       latest = whole / width;
+      held.cold_rounds = is_cold(held) ? held.cold_rounds + 1 : 0;
       if (!is_paused_ && is_surplus(held, now.rank)) held.is_claimed = false;
       if (!held.is_claimed) is_kept = held.width == 1 && held.part() > least_tracked * scale / 8;
     }
@@ -185,13 +217,19 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
   }
 }
 
-/// Whether our claim is no longer needed: the segment is cold, or has more holders than it needs or
-/// may have. Only the last holder withdraws for lack of load, so that they don't all go at once.
-bool machine::is_surplus(const held_segment& held, std::size_t rank) const {
+/// Whether the segment has too little load for a claim, or for so many holders.
+bool machine::is_cold(const held_segment& held) const {
   if (held.width == 1) return held.load.value < least_claimed / 2 * usual_;
-  const double part_without_us = held.load.value / static_cast<double>(held.width - 1);
-  return rank >= options_.max_width ||
-         (rank == held.width - 1 && part_without_us < options_.share_above / 2 * usual_);
+  const double part_without_one = held.load.value / static_cast<double>(held.width - 1);
+  return part_without_one < options_.share_above / 2 * usual_;
+}
+
+/// Whether we should give up our claim: the segment has more holders than it may have, or has been
+/// cold for long enough. Then only the last holder withdraws, so that they don't all go at once.
+bool machine::is_surplus(const held_segment& held, std::size_t rank) const {
+  const bool is_idle = counted_load_ < options_.least_load;
+  const unsigned wait = is_idle ? idle_rounds_until_withdrawal : rounds_until_withdrawal;
+  return rank >= options_.max_width || (rank == held.width - 1 && held.cold_rounds >= wait);
 }
 
 /// Asks the peers in a random order, a few in each round, so that we hear from all in turn.
@@ -225,7 +263,8 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
     peer_loads_[name] = reply->load;
     if (!takes_part(node)) continue;
     if (reply->is_measured) levels.push_back(reply->load / capacity_of(*node));
-    if (reply->takes_offers) peers_.push_back({name, node->zone, capacity_of(*node), reply->load});
+    if (reply->takes_offers)
+      peers_.push_back({name, node->zone, capacity_of(*node), reply->load, reply->large_load});
   }
   if (levels.empty() || rounds_ < 2) return peers_.clear();
 
@@ -264,19 +303,15 @@ void machine::plan(const ring_table& ring) {
   const bool is_busy = low_load() >= options_.least_load;
   const bool is_overloaded = is_busy && low_load() > (1 + options_.tolerance) * fair;
   overloaded_rounds_ = is_overloaded ? overloaded_rounds_ + 1 : 0;
-  const bool is_stuck = overloaded_rounds_ >= rounds_until_stuck &&
-                        low_load() > (1 + 1.5 * options_.tolerance) * fair;
+
+  evict_or_return();
+  if (!is_busy) return;
 
   std::vector<std::pair<double, std::uint32_t>> largest_first;
   for (const auto& [segment, held] : held_) {
     if (held.part() >= least_claimed * fair) largest_first.emplace_back(held.part(), segment);
   }
   std::ranges::sort(largest_first, std::greater{});
-  const double largest = largest_first.empty() ? 0 : largest_first[0].first;
-
-  calm_rounds_ = evicted_ && largest + *evicted_ * fair < fair ? calm_rounds_ + 1 : 0;
-  if (calm_rounds_ >= rounds_until_return) evicted_.reset();
-  if (!is_busy) return;
 
   const std::size_t width_max = std::min<std::size_t>(options_.max_width, serving_);
   const double part_max = options_.share_above * usual_;
@@ -290,22 +325,81 @@ void machine::plan(const ring_table& ring) {
           std::min(held.load.value / part_max + 1, static_cast<double>(width_max)));
       const std::size_t takers = (wanted - 1 - now.rank) / held.width;
       if (takers > 0) steps_.push_back({segment, takers, wanted});
-    } else if (is_stuck && part > 0.6 * part_max && steps_.empty()) {
+    } else if (is_stuck() && part > 0.6 * part_max && steps_.empty()) {
       // No peer has had room for this part, but one may have room for a smaller one. Parts below
       // half of the limit would make the new holder withdraw again.
       steps_.push_back({segment, 1, held.width + 1});
     }
   }
 
-  if (is_stuck && options_.may_evict && !evicted_ && largest > fair / 3) {
-    const held_segment& held = held_.at(largest_first[0].second);
-    if (held.is_pinned || held.width >= options_.max_width) return evict_small_segments();
-  }
   if (overloaded_rounds_ < rounds_until_offers) return;
   // Small segments help little and must move in numbers, so they go only if the overload lasts.
-  const double least = overloaded_rounds_ < rounds_until_stuck ? 4 * least_claimed * fair : 0;
+  const bool is_lasting = is_stuck() || overloaded_rounds_ >= rounds_until_lasting;
+  const double least = is_lasting ? 0 : 4 * least_claimed * fair;
   for (const auto& [part, segment] : largest_first) {
     if (part >= least) steps_.push_back({segment, 1});
+  }
+  if (!is_stuck()) return;
+
+  // Our large segments alone may be too much. We then leave one that heavier members share with us,
+  // or make a peer give up small segments for one of ours. The smallest is the cheapest to move.
+  for (const auto& [part, segment] : largest_first) {
+    if (!is_too_heavy(ring, segment)) continue;
+    add_load(-part);
+    held_.erase(segment);
+    overloaded_rounds_ = rounds_until_offers;
+    return steps_.clear();
+  }
+  for (auto at = largest_first.rbegin(); at != largest_first.rend(); ++at) {
+    const held_segment& held = held_.at(at->second);
+    if (options_.may_evict && is_large(held) && held.width >= options_.max_width)
+      steps_.push_back({.segment = at->second, .takers = 1, .displaces = true});
+  }
+}
+
+/// Whether we should leave a shared segment to its other holders. They all get equal parts, which
+/// may be too much for us if they have more weight.
+bool machine::is_too_heavy(const ring_table& ring, std::uint32_t segment) const {
+  const claimed_segment* claim = ring.claim_of(segment);
+  const held_segment& held = held_.at(segment);
+  const double limit = large_level() - margin();
+  if (claim == nullptr || held.width < 2 || claim->claimants.size() != held.width ||
+      !held.is_measured || limit < usual_ + margin()) {
+    return false;
+  }
+  bool has_heavier = false;
+  for (const ring_node* holder : claim->claimants) {
+    if (holder->name == name_) continue;
+    const auto polled = std::ranges::find(peers_, holder->name, &peer::name);
+    const double before = polled != peers_.end() ? polled->large_load : held.part();
+    const double after = before + held.part() / static_cast<double>(held.width - 1);
+    // The lightest holder goes first, and only if all others then stay below its present level.
+    if (capacity_of(*holder) < capacity_ || after / capacity_of(*holder) > limit) return false;
+    has_heavier = has_heavier || capacity_of(*holder) > capacity_;
+  }
+  return has_heavier;
+}
+
+/// Decides whether the hash is to give us segments.
+void machine::evict_or_return() {
+  const double fair = usual_ * capacity_, too_much = (1 + options_.tolerance) * fair;
+  held_segment largest;
+  double tiny = rest_.value;  // The load that is in pieces too small to offer.
+  for (const auto& [segment, held] : held_) {
+    if (held.part() > largest.part()) largest = held;
+    if (held.part() < least_claimed * fair) tiny += held.part();
+  }
+  // A segment that all members share weighs on all alike, so it is no reason to evict.
+  const bool has_giant = largest.part() > fair / 3 && largest.width < serving_ &&
+                         (largest.is_pinned || largest.width >= options_.max_width);
+  if (evicted_) {
+    // We return only if that would not make us evict again.
+    const double kept = has_giant ? large_load() : largest.part();
+    calm_rounds_ = kept + *evicted_ * fair < fair ? calm_rounds_ + 1 : 0;
+    if (calm_rounds_ >= rounds_until_return) evicted_.reset();
+  } else if (options_.may_evict && has_giant && is_stuck() &&
+             (largest.part() + tiny > too_much || overloaded_rounds_ >= rounds_until_lasting)) {
+    evict_small_segments();
   }
 }
 
@@ -317,8 +411,7 @@ void machine::evict_small_segments() {
   double evicted = std::exchange(rest_, {}).value;
   for (auto at = held_.begin(); at != held_.end();) {
     held_segment& held = at->second;
-    if (!held.is_claimed && !held.is_pinned && held.part() >= fair / 10 &&
-        claimed < claimed_segments_max) {
+    if (!held.is_claimed && !held.is_pinned && is_large(held) && claimed < claimed_segments_max) {
       held.is_claimed = true;
       ++claimed;
     }
@@ -328,41 +421,37 @@ void machine::evict_small_segments() {
   }
   add_load(-evicted);
   evicted_ = std::min(evicted / fair, 0.9);  // Below 1, so that we return when we have no tenant.
-  overloaded_rounds_ = 0;
-  steps_.clear();
+  calm_rounds_ = 0;
 }
 
-/// Offers the step's segment to the best peer that has room for it and has not been asked yet.
-std::optional<question> machine::offer(const ring_table& ring, const step& next) {
-  const auto found = held_.find(next.segment);
-  if (next.takers == 0 || found == held_.end()) return std::nullopt;
-  const held_segment& held = found->second;
-  const bool is_move = next.new_width == 0;
-  const std::size_t width = is_move ? held.width : next.new_width;
-  const double part = held.load.value / static_cast<double>(width);
-  if (held.is_pinned || (is_move && !held.is_measured)) return std::nullopt;
-
-  // `limit` is the greatest load, divided by its capacity, that the taker may end up with.
+/// The greatest level that a taker may end up with, or nothing if the step is no longer of use.
+std::optional<double> machine::taker_limit(const step& next, const held_segment& held) const {
   const double level = low_load() / capacity_, relief = held.part() / capacity_;
-  const double margin = options_.tolerance / 2 * usual_;
-  double limit = level + relief;  // A recruit can pass its own small segments on.
-  if (!is_move) {
+  if (next.new_width != 0) {
     if (!held.is_claimed && claims().segments.size() >= claimed_segments_max) return std::nullopt;
-  } else if (level < usual_ + margin) {
-    return std::nullopt;
-  } else if (overloaded_rounds_ > rounds_until_stuck && level > usual_ + 3 * margin) {
-    limit = level - margin;  // Any gain will do now, since the taker may have smaller segments.
-  } else if (level - relief < usual_ - 2 * margin) {
-    return std::nullopt;
-  } else {
-    limit = std::max(usual_ + margin, level - relief);
+    // A recruit can pass its own small segments on. That is worth it only if we are overloaded.
+    return overloaded_rounds_ > 0 ? level + relief : usual_ + 2 * margin();
   }
+  if (!held.is_measured) return std::nullopt;
+  if (next.displaces) {
+    if (large_level() < usual_ + 3 * margin()) return std::nullopt;
+    return large_level() - margin();
+  }
+  if (level < usual_ + margin()) return std::nullopt;
+  if (overloaded_rounds_ > rounds_until_stuck && level > usual_ + 3 * margin())
+    return level - margin();  // Any gain will do now, since the taker may have smaller segments.
+  if (level - relief < usual_ - 2 * margin()) return std::nullopt;
+  return std::max(usual_ + margin(), level - relief);
+}
 
-  std::map<std::string_view, int> holders_in_zone;  // Those that will remain.
-  const claimed_segment* claim = ring.claim_of(next.segment);
+/// The best peer that would stay within `limit` with `part` more load, and has not been asked yet.
+machine::peer* machine::choose_taker(const ring_table& ring, const step& next, double part,
+                                     double limit) {
   const ring_node* self = ring.find(name_);
-  if (self == nullptr) return std::nullopt;
-  if (claim != nullptr) {
+  if (self == nullptr) return nullptr;
+  const bool is_move = next.new_width == 0;
+  std::map<std::string_view, int> holders_in_zone;  // Those that will remain.
+  if (const claimed_segment* claim = ring.claim_of(next.segment)) {
     for (const ring_node* holder : claim->claimants)
       holders_in_zone[holder->zone] += holder != self ? 1 : 0;
   }
@@ -370,24 +459,51 @@ std::optional<question> machine::offer(const ring_table& ring, const step& next)
   for (const peer& each : peers_)
     holders_in_zone[each.zone] += each.has_taken && each.last_offered == next.segment ? 1 : 0;
 
-  const auto level_after = [part](const peer& each) { return (each.load + part) / each.capacity; };
+  const auto level_after = [&](const peer& each) {
+    return ((next.displaces ? each.large_load : each.load) + part) / each.capacity;
+  };
   const auto preference = [&](const peer& each) {
     return std::tuple(holders_in_zone[each.zone], is_move && each.zone != self->zone,
                       level_after(each));
+  };
+  // All holders get equal parts, so a lighter recruit may have no room even without small segments.
+  const held_segment& held = held_.at(next.segment);
+  const double next_part = held.load.value / static_cast<double>(held.width + 1);
+  const double large_limit = std::max(usual_ + margin(), large_level() - margin());
+  const auto is_too_light = [&](const peer& each) {
+    return each.capacity < capacity_ && (each.large_load + next_part) / each.capacity > large_limit;
   };
   peer* best = nullptr;
   for (peer& each : peers_) {
     if (each.last_offered == next.segment || level_after(each) > limit) continue;
     if (holding_of(ring, each.name, next.segment).width != 0) continue;
+    if (!is_move && is_too_light(each)) continue;
     if (best == nullptr || preference(each) < preference(*best)) best = &each;
   }
-  if (best == nullptr) return std::nullopt;
-  best->last_offered = next.segment;
-  best->has_taken = false;
-  asked_ = static_cast<std::size_t>(best - peers_.data());
+  return best;
+}
+
+/// Returns the next offer for this step, or nothing if the step is complete or has no taker.
+std::optional<question> machine::offer(const ring_table& ring, const step& next) {
+  const auto found = held_.find(next.segment);
+  if (next.takers == 0 || found == held_.end() || found->second.is_pinned) return std::nullopt;
+  held_segment& held = found->second;
+  const std::size_t width = next.new_width != 0 ? next.new_width : held.width;
+  const double part = held.load.value / static_cast<double>(width);
+  auto limit = taker_limit(next, held);
+  peer* const taker = limit ? choose_taker(ring, next, part, *limit) : nullptr;
+  if (taker == nullptr) return std::nullopt;
+
+  // Our claim must spread before a recruit's, which alone would take the whole segment.
+  if (next.new_width != 0) held.is_claimed = true;
+  // A taker that must make room refuses if it has taken anything else since it told us its load.
+  if (next.displaces) limit = (taker->load + part) / taker->capacity + margin();
+  taker->last_offered = next.segment;
+  taker->has_taken = false;
+  asked_ = static_cast<std::size_t>(taker - peers_.data());
   --offers_left_;
-  const offer_message made{next.segment, width, held.load.value, limit * best->capacity};
-  return question{std::string(topic), encode(made), {best->name}};
+  const offer_message made{next.segment, width, held.load.value, *limit * taker->capacity};
+  return question{std::string(topic), encode(made), {taker->name}};
 }
 
 void machine::note_reply(const query_result& replies) {
@@ -401,7 +517,6 @@ void machine::note_reply(const query_result& replies) {
     add_load(-held.part());
     if (done.new_width != 0) {
       ++held.width;
-      held.is_claimed = true;  // Or else the recruit's claim would take the whole segment.
       add_load(held.part());
     } else {
       // Without any claim, the segment would go by the hash until gossip has spread the taker's.
@@ -413,6 +528,7 @@ void machine::note_reply(const query_result& replies) {
     peers_.erase(taker);
   } else {
     taker->load = reply->load;
+    taker->large_load = reply->large_load;
     taker->has_taken = reply->has_taken;
   }
 }
@@ -427,7 +543,7 @@ void machine::ring_changed(const ring_table& ring) {
 
 std::optional<std::string> machine::answer(const ring_table& ring, std::string_view from,
                                            std::string_view payload) {
-  if (payload.empty()) return encode(reply_message{load(), rounds_ >= 2, takes_offers()});
+  if (payload.empty()) return reply(load(), false);
   const auto offered = decode_offer(payload);
   if (!offered || offered->segment >= ring.points()) return std::nullopt;
 
@@ -446,8 +562,15 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
                                .settling = 2};
     add_load(part);
     ++offers_taken_;
+    // An overload that we have accepted is no spike, so we needn't wait to see whether it lasts.
+    if (low_load() > (1 + 3 * options_.tolerance) * usual_ * capacity_)
+      overloaded_rounds_ = std::max(overloaded_rounds_, rounds_until_stuck - 2);
   }
-  return encode(reply_message{high_load(), rounds_ >= 2, takes_offers(), is_taken});
+  return reply(high_load(), is_taken);
+}
+
+std::string machine::reply(double load, bool has_taken) const {
+  return encode(reply_message{load, rounds_ >= 2, takes_offers(), has_taken, large_load()});
 }
 
 }  // namespace lifering::balancer_detail

@@ -88,6 +88,7 @@ class machine {
     bool is_pinned = false;
     bool is_measured = false;  ///< False while `load` is only what the giver has told us.
     unsigned settling = 0;     ///< For how many more rounds our ring may lack our new claim.
+    unsigned cold_rounds = 0;
     double part() const { return load.value / static_cast<double>(width); }
   };
 
@@ -97,6 +98,7 @@ class machine {
     std::string zone;
     double capacity;  ///< Its weight divided by the mean weight.
     double load;
+    double large_load;
     std::optional<std::uint32_t> last_offered{};
     bool has_taken = false;  ///< Whether it has accepted that offer.
   };
@@ -106,14 +108,20 @@ class machine {
     std::uint32_t segment;
     std::size_t takers;         ///< How many peers must still accept.
     std::size_t new_width = 0;  ///< The width that recruiting aims at, or 0 for a move.
+    bool displaces = false;     ///< The taker is to make room by shedding its small segments.
   };
 
   void measure(const ring_table& ring, std::span<const segment_load> loads);
+  bool is_cold(const held_segment& held) const;
   bool is_surplus(const held_segment& held, std::size_t rank) const;
   std::optional<question> poll(const ring_table& ring);
   void learn_loads(const ring_table& ring, const query_result& replies);
   void plan(const ring_table& ring);
+  bool is_too_heavy(const ring_table& ring, std::uint32_t segment) const;
+  void evict_or_return();
   void evict_small_segments();
+  std::optional<double> taker_limit(const step& next, const held_segment& held) const;
+  peer* choose_taker(const ring_table& ring, const step& next, double part, double limit);
   std::optional<question> offer(const ring_table& ring, const step& next);
   void note_reply(const query_result& replies);
   bool takes_offers() const;
@@ -125,6 +133,17 @@ class machine {
   double low_load() const;
   void add_load(double change);
 
+  /// The load of our large segments, which are those that an eviction leaves with us.
+  double large_load() const;
+  double large_level() const { return large_load() / capacity_; }
+  bool is_large(const held_segment& held) const;
+  bool is_stuck() const;
+
+  /// A *level* is a load divided by a capacity. Levels that differ by less than this count as
+  /// equal.
+  double margin() const { return options_.tolerance / 2 * usual_; }
+  std::string reply(double load, bool has_taken) const;
+
   std::string name_;
   balancer_options options_;
   base::rng random_;
@@ -132,7 +151,7 @@ class machine {
   bool is_warming_up_ = false;
 
   // What we have measured.
-  unsigned rounds_ = 0;  ///< Since we last began to serve.
+  unsigned rounds_ = 0;  ///< Since we last began to serve, or traffic returned.
   std::map<std::uint32_t, held_segment> held_;
   average rest_;             ///< The load of all segments that are too small for `held_`.
   double counted_load_ = 0;  ///< Of the last round, also for segments that are not ours.

@@ -25,6 +25,7 @@ struct reply_message {
   bool is_measured;  ///< False until the member has served for a whole round.
   bool takes_offers;
   bool has_taken = false;
+  double large_load = 0;  ///< The part of `load` that comes from large segments.
 };
 
 inline std::string encode_words(std::initializer_list<std::uint64_t> words) {
@@ -56,8 +57,8 @@ inline std::string encode(const offer_message& offer) {
 }
 
 inline std::string encode(const reply_message& reply) {
-  return encode_words(
-      {word_of(reply.load), reply.is_measured, reply.takes_offers, reply.has_taken});
+  return encode_words({word_of(reply.load), reply.is_measured, reply.takes_offers, reply.has_taken,
+                       word_of(reply.large_load)});
 }
 
 inline std::optional<offer_message> decode_offer(std::string_view bytes) {
@@ -67,9 +68,9 @@ inline std::optional<offer_message> decode_offer(std::string_view bytes) {
 }
 
 inline std::optional<reply_message> decode_reply(std::string_view bytes) {
-  if (bytes.size() < 32) return {};
+  if (bytes.size() < 40) return {};
   return reply_message{load_at(bytes, 0), word_at(bytes, 1) == 1, word_at(bytes, 2) == 1,
-                       word_at(bytes, 3) == 1};
+                       word_at(bytes, 3) == 1, load_at(bytes, 4)};
 }
 
 }  // namespace lifering::balancer_detail

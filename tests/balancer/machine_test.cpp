@@ -1,8 +1,9 @@
 // The counter, and what one machine does with hostile keys and messages.
 #include "balancer/machine.hpp"
 
+#include <algorithm>
 #include <atomic>
-#include <map>
+#include <cmath>
 #include <memory>
 #include <thread>
 
@@ -58,6 +59,16 @@ TEST_CASE("an offer is taken only if it is valid, fits, and comes from a holder"
   CHECK(a.own.claims().segments == std::vector{segment});
 }
 
+TEST_CASE("a member claims its segment before it recruits a second holder", "[balancer]") {
+  measured_member a;
+  const std::uint32_t segment = a.segment_of("a");
+  a.own.begin_round(a.ring.view(), std::vector{segment_load{segment, 1000}});
+  const std::string idle = encode(reply_message{0, true, true});
+  const auto asked = a.own.resume(a.ring.view(), {{{"b", idle}, {"c", idle}}, {}, {}});
+  CHECK(decode_offer(asked.value().payload).value().width == 2);
+  CHECK(a.own.claims().segments == std::vector{segment});
+}
+
 TEST_CASE("claims are limited, and those that never reach the ring are forgotten", "[balancer]") {
   measured_member a;
   for (std::uint32_t i = 0, segment = 0; i < 100; ++i) {
@@ -74,8 +85,8 @@ TEST_CASE("random replies and ever new keys leave the machine bounded", "[balanc
   base::rng random(2);
   const auto junk = [&] {
     const auto word = [&] { return random.next() >> random.below(64); };
-    return encode_words({word(), random.below(3), random.below(3), random.below(3)})
-        .substr(0, 30 + random.below(20));
+    return encode_words({word(), random.below(3), random.below(3), random.below(3), word()})
+        .substr(0, 38 + random.below(20));
   };
   int offers = 0;
   for (std::uint32_t round = 0; round < 60; ++round) {
@@ -95,48 +106,93 @@ TEST_CASE("random replies and ever new keys leave the machine bounded", "[balanc
   CHECK(a.own.claims().segments.size() <= claimed_segments_max);
 }
 
-TEST_CASE("the counter adds up exactly by segment, and names the segments", "[balancer]") {
-  const auto costs = std::make_unique<counter>(4096);
-  for (int i = 0; i < 3; ++i) {
-    costs->add(7, std::string(500, 'x'), UINT32_MAX);
-    costs->add(7 + 1024, "same slot", 2);
+namespace {
+
+const placement_options few_segments = placement_options::slots(12);
+const ring_snapshot empty_ring = hash_ring(few_segments).snapshot();
+
+/// Another key whose segment has the same slot for its name.
+std::string rival_of(std::string_view key) {
+  for (int i = 0;; ++i) {
+    if ((empty_ring.segment(std::to_string(i)) ^ empty_ring.segment(key)) == 1024)
+      return std::to_string(i);
   }
-  const auto first = costs->collect(3);
-  REQUIRE(first.loads.size() == 2);
-  CHECK(first.loads[0].load == UINT32_MAX);
-  CHECK(first.loads[1].segment == 7 + 1024);
-  CHECK(first.loads[1].load == 2);
-  CHECK(first.names == decltype(first.names){{7, std::string(100, 'x')}});
+}
+
+double load_of(const counter::harvest& counted, std::string_view key) {
+  const auto found =
+      std::ranges::find(counted.loads, empty_ring.segment(key), &segment_load::segment);
+  return found != counted.loads.end() ? found->load : 0;
+}
+
+}  // namespace
+
+TEST_CASE("the counter is exact for a round's first requests, and names segments", "[balancer]") {
+  const auto costs = std::make_unique<counter>(few_segments);
+  const std::string first(500, 'x'), second = rival_of(first);
+  for (const std::uint32_t cost : {UINT32_MAX, 1U, 3U}) {
+    for (int i = 0; i < 2000; ++i) {
+      costs->add(first, cost);
+      costs->add(second, cost);
+    }
+    const auto counted = costs->collect(2000);
+    CHECK(counted.loads.size() == 2);
+    CHECK(load_of(counted, first) == cost);
+    CHECK(load_of(counted, second) == cost);
+    CHECK(counted.names ==
+          decltype(counted.names){{empty_ring.segment(first), first.substr(0, 100)}});
+  }
   CHECK(costs->collect(1).loads.empty());
 }
 
+TEST_CASE("the sample of a busy round is small, and true for any mix of costs", "[balancer]") {
+  const auto costs = std::make_unique<counter>(few_segments);
+  // The three tenants cost the same. They come in a fixed order, which the sample must not follow.
+  constexpr int passes = 500, each_total = passes * 1024;
+  for (int pass = 0; pass < passes; ++pass) {
+    costs->add("rare", 1024);
+    for (int i = 0; i < 1024; ++i) {
+      costs->add("frequent", 1);
+      if (i % 8 == 0) costs->add("middle", 8);
+      if (i % 8 == 0) costs->add("free", 0);
+    }
+  }
+  for (int i = 0; i < 1000; ++i)
+    costs->add("late-" + std::to_string(i), 1);
+  const auto counted = costs->collect(each_total);
+  for (const char* key : {"rare", "frequent", "middle"})
+    CHECK(std::abs(load_of(counted, key) - 1) < 0.08);
+  CHECK(load_of(counted, "free") == 0);
+  CHECK(counted.loads.size() < 50);  // Most of the late keys were skipped.
+}
+
 TEST_CASE("the counter loses nothing and tears no name while threads count", "[balancer]") {
-  const auto costs = std::make_unique<counter>(2048);
-  const std::map<std::uint32_t, std::string> keys{{5, "aaaaaaaa"}, {1029, "bbb"}};
+  const auto costs = std::make_unique<counter>(few_segments);
+  const std::string keys[] = {"aaaaaaaa", rival_of("aaaaaaaa")};
   double total = 0;
   const auto collect = [&] {
     const auto counted = costs->collect(1);
     for (const segment_load& each : counted.loads)
       total += each.load;
     for (const auto& [segment, name] : counted.names)
-      CHECK(name == keys.at(segment));
+      CHECK(name == keys[segment == empty_ring.segment(keys[0]) ? 0 : 1]);
   };
   std::atomic<int> running = 3;
   std::vector<std::jthread> threads;
   for (int thread = 0; thread < 3; ++thread) {
     threads.emplace_back([&] {
-      for (int i = 0; i < 20'000; ++i) {
-        for (const auto& [segment, key] : keys)
-          costs->add(segment, key, 1);
+      for (int i = 0; i < 1500; ++i) {  // So few that none is skipped.
+        for (const std::string& key : keys)
+          costs->add(key, 1);
+        if (i % 50 == 0) std::this_thread::yield();
       }
       --running;
     });
   }
   while (running > 0)
     collect();
-  costs->add(5, keys.at(5), 0);  // A cost that overlapped collect() waits for the next occupant.
   collect();
-  CHECK(total == 120'000);
+  CHECK(total == 9000);
 }
 
 }  // namespace machine_test

@@ -1,13 +1,18 @@
 // Measures the balancer in the simulator on six workloads, and prints one line for each run. The
 // figures depend only on the seed. bench_balancer.py makes the table and the plot from them.
 //
-//     bench_balancer [SEED [WORKLOAD...]]    workloads are numbered from 0
+//     bench_balancer [SEED [WORKLOAD...]]
 //     bench_balancer count                   the time of balancer::count() beside that of a lookup
+//
+// A workload is a number from 0 to 5, or MEMBERS,TENANTS,SKEW[,WEIGHT...], such as 12,5000,1.1,1,2.
 #include <algorithm>
+#include <atomic>
+#include <barrier>
 #include <cstdio>
 #include <ctime>
 #include <deque>
 #include <memory>
+#include <sstream>
 #include <string>
 #include <thread>
 #include <vector>
@@ -20,10 +25,21 @@ namespace {
 using namespace lifering;
 using namespace lifering::sim;
 
-const balancing_setup workloads[] = {{5, 1000, 1.2},           {20, 10000, 0.8},
-                                     {20, 10000, 1.2},         {50, 10000, 1.0},
-                                     {50, 100000, azure_skew}, {200, 100000, 0.8}};
+const std::vector<balancing_setup> workloads = {{5, 1000, 1.2},           {20, 10000, 0.8},
+                                                {20, 10000, 1.2},         {50, 10000, 1.0},
+                                                {50, 100000, azure_skew}, {200, 100000, 0.8}};
 constexpr int warm_up_minutes = 5, measured_minutes = 30;
+
+balancing_setup parse_workload(std::string text) {
+  if (text.find(',') == text.npos) return workloads.at(std::stoul(text));
+  std::ranges::replace(text, ',', ' ');
+  std::istringstream fields(text);
+  balancing_setup setup;
+  fields >> setup.members >> setup.tenants >> setup.skew;
+  for (int weight = 0; fields >> weight;)
+    setup.weights.push_back(weight);
+  return setup;
+}
 
 double quantile(std::vector<double> values, double fraction) {
   std::ranges::sort(values);
@@ -95,38 +111,59 @@ void print_trace(const balancing_setup& setup) {
   }
 }
 
-/// Times what balancer::count() does, and a lookup, for keys of which a few are most frequent.
+/// The processor time of one call of `work`, when `threads` threads together make `calls` calls in
+/// each round. `end_round` runs between the rounds, and is not timed.
+double nanoseconds(int threads, std::size_t calls, const std::vector<std::string>& keys, auto work,
+                   auto end_round) {
+  const auto thread_time = [] {
+    timespec now{};
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+    return 1e9 * static_cast<double>(now.tv_sec) + static_cast<double>(now.tv_nsec);
+  };
+  const std::size_t rounds = 20'000'000 / std::max<std::size_t>(calls, 200'000);
+  std::barrier round(threads, [&]() noexcept { end_round(); });
+  std::atomic<double> sum = 0;
+  std::vector<std::jthread> running;
+  for (int thread = 0; thread < threads; ++thread) {
+    running.emplace_back([&, next = static_cast<std::size_t>(thread) * 7919]() mutable {
+      for (std::size_t i = 0; i < rounds; ++i, round.arrive_and_wait()) {
+        const double begin = thread_time();
+        for (std::size_t call = 0; call < calls / static_cast<std::size_t>(threads); ++call)
+          work(keys[next++ & (keys.size() - 1)]);
+        sum += thread_time() - begin;
+      }
+    });
+  }
+  running.clear();
+  return sum / static_cast<double>(rounds * calls);
+}
+
+/// Times what balancer::count() does, and a lookup with its view.
 void time_counting() {
   hash_ring ring(placement_options::slots());
   for (int i = 0; i < 20; ++i)
     ring.add({"member-" + std::to_string(i)});
-  base::rng random(1);
-  std::vector<std::string> keys;
-  for (int i = 0; i < 1 << 14; ++i)
-    keys.push_back("tenant-" + std::to_string(random.below(std::uint64_t{1} << random.below(18))));
-  const ring_snapshot empty = hash_ring(ring.placement()).snapshot();
-  const auto counter = std::make_unique<balancer_detail::counter>(ring.points());
-  const auto nanoseconds = [&](int threads, auto work) {
-    constexpr int passes = 1000;
-    const std::clock_t begin = std::clock();
-    std::vector<std::jthread> running;
-    for (int i = 0; i < threads; ++i) {
-      running.emplace_back([&] {
-        for (int pass = 0; pass < passes; ++pass)
-          std::ranges::for_each(keys, work);
-      });
-    }
-    running.clear();
-    return 1e9 * static_cast<double>(std::clock() - begin) / CLOCKS_PER_SEC / threads / passes /
-           static_cast<double>(keys.size());
+  const auto counter = std::make_unique<balancer_detail::counter>(ring.placement());
+  const auto look_up = [&](const std::string& key) {
+    [[maybe_unused]] volatile const bool found = ring.view().owner(key) != nullptr;
   };
-  for (const int threads : {1, 2}) {
-    const double lookup = nanoseconds(threads, [&](const std::string& key) {
-      [[maybe_unused]] volatile const bool found = ring.view().owner(key) != nullptr;
-    });
-    const double count = nanoseconds(
-        threads, [&](const std::string& key) { counter->add(empty.segment(key), key, 1); });
-    std::printf("%d threads: a lookup takes %.1f ns, count() %.1f ns\n", threads, lookup, count);
+  const auto count = [&](const std::string& key) { counter->add(key, 1); };
+  const auto collect = [&] { counter->collect(1); };
+  base::rng random(1);
+  for (const bool is_skewed : {true, false}) {
+    std::vector<std::string> keys(1 << 16);
+    for (std::string& key : keys) {
+      const std::uint64_t tenants = std::uint64_t{1} << (is_skewed ? random.below(18) : 17);
+      key = "tenant-" + std::to_string(random.below(tenants));
+    }
+    for (const std::size_t calls : {10'000U, 100'000U, 1'000'000U, 10'000'000U}) {
+      for (const int threads : {1, 2, 32}) {
+        std::printf("%s keys, %8zu calls a round, %2d threads: lookup %4.1f ns, count %4.1f ns\n",
+                    is_skewed ? " skewed" : "uniform", calls, threads,
+                    nanoseconds(threads, calls, keys, look_up, collect),
+                    nanoseconds(threads, calls, keys, count, collect));
+      }
+    }
   }
 }
 
@@ -141,8 +178,7 @@ int main(int argc, char** argv) {
   if (words.empty()) words = {"1"};
   if (words.size() == 1) words.insert(words.end(), {"0", "1", "2", "3", "4", "5"});
   for (std::size_t i = 1; i < words.size(); ++i) {
-    balancing_setup setup =
-        std::vector(std::begin(workloads), std::end(workloads)).at(std::stoul(words[i]));
+    balancing_setup setup = parse_workload(words[i]);
     setup.seed = std::stoul(words[0]);
     for (const std::string scheme : {"ring", "one_owner", "shared"}) {
       std::printf("members=%u tenants=%d skew=%g scheme=%s", setup.members, setup.tenants,

@@ -100,16 +100,15 @@ void balanced_cluster::round(node_id at) {
   later(at, setup_.options->interval, [this, at] { round(at); });
   member& self = members_[at];
   std::vector<balancer_detail::segment_load> loads;
-  for (auto& [tenant, each] : self.flows) {
+  for (flow& each : self.flows) {
     const double mean =
         std::exchange(each.requests, 0) + each.rate * seconds_of(net.world.now() - each.since);
     each.since = net.world.now();
     // Independent arrivals. For rare requests that noise would be negative or fractional.
     const double count = mean < 4 ? mean : mean + std::sqrt(mean) * normal(random_);
-    if (count > 0)
-      loads.push_back({tenants()[tenant].segment, count / seconds_of(setup_.options->interval)});
+    if (count > 0) loads.push_back({each.segment, count / seconds_of(setup_.options->interval)});
   }
-  std::erase_if(self.flows, [](const auto& each) { return each.second.rate < 1e-9; });
+  std::erase_if(self.flows, [](const flow& each) { return each.rate < 1e-9; });
   carry_out(at, self.machine->begin_round(ring_of(at), loads));
 }
 
@@ -167,7 +166,11 @@ void balanced_cluster::add_rate(const std::vector<node_id>& holders, std::size_t
                                 double rate) {
   for (const node_id at : holders) {
     const double part = rate / static_cast<double>(routers_.size() * holders.size());
-    flow& each = members_[at].flows[tenant];
+    std::vector<flow>& flows = members_[at].flows;
+    auto found = std::ranges::lower_bound(flows, tenant, {}, &flow::tenant);
+    if (found == flows.end() || found->tenant != tenant)
+      found = flows.insert(found, {tenant, tenants()[tenant].segment});
+    flow& each = *found;
     each.requests += each.rate * seconds_of(net.world.now() - each.since);
     each.since = net.world.now();
     each.rate += part;
@@ -188,6 +191,14 @@ void balanced_cluster::jump(std::size_t tenant, double members) {
   const double before = tenants()[tenant].rate();
   workload_.tenants[tenant].added = members * setup_.rate;
   rate_changed(tenant, before);
+}
+
+void balanced_cluster::scale(double factor) {
+  for (std::size_t tenant = 0; tenant < tenants().size(); ++tenant) {
+    const double before = tenants()[tenant].rate();
+    workload_.tenants[tenant].base *= factor;
+    rate_changed(tenant, before);
+  }
 }
 
 void balanced_cluster::reroute(router& which, std::size_t tenant) {

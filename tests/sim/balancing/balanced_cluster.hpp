@@ -50,6 +50,9 @@ class balanced_cluster final : private observer {
   /// From now on the tenant sends this many times a member's mean rate on top of its own.
   void jump(std::size_t tenant, double members);
 
+  /// Multiplies the long-run rates of all tenants by a factor above 0.
+  void scale(double factor);
+
   /// The members that the first router sends a tenant's requests to.
   const std::vector<node_id>& holders(std::size_t tenant) const {
     return routers_[0].holders[tenant];
@@ -67,6 +70,8 @@ class balanced_cluster final : private observer {
  private:
   /// The requests of one tenant at one member.
   struct flow {
+    std::size_t tenant = 0;
+    std::uint32_t segment = 0;
     double rate = 0;
     double requests = 0;  ///< From the member's last round until `since`.
     time_point since{};
@@ -75,7 +80,7 @@ class balanced_cluster final : private observer {
     std::optional<balancer_detail::machine> machine;
     balancer_detail::wanted_claims published;
     ring_claims claims;
-    std::map<std::size_t, flow> flows;  ///< By tenant.
+    std::vector<flow> flows;  ///< Sorted by tenant. A map would double the time of large runs.
     double rate = 0;
   };
   struct router {

@@ -182,3 +182,68 @@ TEST_CASE("a member evicts its small tenants only if it may, and takes them back
   CHECK_FALSE(all.machine(holder).claims().claims_only);
   CHECK(all.machine(holder).load() > 0.9 * setup.rate);
 }
+
+TEST_CASE("two large tenants of one member are parted, though no peer has room", "[balancer]") {
+  auto setup = small_cluster(1, GENERATE(1u, 2u));
+  setup.skew = 0.3;
+  balanced_cluster all(setup);
+  all.run(30);
+  std::size_t neighbour = 1;
+  while (all.holders(neighbour) != all.holders(0))
+    ++neighbour;
+  all.jump(0, 1.1);
+  all.jump(neighbour, 0.9);
+  CHECK(all.seconds_until_balanced(100) <= 60);
+  CHECK(all.holders(neighbour) != all.holders(0));
+}
+
+TEST_CASE("few members with large tenants come to rest after a crash", "[balancer]") {
+  balancing_setup setup{.members = 5, .skew = 1.2, .seed = GENERATE(range(1u, 7u)), .segments = 14};
+  CAPTURE(setup.seed);
+  balanced_cluster all(setup);
+  all.jump(all.tenants().size() - 1, 1);
+  all.run(120);
+  all.net.stop(all.holders(0)[0], presence::refusing);
+  CHECK(all.seconds_until_balanced(240) <= 60);
+  const double before = all.load_moved;
+  all.run(300);
+  CHECK(all.load_moved - before < 0.01);
+}
+
+TEST_CASE("a tenant that all members share makes none of them evict", "[balancer]") {
+  auto setup = small_cluster(8, GENERATE(range(1u, 7u)));
+  setup.skew = 1.5;
+  setup.drifts = true;
+  CAPTURE(setup.seed);
+  balanced_cluster all(setup);
+  for (int round = 0; round < 100; ++round) {
+    all.run(5);
+    for (node_id at = 1; at <= setup.members; ++at)
+      REQUIRE_FALSE(all.machine(at).claims().claims_only);
+  }
+}
+
+TEST_CASE("a tenant whose part is too large for light members ends on heavy ones", "[balancer]") {
+  auto setup = small_cluster(8, GENERATE(range(1u, 7u)));
+  setup.members = 5;
+  setup.tenants = 200;
+  setup.weights = {2, 2, 4, 8, 1};
+  CAPTURE(setup.seed);
+  balanced_cluster all(setup);
+  all.run(100);
+  all.jump(all.tenants().size() - 1, 3.3);
+  CHECK(all.seconds_until_balanced(200) <= 60);
+  CHECK(std::ranges::count(all.holders(all.tenants().size() - 1), 5U) == 0);
+}
+
+TEST_CASE("the balance outlasts a lull in all traffic", "[balancer]") {
+  const double factor = GENERATE(0.0001, 0.25);
+  const int seconds = GENERATE(12, 120);
+  CAPTURE(factor, seconds);
+  balanced_cluster all(small_cluster(8));
+  all.run(120);
+  all.scale(factor);
+  CHECK(all.run(seconds).busiest < 1.15);
+  all.scale(1 / factor);
+  CHECK(all.seconds_until_balanced(60) == 0);
+}
