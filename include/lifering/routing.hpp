@@ -31,7 +31,7 @@ struct pin_status {
   std::uint32_t segment = 0;  ///< The key's segment, all of whose keys move with it.
 
   /// The member that owns the key now, or empty if none does. It differs from `member` while that
-  /// is not serving or has the weight 0, and if another member has pinned the same segment.
+  /// is not serving or has the weight 0, and if another member's pin of the same segment wins.
   std::string owner;
 };
 
@@ -43,8 +43,10 @@ LIFERING_API std::string to_string(const pin_status& pin);
 /// and errors apply here too.
 ///
 /// A pin is stored in the record of the member to which the key is pinned, and nowhere else. So it
-/// has no effect while that member is drained or failed, and ends with that member's process. Use
-/// `options::pins` and `options::dedicated` for what is to survive a restart.
+/// has no effect while that member is drained or failed. It ends with that member's process, unless
+/// the member has `options::pins_file`. The latest pin of a key wins, and a member drops its own
+/// pin as soon as it sees a later one in effect, also when it returns from a restart or a
+/// partition.
 ///
 /// pin(), unpin() and dedicate() may be called on any member. They ask the members concerned, and
 /// wait until our own ring shows the change; cluster::agreed() then waits for all others. Their
@@ -58,12 +60,19 @@ class LIFERING_API routing {
 
   // Reading.
 
+  /// This ring as it is now. Unlike cluster::ring(service), this and the following functions don't
+  /// count against the 64 named rings that a member can keep, so the name may come from a request.
+  /// For a ring that is not kept, they take a lock, and some milliseconds after a change.
+  ring_snapshot snapshot() const;
+
   /// As cluster::owner() and cluster::owners(), but on this ring.
   std::optional<member> owner(std::string_view key) const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
 
   /// Registers a function that is called for every later change of this ring. It is the only way to
-  /// get the events of a named ring, since cluster::on_event() reports only the main ring.
+  /// get the events of a named ring, since cluster::on_event() reports only the main ring. The
+  /// member keeps the ring from then on, as after cluster::ring(service), so this may throw
+  /// too_many_rings.
   listener on_change(std::function<void(const ring_event&)> function) const;
 
   /// The pins of all present members on this ring, sorted by key and member.
@@ -72,16 +81,20 @@ class LIFERING_API routing {
   // Pins.
 
   /// Pins a key, and with it the key's segment, to a member. A key that is pinned elsewhere moves
-  /// directly from there to the new member.
+  /// directly from there to the new member, as soon as that is serving and has a weight.
   ///
-  /// Errors: pin_conflict if another key of the same segment is pinned to another member;
-  /// too_many_claims if the member's record is full; unknown_member also if the member doesn't
-  /// offer this ring's service. Throws empty_key, and invalid_claim if the key is too long.
+  /// Errors: pin_conflict if another key of the same segment is pinned to another member, or if
+  /// somebody changes this key's pin at the same time and that change wins; too_many_claims if the
+  /// member's record is full; unknown_member also if the member doesn't offer this ring's service.
+  /// Throws empty_key, and invalid_claim if the key is too long.
   result<> pin(std::string_view key, std::string_view member,
                std::chrono::milliseconds timeout = default_timeout) const;
 
   /// Removes a key's pin, so that the key goes back to the member that the hash chooses. It is no
   /// error if the key is not pinned.
+  ///
+  /// Errors: unreachable if a failed member has a pin of the key, which would return with that
+  /// member; the pins of all others are removed then. Members that have left are not considered.
   result<> unpin(std::string_view key, std::chrono::milliseconds timeout = default_timeout) const;
 
   /// Makes a member take only what is pinned to it, or ends that. It applies to all rings alike.
