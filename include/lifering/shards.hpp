@@ -220,8 +220,8 @@ class LIFERING_API node {
 
   /// Hands all shards over to the other nodes while it continues to serve requests, and then stops.
   /// Call cluster::leave() afterwards. At the timeout the node stops anyway, and the result is
-  /// errc::timed_out. If it had already stopped, the result is errc::stopped. The entries of the
-  /// last node of a service are lost.
+  /// errc::timed_out. It is errc::unreachable if the node is expelled meanwhile, and errc::stopped
+  /// if it had already stopped. The entries of the last node of a service are lost.
   result<> leave(milliseconds timeout);
 
   /// The name of the member that owns the key's shard at the moment, if any.

@@ -1,4 +1,5 @@
 // shards::node on the in-memory network of <lifering/testing.hpp>.
+#include <future>
 #include <lifering/testing.hpp>
 #include <optional>
 
@@ -90,6 +91,17 @@ TEST_CASE("nodes in memory hand over when they leave, and are replaced when they
         return world.a.node->stats().nodes == 1 && world.a.node->read(key, "").value == value;
       },
       patience));
+}
+
+TEST_CASE("a node that is expelled while it leaves doesn't report a hand-over") {
+  three_in_memory world(std::chrono::milliseconds{500});
+  const std::string key = world.key_of("c");
+  world.network.partition({"c"});
+  auto left = std::async([&] { return world.c.node->leave(2 * patience); });
+  REQUIRE(lifering::testing::eventually([&] { return !world.c.node->stats().balanced; }, patience));
+  REQUIRE(write_eventually(*world.a.node, key, "without c"));
+  world.network.heal();
+  CHECK(left.get().error == lifering::errc::unreachable);
 }
 
 TEST_CASE("a member in memory has a port for each of its nodes") {

@@ -130,9 +130,11 @@ void item_store::limit_fragmentation(std::size_t bytes_written) {
 #if defined(__GLIBC__)
     if (resident_bytes() > bytes_max_ + headroom / 2) ::malloc_trim(0);
 #endif
-    // A move lists the keys of some shards, and a client can put all keys into one.
-    const std::size_t needed = resident_bytes() + now.key_bytes + now.entries * sizeof(std::string);
-    const std::size_t allowed = bytes_max_ + headroom / 4 * 3;
+    // The process can grow without a write, when clients connect or when a move lists the keys of a
+    // shard. A client can put all keys into one shard.
+    const std::size_t key_list = now.key_bytes + now.entries * sizeof(std::string);
+    const std::size_t needed = resident_bytes() + std::max(key_list, headroom / 4);
+    const std::size_t allowed = bytes_max_ + headroom / 8 * 7;
     if (needed > allowed) {
       limit_ = std::max(now.bytes - std::min(now.bytes, (needed - allowed) / 2), bytes_max_ / 16);
     } else {

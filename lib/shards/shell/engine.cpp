@@ -229,7 +229,8 @@ result<> engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   return wait_for_callback([&](callback done) {
     std::unique_lock lock(mutex_);
     if (!machine_) return done(errc::stopped, {});
-    waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done)});
+    waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done),
+                        counters_.resets});
     note_use();
     leaving_ = leaving_ || wanted == goal::left;
     cluster_changed_ = true;  // The caller may have changed our weight just now.
@@ -469,7 +470,10 @@ void engine::check_waiters(instant now) {
   std::erase_if(waiters_, [&](const waiter& each) {
     const bool reached = each.wanted == goal::left ? left : balanced;
     if (!reached && now < each.deadline && !stopping_) return false;
-    if (reached || stopping_) {
+    if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
+      completions_.push_back({each.done, errc::unreachable,
+                              "the node was expelled before it could hand its entries over"});
+    } else if (reached || stopping_) {
       completions_.push_back({each.done, reached ? std::error_code() : errc::stopped, {}});
     } else {
       completions_.push_back(

@@ -59,6 +59,7 @@ class engine final : effects, network::listener {
     goal wanted;
     instant deadline;
     callback done;
+    std::uint64_t resets;  ///< The node's count when the wait began.
   };
   struct completion {
     callback done;
