@@ -382,8 +382,11 @@ bool group::accept(session_id from, const message& incoming) {
     sender.link.send_ack();
     return false;
   }
-  sender.awaited_since.reset();
+  // Its messages may arrive although a firewall has closed its port. So without a connection of our
+  // own, only an answer to what we have sent ends its silence.
+  if (sender.link.is_open() && sender.relay == 0) sender.awaited_since.reset();
   if (const auto* answer = std::get_if<pong>(&incoming.body)) {
+    sender.awaited_since.reset();
     const instant sent = std::min(instant(answer->sent_at), shared_.now);
     sender.lease_until = std::max(sender.lease_until, sent + shared_.settings.lease);
     if (answer->lent != 0 && !electorates_.empty()) {
@@ -392,6 +395,7 @@ bool group::accept(session_id from, const message& incoming) {
     }
     has_new_votes_ = true;
   } else if (const auto* receipt = std::get_if<ack>(&incoming.body)) {
+    if (!sender.link.acknowledged(receipt->sequence)) sender.awaited_since.reset();
     sender.link.on_ack(receipt->sequence);
   } else {
     return sender.link.accept(incoming);

@@ -241,6 +241,23 @@ void broken_link(std::uint64_t seed) {
   require(all_succeeded(world, first_call), "a request failed although a relay was at hand");
 }
 
+/// A firewall closes the port of a running node, whose own connections still work.
+void closed_port(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(2), 5);
+  world.workload = true;
+  world.run_for(500ms);
+  auto& closed = world.hosts[seed % 5];
+  closed.firewalled = true;
+  world.run_for(20 * world.settings.lease);
+  const std::size_t healthy = (closed.index + 1) % 5;
+  require(world.hosts[healthy].node->describe().nodes == 4, "the node is not expelled");
+  const auto& write = world.submit(healthy, "key", "value");
+  world.run_for(500ms);
+  require(write.result == outcome::done, "the others don't serve");
+  closed.firewalled = false;
+  world.verify(loss::forbidden);
+}
+
 /// Both sides of a long partition write, each to keys of its own.
 void both_sides_write(std::uint64_t seed) {
   auto settings = simulated(1 + seed % 3);
@@ -320,6 +337,10 @@ TEST_CASE("a third node bridges a broken link") {
   sweep(0, 4, {broken_link});
 }
 
+TEST_CASE("a node whose port a firewall closes is expelled, although its messages still arrive") {
+  sweep(0, 5, {closed_port});
+}
+
 TEST_CASE("no replaced value comes back after both sides of a partition have served") {
   sweep(0, 6, {both_sides_write});
 }
@@ -328,8 +349,9 @@ TEST_CASE("a majority that wakes from a long freeze doesn't serve what others ha
   sweep(0, 5, {frozen_majority});
 }
 
-TEST_CASE("outages, pauses and broken links do no harm in six hundred more runs", "[long]") {
-  sweep(6, 100, {outage, scale_out, hiccup, broken_link, both_sides_write, frozen_majority});
+TEST_CASE("outages, pauses and broken links do no harm in seven hundred more runs", "[long]") {
+  sweep(6, 100,
+        {outage, scale_out, hiccup, broken_link, closed_port, both_sides_write, frozen_majority});
 }
 
 /// The pings that each host sends in ten lease periods.

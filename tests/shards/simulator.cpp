@@ -167,7 +167,7 @@ std::size_t shard_simulator::owner_of(std::string_view key) {
 void shard_simulator::carry(connection& link) {
   host& from = hosts[link.from];
   host& to = hosts[link.to];
-  const bool passes = !from.cut_towards[link.to];
+  const bool passes = !from.cut_towards[link.to] && !to.firewalled;
   const bool receiver_gone = session_of(to) != link.receiver;
   if (session_of(from) != link.sender) link.open = false;
   link.blocked_for = passes ? 0ms : link.blocked_for + step_time;

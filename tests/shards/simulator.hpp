@@ -45,7 +45,7 @@ class shard_simulator {
     bool leaving = false;
     bool frozen = false;
     bool has_input = false;
-    bool firewalled = false;  ///< Nobody can connect to it, but it connects and gossips.
+    bool firewalled = false;  ///< No connection to it works, but it connects and gossips.
     std::array<bool, host_count> cut_towards{};
     std::set<std::string> discovered;
     std::map<std::string, int> pending_writes;  ///< By key.
