@@ -9,7 +9,8 @@ endif()
 # Boost.Beast consists of headers only.
 find_package(Boost 1.74 CONFIG QUIET)
 if(Boost_FOUND)
-  lifering_program(tenant_router SOURCES tenant_router.cpp LINKS lifering::balancer Boost::headers)
+  lifering_program(tenant_router SOURCES tenant_router.cpp
+    LINKS lifering::balancer $<TARGET_NAME_IF_EXISTS:lifering::control> Boost::headers)
   # Boost 1.74 doesn't know that clang has standard coroutines.
   target_compile_definitions(tenant_router PRIVATE BOOST_ASIO_HAS_CO_AWAIT BOOST_ASIO_HAS_STD_COROUTINE)
 else()

@@ -1,17 +1,22 @@
 // The HTTP half of tenant_router.cpp: a server, and a way to forward its requests. It is written on
-// Boost.Beast and knows nothing of lifering. Everything runs on one thread, and nothing blocks it.
+// Boost.Beast and knows nothing of lifering. Everything runs on one thread, which never waits for a
+// peer.
 //
 // Header values are never decoded, and bodies are never unpacked. The length of each message is
 // written anew, so both neighbours agree with us on where it ends. A request is read whole before
-// it is forwarded: it can then be repeated, and a slow client occupies no server behind us. A
-// response is passed on piece by piece, and may have any size.
+// it is forwarded: it can then be repeated, and a slow client occupies no server behind us. A large
+// body is kept in a temporary file meanwhile. A response is passed on piece by piece, and may have
+// any size.
 #pragma once
 
+#include <fcntl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
+#include <cstdio>
 #include <functional>
 #include <future>
 #include <list>
@@ -19,6 +24,7 @@
 #include <optional>
 #include <sstream>
 #include <string>
+#include <string_view>
 #include <utility>  // Boost 1.74 uses std::exchange without including it.
 #include <vector>
 // Boost comes second for that reason.
@@ -39,7 +45,6 @@ using std::chrono::steady_clock;
 using namespace std::chrono_literals;
 
 using body = http::basic_dynamic_body<beast::flat_buffer>;
-using request = http::request<body>;
 using response = http::response<http::string_body>;
 
 inline constexpr std::size_t buffer_size = 16 << 10;  ///< Also the limit for a message's header.
@@ -51,7 +56,7 @@ inline constexpr auto header_timeout = 5s;     ///< Includes the idle time befor
 inline constexpr auto transfer_timeout = 30s;  ///< For a request's body, or a piece of a response.
 inline constexpr auto stop_timeout = 20s;      ///< For the requests that are under way at the end.
 
-// Which clients count as stalled. They are disconnected only when others need what they hold.
+// Which clients count as stalled. They are disconnected only when others need their connections.
 inline constexpr std::size_t rate_min = 32 << 10;  ///< In bytes per second.
 inline constexpr auto credit_max = 500ms;          ///< The pause that a faster client can earn.
 inline constexpr auto stall_time = 50ms;           ///< How far a client may fall behind.
@@ -165,7 +170,6 @@ struct client : connection {
   }
 
   steady_clock::time_point waiting_since = steady_clock::now();
-  std::size_t charged = 0;  ///< The bytes of its request that count against the upload budget.
   unsigned version = 11;
   bool is_head = false;
   bool keep_alive = false;
@@ -181,48 +185,81 @@ inline bool displace_stalled(std::vector<client*>& clients) {
   return true;
 }
 
-/// Limits the memory for request bodies. A client is charged for the bytes that it has sent beyond
-/// the first `buffer_size`, not for those that it has announced. The oldest uploads may go on even
-/// when the budget is used up, or else it could fill with halves of bodies and none would finish.
-class upload_budget {
+/// One temporary file for all large bodies, with a region of `body_max` bytes for each. In memory
+/// they would need a common limit, and uploads that stall would keep all others waiting for it.
+struct spool {
+  struct closer {
+    void operator()(std::FILE* file) const { std::fclose(file); }
+  };
+
+  /// -1 if there is no folder for temporary files. Requests with large bodies are then refused.
+  int descriptor() const { return file ? ::fileno(file.get()) : -1; }
+
+  const std::unique_ptr<std::FILE, closer> file{std::tmpfile()};
+  std::vector<off_t> free_regions;
+  off_t end = 0;  ///< Of the regions that have ever been used.
+};
+
+/// The body of a request. Up to `buffer_size` bytes stay in memory, and the rest goes to the spool.
+class stored_body {
  public:
-  /// Waits until the client, which has sent `received` bytes of a body, may send another piece.
-  /// False if it was disconnected or the deadline has passed.
-  awaitable<bool> wait_for_room(client& peer, std::size_t received,
-                                steady_clock::time_point deadline) {
-    if (received <= buffer_size) co_return true;
-    if (peer.charged == 0) uploads_.push_back(&peer);
-    peer.charged = received - buffer_size;
-    // The time that the client waits for us is not held against it.
-    const auto behind = steady_clock::now() - peer.waiting_since;
-    peer.stop_waiting();
-    while (!has_room_for(peer)) {
-      if (steady_clock::now() > deadline || !peer.stream.socket().is_open()) co_return false;
-      if (!displace_stalled(uploads_)) co_await sleep_for(stall_time);
-    }
-    peer.waiting_since = steady_clock::now() - behind;
-    co_return true;
+  explicit stored_body(spool& overflow) : spool_(overflow) {}
+  stored_body(const stored_body&) = delete;
+  ~stored_body() {
+    if (!region_) return;
+    ::fallocate(spool_.descriptor(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, *region_,
+                body_max);
+    spool_.free_regions.push_back(*region_);
   }
 
-  void release(client& peer) {
-    if (std::exchange(peer.charged, 0) != 0) std::erase(uploads_, &peer);
+  std::size_t size() const { return size_; }
+
+  void append(std::string_view piece) {
+    if (size_ + piece.size() <= buffer_size) {
+      beginning_ += piece;
+    } else if (::pwrite(spool_.descriptor(), piece.data(), piece.size(),
+                        region() + static_cast<off_t>(size_)) != std::ssize(piece)) {
+      throw bad_message(http::status::service_unavailable, "there is no room for the body");
+    }
+    size_ += piece.size();
+  }
+
+  /// Appends the piece that begins at `offset` to `to`, and returns its size. The first piece
+  /// begins at 0, and each other where the last has ended.
+  std::size_t copy_piece(std::size_t offset, std::string& to) const {
+    if (offset < beginning_.size() || size_ == 0) {
+      to += beginning_;
+      return beginning_.size();
+    }
+    std::string piece(std::min(size_ - offset, 4 * buffer_size), '\0');
+    if (::pread(spool_.descriptor(), piece.data(), piece.size(),
+                *region_ + static_cast<off_t>(offset)) != std::ssize(piece))
+      throw std::runtime_error("the temporary file can't be read");
+    to += piece;
+    return piece.size();
   }
 
  private:
-  static constexpr std::size_t exempt = 16;  ///< How many of the oldest uploads never wait.
-  /// In bytes, for all other uploads together. Their growing buffers can take twice as much.
-  static constexpr std::size_t budget = 8 << 20;
-
-  bool has_room_for(const client& peer) const {
-    std::size_t used = 0;
-    for (std::size_t i = 0; i < uploads_.size(); ++i) {
-      if (i < exempt && uploads_[i] == &peer) return true;
-      if (i >= exempt) used += uploads_[i]->charged;
+  off_t region() {
+    if (region_) return *region_;
+    if (spool_.free_regions.empty()) {
+      spool_.free_regions.push_back(spool_.end);
+      spool_.end += off_t{body_max};
     }
-    return used < budget;
+    region_ = spool_.free_regions.back();
+    spool_.free_regions.pop_back();
+    return *region_;
   }
 
-  std::vector<client*> uploads_;  ///< The oldest first.
+  spool& spool_;
+  std::string beginning_;
+  std::optional<off_t> region_;
+  std::size_t size_ = 0;
+};
+
+struct request : http::request<http::empty_body> {
+  explicit request(spool& overflow) : content(overflow) {}
+  stored_body content;
 };
 
 /// Runs `io` on a thread of its own, and serves from construction on.
@@ -265,20 +302,18 @@ class server {
       }
       clients_.push_back(peer.get());
       // An exception means that the connection is broken or has timed out. It just ends.
-      asio::co_spawn(io_, converse(*peer), [this, peer](const std::exception_ptr&) {
-        std::erase(clients_, peer.get());
-        uploads_.release(*peer);
-      });
+      asio::co_spawn(io_, converse(*peer),
+                     [this, peer](const std::exception_ptr&) { std::erase(clients_, peer.get()); });
     }
   }
 
   awaitable<void> converse(client& peer) {
     do {
       peer.is_head = peer.keep_alive = false;
-      request asked;
+      request asked(spool_);
       std::optional<response> refusal;
       try {
-        asked = co_await read_request(peer);
+        co_await read_request(peer, asked);
       } catch (const bad_message& error) {
         refusal = text_response(error.status, error.what());
       } catch (const system_error& error) {
@@ -293,7 +328,6 @@ class server {
       } else {
         co_await handle_(peer, asked);
       }
-      uploads_.release(peer);
     } while (peer.keep_alive);
 
     // Closing with unread input would reset the connection, which can destroy the last response.
@@ -304,13 +338,13 @@ class server {
       co_await peer.stream.async_read_some(peer.input.prepare(buffer_size), use_awaitable);
   }
 
-  awaitable<request> read_request(client& peer) {
+  awaitable<void> read_request(client& peer, request& result) {
     http::request_parser<body> parser;
     parser.body_limit(body_max);
     peer.start_waiting(header_timeout);
     co_await peer.read_header(parser);
     // The header is copied now because Beast adds the fields of a chunked body's trailer to it.
-    request result(parser.get().base());
+    result.base() = parser.get().base();
     peer.version = result.version();
     peer.is_head = result.method() == http::verb::head;
     remove_hop_by_hop(result);
@@ -320,22 +354,15 @@ class server {
     }
     result.erase(http::field::expect);
 
-    beast::flat_buffer& content = parser.get().body();
-    content.max_size(body_max);
     peer.start_waiting(transfer_timeout);
-    const auto deadline = steady_clock::now() + transfer_timeout;
-    while (!parser.is_done()) {
-      const std::size_t received = content.size();
-      const bool has_room = co_await uploads_.wait_for_room(peer, received, deadline);
-      if (!has_room) throw bad_message(http::status::service_unavailable, "too many uploads");
+    for (beast::flat_buffer& piece = parser.get().body(); !parser.is_done(); piece.clear()) {
       co_await peer.read_piece(parser);
-      peer.count_progress(content.size() - received);
+      peer.count_progress(piece.size());
+      result.content.append({static_cast<const char*>(piece.data().data()), piece.size()});
     }
     peer.stop_waiting();
     peer.keep_alive = parser.keep_alive() && acceptor_.is_open();
-    if (parser.chunked() || parser.content_length()) result.content_length(content.size());
-    result.body() = std::move(content);
-    co_return result;
+    if (parser.chunked() || parser.content_length()) result.content_length(result.content.size());
   }
 
   asio::io_context& io_;
@@ -343,7 +370,7 @@ class server {
   handler handle_;
   std::size_t clients_max_ = clients_max();
   std::vector<client*> clients_;
-  upload_budget uploads_;
+  spool spool_;
   std::future<void> running_;
 };
 
@@ -458,7 +485,7 @@ class exchange : connection {
   awaitable<void> write_request(tcp::endpoint address, const request& asked) {
     // Some servers don't read the body of a GET or the like, and take it for the next request.
     const http::verb method = asked.method();
-    is_reusable_ = asked.body().size() == 0 || method == http::verb::post ||
+    is_reusable_ = asked.content.size() == 0 || method == http::verb::post ||
                    method == http::verb::put || method == http::verb::patch;
     std::ostringstream text;
     text << asked.method_string() << ' ' << asked.target() << " HTTP/1.1\r\n";
@@ -466,13 +493,17 @@ class exchange : connection {
       text << field.name_string() << ": " << field.value() << "\r\n";
     if (asked.count(http::field::host) == 0) text << "Host: " << address << "\r\n";
     text << (is_reusable_ ? "\r\n" : "Connection: close\r\n\r\n");
-    const std::string head = std::move(text).str();
+    std::string bytes = std::move(text).str();
 
     // A server may answer and close before it has read everything, so we read after an error too.
-    boost::system::error_code ignored;
+    boost::system::error_code error;
     stream.expires_after(timeout_);
-    co_await asio::async_write(stream, beast::buffers_cat(asio::buffer(head), asked.body().data()),
-                               asio::redirect_error(use_awaitable, ignored));
+    for (std::size_t sent = 0; !error && (sent < asked.content.size() || !bytes.empty());) {
+      sent += asked.content.copy_piece(sent, bytes);
+      co_await asio::async_write(stream, asio::buffer(bytes),
+                                 asio::redirect_error(use_awaitable, error));
+      bytes.clear();
+    }
   }
 
   awaitable<void> read_beginning(bool is_head) {

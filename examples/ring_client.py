@@ -13,10 +13,13 @@ guide/ring-table.md specifies the protocol and the format. The option `changes` 
 """
 import argparse
 import collections
+import contextlib
 import http.client
 import io
 import math
 import os
+import re
+import socket
 import struct
 import sys
 import threading
@@ -58,10 +61,13 @@ class Table:
             return Member(text(), text(), text(), dict((text(), text()) for _ in range(number(1))))
 
         self.tag, self.fingerprint, flags, self.bits = take(8).hex(), take(8).hex(), number(1), number(1)
-        if flags > 1 or not 1 <= self.bits <= 22:
-            raise ValueError("the table's flags or its number of segments are out of range")
+        if int(self.tag, 16) == 0 or flags > 1 or not 1 <= self.bits <= 22:
+            raise ValueError("the table's tag, its flags or its number of segments are out of range")
         self.alone = flags == 1
         self.members = [member() for _ in range(number(2))]
+        names = [each.name.encode(errors="surrogateescape") for each in self.members]
+        if any(first >= second for first, second in zip([b""] + names, names)):
+            raise ValueError("the table's members are not sorted by name")
         self._shared = dict((number(4), [number(2) for _ in range(number(2))]) for _ in range(number(4)))
         count = 1 << self.bits
         self._owners = struct.unpack(f">{count}H", take(2 * count)) if len(self.members) > 255 else take(count)
@@ -84,17 +90,42 @@ class Table:
         return self.members[number - 1] if key and number else None
 
 
+@contextlib.contextmanager
+def time_limit(connection, seconds):
+    """Limits a whole exchange. A socket's own timeout starts anew with every byte that arrives."""
+    expired = threading.Event()
+
+    def cut_off():
+        expired.set()
+        with contextlib.suppress(OSError):
+            connection.shutdown(socket.SHUT_RDWR)
+
+    connection.settimeout(None)
+    timer = threading.Timer(seconds, cut_off)
+    timer.daemon = True
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.cancel()
+        if expired.is_set():
+            raise TimeoutError(f"the answer was not complete after {seconds} s")
+
+
 class RingClient:
     """Keeps `table` current on a background thread. It is None until the first table has come.
 
     `members` are control addresses, as HOST:PORT. The other arguments mean what they do in
-    <lifering/ring_client.hpp>; times are in seconds.
+    <lifering/ring_client.hpp>; times are in seconds. Raises ValueError for a malformed address.
     """
 
     def __init__(self, members, token="", ring="", cluster="", heartbeat=5, timeout=2):
         self.table = None
         self.last_error = None
         self._members = list(members)
+        for address in self._members:
+            if not re.fullmatch(r"([\w.-]+|\[[\w:.%]+\]):\d{1,5}", address) or not 0 < int(address.rpartition(":")[2]) < 65536:
+                raise ValueError(f"{address!r} is no control address; write HOST:PORT")
         self._headers = {"Authorization": "Bearer " + token} if token else {}
         self._query = {"format": 1, "ring": ring, "cluster": cluster, "timeout_ms": int(heartbeat * 1000)}
         self._heartbeat, self._timeout = heartbeat, timeout
@@ -140,10 +171,10 @@ class RingClient:
         connection = http.client.HTTPConnection(address, timeout=self._timeout)
         try:
             connection.connect()
-            connection.sock.settimeout(self._heartbeat + self._timeout)
-            connection.request("GET", "/ring/table?" + query, headers=self._headers)
-            response = connection.getresponse()
-            body = response.read(64 << 20)
+            with time_limit(connection.sock, self._heartbeat + self._timeout):
+                connection.request("GET", "/ring/table?" + query, headers=self._headers)
+                response = connection.getresponse()
+                body = response.read(64 << 20)
             if response.status == 204 and self.table:
                 return self.table
             if response.status != 200:
@@ -161,11 +192,13 @@ def main():
     parser.add_argument("members", nargs="+", metavar="HOST:PORT", help="control addresses of members")
     parser.add_argument("--ring", default="", help="a named ring instead of the main one")
     given = parser.parse_args()
-    client = RingClient(given.members, os.environ.get("LIFERING_CONTROL_TOKEN", ""), given.ring)
     try:
+        client = RingClient(given.members, os.environ.get("LIFERING_CONTROL_TOKEN", ""), given.ring)
         client.wait_for_table(10)
-    except TimeoutError as error:
+    except (TimeoutError, ValueError) as error:
         sys.exit(str(error))
+    if not client.table.members:
+        print("The ring has no members at the moment. Is its name right?", file=sys.stderr)
     for line in sys.stdin.buffer:
         owner = client.table.owner(line.rstrip(b"\n"))
         if owner is None:

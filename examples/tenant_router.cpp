@@ -51,6 +51,9 @@ constexpr const char* usage =
   --timeout MS    router: how long to wait for an instance before trying the next (default 1000)
   --width N       instance: how many instances may share one tenant (default 8)
   --least-load N  instance: requests a second below which it gives no tenant away (default 50)
+  --weight W      instance: its capacity relative to the others, such as 0.5 or 2 (default 1)
+  --zone NAME     instance: the instances that share a tenant are taken from different zones
+  --control ADDR  serve the status page, /metrics and the lifering command at IP:PORT or a path
 If LIFERING_KEY_FILE names a key file, gossip is encrypted with it. HTTP is not.
 )";
 
@@ -304,6 +307,36 @@ void run_router(settings given) {
   warn_if_failed(cluster.leave());
 }
 
+/// Sets the option `name` from `text`.
+void read_option(const std::string& name, const std::string& text, settings& to) {
+  const std::map<std::string, unsigned*> numbers{{"--busy", &to.busy},
+                                                 {"--timeout", &to.timeout_ms},
+                                                 {"--width", &to.width},
+                                                 {"--least-load", &to.least_load}};
+  if (numbers.contains(name)) {
+    unsigned& number = *numbers.at(name);
+    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+    if (error != std::errc{} || *end != '\0' || number == 0) {
+      throw std::runtime_error(name + " takes a whole number from 1, not \"" + text + '"');
+    }
+  } else if (name == "--weight") {
+    const auto weight = lifering::weight::parse(text);
+    if (!weight)
+      throw std::runtime_error("--weight takes a number such as 0.5, not \"" + text + '"');
+    to.member.weight = *weight;
+  } else if (name == "--zone") {
+    to.member.zone = text;
+  } else if (name == "--control") {
+#if defined(LIFERING_CONTROL)
+    to.member.control = text;
+#else
+    throw std::runtime_error("--control needs lifering::control, without which this was built");
+#endif
+  } else {
+    throw std::runtime_error(name + " is unknown; run tenant_router alone to see the options");
+  }
+}
+
 settings read_settings(const std::vector<std::string>& words) {
   settings result;
   result.member.cluster = "tenant_router";
@@ -316,22 +349,10 @@ settings read_settings(const std::vector<std::string>& words) {
   result.http = *http;
   for (std::size_t i = 4; i < words.size(); ++i) {
     const std::string& word = words[i];
-    if (!word.starts_with("--")) {
+    if (word.starts_with("--")) {
+      read_option(word, ++i < words.size() ? words[i] : "", result);
+    } else {
       result.seeds.push_back(word);
-      continue;
-    }
-    const std::map<std::string, unsigned*> numbers{{"--busy", &result.busy},
-                                                   {"--timeout", &result.timeout_ms},
-                                                   {"--width", &result.width},
-                                                   {"--least-load", &result.least_load}};
-    if (!numbers.contains(word))
-      throw std::runtime_error(word +
-                               " is unknown; use --busy, --timeout, --width or --least-load");
-    unsigned& number = *numbers.at(word);
-    const std::string text = ++i < words.size() ? words[i] : "";
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-    if (error != std::errc{} || *end != '\0' || number == 0) {
-      throw std::runtime_error(word + " takes a whole number from 1, not \"" + text + '"');
     }
   }
   return result;

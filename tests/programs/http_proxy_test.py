@@ -272,7 +272,7 @@ class Limits(Deployment):
         with ThreadPoolExecutor(count) as pool:
             self.assertEqual(list(pool.map(upload, range(count))), [OK] * count)
 
-    def test_steady_uploads_finish_although_they_need_more_memory_than_there_is(self):
+    def test_steady_uploads_finish_although_they_do_not_fit_into_memory(self):
         self.start()
         self.expect_steady_uploads_to_finish(60, MIB // 16)
 
@@ -280,12 +280,19 @@ class Limits(Deployment):
         self.start(files=96)
         self.expect_steady_uploads_to_finish(40, 16384)
 
-    def test_stalled_uploads_are_charged_only_for_what_they_have_sent(self):
+    def test_stalled_uploads_hold_up_no_other_and_arrive_intact_later(self):
         self.start()
-        upload = f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {MIB}||"
-        stalled = [self.connect(upload + "x" * 17 * 1024) for _ in range(300)]
-        self.assertEqual(self.talk(upload + "x" * MIB), OK)
+        head = f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {MIB}||"
+        bodies = [os.urandom(1024) * 1024 for _ in range(80)]
+        stalled = [self.connect(head) for _ in bodies]
+        for client, body in zip(stalled, bodies):
+            client.sendall(body[:MIB // 2])
+        self.assertEqual(self.talk(head + "x" * MIB), OK)
         self.assertEqual(select.select(stalled, [], [], 0)[0], [], "the upload had to wait for others to be displaced")
+        for client, body in list(zip(stalled, bodies))[::10]:
+            client.sendall(body[MIB // 2:])
+            self.assertEqual(client.recv(100), OK)
+            self.assertTrue(self.service.seen[-1].endswith(b"\r\n\r\n" + body))
 
     def test_a_response_of_any_size_passes_in_bounded_memory(self):
         self.start()

@@ -197,6 +197,9 @@ TEST_CASE("tenant_router explains what it can't do", "[examples]") {
       {{"a", "127.0.0.1:0", "nonsense"}, "nonsense is no IP:PORT"},
       {{"a", "127.0.0.1:0", "192.0.2.1:80"}, "can't listen on 192.0.2.1:80"},
       {{"a", "127.0.0.1:0", "127.0.0.1:1", "--busy"}, "--busy takes a whole number"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--weight", "much"}, "--weight takes a number"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--control", "nowhere"}, "control"},
+      {{"a", "127.0.0.1:0", "127.0.0.1:1", "--zones", "2"}, "--zones is unknown"},
   };
   for (const auto& row : rows) {
     words command{TENANT_ROUTER, "router"};
