@@ -84,6 +84,7 @@ class balancer::shell {
   static constexpr std::size_t hottest_shown = 10;
 
   struct tenant {
+    std::uint32_t segment;
     std::string name;
     double load;
   };
@@ -132,13 +133,11 @@ class balancer::shell {
     std::ranges::partial_sort_copy(counted.loads, top, std::greater{},
                                    &balancer_detail::segment_load::load,
                                    &balancer_detail::segment_load::load);
-    auto before = std::exchange(hottest_, {});
-    for (const auto& [segment, load] : top) {
-      // A segment that got no slot in this round keeps the name that it had.
-      const auto named = counted.names.find(segment);
-      hottest_[segment] = {named != counted.names.end() ? named->second : before[segment].name,
-                           load};
-    }
+    // A segment whose name was not noted in this round keeps the name that it had.
+    for (const tenant& before : std::exchange(hottest_, {}))
+      counted.names.emplace(before.segment, before.name);
+    for (const auto& [segment, load] : top)
+      hottest_.push_back({segment, counted.names[segment], load});
   }
 
   void add_metrics(std::vector<service_metric>& metrics) {
@@ -153,9 +152,9 @@ class balancer::shell {
       gauge("balancer_load", "The cost per second that a member has last reported.", load,
             {{"member", name}});
     }
-    for (const auto& [segment, each] : hottest_) {
+    for (const tenant& each : hottest_) {
       gauge("balancer_tenant_load", "The cost per second of this member's hottest tenants.",
-            each.load, {{"tenant", each.name}, {"segment", std::to_string(segment)}});
+            each.load, {{"tenant", each.name}, {"segment", std::to_string(each.segment)}});
     }
     gauge("balancer_usual_load", "The load of a typical member, or the least load if that is more.",
           machine_.usual_load());
@@ -179,7 +178,7 @@ class balancer::shell {
   std::mutex mutex_;  ///< Guards the next four.
   balancer_detail::machine machine_;
   balancer_detail::wanted_claims published_;
-  std::map<std::uint32_t, tenant> hottest_;  ///< By segment.
+  std::vector<tenant> hottest_;  ///< The hottest comes first.
   bool is_stopping_ = false;
 
   std::condition_variable wake_;

@@ -135,6 +135,10 @@ TEST_CASE("followers of the table are limited in number, and outlast a flood of 
   // The server has read those requests when it has answered a later one and finished that turn.
   CHECK(status_for(http("GET /members")) == 200);
   CHECK(http_client(http(route)).receives("128 clients follow"));
+  // The place of a follower that has hung up is free long before its 30 seconds have passed, when
+  // all others would be told "no change" too.
+  followers.pop_front();
+  CHECK(eventually([] { return status_for(http("HEAD /ring/table")) == 200; }));
   std::list<http_client> stalled;
   for (int i = 0; i < 600; ++i)
     stalled.emplace_back("GET /ready HTT");

@@ -19,6 +19,7 @@
 #include <map>
 #include <thread>
 #include <tuple>
+#include <vector>
 
 #include "base/check.hpp"
 #include "base/descriptor.hpp"
@@ -97,8 +98,10 @@ struct connection {
   void evict() {
     at = stage::evicted;
     resume();
-    ::shutdown(MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
-               SHUT_RDWR);
+    ::shutdown(socket(), SHUT_RDWR);
+  }
+  int socket() const {
+    return MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
   }
   bool is_follower() const { return at == stage::following || at == stage::downloading; }
 
@@ -140,6 +143,7 @@ class server {
   response answer_probe(const request& asked);
   MHD_Result on_answer(connection& client);
   MHD_Result follow(connection& client);
+  void release_departed_followers();
   MHD_Result send_table(connection& client);
   MHD_Result advance(connection& client, std::string_view body);
   std::size_t count(stage at) const {
@@ -466,6 +470,7 @@ MHD_Result server::on_answer(connection& client) {
 MHD_Result server::follow(connection& client) try {
   client.wanted = tables_.read(client.asked);
   if (count(stage::following) + count(stage::downloading) >= followers_max_) {
+    release_departed_followers();
     throw http_error(503, std::to_string(followers_max_) +
                               " clients follow this member's table; ask another member");
   }
@@ -475,6 +480,19 @@ MHD_Result server::follow(connection& client) try {
   return MHD_YES;
 } catch (const http_error& error) {
   return send_response(client.handle, error_reply(error.status, error.what()));
+}
+
+/// libmicrohttpd doesn't notice when the client of a suspended connection hangs up. This ends the
+/// wait of such followers, so that the next turn frees their places.
+void server::release_departed_followers() {
+  std::vector<pollfd> sockets;
+  for (const connection* client : waiting_followers_)
+    sockets.push_back({client->socket(), POLLRDHUP, 0});
+  ::poll(sockets.data(), sockets.size(), 0);
+  auto polled = sockets.begin();
+  for (connection* client : waiting_followers_) {
+    if (polled++->revents != 0) client->wanted.deadline = {};
+  }
 }
 
 MHD_Result server::send_table(connection& client) {
