@@ -69,6 +69,30 @@ TEST_CASE("a member claims its segment before it recruits a second holder", "[ba
   CHECK(a.own.claims().segments == std::vector{segment});
 }
 
+TEST_CASE("a large segment that fits nowhere goes to a peer that can shed small ones",
+          "[balancer]") {
+  measured_member a;
+  a.own = machine("a", {.max_width = 1}, base::rng(1));
+  const std::uint32_t larger = a.segment_of("a"), smaller = a.segment_of("a", larger + 1);
+  const bool peer_can_shed = GENERATE(false, true);
+  const auto peer_with = [](double large_load) {
+    return encode(reply_message{1100, true, true, false, large_load});
+  };
+  const query_result loads{
+      {{"b", peer_with(1100)}, {"c", peer_with(peer_can_shed ? 0 : 1100)}}, {}, {}};
+  std::optional<question> asked;
+  for (int round = 0; round < 10 && !asked; ++round) {
+    a.own.begin_round(a.ring.view(), std::vector<segment_load>{{larger, 1000}, {smaller, 600}});
+    asked = a.own.resume(a.ring.view(), loads);
+  }
+  REQUIRE(asked.has_value() == peer_can_shed);
+  if (!asked) return;
+  const offer_message offered = decode_offer(asked->payload).value();
+  CHECK(asked->to == std::vector<std::string>{"c"});
+  CHECK(offered.segment == smaller);
+  CHECK(offered.limit >= 1700);
+}
+
 TEST_CASE("claims are limited, and those that never reach the ring are forgotten", "[balancer]") {
   measured_member a;
   for (std::uint32_t i = 0, segment = 0; i < 100; ++i) {

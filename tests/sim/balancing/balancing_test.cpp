@@ -183,7 +183,7 @@ TEST_CASE("a member evicts its small tenants only if it may, and takes them back
   CHECK(all.machine(holder).load() > 0.9 * setup.rate);
 }
 
-TEST_CASE("two large tenants of one member are parted, though no peer has room", "[balancer]") {
+TEST_CASE("two large tenants of one member are parted", "[balancer]") {
   auto setup = small_cluster(1, GENERATE(1u, 2u));
   setup.skew = 0.3;
   balanced_cluster all(setup);
