@@ -306,8 +306,12 @@ void engine::warn(const std::string& explanation) const {
 // has run are handled together, so their messages share packets.
 void engine::schedule_turn(std::unique_lock<std::mutex> lock) {
   if (std::exchange(turn_scheduled_, true)) return;
+  const bool gathers = !inbox_.empty() && io_.get_executor().running_in_this_thread();
   lock.unlock();
-  asio::post(io_, [this] { turn(); });
+  if (!gathers) return asio::post(io_, [this] { turn(); });
+  // The application serves clients on our thread. Posting twice lets the context poll their sockets
+  // once more, which about doubles the requests in a packet, and delays none if no client is ready.
+  asio::post(io_, [this] { asio::post(io_, [this] { turn(); }); });
 }
 
 void engine::turn() {
