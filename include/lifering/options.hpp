@@ -297,7 +297,8 @@ struct LIFERING_API options {
   /// to `pins` and `dedicated`. Give each member a file of its own. Empty: no file.
   ///
   /// A separate thread replaces the file atomically before those calls return. If the file can't be
-  /// written, is damaged or belongs to another member, we log a warning and run without it.
+  /// written, we log a warning. If it is damaged or belongs to another member, we log a warning and
+  /// start without its pins, and the next change of a pin replaces it.
   std::string pins_file{};
 
   /// Whether we own keys before we have joined another member. True suits a cache, which is useful

@@ -99,7 +99,7 @@ void group::disconnected(session_id to) {
   }
   peer& other = found->second;
   other.link.close();
-  other.has_table = false;
+  other.has_table = other.route_has_answered = false;
   other.relay = 0;
   other.relay_at = shared_.now + shared_.settings.lease / 2;
   stop_relaying_through(to);
@@ -382,11 +382,13 @@ bool group::accept(session_id from, const message& incoming) {
     sender.link.send_ack();
     return false;
   }
-  // Its messages may arrive although a firewall has closed its port. So without a connection of our
-  // own, only an answer to what we have sent ends its silence.
-  if (sender.link.is_open() && sender.relay == 0) sender.awaited_since.reset();
-  if (const auto* answer = std::get_if<pong>(&incoming.body)) {
+  // Its messages may arrive although a firewall has closed its port. So they end its silence only
+  // while we have a route to it: a connection of our own, or a relay that has brought us a pong.
+  const auto* answer = std::get_if<pong>(&incoming.body);
+  if (answer != nullptr && sender.link.is_open()) sender.route_has_answered = true;
+  if (sender.route_has_answered || (sender.link.is_open() && sender.relay == 0))
     sender.awaited_since.reset();
+  if (answer != nullptr) {
     const instant sent = std::min(instant(answer->sent_at), shared_.now);
     sender.lease_until = std::max(sender.lease_until, sent + shared_.settings.lease);
     if (answer->lent != 0 && !electorates_.empty()) {
@@ -395,7 +397,6 @@ bool group::accept(session_id from, const message& incoming) {
     }
     has_new_votes_ = true;
   } else if (const auto* receipt = std::get_if<ack>(&incoming.body)) {
-    if (!sender.link.acknowledged(receipt->sequence)) sender.awaited_since.reset();
     sender.link.on_ack(receipt->sequence);
   } else {
     return sender.link.accept(incoming);
@@ -424,6 +425,7 @@ void group::forgive_stall(duration stall) {
   }
   if (stuck_since_) *stuck_since_ += stall;
   if (lease_wanted_since_) *lease_wanted_since_ += stall;
+  if (needs_all_votes_until_ > shared_.now - stall) needs_all_votes_until_ += stall;
   // If a majority was frozen for this long, the others may have gone on without it. It must not
   // serve its old values before it has had time to hear of that.
   if (stall >= shared_.settings.partition_timeout && !shared_.exclusive)

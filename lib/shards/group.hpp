@@ -141,8 +141,9 @@ class group {
 
     session_id relay = 0;  ///< The member through which we send to it, or 0 for none.
     session_id last_relay = 0;
-    instant relay_at{};              ///< When to try a relay if there is still no connection.
-    std::set<session_id> clients{};  ///< Members whose messages we have forwarded to it.
+    bool route_has_answered = false;  ///< A pong has come since the present route was opened.
+    instant relay_at{};               ///< When to try a relay if there is still no connection.
+    std::set<session_id> clients{};   ///< Members whose messages we have forwarded to it.
   };
 
   bool is_rival(session_id from, const report& theirs) const;

@@ -68,7 +68,6 @@ void machine::advance() {
   if (router_.busy() || server_.busy() || shards_.busy()) {
     deadline_ = std::min(deadline_, shared_.now + tick);
   }
-  if (server_.turn_is_full()) deadline_ = shared_.now;
 }
 
 // A peer sends us no request after it has acknowledged our last hand-over. So once everything is

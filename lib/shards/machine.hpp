@@ -30,7 +30,7 @@ class machine {
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
 
   void advance();
-  instant next_deadline() const { return deadline_; }
+  instant next_deadline() const { return server_.turn_is_full() ? shared_.now : deadline_; }
 
   /// Whether ending now would cost no request and, if our weight is 0, no entry.
   bool can_end() const;

@@ -107,7 +107,8 @@ void server::release_or_hold(held_response held) {
   if (const progress state = shards_.check(held.marks); state != progress::ready) {
     const bool gives_up = held.patient ? shared_.now > held.deadline : state == progress::stalled;
     if (!gives_up) {
-      replicated_bytes_[held.to] += held.replicated_bytes;
+      // What waits for a silent backup must not keep the node's writes from healthy ones.
+      if (state == progress::waiting) replicated_bytes_[held.to] += held.replicated_bytes;
       return held_.push_back(std::move(held));
     }
     held.answer = {held.answer.id, outcome::unknown};

@@ -308,7 +308,13 @@ void frozen_majority(std::uint64_t seed) {
   require(world.hosts[(seed + 3) % 5].node->describe().serving, "the minority doesn't serve");
   world.heal();
   world.partition(std::uint64_t{1} << (seed + 3) % 5 | std::uint64_t{1} << (seed + 4) % 5);
-  world.run_for(300ms);
+  world.run_for(150ms);
+  for (std::size_t i = 0; i < 3 && seed % 2 == 0; ++i)  // A machine that swaps stalls again.
+    world.hosts[(seed + i) % 5].frozen = true;
+  world.run_for(seed % 2 == 0 ? 1800ms : 0ms);
+  for (auto& each : world.hosts)
+    each.frozen = false;
+  world.run_for(150ms);
   world.heal();
   world.verify(loss::allowed);
 }
@@ -695,6 +701,27 @@ TEST_CASE("large writes through one node don't keep the writes of another from t
   const auto& small = world.submit((owner + 1) % 3, "key", "small");
   world.run_for(3s);  // The large ones take ten seconds.
   CHECK(small.result == outcome::done);
+}
+
+TEST_CASE("large writes that wait for a frozen backup don't hold up writes to other shards") {
+  auto settings = simulated(2);
+  settings.shard_bits = 6;
+  shard_simulator world(1, settings, 4);
+  const auto key_with_backup = [&](std::size_t backup) {
+    const detail::session_list wanted{world.hosts[0].node->members().self(),
+                                      world.hosts[backup].node->members().self()};
+    std::string key = "k";
+    while (world.hosts[0].node->table()[detail::shard_of(key, settings)].holders != wanted)
+      key += 'k';
+    return key;
+  };
+  world.gossip_works = false;
+  world.hosts[1].frozen = true;
+  for (int i = 0; i < 3; ++i)
+    world.submit(0, key_with_backup(1), std::string(1 << 20, 'v'));
+  const auto& healthy = world.submit(0, key_with_backup(2), "small");
+  world.run_for(2 * settings.peer_timeout);
+  CHECK(healthy.result == outcome::done);
 }
 
 TEST_CASE("an owner executes a flood of requests in several turns") {

@@ -89,6 +89,8 @@ void session::proceed() {
       last = next_command();
   } while (write() && last == step::blocked);
   wait_for_room();
+  if (operations_.empty() && (reading_ || last == step::needs_input))
+    borrowing_deadline_ = time_point::max();
   if (last == step::has_had_its_turn) {
     reading_ = true;
     return asio::defer(socket_.get_executor(), [self = shared_from_this()] {
@@ -97,7 +99,6 @@ void session::proceed() {
     });
   }
   if (last != step::needs_input) return;
-  if (operations_.empty()) borrowing_deadline_ = time_point::max();
   // A read right after the reply would find nothing, so other clients are served first.
   reading_ = true;
   asio::defer(socket_.get_executor(), [self = shared_from_this()] { self->read(); });

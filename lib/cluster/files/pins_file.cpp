@@ -29,6 +29,7 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
   std::ifstream file(options_.pins_file, std::ios::binary);
   if (!file.is_open() && errno != ENOENT) return ignore(std::generic_category().message(errno));
   file.read(text.data(), size_max);
+  if (file.bad()) return ignore(std::generic_category().message(errno));
   text.resize(static_cast<std::size_t>(file.gcount()));
 
   const std::string encoded = text.substr(text.find('\n') + 1);
