@@ -60,7 +60,7 @@ memcached -u nobody -t 1 -m 1024 -l $host -p 11400 &
 pids[0]=$!
 until (: <>"/dev/tcp/$host/11400") 2>/dev/null; do sleep 0.05; kill -0 $!; done
 start 1 1 --threads 1
-start 2 2
+start 2 2 --threads 2
 for n in 3 4 5; do start $n 3; done
 for _ in {1..9}; do
   base=$(cost 0)
@@ -72,7 +72,7 @@ done
 stop_all
 report memcached "memcached, one thread: microseconds"
 report one "one instance, one thread: memcached = 1"
-report threads "one instance, $(nproc) threads"
+report threads "one instance, two threads"
 report three "three instances, all clients at one"
 
 for _ in {1..3}; do
