@@ -66,7 +66,6 @@
 // an impostor from them.
 #pragma once
 
-#include <asio/io_context.hpp>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
