@@ -1,5 +1,6 @@
 """Tests lifering-cache as processes, also with clients that others wrote: program_test.py PROGRAM CASE"""
 import contextlib
+import fcntl
 import http.client
 import json
 import itertools
@@ -13,6 +14,7 @@ import struct
 import subprocess
 import sys
 import tempfile
+import termios
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -345,6 +347,7 @@ def greedy_client():
         os.waitpid(instances[0].pid, os.WUNTRACED)
         greedy.sendall(b"stats\r\n" * 20 + b"quit\r\n")
         modest.sendall(b"get missing\r\n")
+        eventually(lambda: fcntl.ioctl(modest, termios.TIOCOUTQ, bytes(4)) == bytes(4))  # It has arrived.
         instances[0].send_signal(signal.SIGCONT)
         with greedy, modest:
             assert b"STAT get_misses 1\r\n" in greedy.makefile("rb").read()
