@@ -126,7 +126,7 @@ TEST_CASE("IPv4, IPv6 and dual-stack members that can reach each other make one 
     CHECK(both.driver().protocol().self()->address.is_v4());
     both.join({"localhost:" + std::to_string(all[0].driver().local_address().port)});
     CHECK(all.all_see(3));
-    CHECK(both.present() == 3);
+    CHECK(run_until(all.context, [&] { return both.present() == 3; }));
   }
 }
 
