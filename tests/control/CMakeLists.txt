@@ -9,7 +9,7 @@ lifering_test(control
   SOURCES access_test.cpp operations_test.cpp cli_test.cpp client_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
   LINKS lifering_agents
-  LABELS process
+  LABELS process long
   WAITS)
 
 # The files of examples/operations.

@@ -20,5 +20,6 @@ if(NOT LIFERING_SANITIZE)
   lifering_test(net_allocation
     SOURCES allocation_test.cpp
     LAYERS base swim wire net
-    LINKS lifering::asio)
+    LINKS lifering::asio
+    LABELS unit long)
 endif()

@@ -23,7 +23,8 @@ endif()
 # Takes the place of operator new, so it is a program of its own.
 lifering_test(ring_allocation
   SOURCES allocation_test.cpp
-  LAYERS base ring)
+  LAYERS base ring
+  LABELS unit long)
 if(TARGET ring_allocation_test)
   target_include_directories(ring_allocation_test PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 endif()

@@ -64,7 +64,8 @@ endif()
 # The simulator's own parts.
 lifering_test(sim
   SOURCES self_tests/checkers_test.cpp self_tests/query_test.cpp self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
-  LAYERS base ring swim wire sim)
+  LAYERS base ring swim wire sim
+  LABELS unit long)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
 lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp

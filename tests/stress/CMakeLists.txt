@@ -11,4 +11,5 @@ lifering_test(stress
     ${compat}
   LAYERS base ring ${compat_layer}
   LINKS Threads::Threads
+  LABELS unit long
   OPTIMIZED)

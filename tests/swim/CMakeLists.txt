@@ -16,4 +16,5 @@ lifering_test(swim
 # Counts every operator new, so it is a program of its own.
 lifering_test(swim_allocation
   SOURCES support/allocation_counter.cpp allocation_test.cpp
-  LAYERS base swim)
+  LAYERS base swim
+  LABELS unit long)
