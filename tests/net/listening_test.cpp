@@ -88,10 +88,15 @@ TEST_CASE("The IPv6 wildcard takes IPv4 too, and an IPv6 address leaves the IPv4
   caller.connect(to_asio<asio::ip::tcp>(endpoint::v4({127, 0, 0, 1}, both->local.port), false));
   CHECK(caller.is_open());
 
-  std::optional<listening_sockets> v6;
-  REQUIRE_FALSE(try_open(context, "[::1]:0", v6));
-  std::optional<listening_sockets> v4;
-  CHECK_FALSE(try_open(context, "127.0.0.1:" + std::to_string(v6->local.port), v4));
+  // Another process may hold the IPv4 port of the number that the system has chosen.
+  bool was_free = false;
+  for (int attempt = 0; attempt < 20 && !was_free; ++attempt) {
+    std::optional<listening_sockets> v6;
+    REQUIRE_FALSE(try_open(context, "[::1]:0", v6));
+    std::optional<listening_sockets> v4;
+    was_free = !try_open(context, "127.0.0.1:" + std::to_string(v6->local.port), v4);
+  }
+  CHECK(was_free);
 }
 
 }  // namespace
