@@ -240,7 +240,7 @@ auto async_leave(cluster& member, std::chrono::milliseconds timeout, Token&& tok
 }
 template <class Token>
 auto async_leave(cluster& member, Token&& token) {
-  return async_leave(member, default_timeout, std::forward<Token>(token));
+  return async_leave(member, default_leave_timeout, std::forward<Token>(token));
 }
 
 /// Asynchronous cluster::agreed(). Completes with `result<member_names>`.

@@ -73,8 +73,12 @@ namespace cluster_detail {
 class engine;
 }  // namespace cluster_detail
 
-/// How long join(), leave() and agreed() wait unless you give them a timeout.
+/// How long join() and agreed() wait unless you give them a timeout.
 inline constexpr std::chrono::milliseconds default_timeout{10000};
+
+/// How long leave() may take unless you give it a timeout. That is long enough for the slowest
+/// hand-over that `ownership` allows by default, and ends within the 30 s that Kubernetes grants.
+inline constexpr std::chrono::milliseconds default_leave_timeout{25000};
 
 /// A list of members' names, sorted.
 using member_names = std::vector<std::string>;
@@ -208,8 +212,9 @@ class LIFERING_API cluster {
   /// start a new instance under the same name.
   ///
   /// Errors: timed_out if we have left, but some members had not confirmed the ring, a service had
-  /// not finished, or too few acknowledged the leave; stopped if we had left before.
-  result<leave_report> leave(std::chrono::milliseconds timeout = default_timeout);
+  /// not finished, or too few acknowledged the leave; keys_lost if we have left, but `ownership`
+  /// could not release all of its keys; stopped if we had left before.
+  result<leave_report> leave(std::chrono::milliseconds timeout = default_leave_timeout);
 
   /// Stops for good without leaving, which peers see as a crash. Closes the port, and ends pending
   /// operations with errc::canceled. members() and ring() keep the last view. May be called twice.

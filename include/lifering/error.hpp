@@ -81,6 +81,9 @@ enum class errc {
   too_many_claims,  ///< The member's record has no room for more pins or claims.
   pin_conflict,     ///< The key, or another one of its segment, is pinned to another member.
   too_many_rings,   ///< This member uses 64 named rings already.
+
+  // Ownership.
+  keys_lost,  ///< The member has left, but had to drop the state of some keys without storing it.
 };
 
 /// The category of errc; its name is "lifering". Safe from any thread.

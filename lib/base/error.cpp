@@ -49,6 +49,7 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::too_many_claims, "the member's record has no room for more pins or claims"},
     {errc::pin_conflict, "another key of that segment is pinned to another member"},
     {errc::too_many_rings, "this member uses as many named rings as it can"},
+    {errc::keys_lost, "some keys were lost without a release"},
 };
 
 class category final : public std::error_category {
