@@ -18,7 +18,7 @@ all=(
   chromium clang curl libbenchmark-dev libclang-rt-14-dev prometheus python3 spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables nginx-light qemu-user
   doxygen doxygen-awesome-css libsqlite3-dev
-  libboost-dev libmemcached-tools python3-pymemcache
+  libboost-dev libmemcached-tools memcached python3-pymemcache
   libgrpc++-dev libpq-dev postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
 )
 

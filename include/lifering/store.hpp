@@ -100,6 +100,8 @@ class LIFERING_API memory_store : public store {
   struct entry {
     std::string_view value;             ///< Valid until the store is next changed.
     clock::time_point expires = never;  ///< When the entry expires.
+    clock::time_point last_used{};      ///< When it was last put or found, before this call.
+    bool was_found = false;  ///< Whether find() had returned it since it was stored on this member.
   };
 
   /// How full the store is.
@@ -120,6 +122,8 @@ class LIFERING_API memory_store : public store {
   /// Returns the key's entry, unless there is none or it has expired. Marks the entry as recently
   /// used.
   std::optional<entry> find(shard_id shard, std::string_view key);
+  /// Like find(), but doesn't count as a use of the entry.
+  std::optional<entry> peek(shard_id shard, std::string_view key);
   /// Sets the key's entry and returns true. If the value is too large for the memory limit or for
   /// save(), erases the key's entry instead and returns false.
   bool put(shard_id shard, std::string_view key, std::string_view value,

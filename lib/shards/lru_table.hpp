@@ -37,7 +37,8 @@ class lru_table {
     std::uint32_t expiry_position = no_position;
     time_point expires = time_point::max();
     // For the table's user.
-    std::atomic<std::uint32_t> generation = 0;
+    std::atomic<std::uint16_t> generation = 0;
+    bool was_found = false;
     std::atomic<std::uint32_t> read_in_second = 0;
 
     std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), key_size}; }

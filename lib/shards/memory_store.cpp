@@ -28,6 +28,10 @@ struct memory_store::table {
     return nullptr;
   }
 
+  entry describe(const item& at) const {
+    return {at.value(), at.expires, items.last_use(at), at.was_found};
+  }
+
   bool has_expired(const item& at) const {
     return at.expires != never && clock::now() >= at.expires;
   }
@@ -49,7 +53,7 @@ struct memory_store::table {
   }
 
   bool needs_refresh(const item& at) const {
-    return has_backups && current_generation - at.generation >= 2;
+    return has_backups && static_cast<std::uint16_t>(current_generation - at.generation) >= 2;
   }
 
   /// The time, but never the same twice, so that the order of uses is exact.
@@ -64,7 +68,7 @@ struct memory_store::table {
     const std::size_t generation_size = bytes_max / 8 + 1;
     written_in_generation += size;
     if (written_in_generation < generation_size) return;
-    current_generation += static_cast<std::uint32_t>(written_in_generation / generation_size);
+    current_generation += static_cast<std::uint16_t>(written_in_generation / generation_size);
     written_in_generation %= generation_size;
   }
 
@@ -113,7 +117,7 @@ struct memory_store::table {
   clock::time_point latest_use{};
   std::uint64_t written_in_generation = 0;
   detail::read_gate* gate = nullptr;
-  std::atomic<std::uint32_t> current_generation = 0;
+  std::atomic<std::uint16_t> current_generation = 0;
   std::atomic<bool> has_backups = false;  ///< Somebody calls keys_to_refresh().
   std::vector<std::pair<shard_id, std::string>> refreshes;
   std::atomic<std::size_t> entries = 0;
@@ -136,12 +140,20 @@ void memory_store::set_limit(std::size_t bytes_max) {
 std::optional<memory_store::entry> memory_store::find(shard_id shard, std::string_view key) {
   table::item* at = table_->find(shard, key);
   if (at == nullptr) return std::nullopt;
+  const entry found = table_->describe(*at);
+  at->was_found = true;
   table_->items.set_last_use(*at, table_->next_use());
   if (table_->needs_refresh(*at) && table_->refreshes.size() < table::refreshes_max) {
     at->generation = table_->current_generation.load();
     table_->refreshes.emplace_back(shard, key);
   }
-  return entry{at->value(), at->expires};
+  return found;
+}
+
+std::optional<memory_store::entry> memory_store::peek(shard_id shard, std::string_view key) {
+  const table::item* at = table_->find(shard, key);
+  if (at == nullptr) return std::nullopt;
+  return table_->describe(*at);
 }
 
 void memory_store::admit_readers(detail::read_gate& gate) {

@@ -16,10 +16,11 @@ lifering_test(shards SOURCES cache_test.cpp loader_test.cpp node_test.cpp owners
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache)
-  set(cases binary_protocol bootstrap_expect greedy_client protocol rolling_restart statistics web_requests)
+  set(cases binary_protocol bootstrap_expect greedy_client protocol rolling_restart statistics
+    values_are_never_commands web_requests)
   if(NOT LIFERING_SANITIZE)
-    list(APPEND cases descriptors failures fragmentation memcaslap memccapable memory pinned_pages pymemcache
-      slow_clients translated_addresses waiting_for_memory)
+    list(APPEND cases descriptors failures fragmentation memcaslap memccapable memory meta_commands pinned_pages
+      pymemcache slow_clients translated_addresses waiting_for_memory)
   endif()
   if(LIFERING_CONTROL)
     list(APPEND cases drain metrics pins)

@@ -6,6 +6,7 @@ import json
 import itertools
 import os
 import random
+import re
 import shutil
 import select
 import signal
@@ -116,6 +117,82 @@ def protocol():
     expect((wrong.returncode, wrong.stderr), (2, 'lifering-cache: --replicas takes a whole number from 1 to 8, not "0"\n'))
 
 
+def values_are_never_commands():
+    """Whatever is wrong with the line of a storage command, nothing in its value is executed."""
+    value = "x\r\nflush_all\r\nset planted 0 0 1\r\nx\r\n"
+    size, long_key = len(value), "k" * 251
+    lines = [f"ms comment {size} c F0 T60 MS", f"ms comment {size} E7", f"ms comment {size} T1 T1", f"ms comment {size} Tx",
+             f"ms comment {size} MX", f"ms !! {size} b", f"ms comment {size} O{'o' * 40}", f"ms {long_key} {size}",
+             f"set {long_key} 0 0 {size}", f"set comment x 0 {size}", f"cas comment 0 0 {size}", f"add comment 0 0 {size} nonsense"]
+    with Instances(count=1):
+        expect(talk(0, "set kept 0 0 1\r\nx\r\n"), "STORED\r\n")
+        for line in lines:
+            expect((line, talk(0, f"{line}\r\n{value}\r\nmn\r\n").split("\r\n")[1:]), (line, ["MN", ""]))
+        # Without a size the end of the value can't be found, so the connection is closed.
+        expect(talk(0, f"ms two words {size}\r\n{value}\r\nmn\r\n"), "CLIENT_ERROR bad command line format\r\n")
+        expect(talk(0, "get kept planted\r\n"), "VALUE kept 0 1\r\nx\r\nEND\r\n")
+
+
+def meta_commands():
+    """The same commands go to memcached and to our instances in turn, and must get the same replies."""
+    program = shutil.which("memcached") or skip("memcached")
+    chance = random.Random(1)
+
+    def some(flags):
+        return " ".join(each for each in flags.split() if chance.random() < 0.3)
+
+    def store(key, flags, value=None):
+        value = value or chance.choice(["7", "41", "", "text", "a\r\nflush_all\r\n", "v" * 5000])
+        return f"ms {key.replace(' b', '')} {len(value)} {'b' if ' b' in key else ''} {flags}\r\n{value}"
+
+    def any_command(key):
+        # CURRENT stands for the entry's unique. Lifetimes are far apart, so that no reply depends on the second.
+        unique = chance.choice(["", "", "", "CCURRENT", f"C{2**63}"])
+        return chance.choice([
+            f"mg {key} {some('v f c k q s Oo1 Ppath Lpath')}",
+            f"mg {key} v f {some('T5000 k s')} t",
+            f"mg {key} v f c {chance.choice(['N1000', 'R3000', 'N5000 R3000'])} t",
+            store(key, f"{some('c F7 T1000 q k Oo2')} {unique} M{chance.choice('SSSRAP')}"),
+            store(key, f"{some('c F9 T5000 q')} ME"),
+            f"md {key} {unique} {some('q k Oo3')}",
+            f"md {key} I {some('T1000 q')}",
+            f"ma {key} v {some('D5 Oo4')} {chance.choice(['', 'q', 'J3 N0', 'N1000'])} {chance.choice(['', 'CCURRENT'])} M{chance.choice('ID')}",
+        ])
+
+    def reply(stream, key, line):
+        def ask(text):
+            stream.write(text.encode() + b"\r\nmn\r\n")
+            stream.flush()
+            return b"".join(iter(stream.readline, b"MN\r\n")).decode()
+        if "CURRENT" in line:
+            line = line.replace("CURRENT", (re.findall(r" c(\d+)", ask(f"mg {key} c")) or ["1"])[0])
+        text = re.sub(r" c[1-9]\d*", " cN", ask(line))
+        text = text.replace(" kä b", " kw6QgYg== b")  # memcached forgets to encode the key of an entry that N has created.
+        if line.startswith("ma ") and (counted := re.match(r"VA \d+.*\r\n(\d+)", text) or not text):
+            # Whether memcached's arithmetic keeps an entry's marks and pads its digits depends on its slabs.
+            ask(store(key, "MS", counted[1] if text else "5"))
+        return re.sub(r" t(\d+)", lambda found: f" t{round(int(found[1]), -3)}", text)
+
+    address = HOST, 11340
+    reference = subprocess.Popen([program, "-u", "root", "-l", HOST, "-p", str(address[1])])
+    try:
+        with Instances("--replicas", "2") as instances, contextlib.ExitStack() as stack:
+            eventually(lambda: stack.enter_context(socket.socket()).connect_ex(address) == 0)
+            theirs, *ours = (stack.enter_context(socket.create_connection(each, PATIENCE)).makefile("rwb")
+                             for each in [address, *map(client_address, instances)])
+            script = [("use", line) for line in ("ms use 1\r\nx", "mg use h u", "mg use h", "mg use h v", "mg use T0 h", "mg use h",
+                                                 f"ma use C{2**63}")]
+            script += [(key, any_command(key)) for key in chance.choices(["a", "b", "c", "w6QgYg== b"], k=3000)]
+            for turn, (key, line) in enumerate(script):
+                expect((turn, line[:60], reply(ours[turn % 3], key, line)), (turn, line[:60], reply(theirs, key, line)))
+            # Debian's memcached is older than the flag x, and doesn't mark an entry after ms with I as its manual says.
+            expect(talk(0, "ms use 1 C1 I\r\ny\r\nmg use v\r\n"), "HD\r\nVA 1 X W\r\ny\r\n")
+            expect(talk(0, "ms t 1 F7\r\nx\r\nmd t I x\r\nmg t v f\r\n"), "HD\r\nHD\r\nVA 0 f0 X W\r\n\r\n")
+    finally:
+        reference.kill()
+        reference.wait()
+
+
 def memccapable():
     program = shutil.which("memccapable") or skip("libmemcached-tools")
     with Instances() as instances:
@@ -197,7 +274,7 @@ def binary_protocol():
 def statistics():
     """What the Prometheus exporter can't do without, and a version that every client can parse."""
     with Instances():
-        expect(talk(0, "version\r\nstats slabs\r\nstats items\r\nstats nonsense\r\n"), "VERSION 1.5.3\r\nEND\r\nEND\r\nERROR\r\n")
+        expect(talk(0, "version\r\nstats slabs\r\nstats items\r\nstats nonsense\r\n"), "VERSION 1.6.18\r\nEND\r\nEND\r\nERROR\r\n")
         settings = talk(0, "stats settings\r\n")
         assert f"STAT maxconns {stat(0, 'max_connections')}\r\n" in settings and f"STAT maxbytes {256 * MIB}\r\n" in settings
         talk(0, "set a 0 0 1|1|get a b c|cas a 0 0 1 0|1|cas b 0 0 1 0|1|incr a 1|delete b|".replace("|", "\r\n"))

@@ -4,6 +4,7 @@
 
 #include <charconv>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -28,8 +29,9 @@ enum class outcome : std::uint8_t {
   not_stored,
   not_a_number,
   no_memory,
-  needs_room,  ///< Nothing was done, because the value exceeds `command::room`. No client sees it.
-  failed,      ///< The cluster couldn't execute the command.
+  needs_room,   ///< Nothing was done, because the value exceeds `command::room`. No client sees it.
+  needs_write,  ///< Nothing was done, because this get has to change the entry. No client sees it.
+  failed,       ///< The cluster couldn't execute the command.
 
   // The command itself is wrong.
   too_large,
@@ -38,8 +40,32 @@ enum class outcome : std::uint8_t {
   bad_expiry,
   bad_delta,
   bad_data,
+  bad_flag,
+  repeated_flag,
+  bad_token,
+  bad_mode,
+  bad_key,
+  opaque_too_long,
   line_too_long,
   last = line_too_long
+};
+
+/// What only the meta commands can ask for.
+struct meta_options {
+  bool sets_expiry = false;  ///< `command::expiry` applies to an entry that exists, too.
+  /// The entry is marked as stale instead of being erased, or instead of a refusal because the
+  /// given unique is too old.
+  bool invalidates = false;
+  bool drops_value = false;         ///< The entry stays, with an empty value.
+  bool peeks = false;               ///< The retrieval doesn't count as a use of the entry.
+  bool wants_value = false;         ///< Otherwise the answer has only the value's size.
+  std::int64_t created_expiry = 0;  ///< For an entry that the command `creates`.
+  /// The client wins the right to recache an entry that expires before this. 0 is never.
+  std::int64_t recache_expiry = 0;
+
+  // The rest concerns the client's connection only.
+  bool has_encoded_key = false;  ///< The client has sent the key in base64.
+  std::string reply_flags{};     ///< The flags that the reply fills in, separated by spaces.
 };
 
 struct command {
@@ -49,9 +75,10 @@ struct command {
   std::int64_t expiry = 0;    ///< Seconds from now up to 30 days, a Unix time beyond; 0 is never.
   std::uint64_t unique = 0;   ///< What the entry's unique must be. Except with `cas`, 0 means any.
   std::uint64_t delta = 0;    ///< Of incr and decr.
-  bool creates = false;       ///< Whether incr and decr create a missing entry,
+  bool creates = false;       ///< Whether incr, decr and a meta get create a missing entry,
   std::uint64_t initial = 0;  ///< and with which value.
   std::uint32_t room = 0;     ///< The largest value for which the asking instance has memory.
+  std::optional<meta_options> meta{};  ///< Only for a meta command.
 
   // The rest concerns the client's connection only.
   std::uint64_t data_size = 0;      ///< Bytes that follow the command on the connection.
@@ -67,10 +94,27 @@ struct command {
   bool has_key() const { return name <= verb::erase; }
 };
 
+/// The state of an entry in the meta protocol's scheme against stampedes.
+struct recache_marks {
+  bool is_stale = false;    ///< It has been invalidated.
+  bool has_winner = false;  ///< A client has been told to fetch the value anew.
+};
+
+/// What only the meta commands can ask about an entry.
+struct entry_details {
+  std::int64_t seconds_left = -1;  ///< -1 if it doesn't expire.
+  std::uint32_t seconds_idle = 0;
+  std::uint32_t size = 0;
+  bool was_read = false;
+  bool wins = false;  ///< This client is the one that is to fetch the value anew.
+};
+
 struct answer {
   outcome result = outcome::done;
   std::uint32_t flags = 0;
   std::uint64_t unique = 0;
+  recache_marks marks{};
+  std::optional<entry_details> details{};  ///< Only for a meta command.
   /// The value. For `needs_room` its size in digits, for `failed` the reason, and for `stats` lines
   /// of a name, a space and a figure.
   std::string_view data{};

@@ -10,9 +10,25 @@
 namespace memcache {
 namespace {
 
-item_store::clock::time_point deadline_of(const command& asked) {
-  if (asked.expiry == 0) return item_store::never;
-  return item_store::clock::now() + std::chrono::seconds{seconds_until(asked.expiry)};
+using time_point = item_store::clock::time_point;
+
+time_point deadline_of(std::int64_t expiry) {
+  if (expiry == 0) return item_store::never;
+  return item_store::clock::now() + std::chrono::seconds{seconds_until(expiry)};
+}
+
+/// The end of an entry that the command changes, but doesn't replace.
+time_point deadline_after(const command& asked, time_point before) {
+  return asked.meta && asked.meta->sets_expiry ? deadline_of(asked.expiry) : before;
+}
+
+entry_details details_of(const answer& item, time_point expires) {
+  entry_details details{.size = static_cast<std::uint32_t>(item.data.size())};
+  if (expires != item_store::never) {
+    const auto left = std::chrono::ceil<std::chrono::seconds>(expires - item_store::clock::now());
+    details.seconds_left = std::max<std::int64_t>(left.count(), 0);
+  }
+  return details;
 }
 
 std::string failure(outcome result, std::string_view detail = {}) {
@@ -34,10 +50,12 @@ item_store::item_store(std::size_t bytes_max)
       last_unique_(std::uint64_t{std::random_device()()} << 30) {}
 
 std::string item_store::read(shard_id shard, std::string_view key, std::string_view request) {
+  const command asked = take_command(request);
+  if (asked.meta) return meta_get(shard, key, asked, false);
   const auto found = find(shard, key);
   if (!found) return failure(outcome::not_found);
   const std::size_t size = decode_answer(found->value).data.size();
-  if (size > take_command(request).room) return failure(outcome::needs_room, std::to_string(size));
+  if (size > asked.room) return failure(outcome::needs_room, std::to_string(size));
   return std::string(found->value);
 }
 
@@ -46,9 +64,10 @@ std::string item_store::write(shard_id shard, std::string_view key, std::string_
   command asked = take_command(data);
   asked.key = key;
   if (asked.name == verb::gat) {
+    if (asked.meta) return meta_get(shard, key, asked, true);
     std::string response = read(shard, key, request);
     if (decode_answer(response).result == outcome::done) {
-      put(shard, key, response, deadline_of(asked));
+      put(shard, key, response, deadline_of(asked.expiry));
     }
     return response;
   }
@@ -62,6 +81,52 @@ void item_store::restore(shard_id shard, std::string_view key,
   memory_store::restore(shard, key, saved);
 }
 
+// Of all clients that find an entry missing, stale or about to expire, the first one wins the right
+// to fetch its value anew. The entry remembers that, so only such a get has to be a write.
+std::string item_store::meta_get(shard_id shard, std::string_view key, const command& asked,
+                                 bool may_write) {
+  const meta_options& meta = *asked.meta;
+  const auto found = meta.peeks ? peek(shard, key) : find(shard, key);
+  if (!found && !asked.creates) return failure(outcome::not_found);
+  answer item = found ? decode_answer(found->value) : answer{};
+  if (meta.wants_value && item.data.size() > asked.room)
+    return failure(outcome::needs_room, std::to_string(item.data.size()));
+
+  const time_point expires =
+      deadline_after(asked, found ? found->expires : deadline_of(meta.created_expiry));
+  const bool ends_soon = meta.recache_expiry != 0 && expires < deadline_of(meta.recache_expiry);
+  entry_details details = details_of(item, expires);
+  details.wins = !item.marks.has_winner && (!found || item.marks.is_stale || ends_soon);
+  if (details.wins && !may_write) return failure(outcome::needs_write);
+  if (found) {
+    const auto idle = std::chrono::floor<std::chrono::seconds>(clock::now() - found->last_used);
+    details.seconds_idle = static_cast<std::uint32_t>(std::max<std::int64_t>(idle.count(), 0));
+    details.was_read = found->was_found;
+  } else {
+    item.unique = ++last_unique_;
+    limit_fragmentation(key.size());
+  }
+  std::string response = encode(answer{.flags = item.flags,
+                                       .unique = item.unique,
+                                       .marks = item.marks,
+                                       .details = details,
+                                       .data = meta.wants_value ? item.data : ""});
+  if (details.wins || meta.sets_expiry) {
+    item.marks.has_winner = item.marks.has_winner || details.wins;
+    put(shard, key, encode(item), expires);
+    if (details.was_read || !meta.peeks) find(shard, key);  // The new entry counts as read too.
+  }
+  return response;
+}
+
+std::string item_store::invalidate(shard_id shard, const command& asked, entry old) {
+  answer item = asked.meta->drops_value ? answer{} : decode_answer(old.value);
+  item.marks = {.is_stale = asked.meta->invalidates};
+  const std::string value(item.data);  // put_item() may evict the old entry first.
+  item.data = value;
+  return put_item(shard, asked, item, deadline_after(asked, old.expires));
+}
+
 std::string item_store::create(shard_id shard, const command& asked, std::string_view data) {
   if (asked.name == verb::append || asked.name == verb::prepend) {
     return failure(outcome::not_stored);
@@ -70,24 +135,35 @@ std::string item_store::create(shard_id shard, const command& asked, std::string
     return failure(outcome::not_found);
   }
   const std::string digits = std::to_string(asked.initial);
-  return put_item(shard, asked, {.flags = asked.flags, .data = asked.creates ? digits : data},
-                  deadline_of(asked));
+  return put_item(
+      shard, asked, {.flags = asked.flags, .data = asked.creates ? digits : data},
+      deadline_of(asked.creates && asked.meta ? asked.meta->created_expiry : asked.expiry));
 }
 
 std::string item_store::change(shard_id shard, const command& asked, std::string_view data,
                                entry old) {
   answer item = decode_answer(old.value);
   const bool compares = asked.name == verb::cas || asked.unique != 0;
+  if (asked.name == verb::cas && asked.meta && asked.meta->invalidates &&
+      asked.unique < item.unique) {
+    // The value is older than an invalidation, but still better than the one before.
+    const recache_marks marks{.is_stale = true, .has_winner = item.marks.has_winner};
+    return put_item(shard, asked, {.flags = asked.flags, .marks = marks, .data = data},
+                    old.expires);
+  }
   if (asked.name == verb::add || (compares && asked.unique != item.unique)) {
     return failure(outcome::exists);
   }
   std::string value;
+  if (asked.name != verb::touch) item.marks = {};
   switch (asked.name) {
     case verb::erase:
+      if (asked.meta && (asked.meta->invalidates || asked.meta->drops_value))
+        return invalidate(shard, asked, old);
       erase(shard, asked.key);
       return encode(answer{});
     case verb::touch:
-      put(shard, asked.key, std::string(old.value), deadline_of(asked));
+      put(shard, asked.key, std::string(old.value), deadline_of(asked.expiry));
       return encode(answer{.flags = item.flags, .unique = item.unique});
     case verb::append:
     case verb::prepend:
@@ -101,10 +177,11 @@ std::string item_store::change(shard_id shard, const command& asked, std::string
       if (!parse_number(take_word(item.data), count)) return failure(outcome::not_a_number);
       count = asked.name == verb::incr ? count + asked.delta : count - std::min(count, asked.delta);
       item.data = value = std::to_string(count);
-      return put_item(shard, asked, item, old.expires);
+      return put_item(shard, asked, item, deadline_after(asked, old.expires));
     }
     default:
-      return put_item(shard, asked, {.flags = asked.flags, .data = data}, deadline_of(asked));
+      return put_item(shard, asked, {.flags = asked.flags, .data = data},
+                      deadline_of(asked.expiry));
   }
 }
 
@@ -113,6 +190,7 @@ std::string item_store::put_item(shard_id shard, const command& asked, answer it
   limit_fragmentation(asked.key.size() + item.data.size());
   item.unique = ++last_unique_;
   if (!put(shard, asked.key, encode(item), expires)) return failure(outcome::no_memory);
+  if (asked.meta) item.details = details_of(item, expires);
   if (!asked.counts()) item.data = {};
   return encode(item);
 }

@@ -20,6 +20,8 @@ class item_store final : public lifering::shards::memory_store {
                std::optional<std::string_view> saved) override;
 
  private:
+  std::string meta_get(shard_id shard, std::string_view key, const command& asked, bool may_write);
+  std::string invalidate(shard_id shard, const command& asked, entry old);
   std::string create(shard_id shard, const command& asked, std::string_view data);
   std::string change(shard_id shard, const command& asked, std::string_view data, entry old);
   /// Stores the item with a new unique, and returns the response.

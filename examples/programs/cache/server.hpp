@@ -19,9 +19,9 @@
 
 namespace memcache {
 
-/// Clients choose their dialect by the version: this one has gat, and no meta commands. Some of
+/// Clients choose their dialect by the version: this one has the meta commands. Some of
 /// them accept nothing but three numbers.
-inline constexpr std::string_view protocol_version = "1.5.3";
+inline constexpr std::string_view protocol_version = "1.6.18";
 
 class server {
  public:

@@ -239,6 +239,10 @@ void session::complete(operation& finished, std::string bytes) {
     // Rounded up, so that a value that keeps growing can't make us ask again and again.
     return execute_with_room(finished, std::bit_ceil(std::min(size, item_max)));
   }
+  if (given.result == outcome::needs_write && finished.asked.name == verb::get) {
+    finished.asked.name = verb::gat;
+    return execute(finished);
+  }
   if (finished.asked.retrieves() && given.result == outcome::done) {
     usual_size_ = std::max(std::bit_ceil(given.data.size()), usual_size_ / 2);
   }

@@ -1,8 +1,9 @@
-// memcached's text protocol, without the meta commands.
+// memcached's text protocol. Its meta commands are in meta_commands.cpp.
 #include <algorithm>
 #include <array>
 #include <utility>
 
+#include "meta_commands.hpp"
 #include "protocol.hpp"
 
 namespace memcache {
@@ -38,7 +39,11 @@ void parse_arguments(std::string_view rest, command& into) {
   if (into.stores()) {
     into.flags = take_argument<std::uint32_t>(rest, into);
     into.expiry = take_argument<std::int32_t>(rest, into);
-    into.data_size = std::uint64_t{take_argument<std::uint32_t>(rest, into)} + 2;
+    std::string_view at_size = rest;
+    const std::uint32_t size = take_argument<std::uint32_t>(rest, into);
+    // Whatever else is wrong with the line, a value that it announces must not be read as commands.
+    if (std::uint32_t same = 0; parse_number(take_word(at_size), same))
+      into.data_size = std::uint64_t{size} + 2;
     if (into.name == verb::cas) into.unique = take_argument<std::uint64_t>(rest, into);
   } else if (into.counts()) {
     into.delta = take_argument<std::uint64_t>(rest, into, outcome::bad_delta);
@@ -46,6 +51,8 @@ void parse_arguments(std::string_view rest, command& into) {
     into.expiry = take_argument<std::int32_t>(rest, into, outcome::bad_expiry);
   } else if (into.name == verb::verbosity) {
     take_argument<std::uint64_t>(rest, into);
+  } else if (into.name == verb::version) {
+    rest = {};  // memcached ignores arguments since 1.6, and memccapable checks that.
   } else if (into.name == verb::erase && rest == " 0") {
     rest = {};  // Old clients send a hold time.
   }
@@ -104,6 +111,18 @@ std::string_view failure_line(verb name, outcome result) {
       return "CLIENT_ERROR invalid numeric delta argument";
     case outcome::bad_data:
       return "CLIENT_ERROR bad data chunk";
+    case outcome::bad_flag:
+      return "CLIENT_ERROR invalid flag";
+    case outcome::repeated_flag:
+      return "CLIENT_ERROR duplicate flag";
+    case outcome::bad_token:
+      return "CLIENT_ERROR bad token in command line format";
+    case outcome::bad_mode:
+      return "CLIENT_ERROR invalid mode for M token";
+    case outcome::bad_key:
+      return "CLIENT_ERROR error decoding key";
+    case outcome::opaque_too_long:
+      return "CLIENT_ERROR opaque token too long";
     case outcome::line_too_long:
       return "CLIENT_ERROR line too long";
     default:
@@ -128,6 +147,10 @@ class text_protocol final : public protocol {
         std::ranges::find(verbs_by_word, word, &std::pair<std::string_view, verb>::first);
 
     command asked;
+    if (auto meta = parse_meta_command(word, rest); meta && is_whole) {
+      input.remove_prefix(line_end + 1);
+      return meta;
+    }
     if (known == verbs_by_word.end()) {
       if (is_web_request(word, rest)) return command{.name = verb::quit};
       asked.refusal = outcome::unknown_command;
@@ -148,13 +171,16 @@ class text_protocol final : public protocol {
     if (!is_whole) return command{.name = verb::quit, .refusal = outcome::line_too_long};
     input.remove_prefix(line_end + 1);
     if (asked.refusal == outcome::done) return asked;
-    return command{.refusal = asked.refusal, .quiet = asked.quiet};
+    return command{.data_size = asked.data_size, .refusal = asked.refusal, .quiet = asked.quiet};
   }
 
   std::string_view data_end() const override { return "\r\n"; }
 
   void reply(const command& asked, const answer& given, std::string& output) const override {
-    if (asked.quiet || (asked.retrieves() && given.result == outcome::not_found)) return;
+    if (asked.meta && append_meta_reply(asked, given, output)) return;
+    // Errors of a meta command are worded as the others are, but are never left out.
+    if (asked.quiet && !asked.meta) return;
+    if (asked.retrieves() && given.result == outcome::not_found) return;
     if (given.result != outcome::done) {
       output.append(failure_line(asked.name, given.result)).append(given.data);
     } else if (asked.retrieves()) {
