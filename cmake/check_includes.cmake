@@ -23,6 +23,8 @@ set(rules
   "include/lifering/asio.hpp     : std public asio"
   "include/lifering/cluster.hpp  : std value"
   "include/lifering/config.hpp   : std asio"
+  "include/lifering/extension.hpp : std public"
+  "include/lifering/member.hpp   : std impure value"
   "include/lifering/messenger.hpp : std public"
   "include/lifering/monitor.hpp  : std public"
   "include/lifering/keyring.hpp  : std impure value"
@@ -89,7 +91,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer claims config endpoint error event hash keyring member message metrics options placement ring store transport weight)
+set(value_headers balancer claims config endpoint error event hash keyring member message metrics operation options placement ring store transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

@@ -23,8 +23,8 @@ foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
 endforeach()
 
-foreach(header asio claims cluster config endpoint error event hash json keyring lifering member
-    message messenger metrics monitor options placement ring ring_client routing testing transport weight)
+foreach(header asio claims cluster config endpoint error event extension hash json keyring lifering member
+    message messenger metrics monitor operation options placement ring ring_client routing testing transport weight)
   list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/${header}.hpp)
 endforeach()
 target_sources(lifering PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${public_headers})

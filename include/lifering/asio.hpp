@@ -18,6 +18,8 @@
 //     executor, or to get_executor(cluster) if it has none.
 //   - Cancellation of any type through the handler's slot completes it with errc::canceled, and so
 //     does stopping or destroying the cluster. A canceled join or leave goes on in the background.
+//   - The token is the last argument. A timeout before it means what it does for the blocking
+//     function; see default_timeout.
 //   - The cluster must live until the operation has begun. With use_awaitable, that is when you
 //     await it.
 //
@@ -42,9 +44,9 @@
 #include <functional>
 #include <lifering/cluster.hpp>
 #include <lifering/message.hpp>
+#include <lifering/operation.hpp>
 #include <memory>
 #include <string>
-#include <system_error>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -73,51 +75,20 @@ struct asio_threads {
   bool (*runs)(const asio::strand<asio::any_io_executor>&) = nullptr;
 };
 
-/// The result of any operation. Each kind of operation uses its own fields.
-struct outcome {
-  std::error_code error{};
-  std::string reason{};    ///< The error message, if there is more to say than the code does.
-  std::size_t count = 0;   ///< Seeds that answered a join, or peers that acknowledged a leave.
-  member_names lagging{};  ///< Members that had not confirmed our ring at the deadline.
-  query_result replies{};
+LIFERING_API async_detail::request<result<std::size_t>> join_request(
+    cluster& member, std::vector<std::string> seeds, std::chrono::milliseconds timeout);
+LIFERING_API async_detail::request<result<leave_report>> leave_request(
+    cluster& member, std::chrono::milliseconds timeout);
+LIFERING_API async_detail::request<result<member_names>> agreed_request(
+    cluster& member, std::chrono::milliseconds timeout);
+LIFERING_API async_detail::request<result<>> reliable_request(cluster& member, std::string to,
+                                                              std::string payload);
+LIFERING_API async_detail::request<result<query_result>> query_request(
+    cluster& member, question asked, std::chrono::milliseconds timeout);
 
-  /// The public result of the operation that returns this type of value.
-  template <class Value>
-  result<Value> as() && {
-    result<Value> made;
-    made.error = error;
-    if (error) made.message = reason.empty() ? error.message() : std::move(reason);
-    if constexpr (std::is_same_v<Value, std::size_t>) made.value = count;
-    if constexpr (std::is_same_v<Value, member_names>) made.value = std::move(lagging);
-    if constexpr (std::is_same_v<Value, leave_report>) made.value = {count, std::move(lagging)};
-    if constexpr (std::is_same_v<Value, query_result>) made.value = std::move(replies);
-    return made;
-  }
-};
+}  // namespace lifering::cluster_detail
 
-/// Receives the outcome of an operation: a completion handler, or a thread that waits.
-class LIFERING_API operation {
- public:
-  virtual ~operation() = default;
-
-  /// Called once, from any thread. It must not call the application directly.
-  virtual void complete(outcome ended) = 0;
-
-  /// Called when the operation begins, with a function that cancels it. That function may be called
-  /// from any thread, and does nothing after the completion.
-  virtual void on_cancel(std::function<void()> cancel) = 0;
-};
-
-/// An operation whose arguments have been checked. Calling it, once, begins the operation.
-using request = std::function<void(std::unique_ptr<operation>)>;
-
-LIFERING_API request join_request(cluster& member, std::vector<std::string> seeds,
-                                  std::chrono::milliseconds timeout);
-LIFERING_API request leave_request(cluster& member, std::chrono::milliseconds timeout);
-LIFERING_API request agreed_request(cluster& member, std::chrono::milliseconds timeout);
-LIFERING_API request reliable_request(cluster& member, std::string to, std::string payload);
-LIFERING_API request query_request(cluster& member, question asked,
-                                   std::chrono::milliseconds timeout);
+namespace lifering::async_detail {
 
 /// A completion handler together with its argument, ready to be posted.
 template <class Handler, class Argument>
@@ -134,16 +105,16 @@ struct posted_completion {
   Argument argument;
 };
 
-/// An operation that ends by posting an Asio completion handler.
-template <class Handler, class Value>
-class handler_operation final : public operation {
+/// Posts an Asio completion handler when the operation ends.
+template <class Handler, class Result>
+class handler_completion final : public completion<Result> {
  public:
-  handler_operation(Handler handler, const asio::any_io_executor& fallback)
+  handler_completion(Handler handler, const asio::any_io_executor& fallback)
       : handler_(std::move(handler)), work_(asio::make_work_guard(handler_, fallback)) {}
 
-  void complete(outcome ended) override {
-    asio::post(work_.get_executor(), posted_completion<Handler, result<Value>>{
-                                         std::move(handler_), std::move(ended).as<Value>()});
+  void complete(Result ended) override {
+    asio::post(work_.get_executor(),
+               posted_completion<Handler, Result>{std::move(handler_), std::move(ended)});
     work_.reset();
   }
 
@@ -160,20 +131,20 @@ class handler_operation final : public operation {
 };
 
 /// The initiation object that asio::async_initiate() calls with the completion handler.
-template <class Value>
+template <class Result>
 struct initiation {
   using executor_type = asio::any_io_executor;
   executor_type get_executor() const noexcept { return fallback; }
 
   template <class Handler>
-  void operator()(Handler handler, const request& begin) const {
-    begin(std::make_unique<handler_operation<Handler, Value>>(std::move(handler), fallback));
+  void operator()(Handler handler, const request<Result>& begin) const {
+    begin(std::make_shared<handler_completion<Handler, Result>>(std::move(handler), fallback));
   }
 
   executor_type fallback;
 };
 
-}  // namespace lifering::cluster_detail
+}  // namespace lifering::async_detail
 
 namespace lifering {
 
@@ -210,22 +181,24 @@ class executor {
 /// the member has threads of its own, don't use the executor after the member is destroyed.
 LIFERING_API asio::any_io_executor get_executor(const cluster& member) noexcept;
 
-namespace cluster_detail {
+namespace async_detail {
 
-template <class Value, class Token>
-auto initiate(const cluster& member, request begin, std::remove_reference_t<Token>& token) {
-  return asio::async_initiate<Token, void(result<Value>)>(initiation<Value>{get_executor(member)},
-                                                          token, std::move(begin));
+/// The body of every `async_` function. The completion signature is `void(Result)`.
+template <class Result, class Token>
+auto initiate(const cluster& member, request<Result> begin, Token&& token) {
+  return asio::async_initiate<Token, void(Result)>(initiation<Result>{get_executor(member)}, token,
+                                                   std::move(begin));
 }
 
-}  // namespace cluster_detail
+}  // namespace async_detail
 
 /// Asynchronous cluster::join(). Completes with `result<std::size_t>`.
 template <class Token>
 auto async_join(cluster& member, std::vector<std::string> seeds, std::chrono::milliseconds timeout,
                 Token&& token) {
-  return cluster_detail::initiate<std::size_t, Token>(
-      member, cluster_detail::join_request(member, std::move(seeds), timeout), token);
+  return async_detail::initiate(member,
+                                cluster_detail::join_request(member, std::move(seeds), timeout),
+                                std::forward<Token>(token));
 }
 template <class Token>
 auto async_join(cluster& member, std::vector<std::string> seeds, Token&& token) {
@@ -235,8 +208,8 @@ auto async_join(cluster& member, std::vector<std::string> seeds, Token&& token) 
 /// Asynchronous cluster::leave(). Completes with `result<leave_report>`.
 template <class Token>
 auto async_leave(cluster& member, std::chrono::milliseconds timeout, Token&& token) {
-  return cluster_detail::initiate<leave_report, Token>(
-      member, cluster_detail::leave_request(member, timeout), token);
+  return async_detail::initiate(member, cluster_detail::leave_request(member, timeout),
+                                std::forward<Token>(token));
 }
 template <class Token>
 auto async_leave(cluster& member, Token&& token) {
@@ -246,8 +219,8 @@ auto async_leave(cluster& member, Token&& token) {
 /// Asynchronous cluster::agreed(). Completes with `result<member_names>`.
 template <class Token>
 auto async_agreed(cluster& member, std::chrono::milliseconds timeout, Token&& token) {
-  return cluster_detail::initiate<member_names, Token>(
-      member, cluster_detail::agreed_request(member, timeout), token);
+  return async_detail::initiate(member, cluster_detail::agreed_request(member, timeout),
+                                std::forward<Token>(token));
 }
 template <class Token>
 auto async_agreed(cluster& member, Token&& token) {
@@ -257,16 +230,18 @@ auto async_agreed(cluster& member, Token&& token) {
 /// Asynchronous messenger::send_reliably(). Completes with `result<>`.
 template <class Token>
 auto async_send_reliably(cluster& member, std::string to, std::string payload, Token&& token) {
-  return cluster_detail::initiate<void, Token>(
-      member, cluster_detail::reliable_request(member, std::move(to), std::move(payload)), token);
+  return async_detail::initiate(
+      member, cluster_detail::reliable_request(member, std::move(to), std::move(payload)),
+      std::forward<Token>(token));
 }
 
 /// Asynchronous messenger::query(). Completes with `result<query_result>`.
 template <class Token>
 auto async_query(cluster& member, question asked, std::chrono::milliseconds timeout,
                  Token&& token) {
-  return cluster_detail::initiate<query_result, Token>(
-      member, cluster_detail::query_request(member, std::move(asked), timeout), token);
+  return async_detail::initiate(member,
+                                cluster_detail::query_request(member, std::move(asked), timeout),
+                                std::forward<Token>(token));
 }
 template <class Token>
 auto async_query(cluster& member, question asked, Token&& token) {

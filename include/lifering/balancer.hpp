@@ -85,8 +85,8 @@ struct balancer_options {
 /// whatever keys you count. A round briefly takes up to 48 bytes for each segment that had
 /// requests.
 ///
-/// monitor::service_metrics() and the status page show the load of each member, and the ten hottest
-/// tenants of this member, by the first 100 bytes of their keys.
+/// extension::service_metrics() and the status page show the load of each member, and the ten
+/// hottest tenants of this member, by the first 100 bytes of their keys.
 class LIFERING_API balancer {
  public:
   /// Starts balancing. Throws std::system_error with errc::invalid_option if `options.validate()`

@@ -10,7 +10,7 @@
 //     // For each request:
 //     const auto owner = cluster.owner(key);
 //     if (!owner) reject_for_now();
-//     else if (owner->name == "cache-1" || was_forwarded) serve(key);
+//     else if (owner->name == cluster.name() || was_forwarded) serve(key);
 //     else forward_to(owner->service);  // Mark the request, so that it is forwarded only once.
 //
 //     // Before the process ends:
@@ -42,6 +42,7 @@
 //   <lifering/monitor.hpp>    metrics, health, connectivity and tools for operators
 //   <lifering/routing.hpp>    pins, dedicated members, and the events of named rings
 //   <lifering/asio.hpp>       running on your io_context, and asynchronous operations
+//   <lifering/extension.hpp>  for libraries that are built on a cluster
 //   <lifering/testing.hpp>    a network in memory, for the tests of your service
 //   <lifering/error.hpp>      which errors are returned and which are thrown
 //
@@ -74,6 +75,10 @@ class engine;
 }  // namespace cluster_detail
 
 /// How long join() and agreed() wait unless you give them a timeout.
+///
+/// In all of lifering, a timeout of 0 means "don't wait": the operation begins, and fails with the
+/// error of a timeout unless it can succeed without waiting for a peer. A negative one means the
+/// same. No value stands for a default or for "for ever".
 inline constexpr std::chrono::milliseconds default_timeout{10000};
 
 /// How long leave() may take unless you give it a timeout. That is long enough for the slowest
@@ -126,8 +131,9 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// Threads. Every function may be called from any thread, also from a listener. By default the
 /// object starts two threads: "lifering" runs the protocol, and "lifering-events" calls your
 /// listeners. "lifering-ring" builds rings that might take more than a millisecond,
-/// "lifering-dns" looks up seeds that are names, and "lifering-log" exists while there are log
-/// lines to write (see log_sink). These threads block all signals, and the library handles none.
+/// threads called "lifering-dns" look up seeds that are names, and "lifering-log" exists while
+/// there are log lines to write (see log_sink). These threads block all signals, and the library
+/// handles none.
 ///
 /// Listeners are called one at a time, never under a lock, and in the order that
 /// <lifering/event.hpp> describes. A slow listener delays later events, but not the protocol. If a
@@ -239,10 +245,11 @@ class LIFERING_API cluster {
   /// Throws too_many_rings for the 65th name, so don't pass names from a request unchecked.
   ring_view ring(std::string_view service) const;
 
-  /// The member that owns a key, with its addresses. Returns nothing for an empty key, and when no
-  /// member owns keys, as before start(). Copies the member, which takes about 200 ns. If you need
-  /// only the name, ring() is faster.
-  std::optional<member> owner(std::string_view key) const;
+  /// The member that owns a key, with its addresses. The view is empty for an empty key, and when
+  /// no member owns keys, as before start(). It takes no lock, and costs little more than a lookup
+  /// in ring(). It allocates only when it names a member for the first time since members()
+  /// changed.
+  member_view owner(std::string_view key) const;
 
   /// Up to `n` distinct members for a key's replicas, the owner first; see ring_table::owners().
   std::vector<member> owners(std::string_view key, std::size_t n) const;
@@ -254,7 +261,11 @@ class LIFERING_API cluster {
   /// after a change copies them, at about 0.15 us each. Later calls share that list.
   member_list members() const;
 
-  /// This member as its peers see it. Before start(), it holds what the options say.
+  /// This member's name, as in `options::name`. No lock and no allocation.
+  const std::string& name() const noexcept;
+
+  /// A copy of this member as its peers see it, made under a lock. Before start(), it holds what
+  /// the options say.
   member self() const;
 
   // The next three functions change this member, and gossip tells the peers. With the library's own

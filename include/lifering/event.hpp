@@ -11,8 +11,8 @@
 //   - If the listeners fall further behind than `limits.event_queue` or `limits.ring_queue` allow,
 //     waiting events are merged, and the field `merged` says so. Intermediate states are then lost,
 //     but the last state is always right.
-//   - `evicted` is delivered before all waiting events and messages, because the application may be
-//     serving stale data.
+//   - `declared_failed` is delivered before all waiting events and messages, because the
+//     application may be serving stale data.
 //   - start() causes a ring event, if we own keys, and then a connectivity event. There is no
 //     `joined` about ourselves. Changes of our own metadata, weight or phase come as `updated`.
 //   - The events of named rings go only to routing::on_change(). They follow the main ring's event
@@ -41,7 +41,10 @@ enum class event_kind : std::uint8_t {
   left,        ///< It has called leave(), and its keys have moved to other members.
   superseded,  ///< Another process has our name. We own no keys any more, and have stopped.
   isolated,    ///< No peer answers us. The fault is probably ours, so we declare no peer failed.
-  evicted,     ///< We have learned that our peers had declared us failed and taken over our keys.
+
+  /// We have learned that our peers had declared us failed and taken over our keys. In JSON, and
+  /// so in to_string(), its name is "evicted".
+  declared_failed,
 };
 
 /// A change of one member.

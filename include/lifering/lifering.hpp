@@ -10,6 +10,7 @@
 #include <lifering/endpoint.hpp>
 #include <lifering/error.hpp>
 #include <lifering/event.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/hash.hpp>
 #include <lifering/keyring.hpp>
 #include <lifering/member.hpp>

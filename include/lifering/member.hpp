@@ -1,6 +1,7 @@
 // Members of a cluster as plain values, and immutable lists of them.
 #pragma once
 
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -13,9 +14,14 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace lifering {
+
+namespace cluster_detail {
+class published_ring;
+}  // namespace cluster_detail
 
 /// A member's state in SWIM. Alive and suspect members are *present*. Failed and left members are
 /// kept as tombstones for a while, so that a delayed update can't bring them back.
@@ -110,6 +116,57 @@ struct member {
   friend bool operator==(const member&, const member&) = default;
 };
 
+/// A member that is borrowed from a cluster object, or none: what cluster::owner() returns. Use it
+/// like a `const std::optional<member>`. The member doesn't change while you hold the view.
+///
+/// A view is meant to be held while one request is handled. It can be moved, also to another
+/// thread, and may outlive the cluster object. It keeps the whole ring from which it came in
+/// memory, so store a copy of the member instead of storing views.
+class member_view {
+ public:
+  /// A view of no member.
+  member_view() noexcept = default;
+  /// Takes over from `other`, which then has no member.
+  member_view(member_view&& other) noexcept
+      : member_(std::exchange(other.member_, nullptr)),
+        hazard_(std::exchange(other.hazard_, nullptr)) {}
+  /// Releases our member, and takes over from `other`.
+  member_view& operator=(member_view other) noexcept {
+    std::swap(member_, other.member_);
+    std::swap(hazard_, other.hazard_);
+    return *this;
+  }
+  ~member_view() {
+    if (hazard_ != nullptr) hazard_->store(nullptr, std::memory_order_release);  // As a ring_view.
+  }
+
+  /// Whether there is a member.
+  explicit operator bool() const noexcept { return member_ != nullptr; }
+  bool has_value() const noexcept { return member_ != nullptr; }
+
+  /// The member, of which there must be one. It is valid while this view lives.
+  const member& operator*() const noexcept LIFERING_LIFETIMEBOUND { return *member_; }
+  const member* operator->() const noexcept LIFERING_LIFETIMEBOUND { return member_; }
+
+  /// The member. Throws std::bad_optional_access if there is none.
+  const member& value() const LIFERING_LIFETIMEBOUND {
+    if (member_ == nullptr) throw std::bad_optional_access();
+    return *member_;
+  }
+
+  /// A copy that you can keep.
+  operator std::optional<member>() const {  // NOLINT: implicit on purpose.
+    return member_ != nullptr ? std::optional(*member_) : std::nullopt;
+  }
+
+ private:
+  friend class cluster_detail::published_ring;
+  explicit member_view(std::atomic<const void*>* hazard) noexcept : hazard_(hazard) {}
+
+  const member* member_ = nullptr;
+  std::atomic<const void*>* hazard_ = nullptr;
+};
+
 /// All present members at one moment, sorted by the unsigned bytes of their names. The list never
 /// changes. Copies share it, so copying is cheap, and any number of threads may read it.
 class LIFERING_API member_list {
@@ -140,7 +197,8 @@ class LIFERING_API member_list {
 
 LIFERING_API std::string to_string(const member& subject);
 LIFERING_API std::string to_string(const member_list& members);
-LIFERING_API std::string to_string(const std::optional<member>& subject);  ///< As owner() returns.
+LIFERING_API std::string to_string(const std::optional<member>& subject);  ///< Or "none".
+LIFERING_API std::string to_string(const member_view& subject);            ///< As owner() returns.
 LIFERING_API std::string to_string(const std::vector<member>& members);    ///< As owners() returns.
 
 }  // namespace lifering

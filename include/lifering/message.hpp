@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <lifering/config.hpp>
+#include <lifering/endpoint.hpp>
 #include <map>
 #include <string>
 #include <string_view>
@@ -56,6 +57,8 @@ struct incoming_query {
   /// thread. If the last copy is destroyed without a call, the asker lists us as having declined.
   /// While 128 questions are waiting for their answers, further questions are not delivered.
   std::function<void(std::string answer)> respond;
+
+  endpoint source{};  ///< Where the question came from. Without a key, it may be forged.
 };
 
 /// The replies to a query. Each member that was asked appears in exactly one field, sorted by name.

@@ -17,9 +17,9 @@
 
 namespace lifering {
 
-/// One counter or gauge of monitor::stats(). Its texts stay valid until the program ends.
+/// One counter or gauge, of monitor::stats() or of a library that is built on a cluster.
 ///
-/// Packets that we don't accept are counted by the metric `dropped`, with one of these reasons:
+/// Packets that we don't accept are counted by the metric `dropped`, with the label `reason`:
 ///   - traffic that is not for this cluster: `not_ours` (not lifering's protocol), `wrong_cluster`,
 ///     `not_allowed` (the sender is outside of `options::allow`), `member_not_allowed` (gossip
 ///     about a member whose address is outside of it);
@@ -38,22 +38,6 @@ namespace lifering {
 ///   - a table or queue was full: `accuser_limit`, `member_limit`, `stream_limit`, `query_limit`,
 ///     `no_room`.
 struct metric {
-  std::string_view name;    ///< Such as "datagrams_sent". Times end with "_microseconds".
-  std::string_view reason;  ///< The label that tells metrics of one name apart, or empty.
-  std::string_view help;    ///< Says what the metric counts.
-  bool counter = true;      ///< True if the value only grows, false for a gauge.
-  std::uint64_t value = 0;  ///< The count or the level, in the unit that the name gives.
-};
-
-/// Formats metrics in Prometheus' text format 0.0.4, with the prefix `lifering_` and times in
-/// seconds. `labels`, such as `cluster="shop",zone="a"`, are added to every line; escape them
-/// yourself.
-LIFERING_API std::string to_prometheus(std::span<const metric> metrics,
-                                       std::string_view labels = {});
-
-/// One counter or gauge of a library that is built on a cluster, such as a cache or a balancer; see
-/// monitor::add_collector().
-struct service_metric {
   /// Prometheus' name without `lifering_` in front and without `_total` at the end, such as
   /// "cache_hits". The status page groups the metrics by the first word of their names.
   std::string name;
@@ -62,11 +46,16 @@ struct service_metric {
   /// may have any bytes.
   std::vector<std::pair<std::string, std::string>> labels{};
   bool counter = true;  ///< True if the value only grows, false for a gauge.
-  double value = 0;     ///< Times are in seconds.
+  double value = 0;     ///< Times are in seconds. As in Prometheus, integers are exact up to 2^53.
+
+  /// The value of the label with that name, or an empty text if there is none.
+  LIFERING_API std::string_view label(std::string_view key) const noexcept LIFERING_LIFETIMEBOUND;
 };
 
 /// Formats metrics in Prometheus' text format 0.0.4. Metrics of one name must be adjacent.
-LIFERING_API std::string to_prometheus(std::span<const service_metric> metrics);
+/// `labels`, such as `cluster="shop",zone="a"`, are added to every line; escape them yourself.
+LIFERING_API std::string to_prometheus(std::span<const metric> metrics,
+                                       std::string_view labels = {});
 
 /// What we know about one peer from its packets. Each optional field is empty until it is known.
 struct peer_status {
@@ -133,7 +122,6 @@ struct rejection {
 };
 
 LIFERING_API std::string to_string(const metric& row);
-LIFERING_API std::string to_string(const service_metric& row);
 LIFERING_API std::string to_string(const peer_status& peer);
 LIFERING_API std::string to_string(const ring_agreement& agreement);
 LIFERING_API std::string to_string(const inspection& found);

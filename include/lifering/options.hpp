@@ -255,9 +255,8 @@ struct LIFERING_API options {
   std::shared_ptr<lifering::transport> transport{};
 
   /// `IP:PORT` (IPv4) of the name server to ask for the names of seeds and for SRV records. Without
-  /// a port, the usual port 53 is used. If this is empty, /etc/hosts and /etc/resolv.conf apply,
-  /// with the search domains. Names are looked up by c-ares, which doesn't load other modules of
-  /// nsswitch.conf, such as mdns or ldap. Only `lifering why HOST` uses the system's resolver.
+  /// a port, the usual port 53 is used. If this is empty, host names are resolved by the system
+  /// (getaddrinfo), and SRV records come from the servers of /etc/resolv.conf.
   std::string name_server{};
 
   // Encryption and authentication.

@@ -390,7 +390,7 @@ auto ownership::async_enter(std::string key, CompletionToken&& token,
                             std::chrono::milliseconds timeout) {
   check_key(key);
   auto initiation = [this, timeout](auto handler, const std::string& wanted) {
-    using posted = cluster_detail::posted_completion<decltype(handler), result<entry>>;
+    using posted = async_detail::posted_completion<decltype(handler), result<entry>>;
     auto work = asio::make_work_guard(handler, executor_);
     auto held = std::make_shared<std::pair<decltype(handler), decltype(work)>>(std::move(handler),
                                                                                std::move(work));

@@ -49,7 +49,8 @@ enum class placement_kind : std::uint8_t {
   mixed,
 
   /// Weighted rendezvous hashing over a fixed number of slots, with the winners kept in a table.
-  /// This is the default of a cluster. Shares are even to within a few per cent, and a lookup is
+  /// This is the default of a cluster and of a hash_ring. Shares are even to within a few per cent,
+  /// and a lookup is
   /// one hash and one table read. It works as follows:
   ///
   ///   1. The circle is cut into 2^`segments` equal slots, called segments. A key's token is
@@ -117,8 +118,8 @@ class LIFERING_API foreign_placement {
 /// fields that you need. Fields that belong to another kind of placement must keep their defaults,
 /// because validate() refuses a setting that would have no effect.
 ///
-/// A default-constructed object means `classic`, which is also the default of a hash_ring. The
-/// default of a cluster is `slots()`.
+/// A default-constructed object means `classic`. A cluster and a hash_ring to which you give
+/// no placement have `slots()`.
 struct LIFERING_API placement_options {
   placement_kind kind = placement_kind::classic;  ///< The algorithm.
 

@@ -1,6 +1,6 @@
 // A consistent-hash ring, which says which node owns a key. It can be used without a cluster.
 //
-//     lifering::hash_ring ring;                       // 150 points for each node, CRC-32
+//     lifering::hash_ring ring;                       // places keys as a cluster does
 //     ring.add({"10.0.0.1:6379"});
 //     ring.add({"10.0.0.2:6379"});
 //
@@ -468,9 +468,9 @@ struct ring_change {
 /// zones or epochs alone copies only the list of nodes.
 class LIFERING_API hash_ring {
  public:
-  /// An empty ring with the `classic` placement and 150 points for each node, as most other
-  /// programs have it. A cluster uses placement_options::slots() by default, which spreads keys
-  /// more evenly.
+  /// An empty ring with the default placement of a cluster, placement_options::slots(). So it names
+  /// the same owners as a cluster whose members have the same names and weights. For the ring of
+  /// most other programs, pass placement_options::classic().
   hash_ring();
 
   /// An empty ring with that placement. Throws std::system_error with errc::invalid_placement if

@@ -65,7 +65,7 @@ class LIFERING_API routing {
   /// For a ring that is not kept, they take a lock, and some milliseconds after a change.
   ring_snapshot snapshot() const;
 
-  /// As cluster::owner() and cluster::owners(), but on this ring.
+  /// As cluster::owner() and cluster::owners(), but on this ring, and both return copies.
   std::optional<member> owner(std::string_view key) const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
 
@@ -100,21 +100,6 @@ class LIFERING_API routing {
   /// Makes a member take only what is pinned to it, or ends that. It applies to all rings alike.
   result<> dedicate(std::string_view member, bool dedicated = true,
                     std::chrono::milliseconds timeout = default_timeout) const;
-
-  // For libraries that are built on a cluster. The first two change this member, and return when
-  // cluster::update() would. They return too_many_claims, and change nothing, if our record would
-  // become too large. They throw invalid_claim for a value outside its range.
-
-  /// Replaces our ring_claims::segments and ring_claims::claims_only on this ring, and leaves our
-  /// pins alone. The segments may be in any order. Throws invalid_placement unless the ring's
-  /// placement is `slots`.
-  result<> claim(std::vector<std::uint32_t> segments, bool claims_only = false) const;
-
-  /// Sets our ring_claims::segment_bits for this ring, which must be a named ring.
-  result<> set_segment_bits(unsigned bits) const;
-
-  /// Whether `options::warm_up` is still raising our weight. Takes no lock.
-  bool warming_up() const noexcept;
 
  private:
   cluster* cluster_;

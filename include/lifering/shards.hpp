@@ -106,7 +106,7 @@ template <class CompletionToken, class Argument, class Begin>
 auto initiate_with(std::remove_reference_t<CompletionToken>& token, asio::any_io_executor fallback,
                    Begin begin) {
   auto initiation = [fallback = std::move(fallback)](auto handler, Begin start) {
-    using posted = cluster_detail::posted_completion<decltype(handler), Argument>;
+    using posted = async_detail::posted_completion<decltype(handler), Argument>;
     auto work = asio::make_work_guard(handler, fallback);
     auto held = std::make_shared<std::pair<decltype(handler), decltype(work)>>(std::move(handler),
                                                                                std::move(work));

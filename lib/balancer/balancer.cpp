@@ -6,6 +6,7 @@
 #include <functional>
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/routing.hpp>
@@ -54,7 +55,7 @@ class balancer::shell {
           machine_.ring_changed(cluster_.ring());
           publish();
         }),
-        monitor(member).add_collector([this](auto& metrics) { add_metrics(metrics); })};
+        extension(member).add_collector([this](auto& metrics) { add_metrics(metrics); })};
     // The thread inherits a mask that blocks all signals, like the cluster's own threads.
     const base::signals_blocked blocked;
     thread_ = std::thread([this] { run(); });
@@ -70,7 +71,8 @@ class balancer::shell {
     wake_.notify_one();
     thread_.join();
     if (published_ != balancer_detail::wanted_claims{})
-      static_cast<void>(routing(cluster_).claim({}));  // It fails only if the member has stopped.
+      static_cast<void>(
+          extension(cluster_).claim("", {}));  // It fails only if the member has stopped.
   }
 
   void count(std::string_view key, std::uint32_t cost) noexcept { counter_.add(key, cost); }
@@ -98,7 +100,7 @@ class balancer::shell {
       const std::chrono::duration<double> elapsed = now - std::exchange(began, now);
       auto counted = counter_.collect(elapsed.count());
       note_hottest(counted);
-      machine_.set_warming_up(routing(cluster_).warming_up());
+      machine_.set_warming_up(extension(cluster_).warming_up());
       auto asked = machine_.begin_round(cluster_.ring(), counted.loads);
       for (publish(); asked && !is_stopping_; publish()) {
         lock.unlock();  // We go on answering peers while we wait for their answers.
@@ -123,7 +125,7 @@ class balancer::shell {
   bool publish() {
     auto wanted = machine_.claims();
     if (wanted == published_) return true;
-    if (!routing(cluster_).claim(wanted.segments, wanted.claims_only)) return false;
+    if (!extension(cluster_).claim("", wanted.segments, wanted.claims_only)) return false;
     published_ = std::move(wanted);
     return true;
   }
@@ -140,9 +142,9 @@ class balancer::shell {
       hottest_.push_back({segment, counted.names[segment], load});
   }
 
-  void add_metrics(std::vector<service_metric>& metrics) {
+  void add_metrics(std::vector<metric>& metrics) {
     const std::lock_guard lock(mutex_);
-    using labels = decltype(service_metric::labels);
+    using labels = decltype(metric::labels);
     const auto gauge = [&](const char* name, const char* help, double value, labels given = {}) {
       metrics.push_back({name, help, std::move(given), false, value});
     };

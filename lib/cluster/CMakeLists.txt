@@ -2,8 +2,9 @@
 
 lifering_layer(cluster
   SOURCES
-    cluster.cpp engine.cpp log_queue.cpp loop_thread.cpp messenger.cpp metrics.cpp monitor.cpp options.cpp
+    cluster.cpp engine.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp metrics.cpp monitor.cpp options.cpp
     routing.cpp status_log.cpp to_string.cpp validation.cpp files/peers_file.cpp files/pins_file.cpp
-    events/dispatcher.cpp events/event_queue.cpp events/named_rings.cpp events/publisher.cpp events/roster.cpp
+    events/dispatcher.cpp events/event_queue.cpp events/named_rings.cpp events/published_ring.cpp
+    events/publisher.cpp events/roster.cpp
   USES base swim ring wire net
   LINKS lifering::asio Threads::Threads)

@@ -8,33 +8,38 @@
 namespace lifering {
 namespace cluster_detail {
 
-request join_request(cluster& member, std::vector<std::string> seeds, milliseconds timeout) {
+request<result<std::size_t>> join_request(cluster& member, std::vector<std::string> seeds,
+                                          milliseconds timeout) {
   for (const auto& seed : seeds)
     throw_if(validate_seed(seed));
   auto& on = engine::of(member);
   if (seeds.empty()) seeds = on.options().seeds;
-  return make_request(on, [seeds = std::move(seeds), timeout](engine& e, swim::command_id id) {
-    e.join(id, seeds, bounded(timeout));
+  return make_request<std::size_t>(
+      on, [seeds = std::move(seeds), timeout](engine& e, swim::command_id id) {
+        e.join(id, seeds, bounded(timeout));
+      });
+}
+
+request<result<leave_report>> leave_request(cluster& member, milliseconds timeout) {
+  return make_request<leave_report>(engine::of(member), [timeout](engine& e, swim::command_id id) {
+    e.leave(id, bounded(timeout));
   });
 }
 
-request leave_request(cluster& member, milliseconds timeout) {
-  return make_request(engine::of(member),
-                      [timeout](engine& e, swim::command_id id) { e.leave(id, bounded(timeout)); });
-}
-
-request agreed_request(cluster& member, milliseconds timeout) {
-  return make_request(engine::of(member),
-                      [timeout](engine& e, swim::command_id id) { e.agree(id, bounded(timeout)); });
+request<result<member_names>> agreed_request(cluster& member, milliseconds timeout) {
+  return make_request<member_names>(engine::of(member), [timeout](engine& e, swim::command_id id) {
+    e.agree(id, bounded(timeout));
+  });
 }
 
 namespace {
 
 void change_phase(engine& on, member_phase phase) {
-  run_locally(on, [phase](engine& e, swim::command_id id) {
+  // It fails only if the member has stopped, and then has no phase.
+  static_cast<void>(run_locally(on, [phase](engine& e, swim::command_id id) {
     e.request_phase(phase);
     e.finish(id);
-  });
+  }));
 }
 
 }  // namespace
@@ -67,17 +72,17 @@ void cluster::start(std::string_view towards) {
 
 result<std::size_t> cluster::join(std::vector<std::string> seeds, milliseconds timeout) {
   const auto begin = cluster_detail::join_request(*this, std::move(seeds), timeout);
-  return run_and_wait(*engine_, begin, timeout).as<std::size_t>();
+  return run_and_wait(*engine_, begin, timeout);
 }
 
 result<leave_report> cluster::leave(milliseconds timeout) {
   const auto begin = cluster_detail::leave_request(*this, timeout);
-  return run_and_wait(*engine_, begin, timeout).as<leave_report>();
+  return run_and_wait(*engine_, begin, timeout);
 }
 
 result<member_names> cluster::agreed(milliseconds timeout) {
   const auto begin = cluster_detail::agreed_request(*this, timeout);
-  return run_and_wait(*engine_, begin, timeout).as<member_names>();
+  return run_and_wait(*engine_, begin, timeout);
 }
 
 void cluster::stop() {
@@ -92,9 +97,8 @@ ring_view cluster::ring(std::string_view service) const {
   return engine_->publisher().ring(service);
 }
 
-std::optional<member> cluster::owner(std::string_view key) const {
-  auto first = owners(key, 1);
-  return first.empty() ? std::nullopt : std::optional(std::move(first.front()));
+member_view cluster::owner(std::string_view key) const {
+  return engine_->publisher().owner(key);
 }
 
 std::vector<member> cluster::owners(std::string_view key, std::size_t n) const {
@@ -109,6 +113,10 @@ member_list cluster::members() const {
   return engine_->publisher().members();
 }
 
+const std::string& cluster::name() const noexcept {
+  return engine_->options().name;
+}
+
 member cluster::self() const {
   return swim::to_member(*engine_->state().self);
 }
@@ -117,11 +125,10 @@ void cluster::update(member_update change) {
   if (!is_running(*engine_)) return;
   auto changed = swim::fields_of(*engine_->state().self);
   throw_if(cluster_detail::apply_update(engine_->options(), change, changed));
-  auto ended = run_locally(*engine_, [change = std::move(change)](engine& e, swim::command_id id) {
-    e.update(id, change);
-  });
-  if (ended.error != errc::stopped && ended.error != errc::canceled)
-    std::move(ended).as<void>().or_throw();
+  const auto ended = run_locally(
+      *engine_,
+      [change = std::move(change)](engine& e, swim::command_id id) { e.update(id, change); });
+  if (ended.error != errc::stopped && ended.error != errc::canceled) ended.or_throw();
 }
 
 void cluster::ready() {

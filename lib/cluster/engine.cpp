@@ -298,6 +298,8 @@ void engine::run(std::shared_ptr<net::driver> driver) {
                      " members have met (bootstrap_expect), or a running cluster is joined.");
     }
     if (!self->options_.seeds.empty()) self->join_in_background();
+    self->has_asked_seeds_ = true;
+    self->commit();
   });
   tick_due_ = steady_now();
   lifecycle_ = lifecycle::running;
@@ -408,6 +410,7 @@ void engine::await_stopped() {
 void engine::close() {
   tick_due_ = base::never;
   publisher_->close();
+  may_found_ = false;
   inspections_.clear();
   for (auto* timer :
        {&timers_->tick, &timers_->ring, &timers_->health, &timers_->warm_up, &timers_->services})
@@ -426,7 +429,7 @@ void engine::close() {
 
 // --- Operations ---
 
-void engine::begin(std::unique_ptr<operation> done, first_step step) {
+void engine::begin(std::shared_ptr<operation> done, first_step step) {
   if (const auto error = unavailable()) return done->complete({error});
   const auto id = new_id();
   done->on_cancel([weak = weak_from_this(), id] {
@@ -475,7 +478,6 @@ void engine::join_in_background() {
   const auto id = new_id();
   join(id, options_.seeds, default_timeout);
   background_join_ = id;
-  commit();
 }
 
 void engine::join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout) {
@@ -684,8 +686,19 @@ std::map<std::string, service_report> engine::service_reports() const {
   return service_reports_;
 }
 
-std::vector<service_metric> engine::service_metrics() const {
-  std::vector<service_metric> all;
+listener engine::on_command(std::function<void(service_command)> obey) {
+  return command_listeners_.add(
+      [events = std::weak_ptr(dispatcher_), obey = std::move(obey)](service_command given) {
+        try {
+          obey(given);
+        } catch (...) {  // It would end the protocol's thread.
+          if (const auto alive = events.lock()) alive->report_exception(std::current_exception());
+        }
+      });
+}
+
+std::vector<metric> engine::service_metrics() const {
+  std::vector<metric> all;
   collectors_.call_all(all);
   return all;
 }
@@ -761,7 +774,8 @@ void engine::on_query(const swim::query_received& query) {
       throw_if(too_long(errc::message_too_large, "answer", payload.size(), max));
     to->send(std::move(payload));
   };
-  dispatcher_->push(incoming_query{query.from, query.topic, query.payload, max, respond});
+  dispatcher_->push(
+      incoming_query{query.from, query.topic, query.payload, max, respond, query.source});
 }
 
 void engine::inspect(const endpoint& address, inspection_handler done) {
@@ -819,10 +833,11 @@ void engine::on_effects(std::span<const swim::effect> effects) {
 void engine::on_member_changed(const swim::member_changed& effect) {
   member_change change{effect.kind, system_clock::now(), nullptr,
                        swim::believed(effect.subject, effect.incarnation, effect.state)};
-  if (effect.kind == event_kind::evicted) ++evictions_;  // Before the log sink, which may be slow.
+  if (effect.kind == event_kind::declared_failed)
+    ++times_declared_failed_;  // Before the log sink, which may be slow.
   status_log_.member_changed(effect.kind, *change.after);
-  // An eviction doesn't wait for the publisher: the application may be serving stale data.
-  if (effect.kind == event_kind::evicted) return dispatcher_->push({std::move(change)});
+  // This event doesn't wait for the publisher: the application may be serving stale data.
+  if (effect.kind == event_kind::declared_failed) return dispatcher_->push({std::move(change)});
   if (effect.kind == event_kind::superseded) superseded_ = true;
   if (!is_notice(effect.kind)) {
     change.after = with_own_role(std::move(change.after));
@@ -841,6 +856,7 @@ void engine::on_member_changed(const swim::member_changed& effect) {
 void engine::commit() {
   collect_connectivity();
   collect_own_record();
+  collect_founding();
   batch next = std::exchange(batch_, {});
   next.members = roster_.publish();
   next.ring_changes = roster_.take_ring_changes();
@@ -860,6 +876,16 @@ void engine::collect_connectivity() {
   if (std::exchange(collected_connectivity_, current) == current) return;
   batch_.connectivity_events.push_back({0, system_clock::now(), current});
   batch_.urgent = true;
+}
+
+/// A service may found its group only after it can see the members that the seeds have named. So a
+/// yes waits for their publication, while a no applies at once.
+void engine::collect_founding() {
+  const bool allowed = has_asked_seeds_ && may_own_keys() && !driver_->protocol().awaits_seed();
+  if (std::exchange(collected_may_found_, allowed) == allowed) return;
+  may_found_ = false;
+  if (!allowed) return;
+  batch_.when_published.push_back([this] { may_found_ = collected_may_found_ && !unavailable(); });
 }
 
 /// Brings our own entry in the roster up to date. It needs this special treatment for two reasons.
@@ -943,7 +969,9 @@ void engine::refresh_tombstones() {
   const auto& protocol = driver_->protocol();
   if (protocol.tombstones() > 0) protocol.for_each_member(collect);
   auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
+  auto hold_down_ends = protocol.hold_down_ends();
   const std::lock_guard lock(mutex_);
+  hold_down_ends_ = std::move(hold_down_ends);
   tombstones_ = std::move(rows);
   unreplaced_ = std::move(unreplaced);
 }
@@ -973,14 +1001,23 @@ std::vector<member> engine::tombstones() const {
   return sorted_members(rows);
 }
 
-std::vector<member> engine::missing() const {
+std::vector<member> engine::unreplaced(base::duration age_max) const {
   std::unique_lock lock(mutex_);
   auto rows = unreplaced_;
   lock.unlock();
-  std::erase_if(rows, [this](const swim::view_row& each) {
-    return std::chrono::seconds(each.age_seconds) >= options_.protocol.missing_time;
+  std::erase_if(rows, [age_max](const swim::view_row& each) {
+    return std::chrono::seconds(each.age_seconds) >= age_max;
   });
   return sorted_members(rows);
+}
+
+std::map<std::string, std::chrono::milliseconds> engine::hold_downs() const {
+  std::map<std::string, std::chrono::milliseconds> remaining;
+  const auto now = steady_now();
+  const std::lock_guard lock(mutex_);
+  for (const auto& [name, end] : hold_down_ends_)
+    if (now < end) remaining[name] = std::chrono::ceil<std::chrono::milliseconds>(end - now);
+  return remaining;
 }
 
 ring_agreement engine::agreement() const {
@@ -1029,7 +1066,7 @@ measurements engine::measure() const {
   result.events = dispatcher_->count();
   result.publications = publisher_->count();
   result.connectivity = publisher_->connectivity();
-  result.evictions = evictions_;
+  result.times_declared_failed = times_declared_failed_;
   result.log_lines_dropped = log_queue_.dropped();
   return result;
 }

@@ -10,6 +10,7 @@
 #include <functional>
 #include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <map>
 #include <memory>
@@ -28,10 +29,12 @@
 #include "cluster/files/peers_file.hpp"
 #include "cluster/files/pins_file.hpp"
 #include "cluster/forked.hpp"
+#include "cluster/function_table.hpp"
 #include "cluster/health.hpp"
 #include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
 #include "cluster/measurements.hpp"
+#include "cluster/outcome.hpp"
 #include "cluster/status_log.hpp"
 #include "cluster/warm_up.hpp"
 #include "net/driver.hpp"
@@ -42,38 +45,6 @@ inline base::time_point steady_now() {
   return base::time_point(std::chrono::steady_clock::now().time_since_epoch());
 }
 
-/// Functions that services have registered. Their handles may outlive the table. The mutex is held
-/// while a function runs, so that its removal waits for it.
-template <class Argument>
-class function_table {
- public:
-  listener add(std::function<void(Argument)> function) {
-    const std::lock_guard lock(state_->mutex);
-    const std::uint64_t id = ++state_->last_id;
-    state_->by_id.emplace(id, std::move(function));
-    return listener([table = state_, id] {
-      const std::lock_guard removing(table->mutex);
-      table->by_id.erase(id);
-    });
-  }
-
-  /// Returns the number of functions.
-  std::size_t call_all(Argument argument) const {
-    const std::lock_guard lock(state_->mutex);
-    for (const auto& [id, function] : state_->by_id)
-      function(argument);
-    return state_->by_id.size();
-  }
-
- private:
-  struct state {
-    std::mutex mutex;
-    std::map<std::uint64_t, std::function<void(Argument)>> by_id;
-    std::uint64_t last_id = 0;
-  };
-  const std::shared_ptr<state> state_ = std::make_shared<state>();
-};
-
 /// The protocol runs on one Asio strand. Other threads post tasks to that strand, and read copies
 /// of the protocol's state under a mutex. Every task collects its changes in one batch and ends
 /// with commit(), which hands that batch to the publisher.
@@ -82,6 +53,7 @@ class function_table {
 /// which can be after the cluster object is gone.
 class engine : public std::enable_shared_from_this<engine> {
  public:
+  using operation = async_detail::completion<outcome>;
   using task = std::function<void(engine&)>;
   using inspection_handler = std::function<void(const inspection&)>;
   /// Begins an operation on the strand. The operation ends when finish() is called with this id.
@@ -120,7 +92,7 @@ class engine : public std::enable_shared_from_this<engine> {
 
   /// Begins an operation on the strand. `done` is completed once: by finish(), by a cancellation or
   /// by stop().
-  void begin(std::unique_ptr<operation> done, first_step step);
+  void begin(std::shared_ptr<operation> done, first_step step);
 
   /// The state of the protocol as other threads see it.
   struct published_state {
@@ -133,22 +105,22 @@ class engine : public std::enable_shared_from_this<engine> {
   };
   published_state state() const;
 
-  std::uint64_t evictions() const noexcept { return evictions_; }
+  std::uint64_t times_declared_failed() const noexcept { return times_declared_failed_; }
+  bool may_found() const noexcept { return may_found_; }
   bool warming_up() const noexcept { return next_weight_step_.load() != base::never; }
   std::chrono::milliseconds protocol_lag() const noexcept;
   std::vector<member> tombstones() const;
-  std::vector<member> missing() const;
+  std::vector<member> unreplaced(base::duration age_max) const;
+  std::map<std::string, std::chrono::milliseconds> hold_downs() const;
   ring_agreement agreement() const;
   measurements measure() const;
   void report_service(const std::string& name, std::optional<service_report> report);
   std::map<std::string, service_report> service_reports() const;
-  using collector = std::function<void(std::vector<service_metric>&)>;
+  using collector = std::function<void(std::vector<metric>&)>;
   listener add_collector(collector collect) { return collectors_.add(std::move(collect)); }
-  listener on_command(std::function<void(service_command)> obey) {
-    return command_listeners_.add(std::move(obey));
-  }
+  listener on_command(std::function<void(service_command)> obey);
   std::size_t command_services(service_command given) { return command_listeners_.call_all(given); }
-  std::vector<service_metric> service_metrics() const;
+  std::vector<metric> service_metrics() const;
   std::vector<rejection> rejections() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
@@ -235,6 +207,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void commit();
   void collect_connectivity();
   void collect_own_record();
+  void collect_founding();
   void refresh_measurements();
   void refresh_tombstones();
   void tick();
@@ -261,13 +234,14 @@ class engine : public std::enable_shared_from_this<engine> {
   const std::shared_ptr<cluster_detail::publisher> publisher_;
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
   std::atomic<std::uint64_t> next_id_{1};
-  std::atomic<std::uint64_t> evictions_{0};
+  std::atomic<std::uint64_t> times_declared_failed_{0};
   std::atomic<bool> abandoned_{false};
+  std::atomic<bool> may_found_{false};
   std::atomic<base::time_point> tick_due_{base::never};          ///< When tick() should run next.
   std::atomic<base::time_point> next_weight_step_{base::never};  ///< Of `options::warm_up`.
   log_queue log_queue_;
 
-  function_table<std::vector<service_metric>&> collectors_;
+  function_table<std::vector<metric>&> collectors_;
   function_table<service_command> command_listeners_;
 
   mutable std::mutex mutex_;  ///< Held to write this group, and to read it off the strand.
@@ -280,6 +254,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::map<std::string, service_report> service_reports_;
   std::vector<swim::view_row> tombstones_;
   std::vector<swim::view_row> unreplaced_;  ///< Those in whose place no new member has joined.
+  std::map<std::string, base::time_point> hold_down_ends_;
   std::vector<swim::peer_observation> peers_;
   std::vector<rejection> rejections_;
   ring_state peers_compared_with_;
@@ -299,7 +274,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::unique_ptr<pins_file> pins_file_;
   roster roster_;
   batch batch_;
-  std::map<swim::command_id, std::unique_ptr<operation>> operations_;
+  std::map<swim::command_id, std::shared_ptr<operation>> operations_;
   std::map<swim::command_id, continuation> continuations_;  ///< Of the protocol's pending commands.
   std::map<swim::command_id, inspection_handler> inspections_;
   health_rule health_;
@@ -318,6 +293,8 @@ class engine : public std::enable_shared_from_this<engine> {
     bool announced;
   };
   std::optional<pending_leave> leaving_;
+  bool has_asked_seeds_ = false;  ///< The join that start() makes, if any, has begun.
+  bool collected_may_found_ = false;
   bool superseded_ = false;
   bool announcing_role_ = false;
   lifering::connectivity collected_connectivity_ =

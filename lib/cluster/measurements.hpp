@@ -27,7 +27,7 @@ struct measurements {
   std::uint64_t left = 0;
   std::uint64_t view_digest = 0;
   std::uint64_t local_health = 0;
-  std::uint64_t evictions = 0;
+  std::uint64_t times_declared_failed = 0;
   std::uint64_t log_lines_dropped = 0;
   bool unhealthy = false;
   lifering::connectivity connectivity{};

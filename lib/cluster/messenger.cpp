@@ -26,30 +26,30 @@ result<> send_detached(engine& on, std::optional<std::string_view> to, std::stri
   const auto state = on.state();
   require_fits("message", payload.size(),
                to ? state.direct_payload_max : state.broadcast_payload_max);
-  on.begin(std::make_unique<promised_operation>(),
-           send_step(std::string(to.value_or("")), false, std::move(payload)));
+  make_request(on, send_step(std::string(to.value_or("")), false, std::move(payload)))(nullptr);
   return {};
 }
 
 }  // namespace
 
-request reliable_request(cluster& member, std::string to, std::string payload) {
+request<result<>> reliable_request(cluster& member, std::string to, std::string payload) {
   require_fits("message", payload.size(), swim::user_payload_max);
   auto& on = engine::of(member);
   if (const auto check = check_peer(on, to); check.error)
-    return [check](std::unique_ptr<operation> done) { done->complete(check); };
+    return [check](const auto& done) { done->complete(outcome(check).as<void>()); };
   return make_request(on, send_step(std::move(to), true, std::move(payload)));
 }
 
-request query_request(cluster& member, question asked, milliseconds timeout) {
+request<result<query_result>> query_request(cluster& member, question asked, milliseconds timeout) {
   auto& on = engine::of(member);
   if (is_running(on)) {
     require_fits("question", asked.topic.size() + asked.payload.size(),
                  on.state().query_payload_max);
   }
-  return make_request(on, [asked = std::move(asked), timeout](engine& e, swim::command_id id) {
-    e.pass_on(swim::query_command{id, asked, bounded(timeout)});
-  });
+  return make_request<query_result>(
+      on, [asked = std::move(asked), timeout](engine& e, swim::command_id id) {
+        e.pass_on(swim::query_command{id, asked, bounded(timeout)});
+      });
 }
 
 }  // namespace cluster_detail
@@ -82,12 +82,12 @@ result<> messenger::send_reliably(std::string_view to, std::string payload) cons
   auto& on = engine::of(*cluster_);
   const auto begin =
       cluster_detail::reliable_request(*cluster_, std::string(to), std::move(payload));
-  return run_and_wait(on, begin, on.options().protocol.stream_timeout).as<void>();
+  return run_and_wait(on, begin, on.options().protocol.stream_timeout);
 }
 
 result<query_result> messenger::query(question asked, std::chrono::milliseconds timeout) const {
   const auto begin = cluster_detail::query_request(*cluster_, std::move(asked), timeout);
-  return run_and_wait(engine::of(*cluster_), begin, timeout).as<query_result>();
+  return run_and_wait(engine::of(*cluster_), begin, timeout);
 }
 
 }  // namespace lifering

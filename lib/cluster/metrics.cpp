@@ -16,22 +16,35 @@ namespace {
 class metric_table {
  public:
   void count(std::string_view name, std::string_view help, std::uint64_t value) {
-    rows_.push_back({name, {}, help, true, value});
+    add(name, {}, help, true, value);
   }
   void gauge(std::string_view name, std::string_view help, std::uint64_t value) {
-    rows_.push_back({name, {}, help, false, value});
+    add(name, {}, help, false, value);
   }
   void gauge(std::string_view name, std::string_view reason, std::string_view help,
              std::uint64_t value) {
-    rows_.push_back({name, reason, help, false, value});
+    add(name, reason, help, false, value);
   }
   void count(const base::counter& from) {
-    rows_.push_back({from.name, from.reason, from.help, true, from.value});
+    add(from.name, from.reason, from.help, true, from.value);
   }
 
   std::vector<metric> result() { return std::move(rows_); }
 
  private:
+  /// The layers count times in whole microseconds, and a metric has them in seconds.
+  void add(std::string_view name, std::string_view reason, std::string_view help, bool counter,
+           std::uint64_t value) {
+    constexpr std::string_view time_suffix = "_microseconds";
+    metric row{std::string(name), std::string(help), {}, counter, static_cast<double>(value)};
+    if (!reason.empty()) row.labels.emplace_back("reason", reason);
+    if (name.ends_with(time_suffix)) {
+      row.name.replace(name.size() - time_suffix.size(), time_suffix.size(), "_seconds");
+      row.value /= 1e6;
+    }
+    rows_.push_back(std::move(row));
+  }
+
   std::vector<metric> rows_;
 };
 
@@ -119,7 +132,7 @@ void add_facade(const measurements& n, metric_table& to) {
   to.count("callbacks_thrown", "Exceptions thrown by callbacks.", n.events.thrown);
   to.count("log_lines_dropped", "Log lines dropped because the log was too slow.",
            n.log_lines_dropped);
-  to.count("evictions", "Times that peers had declared us failed.", n.evictions);
+  to.count("evictions", "Times that peers had declared us failed.", n.times_declared_failed);
   to.count("publications", "Views published.", n.publications.publications);
   to.count("long_builds", "Rings built on the builder thread.", n.publications.long_builds);
   to.count("batches_gathered", "Changes whose publication had to wait.", n.publications.gathered);
@@ -141,14 +154,6 @@ std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
 }  // namespace cluster_detail
 
 namespace {
-
-/// Formats microseconds as decimal seconds, the unit that Prometheus expects.
-std::string as_seconds(std::uint64_t microseconds) {
-  constexpr std::uint64_t second = 1'000'000;
-  std::string rest = std::to_string(second + microseconds % second);
-  rest.front() = '.';
-  return std::to_string(microseconds / second) + rest;
-}
 
 /// Escapes a label value (`in_quotes`) or a help text, in which quotes stay as they are.
 std::string escaped(std::string_view text, bool in_quotes) {
@@ -186,57 +191,38 @@ std::string ascii_only(std::string_view text) {
   return result;
 }
 
-std::string labels_and_value(const service_metric& row) {
-  std::string text;
+std::string labels_and_value(const metric& row, std::string_view common_labels = {}) {
+  std::string labels(common_labels);
   for (const auto& [name, value] : row.labels)
-    text += (text.empty() ? '{' : ',') + name + "=\"" + escaped(ascii_only(value), true) + '"';
-  text += text.empty() ? " " : "} ";
-  std::array<char, 32> number{};
-  return text.append(number.data(),
-                     std::to_chars(number.data(), number.data() + number.size(), row.value).ptr);
+    labels += (labels.empty() ? "" : ",") + name + "=\"" + escaped(ascii_only(value), true) + '"';
+  // Without an exponent, so that a count of a million still reads as an integer.
+  std::array<char, 400> number{};
+  char* const end = std::to_chars(number.data(), number.data() + number.size(), row.value,
+                                  std::chars_format::fixed)
+                        .ptr;
+  return (labels.empty() ? " " : '{' + labels + "} ") + std::string(number.data(), end);
 }
 
 }  // namespace
+
+std::string_view metric::label(std::string_view key) const noexcept {
+  for (const auto& each : labels)
+    if (each.first == key) return each.second;
+  return {};
+}
 
 std::string to_prometheus(std::span<const metric> metrics, std::string_view labels) {
   std::string text;
   std::string_view previous;
   for (const metric& row : metrics) {
-    // By the convention of Prometheus, times are in seconds and the name of a counter ends in
-    // _total.
-    constexpr std::string_view time_suffix = "_microseconds";
-    const bool is_time = row.name.ends_with(time_suffix);
-    std::string name = "lifering_" + std::string(row.name);
-    if (is_time) name.replace(name.size() - time_suffix.size(), time_suffix.size(), "_seconds");
-    if (row.counter) name += "_total";
-    if (row.name != previous) {
-      text += heading(name, row.help, row.counter);
-      previous = row.name;
-    }
-    std::string in_braces(labels);
-    if (!row.reason.empty()) {
-      if (!in_braces.empty()) in_braces += ',';
-      in_braces += "reason=\"" + escaped(row.reason, true) + '"';
-    }
-    text += name;
-    if (!in_braces.empty()) text += '{' + in_braces + '}';
-    text += ' ' + (is_time ? as_seconds(row.value) : std::to_string(row.value)) + '\n';
-  }
-  return text;
-}
-
-std::string to_prometheus(std::span<const service_metric> metrics) {
-  std::string text;
-  std::string_view previous;
-  for (const service_metric& row : metrics) {
     const std::string name = "lifering_" + row.name + (row.counter ? "_total" : "");
     if (std::exchange(previous, row.name) != row.name) text += heading(name, row.help, row.counter);
-    text += name + labels_and_value(row) + '\n';
+    text += name + labels_and_value(row, labels) + '\n';
   }
   return text;
 }
 
-std::string to_string(const service_metric& row) {
+std::string to_string(const metric& row) {
   return row.name + labels_and_value(row);
 }
 

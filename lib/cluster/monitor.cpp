@@ -1,41 +1,8 @@
-#include <algorithm>
 #include <lifering/monitor.hpp>
 
 #include "cluster/request.hpp"
 
 namespace lifering {
-namespace {
-
-/// Appends a gauge for each of the member's pins and claims, and one if it is dedicated.
-void add_claim_metrics(const member& of, std::vector<service_metric>& to) {
-  const bool takes_keys = of.phase == member_phase::serving && !of.weight.owns_nothing();
-  for (const auto& [ring, claims] : of.claims) {
-    const double counts = takes_keys && (ring.empty() || of.services.contains(ring)) ? 1 : 0;
-    for (const auto& [key, generation] : claims.pins) {
-      to.push_back({"routing_pin",
-                    "A pinned key: 1 while its member takes keys, else 0.",
-                    {{"key", key}, {"member", of.name}, {"ring", ring}},
-                    false,
-                    counts});
-    }
-    for (const std::uint32_t segment : claims.segments) {
-      to.push_back({"routing_claim",
-                    "A claimed segment: 1 while its member takes keys, else 0.",
-                    {{"segment", std::to_string(segment)}, {"member", of.name}, {"ring", ring}},
-                    false,
-                    counts});
-    }
-    if (claims.dedicated || claims.claims_only) {
-      to.push_back({"routing_dedicated",
-                    "A member that takes only its pins or claims.",
-                    {{"member", of.name}, {"ring", ring}},
-                    false,
-                    counts});
-    }
-  }
-}
-
-}  // namespace
 
 using cluster_detail::engine;
 
@@ -59,8 +26,8 @@ std::chrono::milliseconds monitor::protocol_lag() const noexcept {
   return engine::of(*cluster_).protocol_lag();
 }
 
-std::uint64_t monitor::evictions() const noexcept {
-  return engine::of(*cluster_).evictions();
+std::uint64_t monitor::times_declared_failed() const noexcept {
+  return engine::of(*cluster_).times_declared_failed();
 }
 
 std::vector<metric> monitor::stats() const {
@@ -88,16 +55,25 @@ std::vector<member> monitor::tombstones() const {
 }
 
 std::vector<member> monitor::missing() const {
-  return engine::of(*cluster_).missing();
+  return engine::of(*cluster_).unreplaced(settings().protocol.missing_time);
+}
+
+std::vector<member> monitor::unreplaced() const {
+  return engine::of(*cluster_).unreplaced(base::duration::max());
+}
+
+std::map<std::string, std::chrono::milliseconds> monitor::hold_downs() const {
+  return engine::of(*cluster_).hold_downs();
 }
 
 ring_agreement monitor::agreement() const {
   auto& on = engine::of(*cluster_);
   if (on.has_own_threads() && running() && on.may_wait()) {
-    run_locally(on, [](engine& e, swim::command_id id) {
+    // If that fails, we answer from the copy that is up to a second old.
+    static_cast<void>(run_locally(on, [](engine& e, swim::command_id id) {
       e.refresh_peers();
       e.complete(id, {});
-    });
+    }));
   }
   return on.agreement();
 }
@@ -114,7 +90,7 @@ result<> monitor::forget(std::string_view name) const {
   auto& on = engine::of(*cluster_);
   const auto begin = make_request(
       on, [name = std::string(name)](engine& e, swim::command_id id) { e.forget(id, name); });
-  return run_and_wait(on, begin, default_timeout).as<void>();
+  return run_and_wait(on, begin, default_timeout);
 }
 
 result<> monitor::inspect(const endpoint& address,
@@ -130,38 +106,6 @@ result<> monitor::inspect(const endpoint& address,
 
 std::vector<rejection> monitor::rejections() const {
   return engine::of(*cluster_).rejections();
-}
-
-void monitor::report_service(const std::string& name, std::optional<service_report> report) const {
-  engine::of(*cluster_).report_service(name, report);
-}
-
-std::map<std::string, service_report> monitor::service_reports() const {
-  return engine::of(*cluster_).service_reports();
-}
-
-listener monitor::on_command(std::function<void(service_command)> obey) const {
-  return engine::of(*cluster_).on_command(std::move(obey));
-}
-
-std::size_t monitor::command_services(service_command command) const {
-  return engine::of(*cluster_).command_services(command);
-}
-
-listener monitor::add_collector(std::function<void(std::vector<service_metric>&)> collect) const {
-  return engine::of(*cluster_).add_collector(std::move(collect));
-}
-
-std::vector<service_metric> monitor::service_metrics() const {
-  auto all = engine::of(*cluster_).service_metrics();
-  for (const member& each : cluster_->members())
-    add_claim_metrics(each, all);
-  std::ranges::stable_sort(all, {}, &service_metric::name);
-  return all;
-}
-
-void monitor::log(log_level level, std::string_view line) const {
-  engine::of(*cluster_).log()(level, line);
 }
 
 }  // namespace lifering

@@ -3,25 +3,37 @@
 
 #include <algorithm>
 #include <chrono>
-#include <future>
 #include <memory>
 #include <string_view>
 #include <system_error>
 #include <utility>
 
 #include "base/text.hpp"
+#include "base/wait.hpp"
 #include "cluster/engine.hpp"
 
 namespace lifering::cluster_detail {
 
 using std::chrono::milliseconds;
 
-/// An operation that fulfils a promise, for a thread that may wait for it.
-struct promised_operation final : operation {
-  void complete(outcome ended) override { promise.set_value(std::move(ended)); }
-  void on_cancel(std::function<void()>) override {}
+using async_detail::request;
 
-  std::promise<outcome> promise;
+/// Turns the outcome of an operation into its public result, and passes that on if anybody waits.
+template <class Value>
+class public_operation final : public engine::operation {
+ public:
+  using receiver = std::shared_ptr<async_detail::completion<result<Value>>>;
+  explicit public_operation(receiver done) : done_(std::move(done)) {}
+
+  void complete(outcome ended) override {
+    if (done_) done_->complete(std::move(ended).as<Value>());
+  }
+  void on_cancel(std::function<void()> cancel) override {
+    if (done_) done_->on_cancel(std::move(cancel));
+  }
+
+ private:
+  const receiver done_;
 };
 
 /// Limits a timeout to a year, so that adding it to a time point can't overflow.
@@ -45,10 +57,11 @@ inline void require_may_wait(const engine& on) {
 }
 
 /// The request for an operation that begins with `step` on the engine's strand.
-inline request make_request(engine& on, engine::first_step step) {
+template <class Value = void>
+request<result<Value>> make_request(engine& on, engine::first_step step) {
   is_running(on);
-  return [&on, step = std::move(step)](std::unique_ptr<operation> done) mutable {
-    on.begin(std::move(done), std::move(step));
+  return [&on, step = std::move(step)](typename public_operation<Value>::receiver done) mutable {
+    on.begin(std::make_shared<public_operation<Value>>(std::move(done)), std::move(step));
   };
 }
 
@@ -63,34 +76,33 @@ inline outcome check_peer(const engine& on, std::optional<std::string_view> peer
 
 /// Begins an operation and waits for its outcome. The protocol enforces the timeout. This function
 /// gives up a little later by itself, in case no thread is running the application's executor.
-inline outcome run_and_wait(engine& on, const request& begin, milliseconds timeout) {
+template <class Value>
+result<Value> run_and_wait(engine& on, const request<result<Value>>& begin, milliseconds timeout) {
   constexpr milliseconds grace{2000};
-  if (!is_running(on)) return {errc::stopped};
+  if (!is_running(on)) return outcome{errc::stopped}.as<Value>();
   require_may_wait(on);
-  auto done = std::make_unique<promised_operation>();
-  auto ended = done->promise.get_future();
-  begin(std::move(done));
-  const auto deadline = std::chrono::steady_clock::now() + bounded(timeout) + grace;
-  while (ended.wait_for(milliseconds(100)) != std::future_status::ready) {
+  const auto deadline = steady_now() + bounded(timeout) + grace;
+  outcome otherwise{errc::canceled, "the executor of the cluster object was destroyed"};
+  auto ended = base::wait_for_result(begin, [&] {
     // The cluster's destructor waits for HTTP requests, which may be waiting here. If it runs on
     // the executor's only thread, the operation would never complete.
-    if (on.abandoned()) return {errc::canceled, "the cluster object is being destroyed"};
-    if (std::chrono::steady_clock::now() >= deadline)
-      return {errc::timed_out, "the executor of the cluster object has not run in time"};
-  }
-  try {
-    return ended.get();
-  } catch (const std::future_error&) {
-    return {errc::canceled, "the executor of the cluster object was destroyed"};
-  }
+    if (on.abandoned()) {
+      otherwise = {errc::canceled, "the cluster object is being destroyed"};
+      return true;
+    }
+    if (steady_now() < deadline) return false;
+    otherwise = {errc::timed_out, "the executor of the cluster object has not run in time"};
+    return true;
+  });
+  return ended ? std::move(*ended) : std::move(otherwise).as<Value>();
 }
 
 /// Runs an operation that needs no network. It waits only if the engine has threads of its own,
 /// because the application's executor may not be running yet, or may be running this very call.
-inline outcome run_locally(engine& on, engine::first_step step) {
+inline result<> run_locally(engine& on, engine::first_step step) {
   const auto begin = make_request(on, std::move(step));
   if (on.has_own_threads()) return run_and_wait(on, begin, milliseconds::max());
-  begin(std::make_unique<promised_operation>());
+  begin(nullptr);
   return {};
 }
 

@@ -141,21 +141,6 @@ std::uint64_t next_generation(const engine& on, std::string_view ring, std::stri
   return std::min(highest + 1, pin_generation_max);
 }
 
-result<> change_own_claims(engine& on, claim_change change) {
-  if (!is_running(on)) return {errc::stopped, "the cluster object was stopped"};
-  // On the application's executor we don't wait for the outcome, so the change is checked here too.
-  auto changed = swim::fields_of(*on.state().self);
-  if (const auto found = apply_claim_change(on.options(), change, changed)) {
-    if (found->code != errc::too_many_claims) throw_if(found);
-    return {found->code, found->text};
-  }
-  return run_locally(on,
-                     [change = std::move(change)](engine& e, swim::command_id id) {
-                       e.change_claims(change, [&e, id](outcome done) { e.complete(id, done); });
-                     })
-      .as<void>();
-}
-
 }  // namespace
 }  // namespace cluster_detail
 
@@ -266,35 +251,6 @@ result<> routing::dedicate(std::string_view member, bool dedicated, milliseconds
   const auto verb = dedicated ? pin_verb::dedicate : pin_verb::undedicate;
   return cluster_detail::ask_member(*cluster_, std::string(member),
                                     cluster_detail::pin_request(verb, {}, {}), deadline);
-}
-
-result<> routing::claim(std::vector<std::uint32_t> segments, bool claims_only) const {
-  auto& on = engine::of(*cluster_);
-  std::ranges::sort(segments);
-  segments.erase(std::unique(segments.begin(), segments.end()), segments.end());
-  const ring_node self{.name = on.options().name,
-                       .claims = {.segments = segments, .claims_only = claims_only}};
-  throw_if(ring_detail::check_claims(snapshot().placement(), self));
-  return cluster_detail::change_own_claims(on, {service_, [=](ring_claims& claims) {
-                                                  claims.segments = segments;
-                                                  claims.claims_only = claims_only;
-                                                }});
-}
-
-result<> routing::set_segment_bits(unsigned bits) const {
-  if (service_.empty() || bits > named_ring_bits_max) {
-    throw_if(problem{errc::invalid_claim, "the ring " + base::quoted(service_) + " can't have 2^" +
-                                              std::to_string(bits) +
-                                              " segments; a named ring can have up to 2^" +
-                                              std::to_string(named_ring_bits_max)});
-  }
-  return cluster_detail::change_own_claims(
-      engine::of(*cluster_),
-      {service_, [bits](ring_claims& claims) { claims.segment_bits = bits; }});
-}
-
-bool routing::warming_up() const noexcept {
-  return engine::of(*cluster_).warming_up();
 }
 
 std::string to_string(const pin_status& pin) {

@@ -21,7 +21,7 @@ void status_log::member_changed(event_kind kind, const swim::record& subject) co
                                       subject.address.to_string() +
                                       ", and keeps it; this member stops.");
   }
-  if (kind == event_kind::evicted) {
+  if (kind == event_kind::declared_failed) {
     return log_(log_level::warning,
                 "Peers had declared this member failed and taken over its keys.");
   }

@@ -1,4 +1,5 @@
 // The public structs as text for people, such as `{name: "a", state: alive}`.
+#include <lifering/extension.hpp>
 #include <lifering/message.hpp>
 #include <lifering/monitor.hpp>
 #include <sstream>
@@ -57,6 +58,10 @@ std::string to_string(const std::optional<member>& subject) {
   return field_text(subject);
 }
 
+std::string to_string(const member_view& subject) {
+  return subject ? to_string(*subject) : "none";
+}
+
 std::string to_string(const std::vector<member>& members) {
   return field_text(members);
 }
@@ -106,11 +111,6 @@ std::string to_string(const query_result& replies) {
 std::string to_string(const service_report& report) {
   return fields("available", report.available, "settled_in", report.settled_in, "waiting_for",
                 report.waiting_for, "summary", report.summary);
-}
-
-std::string to_string(const metric& row) {
-  const auto label = row.reason.empty() ? "" : '{' + std::string(row.reason) + '}';
-  return std::string(row.name) + label + ' ' + std::to_string(row.value);
 }
 
 std::string to_string(const peer_status& peer) {

@@ -1,5 +1,6 @@
 // The routes that change this member.
 #include <algorithm>
+#include <lifering/extension.hpp>
 #include <sstream>
 #include <thread>
 
@@ -95,7 +96,7 @@ response post_forget(context& on, const request& asked) {
 response post_force_quorum(context& on, const request& asked) {
   accept_only(asked, {"timeout_ms"});
   const auto deadline = std::chrono::steady_clock::now() + timeout_of(asked);
-  if (monitor(on.cluster).command_services(service_command::force_quorum) == 0)
+  if (extension(on.cluster).command_services(service_command::force_quorum) == 0)
     throw http_error(409, "this member has no lifering::ownership, so it needs no majority");
   while (!services_are_settled(on.cluster)) {
     if (std::chrono::steady_clock::now() >= deadline || !monitor(on.cluster).running())

@@ -1,6 +1,7 @@
 // The table of routes, their parameters, and the translation of errors into statuses.
 #include <algorithm>
 #include <charconv>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <utility>
 
@@ -102,7 +103,7 @@ response handler::operator()(const request& asked) const {
     // Logged first, since the request may end the process or turn the log off.
     // Runbook: Control request
     if (found.method == "POST")
-      monitor(context_->cluster).log(log_level::warning, describe_change(asked));
+      extension(context_->cluster).log(log_level::warning, describe_change(asked));
     return found.answer(*context_, asked);
   } catch (const http_error& error) {
     return error_reply(error.status, error.what());

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <functional>
+#include <lifering/extension.hpp>
 
 #include "base/text.hpp"
 
@@ -25,8 +26,8 @@ peer_service::~peer_service() {
 }
 
 void peer_service::log_change(const incoming_query& query, const std::string& what) const {
-  monitor(cluster_).log(log_level::warning, "Control request from the member " +
-                                                base::quoted(query.from) + ": " + what);
+  extension(cluster_).log(log_level::warning, "Control request from the member " +
+                                                  base::quoted(query.from) + ": " + what);
 }
 
 std::chrono::milliseconds query_timeout(const cluster& asker) {

@@ -2,6 +2,7 @@
 #include "control/status.hpp"
 
 #include <algorithm>
+#include <lifering/extension.hpp>
 #include <lifering/hash.hpp>
 #include <map>
 #include <thread>
@@ -129,7 +130,7 @@ json describe_services(cluster& asker, const cluster_status& found) {
 
 void peer_service::answer_services(const incoming_query& query) {
   std::string text;
-  for (const auto& [name, report] : monitor(cluster_).service_reports()) {
+  for (const auto& [name, report] : extension(cluster_).service_reports()) {
     if (report.summary.empty()) continue;
     text += (text.empty() ? "" : "; ") + name + ": " + report.summary;
     if (!report.available) text += ", not serving";
@@ -139,7 +140,7 @@ void peer_service::answer_services(const incoming_query& query) {
 }
 
 bool services_are_settled(const cluster& member) {
-  return std::ranges::all_of(monitor(member).service_reports(), [&member](const auto& each) {
+  return std::ranges::all_of(extension(member).service_reports(), [&member](const auto& each) {
     return each.second.available && each.second.settled_in == member.self().phase;
   });
 }

@@ -1,5 +1,6 @@
 // The routes that only read.
 #include <algorithm>
+#include <lifering/extension.hpp>
 #include <lifering/routing.hpp>
 
 #include "control/routes.hpp"
@@ -65,7 +66,7 @@ ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_nod
 std::string_view reason_not_ready(const cluster& of) {
   if (const auto reason = reason_out_of_touch(of, false); !reason.empty()) return reason;
   const auto self = of.self();
-  for (const auto& [name, report] : monitor(of).service_reports())
+  for (const auto& [name, report] : extension(of).service_reports())
     if (!report.available) return "not able to serve requests";
   if (self.phase == member_phase::joining &&
       of.members().size() < monitor(of).settings().bootstrap_expect)
@@ -173,21 +174,22 @@ response get_events(context& on, const request& asked) {
 }
 
 response get_metrics(context& on, const request&) {
-  // The gauge lifering_ring_fingerprint is a number, which Prometheus rounds to 53 bits. This label
-  // has the exact value, in the form that the log and the JSON use.
-  const auto ring_info =
-      "# HELP lifering_ring_info The ring's fingerprint, as logs and JSON write it.\n"
-      "# TYPE lifering_ring_info gauge\n"
-      "lifering_ring_info{fingerprint=\"" +
-      fingerprint_text(on.cluster.ring().fingerprint()) + "\"} 1\n";
-  return {.content_type = "text/plain; version=0.0.4; charset=utf-8",
-          .body = to_prometheus(monitor(on.cluster).stats()) + ring_info +
-                  to_prometheus(monitor(on.cluster).service_metrics())};
+  std::vector<metric> all = monitor(on.cluster).stats();
+  // The gauge lifering_ring_fingerprint is a number, which is rounded to 53 bits. This label has
+  // the exact value, in the form that the log and the JSON use.
+  all.push_back({"ring_info",
+                 "The ring's fingerprint, as logs and JSON write it.",
+                 {{"fingerprint", fingerprint_text(on.cluster.ring().fingerprint())}},
+                 false,
+                 1});
+  for (metric& each : extension(on.cluster).service_metrics())
+    all.push_back(std::move(each));
+  return {.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = to_prometheus(all)};
 }
 
 response get_services(context& on, const request&) {
   auto rows = json::array();
-  for (const service_metric& each : monitor(on.cluster).service_metrics()) {
+  for (const metric& each : extension(on.cluster).service_metrics()) {
     auto labels = json::object();
     for (const auto& [name, value] : each.labels)
       labels[name] = value;

@@ -81,7 +81,7 @@ class ring_writer {
 
 }  // namespace ring_detail
 
-hash_ring::hash_ring() : hash_ring(placement_options{}) {}
+hash_ring::hash_ring() : hash_ring(placement_options::slots()) {}
 
 hash_ring::hash_ring(placement_options options) {
   throw_if(options.validate());

@@ -16,7 +16,9 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <span>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -116,6 +118,16 @@ class protocol {
   /// The peers that were lately reachable by only one of UDP and TCP. An entry is renewed whenever
   /// the same is found again.
   std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
+
+  /// When each member that is held down will return, ourselves included. Only for ourselves is that
+  /// certain: another member may be dead, or may extend its hold-down. O(members).
+  std::map<std::string, base::time_point> hold_down_ends() const;
+
+  /// Whether a seed may yet tell us of a running cluster: a join is under way, or an address has
+  /// accepted our connection and not sent its view.
+  bool awaits_seed() const noexcept {
+    return joiner_.is_joining() || streams_.exchanges_awaited() > 0;
+  }
 
   /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }

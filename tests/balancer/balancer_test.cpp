@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/testing.hpp>
 #include <limits>
@@ -22,7 +23,7 @@ options with_few_segments(options given) {
 
 std::optional<double> value_of(cluster& member, const std::string& name,
                                const std::string& label = "") {
-  for (const service_metric& each : monitor(member).service_metrics()) {
+  for (const metric& each : extension(member).service_metrics()) {
     if (each.name == name && (label.empty() || each.labels[0].second == label)) return each.value;
   }
   return std::nullopt;

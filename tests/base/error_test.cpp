@@ -63,6 +63,6 @@ TEST_CASE("every enumerator has its own name", "[base]") {
   CHECK(names(connectivity::isolated) == "alone joined refused isolated unknown ");
   CHECK(names(message_kind::broadcast) == "direct reliable broadcast unknown ");
   CHECK(names(log_level::off) == "debug info warning error off unknown ");
-  CHECK(names(event_kind::evicted) ==
+  CHECK(names(event_kind::declared_failed) ==
         "joined updated suspected recovered failed left superseded isolated evicted unknown ");
 }

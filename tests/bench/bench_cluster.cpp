@@ -254,7 +254,8 @@ void testbed::trace(double seconds) {
   for (const auto& each : members_) {
     known += each.sees->present();
     for (const auto& row : lifering::monitor(*each.cluster).stats())
-      if (row.counter) sums[std::string(row.name) + std::string(row.reason)] += row.value;
+      if (row.counter)
+        sums[row.name + std::string(row.label("reason"))] += static_cast<std::uint64_t>(row.value);
   }
   std::fprintf(stderr, "%.1f s: members know %.0f;", seconds, known / plan_.n);
   for (const auto& [name, sum] : sums) {

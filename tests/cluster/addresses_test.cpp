@@ -62,7 +62,8 @@ class black_hole {
 
 std::uint64_t dropped(const cluster& of, std::string_view reason) {
   for (const auto& row : monitor(of).stats()) {
-    if (row.name == "dropped" && row.reason == reason) return row.value;
+    if (row.name == "dropped" && row.label("reason") == reason)
+      return static_cast<std::uint64_t>(row.value);
   }
   throw std::logic_error("no such reason");
 }

@@ -2,6 +2,7 @@
 #include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
 #include <future>
+#include <lifering/extension.hpp>
 #include <map>
 #include <thread>
 
@@ -418,7 +419,7 @@ TEST_CASE("a blocked log sink holds up neither the protocol nor the destructor",
   blocked.start();
   other.start();
   for (int i = 0; i < 1000; ++i)
-    lifering::monitor(blocked).log(lifering::log_level::info, std::string(1000, 'x'));
+    lifering::extension(blocked).log(lifering::log_level::info, std::string(1000, 'x'));
   CHECK(other.join(seeds_of(blocked)).or_throw() == 1);
   CHECK(eventually([&] { return blocked.members().size() == 2; }));
   CHECK(stat(blocked, "log_lines_dropped") > 700);

@@ -146,7 +146,8 @@ struct freezable_member {
 inline std::uint64_t stat(const lifering::cluster& of, std::string_view name,
                           std::string_view reason = {}) {
   for (const auto& row : monitor(of).stats()) {
-    if (row.name == name && row.reason == reason) return row.value;
+    if (row.name == name && row.label("reason") == reason)
+      return static_cast<std::uint64_t>(std::min(row.value, 1.8e19));
   }
   throw std::logic_error("no metric " + std::string(name));
 }

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <asio/io_context.hpp>
+#include <lifering/extension.hpp>
 #include <memory>
 #include <thread>
 
@@ -31,7 +32,7 @@ bool holds_in_child(const Rule& rule) {
 }
 
 bool fails_in_child(cluster& member) {
-  lifering::monitor(member).log(lifering::log_level::off, "The child has no thread for this.");
+  lifering::extension(member).log(lifering::log_level::off, "The child has no thread for this.");
   member.update({.metadata = "child"});
   return member.join({"127.0.0.1:1"}).error == errc::stopped &&
          thrown_by([&] { return monitor(member).wait_for(3, patience); });

@@ -179,11 +179,11 @@ TEST_CASE("a member that was declared failed learns that it was evicted", "[hand
   freezable_member second(member_options("b"), first);
   second.freeze();
   REQUIRE(seen.has(event_kind::failed, "b"));
-  CHECK(monitor(second.member).evictions() == 0);
+  CHECK(monitor(second.member).times_declared_failed() == 0);
   second.thaw();
-  CHECK(second.events.has(event_kind::evicted, "b"));
-  CHECK(monitor(second.member).evictions() == 1);
-  CHECK(monitor(first).evictions() == 0);
+  CHECK(second.events.has(event_kind::declared_failed, "b"));
+  CHECK(monitor(second.member).times_declared_failed() == 1);
+  CHECK(monitor(first).times_declared_failed() == 0);
 }
 
 TEST_CASE("a restart shows in events and in the diff, though no key moves", "[handover]") {

@@ -31,7 +31,8 @@ struct witness : memory_member {
 
   std::uint64_t dropped(std::string_view reason) const {
     for (const auto& row : monitor(*member).stats()) {
-      if (row.name == "dropped" && row.reason == reason) return row.value;
+      if (row.name == "dropped" && row.label("reason") == reason)
+        return static_cast<std::uint64_t>(row.value);
     }
     return 0;
   }

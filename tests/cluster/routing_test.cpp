@@ -5,6 +5,7 @@
 #include <filesystem>
 #include <fstream>
 #include <future>
+#include <lifering/extension.hpp>
 #include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/routing.hpp>
@@ -97,8 +98,7 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
     REQUIRE(pins.size() == 1);
     CHECK((pins[0].key == "big" && pins[0].member == target && pins[0].owner == target));
   }
-  CHECK(std::ranges::count(monitor(b).service_metrics(), "routing_pin", &service_metric::name) ==
-        1);
+  CHECK(std::ranges::count(extension(b).service_metrics(), "routing_pin", &metric::name) == 1);
   CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error == errc::pin_conflict);
   CHECK(routing(b).pin("big", "nobody").error == errc::unknown_member);
   CHECK_THROWS(routing(b).pin("", "a"));
@@ -333,9 +333,9 @@ TEST_CASE("pins and claims that don't fit into the record are refused", "[cluste
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
   b.update({.metadata = std::string(512, 'm')});
-  REQUIRE(routing(b).claim({9, 3}));
+  REQUIRE(extension(b).claim("", {9, 3}));
   CHECK(b.ring().claim_of(3) != nullptr);
-  CHECK_THROWS(routing(b).claim({1024}));
+  CHECK_THROWS(extension(b).claim("", {1024}));
   result<> pinned;
   std::size_t count = 0;
   while ((pinned = routing(a).pin(std::string(200, 'k') + std::to_string(count), "b", long_enough)))
@@ -371,7 +371,7 @@ TEST_CASE("a named ring has the members of one service, and events of its own",
   REQUIRE(b.agreed(long_enough));
   CHECK(a.ring("history").size() == 2);
   CHECK(a.ring("history").fingerprint() == b.ring("history").fingerprint());
-  REQUIRE(routing(b, "history").set_segment_bits(4));
+  REQUIRE(extension(b).set_segment_bits("history", 4));
   REQUIRE(routing(b, "history").pin("k", "b", long_enough));
   REQUIRE(b.agreed(long_enough));
   CHECK(a.ring("history").points() == 16);
@@ -405,7 +405,7 @@ TEST_CASE("a slow start begins at a tenth of the weight and only raises it", "[c
   given.warm_up = std::chrono::hours(24);
   cluster& slow = all.add(given);
   CHECK(slow.self().weight.thousandths() == 200);
-  CHECK(eventually([&] { return routing(slow).warming_up(); }));
+  CHECK(eventually([&] { return extension(slow).warming_up(); }));
 
   given = all.options_of("quick");
   given.phase = member_phase::joining;
@@ -416,7 +416,7 @@ TEST_CASE("a slow start begins at a tenth of the weight and only raises it", "[c
     const auto ring = slow.ring();
     return ring.find("quick") != nullptr && ring.find("quick")->weight == weight{};
   }));
-  CHECK_FALSE(routing(quick).warming_up());
+  CHECK_FALSE(extension(quick).warming_up());
 }
 
 }  // namespace

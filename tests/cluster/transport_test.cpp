@@ -122,7 +122,8 @@ TEST_CASE("what unknown senders send over a transport is judged as over sockets"
   const std::vector<std::uint8_t> junk(1200, 0x5a);
   const auto dropped = [&](std::string_view reason) {
     for (const auto& row : monitor(*one.member).stats()) {
-      if (row.name == "dropped" && row.reason == reason) return row.value;
+      if (row.name == "dropped" && row.label("reason") == reason)
+        return static_cast<std::uint64_t>(row.value);
     }
     return std::uint64_t{0};
   };

@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <fstream>
+#include <lifering/extension.hpp>
 #include <lifering/hash.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/ring_client.hpp>
@@ -347,7 +348,8 @@ TEST_CASE("both clients name the members' owners through joins, a pin and crashe
   const auto pinned_to = routing_of('d').owner("key-7")->name == "e" ? "f" : "e";
   REQUIRE(routing_of('d').pin("key-7", pinned_to, agent_patience));
   const auto hot = all.members.at('d').ring(service).segment("key-8");
-  REQUIRE((routing_of('g').claim({hot}) && routing_of('h').claim({hot})));
+  for (const char name : {'g', 'h'})
+    REQUIRE(lifering::extension(all.members.at(name)).claim(service, {hot}));
   REQUIRE(eventually([&] {
     const auto table = client.ring();
     return table.owner("key-7")->name == pinned_to &&

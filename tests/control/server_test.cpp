@@ -4,6 +4,7 @@
 
 #include <fstream>
 #include <lifering/asio.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <list>
 
@@ -280,9 +281,9 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(handle({"POST", "/ready"}).status == 503);
   member.join({}).or_throw();
   CHECK(readiness().status == 200);
-  lifering::monitor(member).report_service("store", lifering::service_report{.available = false});
+  lifering::extension(member).report_service("store", lifering::service_report{.available = false});
   CHECK(readiness().status == 503);
-  lifering::monitor(member).report_service(
+  lifering::extension(member).report_service(
       "store", lifering::service_report{true, lifering::member_phase::serving});
   CHECK(readiness().status == 200);
   const auto drain = [&] {
@@ -290,7 +291,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   };
   CHECK_THAT(drain().body, Contains("has not all moved"));
   CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("unsettled":["a"])"));
-  lifering::monitor(member).report_service(
+  lifering::extension(member).report_service(
       "store", lifering::service_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
   CHECK_THAT(readiness().body, Contains("draining"));
@@ -317,7 +318,7 @@ TEST_CASE("force-quorum reaches the services, and succeeds only once they serve"
   lifering::cluster member(controlled(""));
   const control::handler handle(member);
   member.start();
-  const lifering::monitor watch(member);
+  const lifering::extension watch(member);
   CHECK(handle({"POST", "/force-quorum"}).status == 409);
 
   bool can_serve = false;
@@ -336,7 +337,7 @@ TEST_CASE("the metrics of services are served until their collector is removed")
   lifering::cluster member(controlled(""));
   const control::handler handle(member);
   const auto collect = [&member](const std::string& cache) {
-    return lifering::monitor(member).add_collector([cache](auto& metrics) {
+    return lifering::extension(member).add_collector([cache](auto& metrics) {
       metrics.push_back({"cache_hits", "Hits.", {{"cache", cache}}, true, 1234567});
       metrics.push_back({"cache_fill", "Used share.", {}, false, 0.25});
     });

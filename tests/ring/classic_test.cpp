@@ -8,7 +8,7 @@ using namespace ring_test;
 using lifering::errc;
 
 TEST_CASE("the brief's example has the brief's owners", "[ring][classic]") {
-  hash_ring ring;
+  hash_ring ring{lifering::placement_options::classic()};
   ring.add({"10.0.0.1:6379"});
   ring.add({"10.0.0.2:6379"});
   ring.add({"10.0.0.3:6379"});
@@ -18,7 +18,7 @@ TEST_CASE("the brief's example has the brief's owners", "[ring][classic]") {
 }
 
 TEST_CASE("a node has 150 points unless told otherwise, and 0 means 150", "[ring][classic]") {
-  hash_ring ring;
+  hash_ring ring{lifering::placement_options::classic()};
   ring.add({"a"});
   CHECK(ring.points() == 150);
   ring.add({"b"});
@@ -65,7 +65,7 @@ TEST_CASE("a node of weight 0 is known and owns nothing", "[ring][classic]") {
 }
 
 TEST_CASE("a change that is refused changes nothing", "[ring][classic]") {
-  hash_ring ring;
+  hash_ring ring{lifering::placement_options::classic()};
   ring.add({"a"});
   const auto before = ring.snapshot();
   const auto check_refused = [](auto change, errc code, const std::string& message) {
@@ -129,7 +129,7 @@ TEST_CASE("every value type of the ring can be printed", "[ring]") {
 }
 
 TEST_CASE("a change that makes no difference publishes nothing", "[ring][classic]") {
-  hash_ring ring;
+  hash_ring ring{lifering::placement_options::classic()};
   CHECK(ring.add({"a"}).version == 1);
   const ring_change same = ring.assign({{"a"}});
   CHECK(!same.changed);

@@ -118,7 +118,7 @@ TEST_CASE("of nodes that share a point the smaller name owns it, in any order of
   const std::string a = "cache-ncmwp8cxq-gnnjp";
   const std::string b = "cache-hw44slv5w-9mxr9";
   for (const auto& order : {std::vector{a, b}, std::vector{b, a}}) {
-    hash_ring ring;
+    hash_ring ring{lifering::placement_options::classic()};
     for (const std::string& name : order) {
       ring.add({name});
     }

@@ -306,7 +306,8 @@ TEST_CASE("with() and without() give the ring that the change would publish", "[
     CHECK(same_ring(before.without("unknown"), before));
     CHECK_THROWS_AS(before.with({""}), std::system_error);
   }
-  CHECK(same_ring(lifering::ring_snapshot{}, hash_ring{}.view()));
+  CHECK(same_ring(lifering::ring_snapshot{},
+                  hash_ring{lifering::placement_options::classic()}.view()));
 }
 
 TEST_CASE("a table of segments grows past 65,535 nodes and shrinks again", "[ring][property]") {

@@ -6,6 +6,7 @@
 #include <deque>
 #include <future>
 #include <latch>
+#include <lifering/extension.hpp>
 #include <lifering/testing.hpp>
 #include <mutex>
 #include <thread>
@@ -120,7 +121,7 @@ struct cache_world {
   double metric(const std::string& name) {
     double sum = 0;
     for (auto& each : members) {
-      for (const auto& row : lifering::monitor(each.member).service_metrics())
+      for (const auto& row : lifering::extension(each.member).service_metrics())
         sum += row.name == name ? row.value : 0;
     }
     return sum;

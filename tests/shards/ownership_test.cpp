@@ -2,6 +2,7 @@
 // simulator, by holding_test.cpp.
 #include <asio/use_future.hpp>
 #include <future>
+#include <lifering/extension.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 #include <mutex>
@@ -158,7 +159,7 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   unblock.set_value();
   CHECK(eventually([&] { return a.keys->status().acquired == 22; }, patience));
   CHECK(a.keys->status().failed == 2);
-  CHECK(lifering::to_prometheus(lifering::monitor(a.member).service_metrics())
+  CHECK(lifering::to_prometheus(lifering::extension(a.member).service_metrics())
             .find("lifering_ownership_active_keys{group=\"ownership\"} 22") != std::string::npos);
   CHECK_THROWS_AS(a.keys->enter(""), std::system_error);
 }

@@ -275,9 +275,10 @@ result simulation::report() {
     observers.insert(item.observer);
   out.false_failures = history_.false_failures().size();
   out.false_failure_observers = observers.size();
-  for (const auto one : {event_kind::joined, event_kind::updated, event_kind::suspected,
-                         event_kind::recovered, event_kind::failed, event_kind::left,
-                         event_kind::superseded, event_kind::isolated, event_kind::evicted}) {
+  for (const auto one :
+       {event_kind::joined, event_kind::updated, event_kind::suspected, event_kind::recovered,
+        event_kind::failed, event_kind::left, event_kind::superseded, event_kind::isolated,
+        event_kind::declared_failed}) {
     out.events[std::string(to_string(one))] = history_.events(one);
   }
   out.fingerprints_max = history_.distinct_rings_max();

@@ -145,7 +145,7 @@ TEST_CASE("snapshots are kept and dropped by many threads while the ring changes
 
 TEST_CASE("a forked child may read the ring, change it and end it, whatever threads it left behind",
           "[ring][stress]") {
-  auto ring = std::make_unique<hash_ring>();
+  auto ring = std::make_unique<hash_ring>(lifering::placement_options::classic());
   ring->assign({{"a"}, {"b"}});
   std::atomic<bool> reading{false};
   std::atomic<bool> stop{false};
@@ -186,7 +186,7 @@ TEST_CASE("the end of a ring waits for a hazard pointer that names its state wit
     explicit opened(lifering::ring_snapshot from) : ring_snapshot(std::move(from)) {}
     const void* state() const { return state_; }
   };
-  auto ring = std::make_unique<hash_ring>();
+  auto ring = std::make_unique<hash_ring>(lifering::placement_options::classic());
   ring->add({"a"});
   const opened state{ring->snapshot()};
   // As a reader of another ring between its pin and its second look, whose state had this memory.

@@ -240,5 +240,5 @@ TEST_CASE("when a partition heals, every member learns that the other side had e
   REQUIRE(v.run_until([&] { return v.all_see(10); }, 60s));
   v.run_for(10ms);
   for (std::size_t i = 0; i < v.size(); ++i)
-    CHECK(v.count(i, event_kind::evicted, v.name(i)) == 1);
+    CHECK(v.count(i, event_kind::declared_failed, v.name(i)) == 1);
 }

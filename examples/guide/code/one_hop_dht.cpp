@@ -13,7 +13,7 @@ class dht_node {
     messages_.on_query("put", [this](const lifering::incoming_query& query) {
       const auto equals = query.payload.find('=');
       table_[query.payload.substr(0, equals)] = query.payload.substr(equals + 1);
-      query.respond("stored on " + cluster_.self().name);
+      query.respond("stored on " + cluster_.name());
     });
     messages_.on_query("get", [this](const lifering::incoming_query& query) {
       const auto found = table_.find(query.payload);

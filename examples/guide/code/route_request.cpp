@@ -18,7 +18,7 @@ void handle(const lifering::cluster& cluster, const std::string& key, bool was_f
   const auto owner = cluster.owner(key);
   if (!owner) {
     reject_for_now();  // No instance takes keys at the moment.
-  } else if (owner->name == cluster.self().name || was_forwarded) {
+  } else if (owner->name == cluster.name() || was_forwarded) {
     serve(key);
   } else {
     forward_once(key, owner->service);  // Mark the request, so that the receiver serves it.

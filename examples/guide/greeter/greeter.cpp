@@ -9,7 +9,7 @@
 // Answers a request here if this instance owns the user, and otherwise forwards it to the owner.
 void greet(const lifering::cluster& cluster, const httplib::Request& in, httplib::Response& out) {
   const std::string user = in.matches[1];
-  const std::string self = cluster.self().name;
+  const std::string self = cluster.name();
   const auto owner = cluster.owner(user);
 
   if (!owner) {

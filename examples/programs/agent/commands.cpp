@@ -108,14 +108,23 @@ std::optional<std::string> former_name(const std::string& name) {
   return std::nullopt;
 }
 
+/// `stats` has only whole numbers, and so gives times in microseconds.
 json stats_answer(const lifering::cluster& cluster) {
+  constexpr std::string_view time_suffix = "_seconds";
+  constexpr double integer_max = 0x1.fffffffffffffp63;  // The greatest double below 2^64.
   json all;
-  for (const auto& row : lifering::monitor(cluster).stats()) {
-    std::string name(row.name);
-    if (!row.reason.empty()) name += '_' + std::string(row.reason);
-    all[name] = name == "ring_fingerprint" ? json(hex(row.value)) : json(row.value);
-    if (const auto former = former_name(name)) all[*former] = row.value;
+  for (lifering::metric row : lifering::monitor(cluster).stats()) {
+    if (row.name.ends_with(time_suffix)) {
+      row.name.replace(row.name.size() - time_suffix.size(), time_suffix.size(), "_microseconds");
+      row.value *= 1e6;
+    }
+    for (const auto& label : row.labels)
+      row.name += '_' + label.second;
+    const auto value = static_cast<std::uint64_t>(std::min(row.value + 0.5, integer_max));
+    all[row.name] = value;
+    if (const auto former = former_name(row.name)) all[*former] = value;
   }
+  all["ring_fingerprint"] = hex(cluster.ring().fingerprint());
   return {{"stats", all}};
 }
 

@@ -11,6 +11,7 @@
 #include <latch>
 #include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/keyring.hpp>
 #include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
@@ -124,7 +125,7 @@ class agent {
   void reload_keys();
   void leave(std::string_view id);
   void log(log_level level, std::string_view line) const {
-    lifering::monitor(cluster_).log(level, line);
+    lifering::extension(cluster_).log(level, line);
   }
   bool has_left() const { return cluster_.self().state == lifering::member_state::left; }
 

@@ -2,6 +2,7 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include <lifering/extension.hpp>
 #include <lifering/keyring.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
@@ -38,8 +39,8 @@ bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
   const int signal = sigtimedwait(&signals, nullptr, &timeout);
   if (const auto& keys = lifering::monitor(cluster).settings().keys; keys && signal == SIGHUP) {
     if (const auto reloaded = keys->reload(); !reloaded)
-      lifering::monitor(cluster).log(lifering::log_level::warning,
-                                     "the keys stay as they were: " + reloaded.message);
+      lifering::extension(cluster).log(lifering::log_level::warning,
+                                       "the keys stay as they were: " + reloaded.message);
   }
   if (!lifering::monitor(cluster).running()) throw std::system_error(lifering::errc::name_in_use);
   return signal != SIGTERM && signal != SIGINT &&
@@ -66,8 +67,8 @@ void publish_clients_address(lifering::cluster& cluster, const memcache::argumen
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
   lifering::cluster cluster(given.member.options);
-  lifering::monitor(cluster).report_service("clients",
-                                            lifering::service_report{.available = false});
+  lifering::extension(cluster).report_service("clients",
+                                              lifering::service_report{.available = false});
   cluster.start();
   const programs::watchdog liveness(cluster);
   memcache::item_store items(given.memory);
@@ -83,7 +84,7 @@ int run(const memcache::arguments& given) {
     publish_clients_address(cluster, given);
     if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
     clients.start();
-    lifering::monitor(cluster).report_service("clients", std::nullopt);
+    lifering::extension(cluster).report_service("clients", std::nullopt);
     programs::notify_service_manager("READY=1");
     programs::write_line(STDOUT_FILENO, "ready");
     ready = true;

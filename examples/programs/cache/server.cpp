@@ -9,6 +9,7 @@
 #include <asio/post.hpp>
 #include <ctime>
 #include <future>
+#include <lifering/extension.hpp>
 
 #include "session.hpp"
 
@@ -68,10 +69,10 @@ server::server(const lifering::endpoint& at, unsigned threads, const lifering::c
       each.io.run();
     });
   }
-  metrics_ = lifering::monitor(cluster).add_collector([this](auto& all) { collect(all); });
+  metrics_ = lifering::extension(cluster).add_collector([this](auto& all) { collect(all); });
 }
 
-void server::collect(std::vector<lifering::service_metric>& all) const {
+void server::collect(std::vector<lifering::metric>& all) const {
   const auto retrievals = [this](outcome result) {
     std::uint64_t total = 0;
     for (const worker& each : workers_)

@@ -7,6 +7,7 @@
 #include <asio/steady_timer.hpp>
 #include <atomic>
 #include <deque>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 #include <optional>
@@ -58,7 +59,7 @@ class server {
   worker& next_home();
   std::size_t clients() const;
   std::string general_stats() const;
-  void collect(std::vector<lifering::service_metric>& all) const;
+  void collect(std::vector<lifering::metric>& all) const;
 
   lifering::shards::node& node_;
   const lifering::shards::memory_store& items_;

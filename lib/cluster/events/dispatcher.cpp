@@ -56,7 +56,7 @@ void dispatcher::push(std::vector<member_change> members, std::vector<ring_event
   const std::lock_guard lock(mutex_);
   if (closed_ || (event_listeners_.empty() && ring_listeners_.empty())) return;
   for (auto& change : members) {
-    if (change.kind == event_kind::evicted) message_is_next_ = false;
+    if (change.kind == event_kind::declared_failed) message_is_next_ = false;
     events_.push(std::move(change));
   }
   for (auto& change : rings)

@@ -80,7 +80,7 @@ void event_queue::push(member_change change) {
     change.before = older->before;
     change.merged = older->merged + 1;
   }
-  const auto where = change.kind == event_kind::evicted ? entries_.begin() : entries_.end();
+  const auto where = change.kind == event_kind::declared_failed ? entries_.begin() : entries_.end();
   insert(where, std::move(change));
 }
 

@@ -26,7 +26,7 @@ struct member_change {
 /// A notice is an event about our own member that does not change the member list.
 constexpr bool is_notice(event_kind kind) noexcept {
   return kind == event_kind::superseded || kind == event_kind::isolated ||
-         kind == event_kind::evicted;
+         kind == event_kind::declared_failed;
 }
 
 /// A queue that accepts every event and still stays bounded, by merging events when it is full.
@@ -47,8 +47,8 @@ class event_queue {
   event_queue(std::size_t events_max, std::size_t ring_bytes_max)
       : events_max_(events_max), ring_bytes_max_(ring_bytes_max) {}
 
-  /// Events are queued at the back. Only `evicted` goes to the front, because the application must
-  /// learn at once that others have taken over its keys.
+  /// Events are queued at the back. Only `declared_failed` goes to the front, because the
+  /// application must learn at once that others have taken over its keys.
   void push(member_change change);
   void push(ring_event change);
   void push(connectivity_event change);

@@ -7,15 +7,11 @@
 #include <lifering/event.hpp>
 #include <list>
 #include <memory>
-#include <mutex>
-#include <optional>
-#include <string>
 #include <string_view>
 #include <vector>
 
-#include "cluster/events/roster.hpp"
-#include "ring/publication/publication.hpp"
-#include "ring/snapshot.hpp"
+#include "base/mutex.hpp"
+#include "cluster/events/published_ring.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -33,51 +29,43 @@ class named_rings {
   /// Any thread. Takes no lock unless the ring has to be built. Throws if it would be one too many.
   ring_view view(std::string_view service);
 
+  /// The kept ring of that service, or null. Any thread, without a lock.
+  const published_ring* find(std::string_view service) const noexcept;
+
   /// Returns the ring of these members without keeping it. The latest `rings_max` results are
   /// cached, so that a call is quick unless the members have changed. Any thread.
-  ring_snapshot build(std::string_view service, const roster::list& members);
+  std::shared_ptr<const published_ring> build(std::string_view service,
+                                              const roster::list& members);
 
-  /// Whether that ring, or any ring, is kept. Any thread.
-  bool keeps(std::string_view service) const noexcept { return find(service) != nullptr; }
+  /// Whether any ring is kept. Any thread.
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
 
   /// Publishes the rings of these members, and appends an event for each ring that has changed.
-  void update(const roster::list& members, std::vector<ring_event>& events);
+  void rebuild(const roster::list& members, std::vector<ring_event>& events);
+
+  /// Publishes members whose changes affect no ring.
+  void set_members(const roster::list& members);
 
  private:
-  struct named_ring {
-    named_ring(std::string_view name, const placement_options& placement)
-        : service(name), published(ring_detail::snapshot::make_empty(placement)) {}
-
-    const std::string service;
-    ring_detail::publication<ring_detail::snapshot> published;
-  };
-
-  using snapshot_ptr = std::shared_ptr<const ring_detail::snapshot>;
-
   struct cached_ring {
-    std::string service;
-    roster::list members;
-    snapshot_ptr ring;
+    std::shared_ptr<published_ring> ring;
+    roster::list members{};
   };
 
-  named_ring* find(std::string_view service) const noexcept;
-  snapshot_ptr successor(const snapshot_ptr& current, std::string_view service,
-                         const record_list& members) const;
-  named_ring& add(std::string_view service);
-  std::optional<ring_event> rebuild(named_ring& ring, const record_list& members) const;
+  const published_ring& add(std::string_view service);
 
   const placement_options placement_;
 
   /// Readers use the first `count_` rings without the mutex. Those entries never change again.
   std::atomic<std::size_t> count_{0};
-  std::array<std::unique_ptr<named_ring>, rings_max> rings_;
+  std::array<std::unique_ptr<published_ring>, rings_max> rings_;
 
-  std::mutex mutex_;  ///< Held to add a ring, to change one, and for `members_`.
-  roster::list members_ = std::make_shared<const record_list>();
+  base::mutex mutex_;  ///< Also held to add a ring, and to change one.
+  roster::list members_ LIFERING_GUARDED_BY(mutex_) = std::make_shared<const record_list>();
 
-  std::mutex cache_mutex_;
-  std::list<cached_ring> cache_;  ///< The most recently used comes first.
+  base::mutex cache_mutex_;
+  /// The most recently used comes first.
+  std::list<cached_ring> cache_ LIFERING_GUARDED_BY(cache_mutex_);
 };
 
 }  // namespace lifering::cluster_detail

@@ -55,31 +55,15 @@ member_list publisher::members() const {
 }
 
 ring_snapshot publisher::snapshot(std::string_view service) const {
-  return keeps(service) ? ring(service).keep() : named_.build(service, records());
+  const published_ring* const found = kept(service);
+  return found != nullptr ? found->view().keep() : named_.build(service, records())->view().keep();
 }
 
 std::vector<member> publisher::owners(std::string_view key, std::size_t n,
                                       std::string_view service) const {
-  std::vector<member> result;
-  if (!keeps(service)) {
-    const roster::list present = records();
-    const ring_snapshot built = named_.build(service, present);
-    for (const ring_node* node : built.owners(key, n))
-      result.push_back(swim::to_member(*find_member(*present, node->name)));
-    return result;
-  }
-  // Under the lock the ring is that of `records_`, or already that of `incoming_`.
-  const std::lock_guard lock(mutex_);
-  const auto view = ring(service);
-  const auto is_listed = [&](const swim::record_ptr& found) {
-    return found && (service.empty() || swim::to_member(*found).services.contains(service));
-  };
-  for (const ring_node* node : view.owners(key, n)) {
-    auto found = find_member(*records_, node->name);
-    if (!is_listed(found) && incoming_) found = find_member(*incoming_, node->name);
-    if (found) result.push_back(swim::to_member(*found));
-  }
-  return result;
+  const published_ring* const found = kept(service);
+  return found != nullptr ? found->owners(key, n)
+                          : named_.build(service, records())->owners(key, n);
 }
 
 bool publisher::wait_for(std::size_t n, std::chrono::milliseconds timeout) const {
@@ -147,8 +131,9 @@ void publisher::advance() {
   if (disconnected_ || handed_over_ || !pending_) return;
   if (pending_->ring_changes > 0) {
     if (pending_->can_wait() && environment_->now() < due()) return environment_->wake_at(due());
+    const ring_snapshot current = ring_.view().keep();
     const auto estimate = ring_detail::estimated_change(
-        ring_.placement(), ring_.points(), pending_->members->size(), pending_->ring_changes);
+        current.placement(), current.points(), pending_->members->size(), pending_->ring_changes);
     // The estimate covers only the main ring.
     const bool is_long = estimate > environment_->inline_build_max || named_.in_use();
     if (is_long && hand_to_builder()) return;
@@ -207,18 +192,12 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
 
 /// Runs on the strand or on the builder's thread, never on both at once.
 void publisher::publish(batch& next) {
-  std::vector<ring_event> rings;
-  if (auto main = next.ring_changes > 0 ? publish_ring(next) : std::nullopt)
-    rings.push_back(std::move(*main));
-  // A batch without ring changes is always published on the strand.
-  if (next.ring_changes > 0 || next.services_digest != concluded_services_)
-    publish_named_rings(next, rings);
+  std::vector<ring_event> rings = publish_rings(next);
   std::optional<member_list> old;  // Freed outside of the lock.
   {
     const std::lock_guard lock(mutex_);
     records_ = next.members;
     old = std::exchange(members_, std::nullopt);
-    incoming_ = nullptr;
     if (!next.connectivity_events.empty())
       connectivity_ = next.connectivity_events.back().connectivity;
     ++counts_.publications;
@@ -227,44 +206,32 @@ void publisher::publish(batch& next) {
   environment_->events->push(std::move(next.changes), std::move(rings), next.connectivity_events);
 }
 
-std::optional<ring_event> publisher::publish_ring(batch& next) {
-  const auto before = ring_.snapshot();
-  {
-    // The new ring becomes visible to readers at some moment within assign(). From then on they
-    // need the new members, so those are stored first.
-    const std::lock_guard lock(mutex_);
-    LIFERING_CHECK(!incoming_);
-    incoming_ = next.members;
-  }
-  ring_change change;
-  try {
-    placement_options placement = ring_.placement();
-    change = ring_.assign(ring_nodes(*next.members, {}, placement));
-  } catch (const std::system_error& refused) {
-    next.error = refused.code();
-  } catch (const std::bad_alloc&) {
-    next.error = std::make_error_code(std::errc::not_enough_memory);
-  }
-  if (next.error || !change.changed) return std::nullopt;
-  return ring_event{.time = std::chrono::system_clock::now(),
-                    .version = change.version,
-                    .fingerprint = change.fingerprint,
-                    .members = change.nodes,
-                    .moved = change.moved_share(),
-                    .before = before,
-                    .after = ring_.snapshot()};
-}
-
-void publisher::publish_named_rings(batch& next, std::vector<ring_event>& events) try {
-  {
-    const std::lock_guard lock(mutex_);
-    incoming_ = next.members;
-  }
-  named_.update(next.members, events);
-} catch (const std::system_error& refused) {
-  next.error = refused.code();
-} catch (const std::bad_alloc&) {
-  next.error = std::make_error_code(std::errc::not_enough_memory);
+std::vector<ring_event> publisher::publish_rings(batch& next) {
+  const auto attempt = [&next](auto step) {
+    try {
+      step();
+    } catch (const std::system_error& refused) {
+      next.error = refused.code();
+    } catch (const std::bad_alloc&) {
+      next.error = std::make_error_code(std::errc::not_enough_memory);
+    }
+  };
+  std::vector<ring_event> events;
+  attempt([&] {
+    if (next.ring_changes == 0) return;
+    if (auto changed = ring_.rebuild(next.members)) events.push_back(std::move(*changed));
+  });
+  attempt([&] {
+    // A batch without ring changes is always published on the strand.
+    if (next.ring_changes > 0 || next.services_digest != concluded_services_)
+      named_.rebuild(next.members, events);
+  });
+  // The rings that were not rebuilt, or could not be, get the new addresses and states too.
+  attempt([&] {
+    ring_.set_members(next.members);
+    named_.set_members(next.members);
+  });
+  return events;
 }
 
 void publisher::conclude(const batch& done) {

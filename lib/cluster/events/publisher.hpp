@@ -47,7 +47,7 @@ struct batch {
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
   explicit publisher(const options& given)
-      : gather_(given.ring_gather), ring_(given.placement), named_(given.placement) {}
+      : gather_(given.ring_gather), ring_({}, given.placement), named_(given.placement) {}
 
   // For readers; the functions of lifering::cluster with the same names document these.
 
@@ -59,6 +59,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   lifering::connectivity connectivity() const noexcept { return connectivity_; }
   roster::list records() const;
   member_list members() const;
+  member_view owner(std::string_view key) const { return ring_.owner(key); }
   std::vector<member> owners(std::string_view key, std::size_t n,
                              std::string_view service = {}) const;
   bool wait_for(std::size_t n, std::chrono::milliseconds timeout) const;
@@ -113,18 +114,19 @@ class publisher : public std::enable_shared_from_this<publisher> {
   void disconnect();
 
  private:
-  bool keeps(std::string_view service) const { return service.empty() || named_.keeps(service); }
+  const published_ring* kept(std::string_view service) const noexcept {
+    return service.empty() ? &ring_ : named_.find(service);
+  }
   void start_gathering(base::duration last_build);
   base::time_point due() const;
   bool hand_to_builder();
   static void build_pending(std::shared_ptr<publisher> self);
   void publish(batch& next);
-  std::optional<ring_event> publish_ring(batch& next);
-  void publish_named_rings(batch& next, std::vector<ring_event>& events);
+  std::vector<ring_event> publish_rings(batch& next);
   void conclude(const batch& done);
 
   const base::duration gather_;
-  hash_ring ring_;
+  published_ring ring_;
   mutable named_rings named_;
   std::optional<environment> environment_;
   std::atomic<lifering::connectivity> connectivity_{connectivity::alone};
@@ -133,7 +135,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   mutable std::condition_variable changed_;
   roster::list records_ = std::make_shared<const record_list>();
   mutable std::optional<member_list> members_;  ///< `records_` in public form, made on demand.
-  roster::list incoming_;                       ///< The next `records_`, while its ring is built.
   /// The gathered batch. The builder reads it only while `handed_over_` is set; at other times the
   /// strand may use it without the mutex.
   std::optional<batch> pending_;

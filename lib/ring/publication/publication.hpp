@@ -98,11 +98,17 @@ class publication {
   /// another publication is about to retry: its hazard pointer still holds the address of a freed
   /// state, and one of our states has since been allocated at that address.
   bool is_pinned() noexcept {
+    bool found = false;
+    for_each_pinned([&found](const auto&) { found = true; });
+    return found;
+  }
+
+  /// Calls `visit` with the std::shared_ptr of each state that makes is_pinned() true.
+  void for_each_pinned(auto visit) {
     collect();
-    const auto is_protected = [](const auto& state) {
-      return hazard_pointers::any_points_to(state.get());
-    };
-    return is_protected(latest_) || std::any_of(retired_.begin(), retired_.end(), is_protected);
+    if (hazard_pointers::any_points_to(latest_.get())) visit(latest_);
+    for (const auto& state : retired_)
+      if (hazard_pointers::any_points_to(state.get())) visit(state);
   }
 
   /// The number of replaced states that are not yet freed. After a publish() it is at most the

@@ -17,6 +17,7 @@
 #include <atomic>
 #include <condition_variable>
 #include <future>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 #include <list>
@@ -159,7 +160,7 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
     }
     host_.longest_load_timeout = std::max(host_.longest_load_timeout, settings_.load_timeout);
     lock.unlock();
-    metrics_ = monitor(host_.members).add_collector([this](auto& all) { collect(all); });
+    metrics_ = extension(host_.members).add_collector([this](auto& all) { collect(all); });
   }
 
   void stop() {
@@ -510,7 +511,7 @@ class cache_engine : public std::enable_shared_from_this<cache_engine> {
     });
   }
 
-  void collect(std::vector<service_metric>& all) const {
+  void collect(std::vector<metric>& all) const {
     const auto add = [&](const char* name, std::uint64_t value, const char* help) {
       all.push_back({name,
                      help,

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <asio/post.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/routing.hpp>
 
@@ -74,7 +75,7 @@ engine::engine(cluster& members, store& entries, options given, keeper* keys, bo
       network_(io_, monitor(members).settings(), bound_, ours_, *this) {
   bound_ = network_.address();
   address_ = own_address();
-  const auto stated = routing(cluster_, settings().name).set_segment_bits(settings().shard_bits);
+  const auto stated = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
   if (stated.error == errc::too_many_claims) stated.or_throw();
   cluster_.update({.services = {{settings().name, address_}}});
   start_session();
@@ -86,7 +87,7 @@ engine::engine(cluster& members, store& entries, options given, keeper* keys, bo
     schedule_turn(std::move(lock));
   });
   if (keeper_ != nullptr)
-    commands_ = monitor(cluster_).on_command([this](service_command asked) { obey(asked); });
+    commands_ = extension(cluster_).on_command([this](service_command asked) { obey(asked); });
 }
 
 engine::~engine() {
@@ -102,7 +103,7 @@ void engine::stop() {
     schedule_turn(std::move(lock));
     until_stop_.reset();
     thread_.join();
-    monitor(cluster_).report_service(settings().name, std::nullopt);
+    extension(cluster_).report_service(settings().name, std::nullopt);
     publish_address("");
   });
 }
@@ -113,7 +114,7 @@ void engine::obey(service_command command) {
     if (command == service_command::force_quorum) node->members().force_quorum();
     if (command == service_command::leave) leaving_ = true;
     // At once, so that whoever waits for the command doesn't go by a report from before.
-    monitor(cluster_).report_service(settings().name, service_report{});
+    extension(cluster_).report_service(settings().name, service_report{});
     return true;
   });
 }
@@ -299,7 +300,7 @@ void engine::on_fault(const std::string& explanation) {
 
 void engine::warn(const std::string& explanation) const {
   // Runbook: closed a connection with, behind a firewall, other nodes have served without us
-  monitor(cluster_).log(log_level::warning, settings().name + ": " + explanation);
+  extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
 // A turn runs the machine once and writes what it sends. Inputs that arrive before a scheduled turn
@@ -417,7 +418,7 @@ void engine::report_to_cluster() {
     report.summary = std::to_string(keeper_->count().active) + " active keys, ";
   }
   report.summary += std::to_string(state.shards_moving) + " shards moving";
-  monitor(cluster_).report_service(settings().name, std::move(report));
+  extension(cluster_).report_service(settings().name, std::move(report));
 }
 
 // Has gossip probe them now instead of in their turn, since their keys wait for its opinion.
@@ -492,7 +493,7 @@ void engine::shut_down() {
   closed_ = true;
   if (keeper_ != nullptr) {
     keeper_->end(*machine_);
-    monitor(cluster_).report_service(settings().name, service_report{.available = false});
+    extension(cluster_).report_service(settings().name, service_report{.available = false});
   }
   machine_->end();
   machine_.reset();

@@ -4,6 +4,7 @@
 #include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
 #include <asio/steady_timer.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 #include <mutex>

@@ -1,3 +1,4 @@
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 
@@ -44,8 +45,7 @@ const char* explanation_of(std::error_code error) {
   return "the node has stopped";
 }
 
-void collect_node_metrics(detail::engine& from, const store& entries,
-                          std::vector<service_metric>& all) {
+void collect_node_metrics(detail::engine& from, const store& entries, std::vector<metric>& all) {
   const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
     all.push_back(
         {name, help, {{"service", from.settings().name}}, counter, static_cast<double>(value)});
@@ -84,7 +84,7 @@ result<std::string> detail::result_of(std::error_code error, std::string bytes) 
 node::node(cluster& members, store& entries, options settings)
     : executor_(get_executor(members)),
       engine_(std::make_unique<detail::engine>(members, entries, std::move(settings))),
-      metrics_(monitor(members).add_collector(
+      metrics_(extension(members).add_collector(
           [this, &entries](auto& all) { collect_node_metrics(*engine_, entries, all); })) {}
 
 node::~node() {

@@ -1,6 +1,7 @@
 // lifering::ownership: a node without entries, whose keeper calls the application's handlers.
 #include <algorithm>
 #include <future>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/ownership.hpp>
 #include <mutex>
@@ -44,7 +45,7 @@ class ownership_engine final : keeper::listener {
         lose_workers_("lifering-keys", given.threads_max),
         keeper_(node_options_of(given), {given.release_timeout, given.idle_timeout}, *this),
         node_(members, store_, node_options_of(given), &keeper_, given.trust_closed_port),
-        collector_(monitor(members).add_collector([this](auto& all) { collect(all); })) {}
+        collector_(extension(members).add_collector([this](auto& all) { collect(all); })) {}
 
   // A `release` that outlasts the node is still followed by `lose`, so that pool ends last.
   ~ownership_engine() {
@@ -208,10 +209,10 @@ class ownership_engine final : keeper::listener {
 
   void warn(const std::string& explanation) const {
     // Runbook: has failed for, was not released within release_timeout
-    monitor(cluster_).log(log_level::warning, node_.settings().name + ": " + explanation);
+    extension(cluster_).log(log_level::warning, node_.settings().name + ": " + explanation);
   }
 
-  void collect(std::vector<service_metric>& all) {
+  void collect(std::vector<metric>& all) {
     const ownership_status now = status();
     const auto add = [&](const char* name, const char* help, bool counter, std::uint64_t value) {
       all.push_back({std::string("ownership_") + name,

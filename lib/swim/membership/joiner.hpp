@@ -83,6 +83,9 @@ class joiner {
   /// datagrams is complete at that moment.
   void on_agreement(const endpoint& with);
 
+  /// Whether a join that the application asked for is under way.
+  bool is_joining() const noexcept { return joining_ && joining_->id; }
+
   /// The seeds whose last attempt failed.
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
 

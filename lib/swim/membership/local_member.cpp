@@ -30,7 +30,7 @@ void local_member::on_update(const update& item, row_id from) {
   // We were declared failed, and an operator then marked us as left. That is final for an instance,
   // so we can only come back as a new one.
   if (item.kind == update_kind::left) {
-    shared_.notify(event_kind::evicted, shared_.self_row);
+    shared_.notify(event_kind::declared_failed, shared_.self_row);
     return raise_epoch(self.epoch);
   }
   if (item.incarnation > incarnation_max) {
@@ -53,7 +53,7 @@ void local_member::on_accusation(const update& item, row_id from) {
   if (is_failure && failure > last_eviction_) {
     last_eviction_ = failure;
     count_failure();
-    if (!shared_.out_of_ring()) shared_.notify(event_kind::evicted, shared_.self_row);
+    if (!shared_.out_of_ring()) shared_.notify(event_kind::declared_failed, shared_.self_row);
   }
   if (shared_.held_down) {
     // We don't refute while we are held down. A peer that merely suspects us has missed the

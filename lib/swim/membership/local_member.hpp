@@ -64,6 +64,9 @@ class local_member {
   void advance();
   base::time_point next_deadline() const noexcept;
 
+  /// When our hold-down ends; valid while `shared_state::held_down` is set.
+  base::time_point hold_down_end() const noexcept { return hold_until_; }
+
  private:
   void on_accusation(const update& item, row_id from);
   void refute(std::uint64_t accused_incarnation);

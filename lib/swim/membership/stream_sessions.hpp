@@ -63,6 +63,7 @@ class stream_sessions {
   /// How many of those are connected, and so only wait for the peer's answer.
   std::size_t exchanges_awaited() const noexcept;
   bool is_probe(stream_id stream) noexcept { return find(stream)->what == purpose::probe; }
+  const endpoint& peer_of(stream_id stream) noexcept { return find(stream)->peer; }
   bool is_open(stream_id stream) noexcept { return find(stream) != nullptr; }
 
   void on_opened(stream_id stream) noexcept;

@@ -75,7 +75,7 @@ void querier::send_request(const pending_query& query, row_id to, addressee& sta
   request.target = hash_bytes(target.name());
   state.next_try = shared_.now + (++state.tries < quick_tries ? shared_.probe_timeout() / 2
                                                               : shared_.probe_interval());
-  if (to == shared_.self_row) return on_request(to, request);
+  if (to == shared_.self_row) return on_request(to, target.address, request);
   shared_.datagram(target).body = request;
   if (state.tries <= state.stream_after || open_streams_ == streams_max) return;
   const auto done = [this](const stream_outcome& how) {
@@ -127,7 +127,8 @@ base::time_point querier::next_deadline() const noexcept {
 
 // Answering.
 
-void querier::on_request(row_id by, const query_request& request, std::optional<stream_id> stream) {
+void querier::on_request(row_id by, const endpoint& source, const query_request& request,
+                         std::optional<stream_id> stream) {
   if (request.target != hash_bytes(shared_.self->name())) {
     ++shared_.counters.dropped_not_for_us;
     return;
@@ -151,7 +152,7 @@ void querier::on_request(row_id by, const query_request& request, std::optional<
   ++unanswered_;
   received_.push_back({shared_.next_sequence(), asker, request.sequence, stream});
   shared_.out->push(query_received{received_.back().ticket, std::string(asker->name()),
-                                   request.topic, request.payload});
+                                   request.topic, request.payload, source});
 }
 
 void querier::answer(const answer_command& command) {

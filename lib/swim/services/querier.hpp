@@ -30,7 +30,8 @@ class querier {
   void cancel(command_id target);
 
   // Answering. `stream` is the one that the request came on.
-  void on_request(row_id by, const query_request& request, std::optional<stream_id> stream = {});
+  void on_request(row_id by, const endpoint& source, const query_request& request,
+                  std::optional<stream_id> stream = {});
   void answer(const answer_command& command);
 
   void advance();

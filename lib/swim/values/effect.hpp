@@ -130,6 +130,7 @@ struct query_received {
   std::string from;
   std::string topic;
   std::string payload;
+  endpoint source{};  ///< Of the datagram or the stream.
 };
 
 struct query_ended {

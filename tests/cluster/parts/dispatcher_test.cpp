@@ -152,7 +152,7 @@ TEST_CASE("listeners are called in order, whatever an earlier one throws or remo
 TEST_CASE("an eviction overtakes all waiting events and messages", "[dispatcher]") {
   dispatching on;
   on.made->on_event([&](const lifering::event&) {
-    if (on.calls.size() == 1) on.push_event("evicted", event_kind::evicted);
+    if (on.calls.size() == 1) on.push_event("evicted", event_kind::declared_failed);
   });
   on.push_event("e1");
   on.push_event("e2");

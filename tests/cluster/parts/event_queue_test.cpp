@@ -213,7 +213,7 @@ TEST_CASE("an application that is far behind ends with the right view", "[event_
 
 TEST_CASE("ring events stay a chain, and only their own limit merges them", "[event_queue]") {
   const bool has_room = GENERATE(true, false);
-  lifering::hash_ring source;
+  lifering::hash_ring source{lifering::placement_options::classic()};
   source.add({"a"});
   event_queue queue(1, has_room ? 1 << 20 : 5 * source.view().bytes());
   for (int i = 0; i < 20; ++i) {
@@ -238,7 +238,7 @@ TEST_CASE("a member whose connectivity keeps changing doesn't overfill the queue
           "[event_queue]") {
   auto queue = full_queue();
   for (int i = 0; i < 100; ++i) {
-    for (const auto kind : {event_kind::isolated, event_kind::evicted})
+    for (const auto kind : {event_kind::isolated, event_kind::declared_failed})
       queue.push({kind, {}, {}, make("me", member_state::alive)});
     queue.push(lifering::connectivity_event{});
   }

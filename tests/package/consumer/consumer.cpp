@@ -13,7 +13,7 @@
 namespace {
 
 bool ring_places_keys() {
-  lifering::hash_ring ring;
+  lifering::hash_ring ring{lifering::placement_options::classic()};
   for (const char* node : {"10.0.0.1:6379", "10.0.0.2:6379", "10.0.0.3:6379"})
     ring.add({node});
   return ring.owner("user:12345") == "10.0.0.2:6379";
@@ -129,7 +129,7 @@ bool a_balancer_shows_its_metrics() {
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
   lifering::balancer balancer(alone);
   balancer.count("a");
-  return !lifering::monitor(alone).service_metrics().empty();
+  return !lifering::extension(alone).service_metrics().empty();
 #else
   return true;
 #endif

@@ -67,7 +67,7 @@ void run_history::on_stopped(node_id) {
 
 void run_history::on_event(node_id at, const swim::member_changed& what) {
   ++events_[static_cast<std::size_t>(what.kind)];
-  if (what.kind == event_kind::evicted) return;
+  if (what.kind == event_kind::declared_failed) return;
   if (what.kind == event_kind::isolated) {
     if (!isolated_[at]) isolated_[at] = cluster_.world.now();
     return;

@@ -96,7 +96,7 @@ class run_history final : public observer {
   const views& told_;
   std::vector<crash_story> crashes_;
   std::vector<false_failure> false_failures_;
-  std::array<std::uint64_t, static_cast<std::size_t>(event_kind::evicted) + 1> events_{};
+  std::array<std::uint64_t, static_cast<std::size_t>(event_kind::declared_failed) + 1> events_{};
   std::vector<time_point> suspicions_;
   std::vector<bool> noted_subjects_;
   std::vector<noted_event> noted_;

@@ -38,7 +38,7 @@ std::string_view misplaced_event(event_kind kind, std::optional<member_state> be
     case event_kind::superseded:
       return "stopped for a newer instance of its name, and there is never one here";
     case event_kind::isolated:
-    case event_kind::evicted:
+    case event_kind::declared_failed:
       return {};
   }
   return "an event of no known kind";
@@ -102,7 +102,7 @@ void views::on_stopped(node_id which) {
 }
 
 void views::on_event(node_id at, const swim::member_changed& what) {
-  if (what.kind == event_kind::isolated || what.kind == event_kind::evicted) return;
+  if (what.kind == event_kind::isolated || what.kind == event_kind::declared_failed) return;
   const pooled& known = cluster_.pool.intern(what.subject);
   if (known.node == 0 || known.node > cluster_.size()) {
     cluster_.broken.add(

@@ -106,9 +106,9 @@ TEST_CASE("a member learns of its eviction once, before any peer takes it back",
   v.thaw(4);
   v.run_for(10s);
   CHECK(v.all_see(5));
-  REQUIRE(v.count(4, event_kind::evicted, "m5") == 1);
+  REQUIRE(v.count(4, event_kind::declared_failed, "m5") == 1);
   for (std::size_t peer = 0; peer < 4; ++peer)
-    CHECK(v.last(4, event_kind::evicted) < v.last(peer, event_kind::joined));
+    CHECK(v.last(4, event_kind::declared_failed) < v.last(peer, event_kind::joined));
 }
 
 TEST_CASE("a suspicion is no eviction, and the application's hint is only a probe", "[swim]") {

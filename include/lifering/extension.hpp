@@ -1,0 +1,131 @@
+// For libraries that are built on a cluster, such as the cache, ownership and the balancer. An
+// application that only uses a cluster needs nothing from here.
+//
+//     const lifering::extension host(cluster);
+//     host.report_service("queue", lifering::service_report{.available = false});
+//     const auto collector = host.add_collector([&](std::vector<lifering::metric>& all) {
+//       all.push_back({"queue_length", "Jobs that wait.", {}, false, queue.length()});
+//     });
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <lifering/cluster.hpp>
+#include <lifering/metrics.hpp>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace lifering {
+
+/// The condition of a service that keeps data on this member, such as a lifering::shards node.
+struct service_report {
+  /// Whether the service can answer requests.
+  bool available = true;
+
+  /// Empty while the service is moving data to or from other members. When it has finished, set
+  /// this to the phase of this member (`self().phase`) that the move was for. For example,
+  /// `draining` means "I have seen the drain, and have handed all my data over". A report that
+  /// still says `serving` is thereby recognised as older than the drain.
+  std::optional<member_phase> settled_in{};
+
+  /// The members for which a move of data is waiting at the moment. `lifering status` names them.
+  member_names waiting_for{};
+
+  /// A few words for `lifering status`, such as "12 active keys, 3 shards moving".
+  std::string summary{};
+
+  /// An error if the service has settled, but could not hand everything over. cluster::leave()
+  /// returns it.
+  result<> handed_over{};
+};
+
+/// What a member asks of the services that are built on it; see extension::on_command().
+enum class service_command : std::uint8_t {
+  leave,         ///< cluster::leave() has begun.
+  force_quorum,  ///< Go on without a majority that is lost for good; see ownership::force_quorum().
+};
+
+LIFERING_API std::string to_string(const service_report& report);
+
+/// What a library needs from the cluster object that it is built on. It is only a reference to that
+/// object, which must outlive it, so it costs nothing to make or to copy. The rules of `cluster`
+/// for threads and errors apply here too.
+///
+/// The functions that you register are never called under a lock, and each is never called twice at
+/// once. They may call anything here, and may remove themselves or each other. Call remove() on the
+/// returned `listener` before you destroy what the function uses.
+class LIFERING_API extension {
+ public:
+  /// Refers to a cluster object, which need not have been started.
+  explicit extension(const cluster& member) noexcept : cluster_(&member) {}
+
+  // The state of this member.
+
+  /// Whether a service that finds no running instance of itself among members() may conclude that
+  /// it is the first. That is so when `options::serve_alone` and `options::bootstrap_expect` allow
+  /// us to own keys, and no seed is left to wait for: each has answered or refused, or the join has
+  /// ended, and none has accepted a connection without answering.
+  ///
+  /// Ask this first, and read members() afterwards, which then shows what the seeds have said. It
+  /// is false before start() and after stop(), and again during a later join. No event reports a
+  /// change, so ask again while you wait. Takes no lock.
+  bool may_found() const noexcept;
+
+  /// Whether `options::warm_up` is still raising our weight. Takes no lock.
+  bool warming_up() const noexcept;
+
+  // Readiness and leaving.
+
+  /// Replaces the report of the service with this name, or withdraws it if `report` is empty.
+  /// Reports move no keys and are not gossiped. The control address reads them: /ready succeeds
+  /// only if every service is available, and `lifering status`, `drain --wait` and `rolling` also
+  /// need every service to have settled in our current phase. So do cluster::leave(), and
+  /// cluster::agreed() while we drain, but they don't wait for a service that is not available.
+  void report_service(const std::string& name, std::optional<service_report> report) const;
+
+  /// The current reports, by the name of the service.
+  std::map<std::string, service_report> service_reports() const;
+
+  /// Registers a service's function for commands. It may be called on the protocol's thread, so it
+  /// must not block. If it throws, the exception is caught, logged and counted.
+  listener on_command(std::function<void(service_command)> obey) const;
+
+  /// Passes a command to all these functions, and returns how many there are.
+  std::size_t command_services(service_command command) const;
+
+  // Metrics and the log.
+
+  /// Registers a function that appends a service's metrics to a list. The control address serves
+  /// them in /metrics and shows them on the status page. The function is called by
+  /// service_metrics(), on that caller's thread.
+  listener add_collector(std::function<void(std::vector<metric>&)> collect) const;
+
+  /// Calls all collectors, and returns their metrics and those of pins and claims, sorted by name.
+  /// If a collector throws, so does this function.
+  std::vector<metric> service_metrics() const;
+
+  /// Writes a line to this member's log, if its level is enabled. Never waits for the log's sink.
+  void log(log_level level, std::string_view line) const;
+
+  // Claims; see <lifering/claims.hpp>. `ring` names a service, or is empty for the main ring. Both
+  // functions change this member, and return when cluster::update() would. They return
+  // too_many_claims, and change nothing, if our record would become too large. They throw
+  // invalid_claim for a value outside its range.
+
+  /// Replaces our ring_claims::segments and ring_claims::claims_only on that ring, and leaves our
+  /// pins alone. The segments may be in any order. Throws invalid_placement unless the ring's
+  /// placement is `slots`.
+  result<> claim(std::string_view ring, std::vector<std::uint32_t> segments,
+                 bool claims_only = false) const;
+
+  /// Sets our ring_claims::segment_bits for that ring, which must be a named ring.
+  result<> set_segment_bits(std::string_view ring, unsigned bits) const;
+
+ private:
+  const cluster* cluster_;
+};
+
+}  // namespace lifering

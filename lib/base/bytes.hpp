@@ -1,0 +1,42 @@
+// Unsigned integers of 1 to 8 bytes, written and read in the same way on every machine. `Bytes` is
+// any container or view of char or std::uint8_t.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+
+namespace lifering::base {
+
+/// Appends the lowest `size` bytes of the number, the most significant first.
+template <class Bytes>
+constexpr void append_big_endian(Bytes& to, std::uint64_t number, std::size_t size) {
+  while (size-- > 0)
+    to.push_back(static_cast<typename Bytes::value_type>(number >> (8 * size)));
+}
+
+/// Appends the lowest `size` bytes of the number, the least significant first.
+template <class Bytes>
+constexpr void append_little_endian(Bytes& to, std::uint64_t number, std::size_t size) {
+  for (std::size_t i = 0; i < size; ++i)
+    to.push_back(static_cast<typename Bytes::value_type>(number >> (8 * i)));
+}
+
+/// The number that all of these bytes make, the most significant first.
+template <class Bytes>
+constexpr std::uint64_t read_big_endian(const Bytes& bytes) noexcept {
+  std::uint64_t number = 0;
+  for (const auto byte : bytes)
+    number = number << 8 | static_cast<std::uint8_t>(byte);
+  return number;
+}
+
+/// The number that all of these bytes make, the least significant first.
+template <class Bytes>
+constexpr std::uint64_t read_little_endian(const Bytes& bytes) noexcept {
+  std::uint64_t number = 0;
+  for (std::size_t i = bytes.size(); i-- > 0;)
+    number = number << 8 | static_cast<std::uint8_t>(bytes[i]);
+  return number;
+}
+
+}  // namespace lifering::base

@@ -1,0 +1,111 @@
+#include "cluster/events/published_ring.hpp"
+
+#include <chrono>
+#include <utility>
+
+#include "base/mutex.hpp"
+
+namespace lifering::cluster_detail {
+namespace {
+
+/// Keeps states whose ring has been destroyed for as long as a view refers to them.
+class orphaned_states {
+ public:
+  /// It is never destroyed, since a cluster object may be destroyed after all static objects.
+  static orphaned_states& of_process() {
+    static auto* const all = new orphaned_states;
+    return *all;
+  }
+
+  void add(std::shared_ptr<const void> state) {
+    const base::unique_lock lock(mutex_);
+    std::erase_if(states_, [](const auto& each) {
+      return !ring_detail::hazard_pointers::any_points_to(each.get());
+    });
+    states_.push_back(std::move(state));
+  }
+
+ private:
+  base::mutex mutex_;
+  std::vector<std::shared_ptr<const void>> states_ LIFERING_GUARDED_BY(mutex_);
+};
+
+}  // namespace
+
+published_ring::state::state(std::shared_ptr<const ring_detail::snapshot> built,
+                             roster::list present)
+    : ring(std::move(built)), members(std::move(present)), decoded(ring->nodes().size() + 1) {}
+
+published_ring::state::~state() {
+  for (const auto& each : decoded)
+    delete each.load(std::memory_order_acquire);
+}
+
+const member* published_ring::state::member_of(const ring_node& node) const {
+  auto& slot = decoded[ring->number_of(node)];
+  const member* known = slot.load(std::memory_order_acquire);
+  if (known != nullptr) [[likely]]
+    return known;
+  const swim::record_ptr record = find_member(*members, node.name);
+  if (!record) return nullptr;
+  auto made = std::make_unique<const member>(swim::to_member(*record));
+  // The release pairs with the acquire above. If another reader was faster, we use its copy.
+  const bool is_first = slot.compare_exchange_strong(known, made.get(), std::memory_order_acq_rel);
+  return is_first ? made.release() : known;
+}
+
+published_ring::published_ring(std::string_view service, const placement_options& placement)
+    : service_(service),
+      placement_(placement),
+      published_(std::make_shared<const state>(ring_detail::snapshot::make_empty(placement),
+                                               std::make_shared<const record_list>())) {}
+
+published_ring::~published_ring() {
+  published_.for_each_pinned([](const auto& pinned) { orphaned_states::of_process().add(pinned); });
+}
+
+member_view published_ring::owner(std::string_view key) const {
+  const auto pin = published_.acquire();
+  member_view result(pin.hazard);
+  const ring_view ring = ring_detail::snapshot::as_view(pin.state->ring.get(), nullptr);
+  if (const ring_node* node = ring.owner(key)) result.member_ = pin.state->member_of(*node);
+  return result;
+}
+
+std::vector<member> published_ring::owners(std::string_view key, std::size_t n) const {
+  const auto pin = published_.acquire();
+  const ring_view ring = ring_detail::snapshot::as_view(pin.state->ring.get(), pin.hazard);
+  std::vector<member> result;
+  for (const ring_node* node : ring.owners(key, n))
+    if (const member* found = pin.state->member_of(*node)) result.push_back(*found);
+  return result;
+}
+
+std::optional<ring_event> published_ring::rebuild(const roster::list& members) {
+  const auto current = published_.latest()->ring;
+  placement_options placement = placement_;
+  auto nodes = ring_nodes(*members, service_, placement);
+  const bool has_same_placement = placement == current->placement();
+  const auto start = has_same_placement ? current : ring_detail::snapshot::make_empty(placement);
+  const auto next = start->successor(std::move(nodes), current->version() + 1);
+  published_.publish(std::make_shared<const state>(next, members));
+  if (next == current) return std::nullopt;
+  const ring_snapshot before = current->keep();
+  const ring_snapshot after = next->keep();
+  const auto moved = has_same_placement ? next->moved() : diff(before, after).moved();
+  return ring_event{.time = std::chrono::system_clock::now(),
+                    .version = next->version(),
+                    .fingerprint = next->fingerprint(),
+                    .members = after.size(),
+                    .moved = ring_change{.moved = moved}.moved_share(),
+                    .before = before,
+                    .after = after,
+                    .service = service_};
+}
+
+void published_ring::set_members(const roster::list& members) {
+  if (members != published_.latest()->members)
+    published_.publish(std::make_shared<const state>(published_.latest()->ring, members));
+}
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,126 @@
+#include <algorithm>
+#include <lifering/extension.hpp>
+
+#include "cluster/claim_change.hpp"
+#include "cluster/request.hpp"
+#include "cluster/validation.hpp"
+#include "ring/claims.hpp"
+
+namespace lifering {
+
+using cluster_detail::engine;
+
+namespace {
+
+/// Appends a gauge for each of the member's pins and claims, and one if it is dedicated.
+void add_claim_metrics(const member& of, std::vector<metric>& to) {
+  const bool takes_keys = of.phase == member_phase::serving && !of.weight.owns_nothing();
+  for (const auto& [ring, claims] : of.claims) {
+    const double counts = takes_keys && (ring.empty() || of.services.contains(ring)) ? 1 : 0;
+    for (const auto& [key, generation] : claims.pins) {
+      to.push_back({"routing_pin",
+                    "A pinned key: 1 while its member takes keys, else 0.",
+                    {{"key", key}, {"member", of.name}, {"ring", ring}},
+                    false,
+                    counts});
+    }
+    for (const std::uint32_t segment : claims.segments) {
+      to.push_back({"routing_claim",
+                    "A claimed segment: 1 while its member takes keys, else 0.",
+                    {{"segment", std::to_string(segment)}, {"member", of.name}, {"ring", ring}},
+                    false,
+                    counts});
+    }
+    if (claims.dedicated || claims.claims_only) {
+      to.push_back({"routing_dedicated",
+                    "A member that takes only its pins or claims.",
+                    {{"member", of.name}, {"ring", ring}},
+                    false,
+                    counts});
+    }
+  }
+}
+
+result<> change_own_claims(engine& on, cluster_detail::claim_change change) {
+  if (!is_running(on)) return {errc::stopped, "the cluster object was stopped"};
+  // On the application's executor we don't wait for the outcome, so the change is checked here too.
+  auto changed = swim::fields_of(*on.state().self);
+  if (const auto found = apply_claim_change(on.options(), change, changed)) {
+    if (found->code != errc::too_many_claims) throw_if(found);
+    return {found->code, found->text};
+  }
+  return run_locally(on, [change = std::move(change)](engine& e, swim::command_id id) {
+    e.change_claims(change, [&e, id](cluster_detail::outcome done) { e.complete(id, done); });
+  });
+}
+
+}  // namespace
+
+bool extension::may_found() const noexcept {
+  return engine::of(*cluster_).may_found();
+}
+
+bool extension::warming_up() const noexcept {
+  return engine::of(*cluster_).warming_up();
+}
+
+void extension::report_service(const std::string& name,
+                               std::optional<service_report> report) const {
+  engine::of(*cluster_).report_service(name, report);
+}
+
+std::map<std::string, service_report> extension::service_reports() const {
+  return engine::of(*cluster_).service_reports();
+}
+
+listener extension::on_command(std::function<void(service_command)> obey) const {
+  return engine::of(*cluster_).on_command(std::move(obey));
+}
+
+std::size_t extension::command_services(service_command command) const {
+  return engine::of(*cluster_).command_services(command);
+}
+
+listener extension::add_collector(std::function<void(std::vector<metric>&)> collect) const {
+  return engine::of(*cluster_).add_collector(std::move(collect));
+}
+
+std::vector<metric> extension::service_metrics() const {
+  auto all = engine::of(*cluster_).service_metrics();
+  for (const member& each : cluster_->members())
+    add_claim_metrics(each, all);
+  std::ranges::stable_sort(all, {}, &metric::name);
+  return all;
+}
+
+void extension::log(log_level level, std::string_view line) const {
+  engine::of(*cluster_).log()(level, line);
+}
+
+result<> extension::claim(std::string_view ring, std::vector<std::uint32_t> segments,
+                          bool claims_only) const {
+  auto& on = engine::of(*cluster_);
+  std::ranges::sort(segments);
+  segments.erase(std::unique(segments.begin(), segments.end()), segments.end());
+  const ring_node self{.name = on.options().name,
+                       .claims = {.segments = segments, .claims_only = claims_only}};
+  throw_if(ring_detail::check_claims(on.publisher().snapshot(ring).placement(), self));
+  return change_own_claims(on, {std::string(ring), [=](ring_claims& claims) {
+                                  claims.segments = segments;
+                                  claims.claims_only = claims_only;
+                                }});
+}
+
+result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const {
+  if (ring.empty() || bits > named_ring_bits_max) {
+    throw_if(problem{errc::invalid_claim, "the ring " + base::quoted(ring) + " can't have 2^" +
+                                              std::to_string(bits) +
+                                              " segments; a named ring can have up to 2^" +
+                                              std::to_string(named_ring_bits_max)});
+  }
+  return change_own_claims(engine::of(*cluster_), {std::string(ring), [bits](ring_claims& claims) {
+                                                     claims.segment_bits = bits;
+                                                   }});
+}
+
+}  // namespace lifering
