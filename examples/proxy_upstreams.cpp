@@ -52,7 +52,7 @@ selection select_servers(const lifering::member_list& members,
                          const lifering::placement_options& placement) {
   selection result;
   for (const auto& member : members) {
-    if (member.phase != lifering::member_phase::serving || member.weight.owns_nothing()) continue;
+    if (!member.takes_keys()) continue;
     const lifering::ring_node server{member.name, member.weight};
     if (const auto fault = fault_of(server, placement)) {
       result.left_out += "proxy_upstreams: the member at " + member.address.to_string() +

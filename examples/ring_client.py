@@ -190,7 +190,7 @@ class RingClient:
 def main():
     parser = argparse.ArgumentParser(description="Prints the owner of each key on the standard input.")
     parser.add_argument("members", nargs="+", metavar="HOST:PORT", help="control addresses of members")
-    parser.add_argument("--ring", default="", help="a named ring instead of the main one")
+    parser.add_argument("--ring", default="", help="a named ring instead of the members' default")
     given = parser.parse_args()
     try:
         client = RingClient(given.members, os.environ.get("LIFERING_CONTROL_TOKEN", ""), given.ring)

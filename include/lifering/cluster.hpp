@@ -282,7 +282,8 @@ class LIFERING_API cluster {
   /// when a member that started with `options::phase` set to `joining` has warmed up.
   void ready();
 
-  /// Gives our keys to the other members, by changing our phase to `draining`. We stay a member.
+  /// Gives our keys to the other members, by changing our phase to `draining`. We stay a member. A
+  /// member that may not own keys yet (see `options::bootstrap_expect`) stays `joining` until then.
   void drain();
 
   /// Waits until every present member has confirmed that it has the same rings as we do, with all

@@ -113,6 +113,13 @@ struct member {
     return state == member_state::alive || state == member_state::suspect;
   }
 
+  /// Whether the member takes keys on a named ring, or on the main ring, while it is present: it is
+  /// serving, has a weight, and offers that service.
+  bool takes_keys(std::string_view ring = {}) const noexcept {
+    return phase == member_phase::serving && !weight.owns_nothing() &&
+           (ring.empty() || services.contains(ring));
+  }
+
   friend bool operator==(const member&, const member&) = default;
 };
 

@@ -77,13 +77,14 @@ class LIFERING_API monitor {
   /// `protocol.tombstone_time` say how many and for how long. The list is at most a second old.
   std::vector<member> tombstones() const;
 
-  /// Those tombstones that had keys, and in whose place no member with a new name has joined,
-  /// sorted by name. Their age doesn't matter, so they may be running on the other side of a
-  /// partition. A member that was gone before we heard from it is not listed here, though it may be
-  /// at older members. The list is at most a second old.
+  /// Those tombstones in whose place no member with a new name has joined, sorted by name. A member
+  /// with a weight is replaced only by one with a weight, and an observer only by an observer.
+  /// Their age doesn't matter, so they may be running on the other side of a partition. A member
+  /// that was gone before we heard from it is not listed here, though it may be at older members.
+  /// The list is at most a second old.
   std::vector<member> unreplaced() const;
 
-  /// Those of unreplaced() that have been gone for less than `protocol.missing_time`.
+  /// Those of unreplaced() that had keys, and have been gone for less than `protocol.missing_time`.
   std::vector<member> missing() const;
 
   /// The members that stay out of the ring because they have failed repeatedly, and for how much

@@ -91,8 +91,8 @@ struct protocol_options {
   std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
   /// How long a failed or left member counts as missing, unless a new member replaces it sooner;
-  /// see monitor::missing(). Raise it if hosts that reboot must hold up `lifering rolling` and
-  /// `lifering keys rotate` for longer. 0 to 7 days, in whole seconds.
+  /// see monitor::missing(). Raise it if hosts that reboot must hold up `lifering rolling` for
+  /// longer. 0 to 7 days, in whole seconds.
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
   /// Flap damping. A member that fails twice within five times this duration stays out of the ring
@@ -313,7 +313,8 @@ struct LIFERING_API options {
 
   /// The number of members with which a new cluster begins, as in Consul. Our phase stays `joining`
   /// until that many members with a weight above 0 are present, ourselves included, or until we
-  /// have joined a cluster that is serving already. Later the cluster may shrink below this number.
+  /// have joined a cluster that is serving already. Later the cluster may shrink below this number,
+  /// and then goes on serving, though `lifering status` no longer calls it well.
   /// Unless it is 0, it replaces the rules for the start that `serve_alone` describes.
   ///
   /// Give all members the same value. More than half of your planned size rules out that two groups

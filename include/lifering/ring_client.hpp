@@ -94,7 +94,9 @@ struct LIFERING_API ring_client_options {
   /// The members' `options::control_read_token`. It travels unencrypted.
   std::string token{};
 
-  /// The service whose named ring to follow. Empty: the main ring.
+  /// The service whose named ring to follow. Empty: the ring by which the members place their keys.
+  /// That is their `options::control_ring` if they have one, as `lifering-cache` does, and
+  /// otherwise the main ring.
   std::string ring{};
 
   /// If it is not empty, only members with this `options::cluster` are believed. That protects
@@ -106,7 +108,8 @@ struct LIFERING_API ring_client_options {
   std::chrono::milliseconds heartbeat{5000};
 
   /// How long connecting or looking up a name may take, and how much later than `heartbeat` an
-  /// answer may be complete, before the client turns to the next member. 100 ms to 10 minutes.
+  /// answer may be complete, before the client turns to the next member. A slower lookup goes on in
+  /// the background, and its result is used in a later turn. 100 ms to 10 minutes.
   std::chrono::milliseconds timeout{2000};
 
   /// Called on the client's thread with each new table, after ring() has begun to return it. It
@@ -117,8 +120,9 @@ struct LIFERING_API ring_client_options {
   std::optional<problem> validate() const;
 };
 
-/// Follows the ring of a cluster on a thread of its own, "lifering-client", which blocks all
-/// signals. Every function may be called from any thread. A child made by fork() may call only
+/// Follows the ring of a cluster on a thread of its own, "lifering-client". Threads called
+/// "lifering-dns" look up names, as they do for a cluster object. All of them block all signals.
+/// Every function may be called from any thread. A child made by fork() may call only
 /// ring(), and must not destroy the object.
 class LIFERING_API ring_client {
  public:
@@ -126,7 +130,8 @@ class LIFERING_API ring_client {
   /// `options.validate()` finds a problem.
   explicit ring_client(ring_client_options options);
 
-  /// Ends the thread, without waiting for any member. All views must have been destroyed.
+  /// Ends the thread, without waiting for any member or name server. All views must have been
+  /// destroyed.
   ~ring_client();
 
   /// The current table. Takes a few nanoseconds and no lock. It allocates only as

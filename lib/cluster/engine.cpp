@@ -54,6 +54,13 @@ std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
   return result;
 }
 
+/// Whether a member that has gone had keys. A member drains just before it leaves, so the last
+/// phase of one that has left says nothing.
+bool had_keys(const swim::view_row& gone) {
+  return !gone.subject->weight.owns_nothing() &&
+         (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
+}
+
 std::uint64_t random_seed() {
   std::random_device device;
   return (std::uint64_t{device()} << 32U) | device();
@@ -631,9 +638,11 @@ void engine::change_claims(const claim_change& change, std::function<void(outcom
 /// warm up.
 engine::role engine::effective_role() const {
   role result = requested_role_;
-  if (result.phase != member_phase::serving) return result;
-  result.weight = warm_up_.part_of(result.weight);
-  if (leaving_ || health_.unhealthy()) result.phase = member_phase::draining;
+  if (result.phase == member_phase::serving) {
+    result.weight = warm_up_.part_of(result.weight);
+    if (leaving_ || health_.unhealthy()) result.phase = member_phase::draining;
+  }
+  // Peers take any other phase, also `draining`, for proof that the cluster has been founded.
   if (!may_own_keys()) result.phase = member_phase::joining;
   return result;
 }
@@ -1001,12 +1010,20 @@ std::vector<member> engine::tombstones() const {
   return sorted_members(rows);
 }
 
-std::vector<member> engine::unreplaced(base::duration age_max) const {
+std::vector<member> engine::unreplaced() const {
+  std::unique_lock lock(mutex_);
+  const auto rows = unreplaced_;
+  lock.unlock();
+  return sorted_members(rows);
+}
+
+std::vector<member> engine::missing() const {
   std::unique_lock lock(mutex_);
   auto rows = unreplaced_;
   lock.unlock();
-  std::erase_if(rows, [age_max](const swim::view_row& each) {
-    return std::chrono::seconds(each.age_seconds) >= age_max;
+  std::erase_if(rows, [this](const swim::view_row& each) {
+    return !had_keys(each) ||
+           std::chrono::seconds(each.age_seconds) >= options_.protocol.missing_time;
   });
   return sorted_members(rows);
 }
@@ -1058,7 +1075,7 @@ measurements engine::measure() const {
   for (const auto& row : tombstones_)
     ++(row.state == member_state::left ? result.left : result.failed);
   for (const auto& row : unreplaced_)
-    if (row.state == member_state::failed) ++result.unreplaced;
+    if (row.state == member_state::failed && had_keys(row)) ++result.unreplaced;
   lock.unlock();
   const auto members = publisher_->records();
   for (const auto& each : *members)

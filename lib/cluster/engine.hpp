@@ -110,7 +110,8 @@ class engine : public std::enable_shared_from_this<engine> {
   bool warming_up() const noexcept { return next_weight_step_.load() != base::never; }
   std::chrono::milliseconds protocol_lag() const noexcept;
   std::vector<member> tombstones() const;
-  std::vector<member> unreplaced(base::duration age_max) const;
+  std::vector<member> unreplaced() const;
+  std::vector<member> missing() const;
   std::map<std::string, std::chrono::milliseconds> hold_downs() const;
   ring_agreement agreement() const;
   measurements measure() const;

@@ -14,9 +14,8 @@ namespace {
 
 /// Appends a gauge for each of the member's pins and claims, and one if it is dedicated.
 void add_claim_metrics(const member& of, std::vector<metric>& to) {
-  const bool takes_keys = of.phase == member_phase::serving && !of.weight.owns_nothing();
   for (const auto& [ring, claims] : of.claims) {
-    const double counts = takes_keys && (ring.empty() || of.services.contains(ring)) ? 1 : 0;
+    const double counts = of.takes_keys(ring) ? 1 : 0;
     for (const auto& [key, generation] : claims.pins) {
       to.push_back({"routing_pin",
                     "A pinned key: 1 while its member takes keys, else 0.",

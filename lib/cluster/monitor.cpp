@@ -55,11 +55,11 @@ std::vector<member> monitor::tombstones() const {
 }
 
 std::vector<member> monitor::missing() const {
-  return engine::of(*cluster_).unreplaced(settings().protocol.missing_time);
+  return engine::of(*cluster_).missing();
 }
 
 std::vector<member> monitor::unreplaced() const {
-  return engine::of(*cluster_).unreplaced(base::duration::max());
+  return engine::of(*cluster_).unreplaced();
 }
 
 std::map<std::string, std::chrono::milliseconds> monitor::hold_downs() const {

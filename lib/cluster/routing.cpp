@@ -35,10 +35,8 @@ std::vector<held_pin> pins_of(const record_list& members, std::string_view ring,
     // This spares us the decoding of nearly all records.
     if (record->text(swim::text_field::claims).find(key) == std::string_view::npos) continue;
     const member each = swim::to_member(*record);
-    const bool takes_keys = each.phase == member_phase::serving && !each.weight.owns_nothing() &&
-                            (ring.empty() || each.services.contains(ring));
     if (const auto generation = generation_of_pin(each, ring, key))
-      pins.push_back({each.name, *generation, takes_keys});
+      pins.push_back({each.name, *generation, each.takes_keys(ring)});
   }
   std::ranges::stable_sort(pins, std::greater{}, &held_pin::generation);
   return pins;

@@ -14,6 +14,7 @@
 #include <cerrno>
 #include <csignal>
 #include <functional>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <list>
 #include <map>
@@ -193,7 +194,7 @@ ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) no
 
 server::server(cluster& member)
     : access_(monitor(member).settings(),
-              {std::bind_front(&monitor::log, monitor(member)), log_level::debug}),
+              {std::bind_front(&extension::log, extension(member)), log_level::debug}),
       listener_(monitor(member).settings().control.text()),
       handler_(member),
       tables_(member),

@@ -1,11 +1,21 @@
 #include "swim/membership/membership.hpp"
 
 #include <algorithm>
+#include <array>
+#include <span>
 #include <utility>
 
 #include "base/check.hpp"
 
 namespace lifering::swim {
+namespace {
+
+/// Members replace each other only within their class: observers, or members with a weight.
+std::size_t arrival_class(const record& of) noexcept {
+  return of.weight.owns_nothing() ? 0 : 1;
+}
+
+}  // namespace
 
 membership::membership(shared_state& shared, local_member& local, failure_detector& detector,
                        record_handler on_record)
@@ -46,10 +56,9 @@ void membership::insert(const record_ptr& theirs) {
                                          member_state::alive, true, shared_.now, shared_.random);
   ++shared_.counters.updates_new;
   shared_.view_changed = shared_.now;
-  if (!theirs->weight.owns_nothing()) {
-    if (arrivals_.size() == arrivals_max) arrivals_.erase(arrivals_.begin());
-    arrivals_.push_back(shared_.now);
-  }
+  auto& arrivals = arrivals_[arrival_class(*theirs)];
+  if (arrivals.size() == arrivals_max) arrivals.erase(arrivals.begin());
+  arrivals.push_back(shared_.now);
   shared_.notify(event_kind::joined, id);
   if (!shared_.is_in_mass_start())
     shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
@@ -188,20 +197,18 @@ std::vector<view_row> membership::unreplaced() const {
   std::vector<row_id> gone;
   for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
     const row& each = shared_.table.at(id);
-    if (!each.subject || each.present() || !each.ever_heard || id == shared_.self_row) continue;
-    // A member drains just before it leaves, so its last phase says nothing.
-    const bool served =
-        each.state == member_state::left || each.subject->phase == member_phase::serving;
-    if (served && !each.subject->weight.owns_nothing()) gone.push_back(id);
+    if (each.subject && !each.present() && each.ever_heard && id != shared_.self_row)
+      gone.push_back(id);
   }
   // The latest loss gets the latest newcomer, so that an old tombstone does not use it up.
   const auto heard = [this](row_id id) { return shared_.table.at(id).heard; };
   std::ranges::sort(gone, std::greater(), heard);
   std::vector<view_row> found;
-  auto newcomer = arrivals_.rbegin();
+  std::array unused{std::span(arrivals_[0]), std::span(arrivals_[1])};
   for (const row_id id : gone) {
-    if (newcomer != arrivals_.rend() && *newcomer > heard(id)) {
-      ++newcomer;
+    auto& newcomers = unused[arrival_class(*shared_.table.at(id).subject)];
+    if (!newcomers.empty() && newcomers.back() > heard(id)) {
+      newcomers = newcomers.first(newcomers.size() - 1);
     } else {
       found.push_back(shared_.row_of(id));
     }

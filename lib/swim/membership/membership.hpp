@@ -3,6 +3,7 @@
 // and updates about our own name to local_member.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <functional>
 #include <string_view>
@@ -37,8 +38,8 @@ class membership {
 
   /// The tombstones of members whose place no other member has taken. A member is replaced by one
   /// with a new name that joined after we last heard from it, and each newcomer replaces one
-  /// member. Left out are members that owned no keys, and those that were gone before we could hear
-  /// from them. O(members).
+  /// member: one with a weight if it has a weight, and otherwise an observer. Left out are members
+  /// that were gone before we could hear from them. O(members).
   std::vector<view_row> unreplaced() const;
 
   /// Our process did not run for a while, so the members in `pending_` get their full time to
@@ -75,8 +76,9 @@ class membership {
   failure_detector& detector_;
   record_handler on_record_;
   std::vector<pending_tombstone> pending_;  ///< The oldest comes first.
-  /// When the latest members with a weight and a new name joined, in ascending order.
-  std::vector<base::time_point> arrivals_;
+  /// When the latest members with a new name joined, in ascending order. The index is
+  /// arrival_class() of their records.
+  std::array<std::vector<base::time_point>, 2> arrivals_;
 
   static constexpr std::size_t arrivals_max = 256;
 };
