@@ -2,13 +2,13 @@
 #pragma once
 
 #include <chrono>
-#include <lifering/asio.hpp>
 #include <map>
 #include <span>
 #include <string>
 #include <utility>
 
 #include "base/limited_log.hpp"
+#include "cluster/outcome.hpp"
 #include "swim/values/effect.hpp"
 #include "swim/values/stats.hpp"
 

@@ -152,7 +152,7 @@ TEST_CASE("an old tombstone does not use up the replacement of a later one", "[s
   CHECK(v.machine(0).unreplaced().front().age_seconds == 105);
 }
 
-TEST_CASE("a failed member that owned no keys needs no replacement", "[swim][identity]") {
+TEST_CASE("a failed member is listed even if it owned no keys", "[swim][identity]") {
   test_cluster v(3);
   v.form();
   update_command change{};
@@ -165,5 +165,5 @@ TEST_CASE("a failed member that owned no keys needs no replacement", "[swim][ide
   v.run_for(1s);
   v.crash(2);
   REQUIRE(v.run_until([&] { return v.everywhere("m3", member_state::failed); }, 5s));
-  CHECK(unreplaced_anywhere(v).empty());
+  CHECK(unreplaced_anywhere(v) == name_set{"m3"});
 }
