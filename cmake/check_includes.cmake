@@ -58,7 +58,7 @@ set(rules
   "lib/swim                      : std value base swim"
   "lib/testing                   : std impure public base"
   "lib/wire                      : std value base swim wire protobuf sodium"
-  "lib/net/dns/name_lookup.cpp   : std system value base net asio ares"
+  "lib/net/dns/questions.cpp     : std impure system value base net asio ares"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "examples/programs/common/command_line.cpp : std system value programs cli11"

@@ -1,15 +1,13 @@
 #include "client/http.hpp"
 
-#include <netinet/in.h>
 #include <poll.h>
 #include <sys/socket.h>
-#include <sys/un.h>
 
 #include <algorithm>
 #include <cerrno>
-#include <cstring>
 
 #include "base/descriptor.hpp"
+#include "base/socket_address.hpp"
 #include "base/text.hpp"
 
 namespace lifering::client_detail {
@@ -19,28 +17,6 @@ using std::chrono::steady_clock;
 
 /// The owners of the largest table take 8 MiB. The rest is room for its members.
 constexpr std::size_t response_bytes_max = 64 << 20;
-
-union socket_address {
-  sockaddr_un path;  // The largest comes first, so that `{}` clears all bytes.
-  sockaddr any;
-  sockaddr_in v4;
-  sockaddr_in6 v6;
-};
-
-socket_address address_of(const http_server& server) {
-  socket_address address{};
-  if (const auto* path = std::get_if<std::string>(&server)) {
-    address.path.sun_family = AF_UNIX;
-    path->copy(address.path.sun_path, sizeof address.path.sun_path - 1);
-  } else if (const auto& at = std::get<endpoint>(server); at.is_v4()) {
-    address.v4 = {AF_INET, htons(at.port), {}, {}};
-    std::memcpy(&address.v4.sin_addr, &at.bytes[12], sizeof address.v4.sin_addr);
-  } else {
-    address.v6 = {AF_INET6, htons(at.port), 0, {}, at.scope};
-    std::memcpy(&address.v6.sin6_addr, at.bytes.data(), sizeof address.v6.sin6_addr);
-  }
-  return address;
-}
 
 /// Waits until the socket is ready for `events`. Throws errc::timed_out or errc::canceled.
 void await(int socket, short events, steady_clock::time_point deadline, int cancel) {
@@ -61,10 +37,10 @@ std::string exchange(const http_server& server, const http_request& request) {
   if (!request.token.empty()) text += "\r\nAuthorization: Bearer " + request.token;
   text += "\r\n\r\n";
 
-  const auto address = address_of(server);
+  const auto address = std::visit([](const auto& at) { return base::socket_address(at); }, server);
   const base::descriptor socket(
-      ::socket(address.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
-  if (::connect(socket.get(), &address.any, sizeof address.path) != 0 && errno != EINPROGRESS)
+      ::socket(address.family(), SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+  if (::connect(socket.get(), address.get(), address.size()) != 0 && errno != EINPROGRESS)
     base::checked(-1);
   // If the connection fails later, send() reports the reason.
   auto deadline = steady_clock::now() + request.connect_timeout;

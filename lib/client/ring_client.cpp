@@ -1,6 +1,5 @@
 // The thread that follows a member's table, and the lookups in that table.
 #include <poll.h>
-#include <pthread.h>
 #include <sys/eventfd.h>
 
 #include <algorithm>
@@ -9,12 +8,14 @@
 #include <cstdio>
 #include <lifering/hash.hpp>
 #include <lifering/ring_client.hpp>
+#include <map>
 #include <mutex>
 #include <thread>
 
 #include "base/descriptor.hpp"
-#include "base/signals_blocked.hpp"
+#include "base/socket_address.hpp"
 #include "base/text.hpp"
+#include "base/thread.hpp"
 #include "client/http.hpp"
 #include "client/table.hpp"
 #include "net/dns/name_lookup.hpp"
@@ -33,13 +34,8 @@ constexpr milliseconds request_interval = 20ms;
 /// The pause after all members were tried in vain.
 constexpr milliseconds retry_interval = 500ms;
 
-bool is_path(const std::string& address) {
-  return address.find('/') != address.npos && address.find("://") == address.npos;
-}
-
 bool is_control_address(const std::string& address) {
-  constexpr std::size_t path_bytes_max = 107;
-  if (is_path(address)) return address.size() <= path_bytes_max;
+  if (base::is_socket_path(address)) return address.size() <= base::socket_address::path_max;
   // A seed may leave its port out, but a control address has no default port.
   const auto seed = net::seed::parse(address);
   return seed && (seed->is_service || address.ends_with(':' + std::to_string(seed->port)));
@@ -72,8 +68,7 @@ class follower {
   /// `announce` is called after each new table.
   void start(std::function<void()> announce) {
     announce_ = std::move(announce);
-    const base::signals_blocked blocked;
-    thread_ = std::thread([this] { run(); });
+    thread_ = base::start_thread("lifering-client", [this] { run(); });
   }
 
   static constexpr auto never = steady_clock::time_point::min();
@@ -107,11 +102,11 @@ class follower {
   const base::descriptor stop_{::eventfd(0, EFD_CLOEXEC)};  ///< Readable once we are to stop.
   steady_clock::time_point asked_at_ = steady_clock::now() - request_interval;
   std::function<void()> announce_;
-  std::thread thread_;
+  std::map<std::string, net::name_lookup> lookups_;  ///< By the text of the address.
+  std::jthread thread_;
 };
 
 void follower::run() {
-  pthread_setname_np(pthread_self(), "lifering-client");
   while (pause(try_all_members() ? 0ms : retry_interval)) {
   }
 }
@@ -140,15 +135,20 @@ bool follower::try_all_members() {
 }
 
 std::vector<http_server> follower::resolve(const std::string& address) {
-  if (is_path(address)) return {address};
+  if (base::is_socket_path(address)) return {address};
   const auto seed = *net::seed::parse(address);
   if (seed.address) return {*seed.address};
-  net::name_lookup lookup(seed, std::nullopt, options.timeout);
-  while (pause(0ms) && !lookup.advance(net::name_lookup::poll_milliseconds)) {
-  }
-  const auto found = lookup.addresses();
-  if (found.empty()) fail(address, {errc::unreachable, lookup.error().message()});
-  return {found.begin(), found.end()};
+  auto& lookup = lookups_.try_emplace(address, seed, net::lookup_settings{}).first->second;
+  lookup.begin();
+  // A lookup that takes longer goes on, and the next turn takes its result.
+  constexpr milliseconds stop_check_interval = 50ms;
+  const auto deadline = steady_clock::now() + options.timeout;
+  std::optional<net::lookup_result> found;
+  while (!found && pause(0ms) && steady_clock::now() < deadline)
+    found = lookup.wait(stop_check_interval);
+  if (!found) found = net::lookup_result{.error = errc::timed_out};
+  if (found->error) fail(address, {errc::unreachable, found->error.message()});
+  return {found->addresses.begin(), found->addresses.end()};
 }
 
 /// Waits until the member has another table than ours, or until it confirms ours.

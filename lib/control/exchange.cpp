@@ -4,8 +4,8 @@
 
 #include <memory>
 
+#include "base/socket_address.hpp"
 #include "base/text.hpp"
-#include "control/server/listener.hpp"
 
 namespace lifering::control {
 namespace {
@@ -57,7 +57,7 @@ caller read_caller(MHD_Connection* from) {
   for (const char* name : {"X-Forwarded-For", "X-Real-IP", "Forwarded"})
     if (forwarded.empty()) forwarded = header_of(from, name);
   const auto* peer = MHD_get_connection_info(from, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-  return {.address = address_of(*peer->client_addr),
+  return {.address = base::socket_address::to_endpoint(peer->client_addr),
           .forwarded = forwarded,
           .host = header_of(from, "Host"),
           .origin = header_of(from, "Origin"),

@@ -5,11 +5,10 @@
 // If the process is a member, it is asked to inspect us in turn. A process that has never been
 // admitted has no known address, so we look for it among the senders that any member has recently
 // rejected.
-#include <netdb.h>
-
 #include <algorithm>
 #include <future>
 
+#include "base/socket_address.hpp"
 #include "base/text.hpp"
 #include "control/diagnosis.hpp"
 #include "control/routes.hpp"
@@ -81,17 +80,14 @@ std::optional<member> find_known(const cluster& in, Value member::*field, const 
 std::optional<endpoint> resolve_target(const std::string& text, const endpoint& ours) {
   if (const auto address = endpoint::parse(text, ours.port)) return address;
   if (text.find_first_of(".:") == std::string::npos) return std::nullopt;
-  const auto colon = std::min(text.find(':'), text.size());
-  addrinfo hints{};
-  hints.ai_family = ours.is_v4() ? AF_INET : AF_INET6;
-  addrinfo* list = nullptr;
-  if (::getaddrinfo(text.substr(0, colon).c_str(), nullptr, &hints, &list) != 0)
+  const auto colon = text.find(':');
+  std::uint16_t port = ours.port;
+  if (colon != text.npos && !base::parse_number(std::string_view(text).substr(colon + 1), port))
     return std::nullopt;
-  char digits[NI_MAXHOST] = "";
-  ::getnameinfo(list->ai_addr, list->ai_addrlen, digits, sizeof digits, nullptr, 0, NI_NUMERICHOST);
-  ::freeaddrinfo(list);
-  const std::string host = digits;
-  return endpoint::parse((ours.is_v4() ? host : '[' + host + ']') + text.substr(colon), ours.port);
+  std::vector<endpoint> found;
+  base::resolve_host(text.substr(0, colon), port, found);
+  const auto usable = std::ranges::find(found, ours.is_v4(), &endpoint::is_v4);
+  return usable == found.end() ? std::nullopt : std::optional(*usable);
 }
 
 bool is_inspectable(const endpoint& address) {

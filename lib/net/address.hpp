@@ -7,6 +7,8 @@
 #include <cstdint>
 #include <lifering/endpoint.hpp>
 
+#include "base/socket_address.hpp"
+
 namespace lifering::net {
 
 /// Whether this is 255.255.255.255.
@@ -39,11 +41,7 @@ asio::ip::basic_endpoint<Protocol> to_asio(const endpoint& from, bool v6_socket)
 
 template <class Protocol>
 endpoint from_asio(const asio::ip::basic_endpoint<Protocol>& from) {
-  if (from.address().is_v4()) return endpoint::v4(from.address().to_v4().to_bytes(), from.port());
-  const auto address = from.address().to_v6();
-  // Only link-local addresses keep their scope, so that every address has one representation.
-  const auto scope = address.is_link_local() ? address.scope_id() : 0;
-  return {address.to_bytes(), from.port(), static_cast<std::uint32_t>(scope)};
+  return *base::socket_address::to_endpoint(from.data());
 }
 
 }  // namespace lifering::net

@@ -29,13 +29,11 @@ std::optional<problem> find_advertised(const advertise_text& given, const endpoi
     out = *given.address;
     return std::nullopt;
   }
-  name_lookup lookup({.host = given.host, .port = given.port}, name_server,
-                     std::chrono::seconds(10));
-  while (!lookup.advance(name_lookup::poll_milliseconds)) {
-  }
-  auto found = lookup.addresses();
-  const std::string why =
-      found.empty() ? lookup.error().message() : "it has no address that others could use";
+  constexpr std::chrono::seconds time_max{60};  // Enough for a search past dead name servers.
+  name_lookup lookup({.host = given.host, .port = given.port}, {name_server});
+  lookup.begin();
+  auto [found, error] = lookup.wait(time_max).value_or(lookup_result{.error = errc::timed_out});
+  const std::string why = error ? error.message() : "it has no address that others could use";
   std::erase_if(found, [&bind](const endpoint& each) {
     return each.is_v4() ? !bind.is_v4() && !bind.is_unspecified() : bind.is_v4();
   });

@@ -102,7 +102,8 @@ std::optional<problem> driver::open() {
   streams_.emplace(strand_, limits, *carrier_, pending_, static_cast<stream_handler&>(*this),
                    count_);
   const auto families = options_.carried_by ? address_families::both : families_of(local_address());
-  resolver_.emplace(strand_, families, options_.name_server,
+  resolver_.emplace(strand_, families,
+                    lookup_settings{options_.name_server, config.timing.stream_timeout},
                     std::bind_front(&driver::seed_resolved, this));
   own_address_.emplace(local_address(), options_.advertise, options_.advertise_is_named);
   if (const auto hint = seed::parse(options_.seed_hint); hint && hint->address) {
@@ -248,7 +249,7 @@ void driver::carry_out(const swim::resolve_seed& effect) {
   if (effect.seed == remembered_peers) {
     pending_.post([this] { seed_resolved(remembered_peers, options_.peers, {}); });
   } else {
-    resolver_->resolve(effect.seed, options_.protocol.timing.stream_timeout);
+    resolver_->resolve(effect.seed);
   }
 }
 

@@ -9,11 +9,11 @@
 #include <algorithm>
 #include <asio/ip/udp.hpp>
 #include <chrono>
-#include <cstring>
 #include <functional>
 #include <memory>
 #include <vector>
 
+#include "base/socket_address.hpp"
 #include "net/address.hpp"
 
 namespace lifering::net {
@@ -39,10 +39,8 @@ std::optional<endpoint> first_interface(int family) {
   for (const ifaddrs* each = head; each != nullptr; each = each->ifa_next) {
     const bool is_up = (each->ifa_flags & IFF_UP) != 0;
     if (!is_up || each->ifa_addr == nullptr || each->ifa_addr->sa_family != family) continue;
-    asio::ip::udp::endpoint address;
-    std::memcpy(address.data(), each->ifa_addr,
-                family == AF_INET ? sizeof(sockaddr_in) : sizeof(sockaddr_in6));
-    if (is_global(from_asio(address))) return from_asio(address);
+    const auto address = base::socket_address::to_endpoint(each->ifa_addr);
+    if (address && is_global(*address)) return address;
   }
   return std::nullopt;
 }

@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <fstream>
 #include <lifering/error.hpp>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -39,8 +40,9 @@ struct seed_answer {
 
 /// A resolver that writes down its answers.
 struct asker {
-  explicit asker(const name_server& server, address_families families = address_families::both)
-      : names(asio::make_strand(context), families, endpoint::parse(server.address()),
+  explicit asker(const name_server& server, address_families families = address_families::both,
+                 base::duration timeout = 60s)
+      : names(asio::make_strand(context), families, {endpoint::parse(server.address()), timeout},
               [this](const std::string& seed, std::vector<endpoint> found, std::error_code error) {
                 answers.push_back({seed, {}, error});
                 for (const auto& address : found)
@@ -48,9 +50,9 @@ struct asker {
               }) {}
 
   /// Resolves the seed, and returns the next answer.
-  seed_answer ask(const std::string& seed, base::duration timeout = 20s) {
+  seed_answer ask(const std::string& seed) {
     const auto before = answers.size();
-    names.resolve(seed, timeout);
+    names.resolve(seed);
     CHECK(answers.size() == before);
     REQUIRE(run_until(context, [&] { return answers.size() > before; }));
     CHECK(answers[before].seed == seed);
@@ -83,7 +85,7 @@ TEST_CASE("An address needs no name server and no thread", "[dns]") {
   CHECK(asks.ask("[2001:db8::1]").addresses == texts{"[2001:db8::1]:7946"});
   CHECK(asks.ask("host:port").error == errc::invalid_seed);
   CHECK(server.questions() == 0);
-  CHECK(lookup_threads().empty());
+  CHECK(run_until(asks.context, [] { return lookup_threads().empty(); }));
 }
 
 TEST_CASE("A name gives all its addresses once, of both families, with the seed's port", "[dns]") {
@@ -109,13 +111,22 @@ TEST_CASE("A member of one family is given no addresses of the other", "[dns]") 
         texts{"[2001:db8::1]:7946"});
 }
 
-TEST_CASE("Of very many addresses no more than the bound are taken", "[dns]") {
+TEST_CASE("Of very many addresses each lookup takes the next ones, until all have come", "[dns]") {
+  constexpr unsigned ports = 13, hosts = 20;
+  static_assert(ports * hosts > name_lookup::addresses_max);
   name_server server;
-  for (int port = 1; port <= 2; ++port)
-    server.add_service("shop.test", 0, 0, static_cast<unsigned>(port), "many.test");
-  for (int i = 1; i <= 20; ++i)
+  for (unsigned port = 1; port <= ports; ++port)
+    server.add_service("shop.test", 0, 0, port, "many.test");
+  for (unsigned i = 1; i <= hosts; ++i)
     server.add_v4("many.test", "10.0.0." + std::to_string(i));
-  CHECK(asker(server).ask("srv:shop.test").addresses.size() == resolver::addresses_max);
+  asker asks(server);
+  std::set<std::string> seen;
+  for (int turn = 0; turn < 20 && seen.size() < ports * hosts; ++turn) {
+    const auto found = asks.ask("srv:shop.test").addresses;
+    CHECK(found.size() <= name_lookup::addresses_max);
+    seen.insert(found.begin(), found.end());
+  }
+  CHECK(seen.size() == ports * hosts);
 }
 
 TEST_CASE("A service is the addresses of its hosts with their ports, the preferred first",
@@ -147,11 +158,9 @@ TEST_CASE("A name that the server doesn't know is not found, and is found once i
 
 TEST_CASE("A server that is not running is a temporary failure", "[dns]") {
   const auto closed = endpoint::parse("127.0.0.1:1");
-  name_lookup lookup(*seed::parse("srv:a.test"), closed, 60s);
-  while (!lookup.advance(name_lookup::poll_milliseconds)) {
-  }
-  CHECK(lookup.addresses().empty());
-  CHECK(lookup.error() == asio::error::host_not_found_try_again);
+  name_lookup lookup(*seed::parse("srv:a.test"), {closed, 60s});
+  lookup.begin();
+  CHECK(lookup.wait(60s).value().error == asio::error::host_not_found_try_again);
 }
 
 TEST_CASE("A host of a service that gets no answer holds up none of the others", "[dns]") {
@@ -162,8 +171,8 @@ TEST_CASE("A host of a service that gets no answer holds up none of the others",
   server.add_v4("a.test", "10.0.0.1");
   asker asks(server);
   const auto begin = std::chrono::steady_clock::now();
-  const auto answer = asks.ask("srv:shop.test", 60s);
-  CHECK(std::chrono::steady_clock::now() - begin >= name_lookup::patience_for_more);
+  const auto answer = asks.ask("srv:shop.test");
+  CHECK(std::chrono::steady_clock::now() - begin >= name_lookup::time_for_more_hosts);
   CHECK(std::chrono::steady_clock::now() - begin < 5s);  // c-ares alone would wait for longer.
   CHECK(answer.addresses == texts{"10.0.0.1:7002"});
   CHECK_FALSE(answer.error);
@@ -173,26 +182,27 @@ TEST_CASE("A lookup without an answer ends at its timeout", "[dns]") {
   name_server server;
   server.be_mute(true);
   server.add_service("shop.test", 0, 0, 7001, "silent.test");
-  asker asks(server);
+  asker asks(server, address_families::both, 200ms);
   for (const char* seed : {"silent.test", "srv:silent.test", "srv:shop.test"})
-    CHECK(asks.ask(seed, 20ms).error == errc::timed_out);
+    CHECK(asks.ask(seed).error == errc::timed_out);
   CHECK(asks.names.waiting() == 0);
 }
 
-TEST_CASE("Names without an answer share one thread, and don't keep a good one waiting", "[dns]") {
+TEST_CASE("Names without an answer have one thread each, and don't keep a good one waiting",
+          "[dns]") {
   name_server server;
   server.be_mute(true);
   server.add_v4("good.test", "10.0.0.1");
   asker asks(server);
   for (int i = 0; i < 50; ++i)
-    asks.names.resolve("silent" + std::to_string(i) + ".test", 60s);
+    asks.names.resolve("silent" + std::to_string(i % 5) + ".test");
   CHECK(asks.ask("good.test").addresses == texts{"10.0.0.1:7946"});
-  CHECK(asks.names.waiting() == 50);
-  const auto threads = lookup_threads();
-  REQUIRE(threads.size() == 1);
+  CHECK(asks.names.waiting() == 5);
+  std::vector<std::uint64_t> threads;
+  REQUIRE(run_until(asks.context, [&] { return (threads = lookup_threads()).size() == 5; }));
   CHECK((threads[0] >> (SIGTERM - 1) & 1) == 1);
 
-  asks.names.resolve("10.0.0.1", 60s);
+  asks.names.resolve("10.0.0.1");
   asks.names.close();
   CHECK(run_until(asks.context, [] { return lookup_threads().empty(); }));
   asks.context.poll();

@@ -16,7 +16,7 @@ if [ $# -eq 1 ]; then
 fi
 
 printf '10.9.9.9 in-hosts-file\n2001:db8::9 in-hosts-file\n' > "$2/hosts"
-printf 'nameserver 127.0.0.1\nsearch other.test svc.test\noptions ndots:5\n' > "$2/resolv.conf"
+printf 'nameserver 127.0.0.1\nsearch other.test svc.test\noptions ndots:5 timeout:30\n' > "$2/resolv.conf"
 mount --bind "$2/hosts" /etc/hosts
 mount --bind "$2/resolv.conf" /etc/resolv.conf
 ip link set lo up

@@ -4,8 +4,6 @@
 #include <sys/socket.h>
 #include <sys/types.h>
 
-#include <lifering/endpoint.hpp>
-#include <optional>
 #include <string>
 
 #include "base/descriptor.hpp"
@@ -30,8 +28,5 @@ class listener {
   /// not remove it.
   ino_t inode_ = 0;
 };
-
-/// The IP address and port of a client, or nothing for a client of a Unix socket.
-std::optional<endpoint> address_of(const sockaddr& peer);
 
 }  // namespace lifering::control

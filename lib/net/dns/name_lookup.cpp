@@ -1,125 +1,170 @@
 #include "net/dns/name_lookup.hpp"
 
-// Newer versions of c-ares deprecate its functions for SRV records, but 1.18 has no others.
-#define CARES_NO_DEPRECATED
-#include <ares.h>
-#include <arpa/nameser.h>
-
 #include <algorithm>
 #include <asio/error.hpp>
-#include <asio/ip/udp.hpp>
-#include <cstring>
+#include <atomic>
+#include <condition_variable>
 #include <lifering/error.hpp>
-#include <tuple>
+#include <map>
+#include <set>
+#include <utility>
 
-#include "net/address.hpp"
+#include "base/mutex.hpp"
+#include "base/thread.hpp"
 
 namespace lifering::net {
+namespace {
 
-name_lookup::name_lookup(const seed& name, const std::optional<endpoint>& server,
-                         base::duration timeout)
-    : deadline_(clock::now() + timeout),
-      error_(asio::error::host_not_found),
-      channel_(nullptr, ares_destroy) {
-  ares_options options{};
-  options.sock_state_cb = socket_changed;
-  options.sock_state_cb_data = this;
-  options.timeout = 1000;  // Milliseconds until a question is repeated; later repeats wait longer.
-  int given = ARES_OPT_SOCK_STATE_CB | ARES_OPT_TIMEOUTMS;
-  char dns_only[] = "b";  // In the notation of c-ares, "f" would add /etc/hosts.
-  if (server) {
-    options.lookups = dns_only;
-    options.flags = ARES_FLAG_NOSEARCH;  // Some versions ignore it, so the domains are emptied too.
-    given |= ARES_OPT_LOOKUPS | ARES_OPT_FLAGS | ARES_OPT_DOMAINS;
+/// Cuts a list that is too long down to `most` elements, from `next` on, and advances `next`. So
+/// repeated lookups come to every element, even if the name server always lists the dead first.
+template <class Element>
+void take_turn(std::vector<Element>& all, std::size_t most, std::size_t& next) {
+  if (all.size() <= most) return;
+  std::rotate(all.begin(), all.begin() + static_cast<std::ptrdiff_t>(next % all.size()), all.end());
+  all.resize(most);
+  next += most;
+}
+
+}  // namespace
+
+/// Shared with the threads, which may outlive the name_lookup.
+class name_lookup::state : public std::enable_shared_from_this<state> {
+ public:
+  state(seed name, const lookup_settings& settings, handler on_result)
+      : name_(std::move(name)), settings_(settings), on_result_(std::move(on_result)) {}
+
+  void begin() {
+    const base::unique_lock lock(mutex_);
+    if (is_running_ || result_) return;
+    is_running_ = true;
+    if (const auto error = detach([](state& self) { self.run(); })) finish({.error = error});
   }
-  ares_channel made = nullptr;
-  int status = ares_init_options(&made, &options, given);
-  channel_.reset(made);
-  if (status == ARES_SUCCESS && server)
-    status = ares_set_servers_ports_csv(made, server->to_string().c_str());
-  if (status != ARES_SUCCESS) {
-    error_ = asio::error::no_recovery;
-  } else if (name.is_service) {
-    ++open_questions_;
-    ares_search(made, name.host.c_str(), ns_c_in, ns_t_srv, service_answered, this);
-  } else {
-    look_up_host(name.host.c_str(), name.port);
+
+  std::optional<lookup_result> wait(base::duration limit) {
+    base::unique_lock lock(mutex_);
+    changed_.wait_for(lock, limit, [this]() LIFERING_REQUIRES(mutex_) { return !is_running_; });
+    return std::exchange(result_, std::nullopt);
   }
-}
 
-void name_lookup::look_up_host(const char* name, std::uint16_t port) {
-  const ares_addrinfo_hints hints{0, AF_UNSPEC, SOCK_DGRAM, 0};
-  hosts_.push_back({*this, port});
-  ++open_questions_;
-  ares_getaddrinfo(channel_.get(), name, nullptr, &hints, host_answered, &hosts_.back());
-}
-
-bool name_lookup::advance(int wait_milliseconds) {
-  if (open_questions_ == 0) return true;
-  auto polled = sockets_;  // A copy, because c-ares opens and closes sockets during the loop.
-  ::poll(polled.data(), polled.size(), wait_milliseconds);
-  for (const pollfd& each : polled) {
-    ares_process_fd(channel_.get(), (each.revents & ~POLLOUT) != 0 ? each.fd : ARES_SOCKET_BAD,
-                    (each.revents & POLLOUT) != 0 ? each.fd : ARES_SOCKET_BAD);
+  void cancel() {
+    const base::unique_lock lock(mutex_);
+    canceled_ = true;
+    on_result_ = nullptr;
+    changed_.notify_all();
   }
-  if (open_questions_ == 0) return true;
-  if (clock::now() < deadline_) return false;
-  error_ = errc::timed_out;
-  return true;
-}
 
-std::vector<endpoint> name_lookup::addresses() const {
-  std::vector<endpoint> all;
-  for (const host& each : hosts_)
-    all.insert(all.end(), each.found.begin(), each.found.end());
-  return all;
-}
-
-void name_lookup::question_ended(int status) {
-  --open_questions_;
-  const bool is_definite =
-      status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA;
-  if (!is_definite) error_ = asio::error::host_not_found_try_again;
-}
-
-void name_lookup::socket_changed(void* lookup, int socket, int reads, int writes) {
-  auto& sockets = static_cast<name_lookup*>(lookup)->sockets_;
-  std::erase_if(sockets, [socket](const pollfd& each) { return each.fd == socket; });
-  const int events = (reads != 0 ? POLLIN : 0) | (writes != 0 ? POLLOUT : 0);
-  if (events != 0) sockets.push_back({socket, static_cast<short>(events), 0});
-}
-
-void name_lookup::host_answered(void* asked, int status, int, ares_addrinfo* answer) {
-  auto& [self, port, found] = *static_cast<host*>(asked);
-  self.question_ended(status);
-  if (answer == nullptr) return;
-  for (const auto* each = answer->nodes; each != nullptr; each = each->ai_next) {
-    asio::ip::udp::endpoint address;
-    std::memcpy(address.data(), each->ai_addr, each->ai_addrlen);
-    address.port(port);
-    found.push_back(from_asio(address));
-    self.deadline_ = std::min(self.deadline_, clock::now() + patience_for_more);
+ private:
+  /// Returns an error if the process has no thread to spare.
+  std::error_code detach(std::function<void(state&)> work) try {
+    base::start_thread("lifering-dns", [self = shared_from_this(), work] { work(*self); }).detach();
+    return {};
+  } catch (const std::system_error& error) {
+    return error.code();
   }
-  ares_freeaddrinfo(answer);
+
+  void run() {
+    auto found = name_.is_service ? look_up_service()
+                                  : ask_for_host(name_.host, name_.port, settings_, canceled_);
+    std::set<endpoint> seen;
+    std::erase_if(found.addresses, [&](const endpoint& each) { return !seen.insert(each).second; });
+    const base::unique_lock lock(mutex_);
+    take_turn(found.addresses, addresses_max, next_address_);
+    finish(std::move(found));
+  }
+
+  void finish(lookup_result found) LIFERING_REQUIRES(mutex_) {
+    is_running_ = false;
+    if (on_result_) return on_result_(std::move(found));
+    result_ = std::move(found);
+    changed_.notify_all();
+  }
+
+  lookup_result look_up_service() {
+    service_result service = ask_for_service(name_.host, settings_, canceled_);
+    if (service.error) return {.error = service.error};
+    base::unique_lock lock(mutex_);
+    take_turn(service.targets, hosts_max, next_host_);
+    for (const service_target& target : service.targets)
+      begin_host(target);
+    await_hosts(lock, service.targets);
+    lookup_result all{.error = asio::error::host_not_found};
+    for (const service_target& target : service.targets) {
+      const auto one = answer_about(target).value_or(lookup_result{.error = errc::timed_out});
+      all.addresses.insert(all.addresses.end(), one.addresses.begin(), one.addresses.end());
+      if (one.error && one.error != asio::error::host_not_found) all.error = one.error;
+    }
+    if (!all.addresses.empty()) all.error.clear();
+    std::erase_if(hosts_, [](const auto& each) { return each.second.has_value(); });
+    return all;
+  }
+
+  void begin_host(const service_target& target) LIFERING_REQUIRES(mutex_) {
+    constexpr std::size_t threads_max = 4 * hosts_max;  // The hosts that hang may be ever new ones.
+    if (hosts_.size() >= threads_max || !hosts_.try_emplace(target).second) return;
+    if (const auto error = detach([target](state& self) { self.look_up_host(target); }))
+      hosts_[target] = lookup_result{.error = error};
+  }
+
+  /// The target of an SRV record is an absolute name, which no search domain may catch. But
+  /// /etc/hosts lists its names without the final dot, so that form is tried second.
+  void look_up_host(const service_target& target) {
+    auto found = ask_for_host(target.host + '.', target.port, settings_, canceled_);
+    if (found.error && !settings_.server && !canceled_)
+      found = ask_for_host(target.host, target.port, settings_, canceled_);
+    const base::unique_lock lock(mutex_);
+    hosts_[target] = std::move(found);
+    changed_.notify_all();
+  }
+
+  void await_hosts(base::unique_lock& lock, const std::vector<service_target>& targets)
+      LIFERING_REQUIRES(mutex_) {
+    auto deadline = std::chrono::steady_clock::now() + settings_.timeout;
+    for (bool is_open = true; is_open && !canceled_;) {
+      is_open = false;
+      for (const service_target& target : targets) {
+        const auto answer = answer_about(target);
+        is_open = is_open || !answer;
+        if (answer && !answer->error)
+          deadline = std::min(deadline, std::chrono::steady_clock::now() + time_for_more_hosts);
+      }
+      if (is_open && changed_.wait_until(lock, deadline) == std::cv_status::timeout) return;
+    }
+  }
+
+  std::optional<lookup_result> answer_about(const service_target& target) const
+      LIFERING_REQUIRES(mutex_) {
+    const auto found = hosts_.find(target);
+    return found == hosts_.end() ? std::nullopt : found->second;
+  }
+
+  const seed name_;
+  const lookup_settings settings_;
+  std::atomic<bool> canceled_{false};
+
+  base::mutex mutex_;
+  std::condition_variable changed_;
+  handler on_result_ LIFERING_GUARDED_BY(mutex_);
+  bool is_running_ LIFERING_GUARDED_BY(mutex_) = false;
+  std::optional<lookup_result> result_ LIFERING_GUARDED_BY(mutex_);
+  /// The targets that are being looked up, and the answers that no lookup has used yet.
+  std::map<service_target, std::optional<lookup_result>> hosts_ LIFERING_GUARDED_BY(mutex_);
+  std::size_t next_host_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::size_t next_address_ LIFERING_GUARDED_BY(mutex_) = 0;
+};
+
+name_lookup::name_lookup(const seed& name, const lookup_settings& settings, handler on_result)
+    : state_(std::make_shared<state>(name, settings, std::move(on_result))) {}
+
+name_lookup::~name_lookup() {
+  state_->cancel();
 }
 
-void name_lookup::service_answered(void* lookup, int status, int, unsigned char* answer, int size) {
-  auto& self = *static_cast<name_lookup*>(lookup);
-  ares_srv_reply* first = nullptr;
-  if (status == ARES_SUCCESS) status = ares_parse_srv_reply(answer, size, &first);
-  self.question_ended(status);
-  std::vector<const ares_srv_reply*> records;
-  for (const auto* each = first; each != nullptr; each = each->next) {
-    // A record with an empty target says that the service is not available (RFC 2782).
-    if (each->port != 0 && *each->host != '\0') records.push_back(each);
-  }
-  // We contact all hosts anyway, so priority (lowest first) and weight only decide the order.
-  std::ranges::stable_sort(records, {},
-                           [](auto* each) { return std::tuple(each->priority, -each->weight); });
-  records.resize(std::min(records.size(), hosts_max));
-  for (const auto* each : records)
-    self.look_up_host(each->host, each->port);
-  ares_free_data(first);
+void name_lookup::begin() {
+  state_->begin();
+}
+
+std::optional<lookup_result> name_lookup::wait(base::duration limit) {
+  return state_->wait(limit);
 }
 
 }  // namespace lifering::net

@@ -1,89 +1,53 @@
-// Looks up the addresses behind a host name or an SRV name, with the c-ares library.
+// Looks up the addresses behind a host name or an SRV name, on threads that nobody waits for.
 #pragma once
-
-#include <poll.h>
 
 #include <chrono>
 #include <cstddef>
-#include <cstdint>
-#include <deque>
-#include <lifering/endpoint.hpp>
+#include <functional>
 #include <memory>
 #include <optional>
-#include <system_error>
-#include <vector>
 
 #include "base/time.hpp"
+#include "net/dns/questions.hpp"
 #include "net/dns/seed.hpp"
-
-struct ares_addrinfo;
-struct ares_channeldata;
 
 namespace lifering::net {
 
-/// One lookup. Its owner waits for sockets() with poll(2) and calls advance(), so one thread can
-/// run many lookups at once. The object never waits for a name server, but it does read files such
-/// as /etc/hosts, so it must not be used on the protocol's thread. Destroying it cancels the
-/// lookup.
+/// The lookups of one name. Keep the object to look the name up again and again.
+///
+/// The system's resolver can't be canceled, so each question has a detached thread, "lifering-dns".
+/// A question is never asked again while it is open. So a name service that hangs costs one thread
+/// for each name, and delays neither other names nor the destructor.
 class name_lookup {
  public:
-  /// The most SRV records that are used of one name.
+  /// The most SRV records that one lookup uses, and the most addresses that it returns. If there
+  /// are more, the next lookup goes on with the next ones.
   static constexpr std::size_t hosts_max = 32;
+  static constexpr std::size_t addresses_max = 256;
 
   /// When one host of an SRV name has an address, the other hosts get only this much more time. So
-  /// a slow lookup doesn't delay the join; the next attempt to join will look that host up again.
-  static constexpr std::chrono::milliseconds patience_for_more{300};
+  /// a slow host doesn't delay the join; its answer is used by the next lookup.
+  static constexpr std::chrono::milliseconds time_for_more_hosts{300};
 
-  /// advance() must be called at least this often, because it repeats questions and notices
-  /// timeouts.
-  static constexpr int poll_milliseconds = 50;
+  /// Called on the lookup's thread, under a lock, and never after the destructor has returned.
+  using handler = std::function<void(lookup_result)>;
 
-  /// Starts the lookup of `name.host`. If `server` is given, only that name server is asked, and
-  /// for exactly that name. Otherwise /etc/hosts and /etc/resolv.conf apply, with its search
-  /// domains.
-  name_lookup(const seed& name, const std::optional<endpoint>& server, base::duration timeout);
-  name_lookup(const name_lookup&) = delete;  // c-ares holds a pointer to this object.
+  /// Without a handler, the results are kept for wait().
+  name_lookup(const seed& name, const lookup_settings& settings, handler on_result = {});
+  ~name_lookup();
+  name_lookup(const name_lookup&) = delete;
   name_lookup& operator=(const name_lookup&) = delete;
 
-  const std::vector<pollfd>& sockets() const noexcept { return sockets_; }
+  /// Begins a lookup, unless one is running or its result has not been taken yet. In a result, the
+  /// addresses of the preferred SRV records come first.
+  void begin();
 
-  /// Handles the answers that have arrived, after waiting for at most so many milliseconds. Returns
-  /// true when the lookup is over.
-  bool advance(int wait_milliseconds = 0);
-
-  /// The addresses found so far, with their ports. Those of the preferred SRV records come first.
-  std::vector<endpoint> addresses() const;
-
-  /// If the lookup is over and there is no address, the reason.
-  std::error_code error() const noexcept { return error_; }
+  /// Takes the result, or returns nothing if there is none within that time.
+  std::optional<lookup_result> wait(base::duration limit);
 
  private:
-  using clock = std::chrono::steady_clock;
-
-  /// A host whose addresses are looked up: the name itself, or the target of an SRV record.
-  struct host {
-    name_lookup& owner;
-    std::uint16_t port;
-    std::vector<endpoint> found{};
-  };
-
-  void look_up_host(const char* name, std::uint16_t port);
-  void question_ended(int status);
-
-  // The callbacks of c-ares. The first argument is the lookup, or for host_answered() the host.
-  static void socket_changed(void* lookup, int socket, int reads, int writes);
-  static void host_answered(void* asked, int status, int timeouts, ares_addrinfo* answer);
-  static void service_answered(void* lookup, int status, int timeouts, unsigned char* answer,
-                               int size);
-
-  clock::time_point deadline_;
-  std::deque<host> hosts_;  // A deque, because c-ares holds pointers to its elements.
-  std::vector<pollfd> sockets_;
-  int open_questions_ = 0;
-  std::error_code error_;
-
-  // Declared last, so that it is destroyed first: it then calls the callbacks of open questions.
-  std::unique_ptr<ares_channeldata, void (*)(ares_channeldata*)> channel_;
+  class state;
+  const std::shared_ptr<state> state_;
 };
 
 }  // namespace lifering::net

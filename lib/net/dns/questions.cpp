@@ -1,0 +1,163 @@
+#include "net/dns/questions.hpp"
+
+// Newer versions of c-ares deprecate its functions for SRV records, but 1.18 has no others.
+#define CARES_NO_DEPRECATED
+#include <ares.h>
+#include <arpa/nameser.h>
+#include <poll.h>
+
+#include <algorithm>
+#include <asio/error.hpp>
+#include <chrono>
+#include <lifering/error.hpp>
+#include <memory>
+#include <tuple>
+
+#include "base/socket_address.hpp"
+
+namespace lifering::net {
+namespace {
+
+/// A channel of c-ares and its sockets. Its destructor calls the callbacks of open questions, so
+/// declare it after what they write to.
+class dns_channel {
+ public:
+  explicit dns_channel(const lookup_settings& settings) : timeout_(settings.timeout) {
+    ares_options options{};
+    options.sock_state_cb = socket_changed;
+    options.sock_state_cb_data = this;
+    options.timeout =
+        1000;  // Milliseconds until a question is repeated; later repeats wait longer.
+    int given = ARES_OPT_SOCK_STATE_CB | ARES_OPT_TIMEOUTMS;
+    char dns_only[] = "b";  // In the notation of c-ares, "f" would add /etc/hosts.
+    if (settings.server) {
+      options.lookups = dns_only;
+      options.flags =
+          ARES_FLAG_NOSEARCH;  // Some versions ignore it, so the domains are emptied too.
+      given |= ARES_OPT_LOOKUPS | ARES_OPT_FLAGS | ARES_OPT_DOMAINS;
+    }
+    ares_channel made = nullptr;
+    int status = ares_init_options(&made, &options, given);
+    channel_.reset(made);
+    if (status == ARES_SUCCESS && settings.server)
+      status = ares_set_servers_ports_csv(made, settings.server->to_string().c_str());
+    if (status != ARES_SUCCESS) channel_.reset();
+  }
+  dns_channel(const dns_channel&) = delete;  // c-ares holds a pointer to this object.
+  dns_channel& operator=(const dns_channel&) = delete;
+
+  /// Null if c-ares could not be set up.
+  ares_channel get() const noexcept { return channel_.get(); }
+
+  /// Handles answers until `is_over()`, the timeout or the cancellation.
+  void run(const std::atomic<bool>& canceled, auto is_over) {
+    constexpr int poll_milliseconds = 50;  // c-ares repeats its questions only when it is called.
+    const auto deadline = std::chrono::steady_clock::now() + timeout_;
+    while (!is_over() && !canceled && std::chrono::steady_clock::now() < deadline) {
+      auto polled = sockets_;  // A copy, because c-ares opens and closes sockets during the loop.
+      ::poll(polled.data(), polled.size(), poll_milliseconds);
+      for (const pollfd& each : polled) {
+        ares_process_fd(get(), (each.revents & ~POLLOUT) != 0 ? each.fd : ARES_SOCKET_BAD,
+                        (each.revents & POLLOUT) != 0 ? each.fd : ARES_SOCKET_BAD);
+      }
+    }
+  }
+
+ private:
+  static void socket_changed(void* self, int socket, int reads, int writes) {
+    auto& sockets = static_cast<dns_channel*>(self)->sockets_;
+    std::erase_if(sockets, [socket](const pollfd& each) { return each.fd == socket; });
+    const int events = (reads != 0 ? POLLIN : 0) | (writes != 0 ? POLLOUT : 0);
+    if (events != 0) sockets.push_back({socket, static_cast<short>(events), 0});
+  }
+
+  const base::duration timeout_;
+  std::vector<pollfd> sockets_;
+  std::unique_ptr<ares_channeldata, void (*)(ares_channeldata*)> channel_{nullptr, ares_destroy};
+};
+
+/// What c-ares has answered to one question. `status` is empty while the question is open.
+template <class Record>
+struct dns_answer {
+  std::optional<int> status;
+  std::vector<Record> records;
+
+  std::error_code error() const {
+    if (!records.empty()) return {};
+    if (!status) return errc::timed_out;
+    const bool is_definite =
+        status == ARES_SUCCESS || status == ARES_ENOTFOUND || status == ARES_ENODATA;
+    return is_definite ? asio::error::host_not_found : asio::error::host_not_found_try_again;
+  }
+};
+
+void host_answered(void* to, int status, int, ares_addrinfo* reply) {
+  auto& answer = *static_cast<dns_answer<endpoint>*>(to);
+  answer.status = status;
+  if (reply == nullptr) return;
+  for (const auto* each = reply->nodes; each != nullptr; each = each->ai_next) {
+    if (const auto address = base::socket_address::to_endpoint(each->ai_addr))
+      answer.records.push_back(*address);
+  }
+  ares_freeaddrinfo(reply);
+}
+
+void service_answered(void* to, int status, int, unsigned char* reply, int size) {
+  auto& answer = *static_cast<dns_answer<service_target>*>(to);
+  ares_srv_reply* first = nullptr;
+  answer.status = status == ARES_SUCCESS ? ares_parse_srv_reply(reply, size, &first) : status;
+  std::vector<const ares_srv_reply*> records;
+  for (const auto* each = first; each != nullptr; each = each->next) {
+    // A record with an empty target says that the service is not available (RFC 2782).
+    if (each->port != 0 && *each->host != '\0') records.push_back(each);
+  }
+  // We contact all hosts anyway, so priority (lowest first) and weight only decide the order.
+  std::ranges::stable_sort(records, {},
+                           [](auto* each) { return std::tuple(each->priority, -each->weight); });
+  for (const auto* each : records)
+    answer.records.push_back({each->host, each->port});
+  ares_free_data(first);
+}
+
+lookup_result ask_system(const std::string& host, std::uint16_t port) {
+  lookup_result result;
+  const int status = base::resolve_host(host, port, result.addresses);
+  if (!result.addresses.empty()) return result;
+  const bool is_definite = status == 0 || status == EAI_NONAME || status == EAI_NODATA;
+  result.error = is_definite ? asio::error::host_not_found : asio::error::host_not_found_try_again;
+  return result;
+}
+
+}  // namespace
+
+lookup_result ask_for_host(const std::string& host, std::uint16_t port,
+                           const lookup_settings& settings, const std::atomic<bool>& canceled) {
+  if (!settings.server) return ask_system(host, port);
+  dns_answer<endpoint> answer;
+  dns_channel channel(settings);
+  if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
+  const ares_addrinfo_hints hints{0, AF_UNSPEC, SOCK_DGRAM, 0};
+  ares_getaddrinfo(channel.get(), host.c_str(), nullptr, &hints, host_answered, &answer);
+  channel.run(canceled, [&] { return answer.status.has_value(); });
+  for (endpoint& each : answer.records)
+    each.port = port;
+  return {answer.records, answer.error()};
+}
+
+service_result ask_for_service(const std::string& name, const lookup_settings& settings,
+                               const std::atomic<bool>& canceled) {
+  dns_answer<service_target> searched;
+  dns_answer<service_target> exact;
+  dns_channel channel(settings);
+  if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
+  // Unlike the system's resolver, c-ares ends its search at a domain whose server fails. So we also
+  // ask for the name as it is written, and use that answer if the search finds nothing.
+  ares_search(channel.get(), name.c_str(), ns_c_in, ns_t_srv, service_answered, &searched);
+  ares_query(channel.get(), name.c_str(), ns_c_in, ns_t_srv, service_answered, &exact);
+  channel.run(canceled,
+              [&] { return !searched.records.empty() || (searched.status && exact.status); });
+  const auto& best = exact.records.empty() || !searched.records.empty() ? searched : exact;
+  return {best.records, best.error()};
+}
+
+}  // namespace lifering::net
