@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net client cluster control shards balancer    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control shards balancer ownership    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
@@ -33,7 +33,7 @@ set(rules
   "include/lifering/ring_client.hpp : std impure value"
   "include/lifering/routing.hpp  : std public"
   "include/lifering/shards.hpp   : std public"
-  "include/lifering/ownership.hpp : std public"
+  "include/lifering/ownership.hpp : std impure public"
   "include                       : std value"
   "lib/balancer/balancer.cpp     : std impure system public base balancer"
   "lib/balancer/counter.hpp      : std impure value base balancer"
@@ -43,6 +43,13 @@ set(rules
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
   "lib/control                   : std impure system public base control local sodium"
+  "lib/ownership/ownership.cpp   : std public base ownership"
+  "lib/ownership/shell.cpp       : std impure system public base ownership"
+  "lib/ownership/shell.hpp       : std impure public base ownership"
+  "lib/ownership/stores          : std impure system public base ownership"
+  "lib/ownership/holding.hpp     : std impure base"
+  "lib/ownership/keeper.hpp      : std public base ownership"
+  "lib/ownership                 : std value base ownership"
   "lib/ring                      : std impure system value base ring"
   "lib/shards/shell              : std impure system public base shards asio"
   "lib/shards/ownership          : std impure value base shards"
@@ -66,6 +73,7 @@ set(rules
   "examples/tenant_service       : std impure system public local protobuf"
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure system public asio"
+  "tests/support/named_store.hpp : std public"
   "tests/support                 : std impure system value local support catch"
   "tests/balancer                : std impure public base balancer support catch"
   "tests/sim/balancing           : std impure value base ring balancer sim support catch"
@@ -79,6 +87,7 @@ set(rules
   "tests/swim                    : std impure system value base swim local support catch"
   "tests/wire                    : std impure system value base swim wire local support catch protobuf sodium"
   "tests/net                     : std impure system value base swim wire net local support catch asio"
+  "tests/ownership               : std impure system public base ownership local support catch asio"
   "tests/shards                  : std impure system public base shards local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
@@ -91,7 +100,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer claims config endpoint error event hash keyring member message metrics operation options placement ring store transport weight)
+set(value_headers balancer claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring store transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -125,7 +134,7 @@ function(kind_of include own_folder out)
     set(kind "catch")
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(balancer|base|ring|compat|swim|wire|net|client|cluster|control|shards|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|ring|compat|swim|wire|net|client|cluster|control|ownership|shards|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")

@@ -19,7 +19,7 @@ all=(
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables nginx-light qemu-user
   doxygen doxygen-awesome-css libsqlite3-dev
   libboost-dev libmemcached-tools memcached python3-pymemcache
-  libgrpc++-dev libpq-dev postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
+  libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
 )
 
 say() { echo "lifering: $*" >&2; }

@@ -25,7 +25,7 @@ else()
 endif()
 
 # gRPC's libraries aren't built with sanitizers, and its classes differ in a program that is.
-if(LIFERING_SHARDS AND NOT LIFERING_SANITIZE)
+if(TARGET lifering::postgres AND LIFERING_CONTROL AND NOT LIFERING_SANITIZE)
   add_subdirectory(tenant_service)
 endif()
 

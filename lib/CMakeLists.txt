@@ -23,7 +23,7 @@ foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
 endforeach()
 
-foreach(header asio claims cluster config endpoint error event extension hash json keyring lifering member
+foreach(header asio claims cluster config endpoint error event extension hash json keyring lease_store lifering member
     message messenger metrics monitor operation options placement ring ring_client routing testing transport weight)
   list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/${header}.hpp)
 endforeach()
@@ -59,6 +59,9 @@ if(LIFERING_CONTROL)
 endif()
 if(LIFERING_COMPAT)
   add_subdirectory(compat)
+endif()
+if(LIFERING_OWNERSHIP)
+  add_subdirectory(ownership)
 endif()
 if(LIFERING_SHARDS)
   add_subdirectory(shards)

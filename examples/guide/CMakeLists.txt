@@ -19,8 +19,8 @@ guide_program(route_tenants LINKS lifering::balancer)
 guide_program(pins)
 
 # ownership.md
-if(LIFERING_SHARDS)
-  guide_program(hold_tenants LINKS lifering::shards)
+if(LIFERING_OWNERSHIP)
+  guide_program(hold_tenants LINKS lifering::ownership)
 endif()
 
 # clients.md

@@ -25,5 +25,5 @@ target_compile_features(tenant_service_protocol PUBLIC cxx_std_20)
 target_include_directories(tenant_service_protocol SYSTEM PUBLIC ${out})
 target_link_libraries(tenant_service_protocol PUBLIC PkgConfig::lifering_grpc)
 
-lifering_program(tenant_service SOURCES tenant_service.cpp LINKS tenant_service_protocol lifering::shards)
+lifering_program(tenant_service SOURCES tenant_service.cpp LINKS tenant_service_protocol lifering::control lifering::postgres)
 target_include_directories(tenant_service PRIVATE ..)

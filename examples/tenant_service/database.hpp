@@ -21,6 +21,7 @@ class database {
 
   /// Returns the first column of the statement's first row, or nothing if there is no row. The
   /// first parameter chooses the connection. Throws std::runtime_error if the statement fails.
+  /// The statement must be idempotent, because it is repeated once if the connection breaks.
   std::optional<std::string> query(const char* statement,
                                    const std::vector<std::string>& parameters) {
     std::vector<const char*> values;
@@ -29,14 +30,15 @@ class database {
 
     auto& [mutex, connection] = pool_[std::hash<std::string>()(parameters.at(0)) % pool_.size()];
     const std::lock_guard lock(mutex);
-    if (PQstatus(connection.get()) != CONNECTION_OK)
-      connection.reset(PQconnectdb(address_.c_str()));
-    if (PQstatus(connection.get()) != CONNECTION_OK)
-      throw std::runtime_error(PQerrorMessage(connection.get()));
-    const std::unique_ptr<PGresult, decltype(&PQclear)> rows(
-        PQexecParams(connection.get(), statement, static_cast<int>(values.size()), nullptr,
-                     values.data(), nullptr, nullptr, 0),
-        PQclear);
+    std::unique_ptr<PGresult, decltype(&PQclear)> rows(nullptr, PQclear);
+    // After a restart of the server, a connection turns out to be broken only when it is used.
+    for (int attempt = 0; attempt < 2; ++attempt) {
+      if (PQstatus(connection.get()) != CONNECTION_OK) connection.reset(connect());
+      if (PQstatus(connection.get()) != CONNECTION_OK) break;
+      rows.reset(PQexecParams(connection.get(), statement, static_cast<int>(values.size()), nullptr,
+                              values.data(), nullptr, nullptr, 0));
+      if (PQstatus(connection.get()) == CONNECTION_OK) break;
+    }
     if (PQresultStatus(rows.get()) != PGRES_TUPLES_OK)
       throw std::runtime_error(PQerrorMessage(connection.get()));
     if (PQntuples(rows.get()) == 0) return std::nullopt;
@@ -44,6 +46,14 @@ class database {
   }
 
  private:
+  /// Without these timeouts, a server that has vanished would hold a call up for many minutes.
+  PGconn* connect() const {
+    const char* const names[] = {"connect_timeout",     "tcp_user_timeout", "keepalives_idle",
+                                 "keepalives_interval", "dbname",           nullptr};
+    const char* const values[] = {"2", "4000", "2", "1", address_.c_str(), nullptr};
+    return PQconnectdbParams(names, values, 1);
+  }
+
   struct slot {
     std::mutex mutex;
     std::unique_ptr<PGconn, decltype(&PQfinish)> connection{nullptr, PQfinish};

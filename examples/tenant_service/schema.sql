@@ -1,5 +1,5 @@
 CREATE TABLE tenants (
   name  text PRIMARY KEY,
-  epoch bigint NOT NULL,  -- Raised by each acquire. A write must name the current epoch.
+  token bigint NOT NULL,  -- The fencing token of the latest holder. A write must name it.
   items text NOT NULL     -- One item on each line.
 );

@@ -1,9 +1,9 @@
 // A gRPC service that keeps each tenant's state in memory, on one instance at a time, and stores it
 // in PostgreSQL. Any instance accepts any call. README.md in this folder says how to run it.
 //
-// lifering says which instance holds a tenant. The epoch in the tenant's row covers the case that
-// no lease can: an instance that stalls just before a write, and goes on after it has been
-// replaced.
+// lifering says which instance holds a tenant, by leases in the same database. The fencing token in
+// the tenant's row covers the case that no lease can: an instance that stalls just before a write,
+// and goes on after it has been replaced.
 #include <grpcpp/grpcpp.h>
 
 #include <charconv>
@@ -12,6 +12,7 @@
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/postgres.hpp>
 #include <memory>
 #include <mutex>
 #include <set>
@@ -32,15 +33,14 @@ using namespace std::chrono_literals;
 
 constexpr const char* usage =
     R"(usage: tenant_service NAME GOSSIP_IP:PORT GRPC_IP:PORT DATABASE [SEED...] [OPTION...]
-  DATABASE    a connection string of libpq, such as "host=db dbname=shop"
-  --expect N  how many instances found a new cluster; more than half of all (default 2)
-  --lease MS  how long an instance may be silent before it loses its tenants (default 2400)
+  DATABASE        a connection string of libpq, such as "host=db dbname=shop"
+  --control ADDR  serve /ready, /metrics and the lifering command at IP:PORT or a path
+  --lease MS      how long an instance may be silent before it loses its tenants (default 4000)
 If LIFERING_KEY_FILE names a key file, lifering's traffic is encrypted with it. gRPC is not.
 )";
 
 /// What an instance has in memory for a tenant that it holds.
 struct tenant {
-  std::string epoch;  ///< The epoch that our acquire has written to the tenant's row.
   std::mutex mutex;
   std::set<std::string> items;
 };
@@ -49,21 +49,16 @@ tenant& tenant_of(const lifering::tenure& held) {
   return *held.get<std::shared_ptr<tenant>>();
 }
 
-/// Raises the tenant's epoch, which shuts out all earlier holders, and loads its items.
+/// Writes our fencing token to the tenant's row, which shuts out all earlier holders, and loads its
+/// items. That write is conditional too, so an instance that stalls here can't shut out a
+/// successor.
 void load(database& db, const lifering::tenure& held) {
-  // Raising the epoch is a write too, so it is conditional as well. Otherwise an instance that
-  // stalled here could shut out its successor. The epoch is read before the check of valid(), so
-  // it can't be a successor's.
-  const auto seen =
-      db.query("SELECT epoch FROM tenants WHERE name = $1", {held.key()}).value_or("0");
-  if (!held.valid()) throw std::runtime_error("the tenant was lost while it was being loaded");
-  const auto loaded = std::make_shared<tenant>();
-  loaded->epoch = std::to_string(std::stoll(seen) + 1);
   const auto items = db.query(
       "INSERT INTO tenants VALUES ($1, $2, '') ON CONFLICT (name) "
-      "DO UPDATE SET epoch = $2 WHERE tenants.epoch = $3 RETURNING items",
-      {held.key(), loaded->epoch, seen});
-  if (!items) throw std::runtime_error("another instance has raised the tenant's epoch");
+      "DO UPDATE SET token = $2 WHERE tenants.token <= $2 RETURNING items",
+      {held.key(), std::to_string(held.fencing_token())});
+  if (!items) throw std::runtime_error("a later holder has acquired the tenant");
+  const auto loaded = std::make_shared<tenant>();
   std::istringstream lines(*items);
   for (std::string item; std::getline(lines, item);)
     loaded->items.insert(item);
@@ -71,26 +66,27 @@ void load(database& db, const lifering::tenure& held) {
 }
 
 /// Writes the tenant's items. Returns false if the database refuses, because another instance has
-/// acquired the tenant since we did.
-[[nodiscard]] bool store(database& db, const lifering::tenure& held) {
+/// acquired the tenant since we did. Throws if the database is down.
+bool store(database& db, const lifering::tenure& held) {
   tenant& state = tenant_of(held);
   const std::lock_guard lock(state.mutex);  // Held during the write, to keep writes in order.
   std::string lines;
   for (const std::string& item : state.items)
     lines += item + '\n';
   return db
-      .query("UPDATE tenants SET items = $3 WHERE name = $1 AND epoch = $2 RETURNING name",
-             {held.key(), state.epoch, lines})
+      .query("UPDATE tenants SET items = $3 WHERE name = $1 AND token = $2 RETURNING name",
+             {held.key(), std::to_string(held.fencing_token()), lines})
       .has_value();
 }
 
-/// No `lose` handler is needed, because a tenant has no job to stop, and lifering drops its state.
+/// A tenant has no job to stop, so `lose`, `pause` and `resume` have nothing to do. Giving the last
+/// two keeps the tenants in memory while the database restarts. A `release` that throws is
+/// repeated; one that is refused has nothing left to store.
 lifering::ownership_handlers handlers_for(database& db) {
   return {.acquire = [&db](const lifering::tenure& held) { load(db, held); },
-          .release =
-              [&db](const lifering::tenure& held) {
-                if (!store(db, held)) throw std::runtime_error("the tenant's epoch is out of date");
-              }};
+          .release = [&db](const lifering::tenure& held) { store(db, held); },
+          .pause = [](const lifering::tenure&) {},
+          .resume = [](const lifering::tenure&) {}};
 }
 
 class service final : public tenants::Tenants::Service {
@@ -148,7 +144,7 @@ class service final : public tenants::Tenants::Service {
       return {grpc::UNAVAILABLE, error.what()};
     }
     keys_.deactivate(held.key());  // Our copy is out of date, so it must be loaded again.
-    return {grpc::UNAVAILABLE, "the tenant's epoch is out of date"};
+    return {grpc::UNAVAILABLE, "a later holder has acquired the tenant"};
   }
 
   grpc::Status list(const lifering::tenure& held, tenants::ListReply& reply) const {
@@ -172,14 +168,15 @@ struct settings {
   std::vector<std::string> seeds;
 };
 
-/// Serves until SIGTERM or SIGINT. Returns false if the tenants were not handed over in time.
+/// Serves until SIGTERM or SIGINT. Returns false if a tenant was lost, or not handed over in time.
 bool run(settings given) {
   const stop_signals stop;
   database db(given.database_address);
   given.member.phase = lifering::member_phase::joining;  // Holds no tenant before ready().
   lifering::cluster cluster(given.member);
   cluster.start();
-  lifering::ownership keys(cluster, handlers_for(db), given.ownership);
+  lifering::ownership keys(cluster, lifering::postgres_lease_store(given.database_address),
+                           handlers_for(db), given.ownership);
 
   service calls(given.member.name, db, keys);
   int port = 0;
@@ -204,7 +201,7 @@ bool run(settings given) {
 
   stop.wait();
   // The server keeps running while the tenants are stored and handed over, to forward late calls.
-  const auto left = cluster.leave(given.ownership.release_timeout + 15s);
+  const auto left = cluster.leave();
   if (!left) std::cerr << left.message << '\n';
   server->Shutdown();
   return static_cast<bool>(left);
@@ -216,7 +213,6 @@ settings read_settings(const std::vector<std::string>& words) {
   result.member.name = words[0];
   result.member.bind = words[1];
   result.member.keys = keys_from_environment();
-  result.member.bootstrap_expect = 2;
   result.ownership.idle_timeout = 10min;
   const auto address = lifering::endpoint::parse(words[2]);
   if (!address) throw std::runtime_error(words[2] + " is no IP:PORT");
@@ -228,15 +224,17 @@ settings read_settings(const std::vector<std::string>& words) {
       result.seeds.push_back(word);
       continue;
     }
-    if (word != "--expect" && word != "--lease")
-      throw std::runtime_error(word + " is unknown; use --expect or --lease");
-    unsigned number = 0;
     const std::string text = ++i < words.size() ? words[i] : "";
+    if (word == "--control") {
+      result.member.control = text;
+      continue;
+    }
+    if (word != "--lease") throw std::runtime_error(word + " is unknown; use --control or --lease");
+    unsigned number = 0;
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-    if (error != std::errc{} || *end != '\0' || number == 0)
-      throw std::runtime_error(word + " takes a whole number from 1, not \"" + text + '"');
-    if (word == "--expect") result.member.bootstrap_expect = number;
-    if (word == "--lease") result.ownership.lease = std::chrono::milliseconds(number);
+    if (error != std::errc{} || *end != '\0')
+      throw std::runtime_error(word + " takes a whole number, not \"" + text + '"');
+    result.ownership.lease = std::chrono::milliseconds(number);
   }
   return result;
 }

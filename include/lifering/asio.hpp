@@ -46,6 +46,7 @@
 #include <lifering/message.hpp>
 #include <lifering/operation.hpp>
 #include <memory>
+#include <optional>
 #include <string>
 #include <type_traits>
 #include <utility>
@@ -84,9 +85,22 @@ LIFERING_API async_detail::request<result<member_names>> agreed_request(
 LIFERING_API async_detail::request<result<>> reliable_request(cluster& member, std::string to,
                                                               std::string payload);
 LIFERING_API async_detail::request<result<query_result>> query_request(
-    cluster& member, question asked, std::chrono::milliseconds timeout);
+    const cluster& member, question asked, std::chrono::milliseconds timeout);
 
 }  // namespace lifering::cluster_detail
+
+namespace lifering {
+class ownership;
+struct entry;
+}  // namespace lifering
+
+namespace lifering::ownership_detail {
+
+LIFERING_API async_detail::request<result<entry>> enter_request(
+    ownership& keys, std::string key, std::optional<std::chrono::milliseconds> timeout);
+LIFERING_API const cluster& cluster_of(const ownership& keys) noexcept;
+
+}  // namespace lifering::ownership_detail
 
 namespace lifering::async_detail {
 
@@ -246,6 +260,19 @@ auto async_query(cluster& member, question asked, std::chrono::milliseconds time
 template <class Token>
 auto async_query(cluster& member, question asked, Token&& token) {
   return async_query(member, std::move(asked), default_timeout, std::forward<Token>(token));
+}
+
+/// Asynchronous ownership::enter(), of <lifering/ownership.hpp>. Completes with `result<entry>`.
+template <class Token>
+auto async_enter(ownership& keys, std::string key, std::optional<std::chrono::milliseconds> timeout,
+                 Token&& token) {
+  return async_detail::initiate(ownership_detail::cluster_of(keys),
+                                ownership_detail::enter_request(keys, std::move(key), timeout),
+                                std::forward<Token>(token));
+}
+template <class Token>
+auto async_enter(ownership& keys, std::string key, Token&& token) {
+  return async_enter(keys, std::move(key), std::nullopt, std::forward<Token>(token));
 }
 
 }  // namespace lifering

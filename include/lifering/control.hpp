@@ -7,7 +7,7 @@
 // serve the same routes from an HTTP server of your own (see control::handler). The routes are:
 //
 //     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready  /status  /why?target=  /keys
-//          /services  /ring/table
+//          /services  /ring/table  /held
 //     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=  /keys/rotate  /phase
 //          /force-quorum
 //

@@ -8,9 +8,12 @@
 //     });
 #pragma once
 
+#include <chrono>
+#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <lifering/cluster.hpp>
+#include <lifering/message.hpp>
 #include <lifering/metrics.hpp>
 #include <map>
 #include <optional>
@@ -41,6 +44,27 @@ struct service_report {
   /// returns it.
   result<> handed_over{};
 };
+
+/// One key that a service holds on this member, as `lifering held` shows it.
+struct held_key {
+  std::string key;                  ///< The key.
+  std::string stage;                ///< One word, such as "acquiring", "active" or "releasing".
+  std::chrono::milliseconds age{};  ///< The time since one of its handlers began or ended.
+  std::size_t guards = 0;           ///< The requests that are working on it.
+  bool is_stuck = false;            ///< One of its handlers is running past its deadline.
+};
+
+/// The keys that one service holds on this member; see extension::add_key_lister().
+struct held_keys {
+  std::string service;           ///< The name of the service.
+  std::size_t total = 0;         ///< How many keys it holds.
+  std::vector<held_key> keys{};  ///< Some of them. Those that need attention come first.
+};
+
+/// The entry of member::services by which a member asks for a default ring. Its value is the name
+/// of that ring; see extension::default_ring(). Names that begin with "lifering." are reserved for
+/// such entries, and the control address doesn't offer them as rings.
+inline constexpr std::string_view default_ring_service = "lifering.default-ring";
 
 /// What a member asks of the services that are built on it; see extension::on_command().
 enum class service_command : std::uint8_t {
@@ -77,6 +101,18 @@ class LIFERING_API extension {
   /// Whether `options::warm_up` is still raising our weight. Takes no lock.
   bool warming_up() const noexcept;
 
+  /// The ring by which the application places its keys, which the balancer and the control address
+  /// follow. That is the named ring that at least half of the members which take keys ask for, in
+  /// `default_ring_service`. Otherwise the name is empty, which means the main ring. So a single
+  /// new member doesn't redirect everybody's clients. The time is linear in the number of members.
+  std::string default_ring() const;
+
+  // Other members.
+
+  /// Sends a question as messenger::query() does, but doesn't wait, and ignores the replies. Unlike
+  /// a message, it is repeated if it is lost, and the application's listeners don't see it.
+  void tell(question asked, std::chrono::milliseconds timeout) const;
+
   // Readiness and leaving.
 
   /// Replaces the report of the service with this name, or withdraws it if `report` is empty.
@@ -106,6 +142,13 @@ class LIFERING_API extension {
   /// Calls all collectors, and returns their metrics and those of pins and claims, sorted by name.
   /// If a collector throws, so does this function.
   std::vector<metric> service_metrics() const;
+
+  /// Registers a function that lists at most `limit` of the keys that a service holds. It is called
+  /// by list_held_keys(), on that caller's thread.
+  listener add_key_lister(std::function<held_keys(std::size_t limit)> list) const;
+
+  /// Calls all these functions, for GET /held.
+  std::vector<held_keys> list_held_keys(std::size_t limit) const;
 
   /// Writes a line to this member's log, if its level is enabled. Never waits for the log's sink.
   void log(log_level level, std::string_view line) const;

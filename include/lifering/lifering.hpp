@@ -1,5 +1,5 @@
 // All of lifering, except <lifering/asio.hpp> and <lifering/testing.hpp>. The headers of compat,
-// balancer, control and shards are included if your program links those libraries.
+// balancer, control, ownership and shards are included if your program links those libraries.
 //
 // Most programs need only <lifering/cluster.hpp>, and those without a network <lifering/ring.hpp>.
 #pragma once
@@ -13,6 +13,7 @@
 #include <lifering/extension.hpp>
 #include <lifering/hash.hpp>
 #include <lifering/keyring.hpp>
+#include <lifering/lease_store.hpp>
 #include <lifering/member.hpp>
 #include <lifering/message.hpp>
 #include <lifering/messenger.hpp>
@@ -41,8 +42,18 @@
 #include <lifering/control.hpp>
 #endif
 
+// Likewise for lifering::ownership and its stores.
+#if defined(LIFERING_OWNERSHIP)
+#include <lifering/ownership.hpp>
+#endif
+#if defined(LIFERING_KUBERNETES)
+#include <lifering/kubernetes.hpp>
+#endif
+#if defined(LIFERING_POSTGRES)
+#include <lifering/postgres.hpp>
+#endif
+
 // Likewise for lifering::shards, which includes Asio.
 #if defined(LIFERING_SHARDS)
-#include <lifering/ownership.hpp>
 #include <lifering/shards.hpp>
 #endif

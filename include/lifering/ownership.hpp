@@ -1,7 +1,7 @@
 // Holding a key on one member at a time: a tenant with state in memory, an open file, a running
-// job. Link lifering::shards.
+// job. Link lifering::ownership, and the target of your store; see <lifering/lease_store.hpp>.
 //
-//     lifering::ownership tenants(cluster, {
+//     lifering::ownership tenants(cluster, lifering::postgres_lease_store("host=db dbname=shop"), {
 //         .acquire = [&](const lifering::tenure& held) { held.state() = load(held.key()); },
 //         .release = [&](const lifering::tenure& held) { store(held.get<tenant>()); },
 //         .lose = [&](const lifering::tenure& held) { /* Stop its work. Don't write. */ }});
@@ -18,50 +18,42 @@
 //     const auto left = cluster.leave();
 //
 // The members that have an `ownership` object of the same name form a *group*. Keys are hashed into
-// shards, and each shard is assigned to one member. That member holds keys only while it has a
-// *lease*, which a majority of the group renews by answering its pings. A member takes shards in
-// proportion to its weight while its phase is `serving`. Ask enter() where a key is. Once moves
-// have ended, the named ring `cluster.ring(name)` names the same member.
+// shards. The group's ring says where a shard belongs, by the members' weights, pins and claims. A
+// *lease* in a store that you already run says who may hold it. Each member renews its own lease
+// three times in every lease period. The members need no majority, and no port of their own.
 //
 // Guarantees:
-//   - Two members never have a valid tenure of one key at the same moment. This holds in crashes,
-//     pauses, partitions of any length, one-way links and behind firewalls that reject, whatever
-//     gossip believes. Clocks need not agree; their rates must only differ by less than 6 %.
-//   - In a planned move (a join, leave, drain or change of weight) the key's guards end first, then
-//     `release` runs to its end, and only then can `acquire` begin on the next holder. Requests
-//     wait meanwhile. cluster::leave(), cluster::agreed() after drain(), `lifering drain --wait`
-//     and `lifering rolling` wait for the releases.
-//   - A member that can't renew its lease loses all its keys. Its tenures become invalid by its own
-//     clock, and `lose` is called, an eighth of a lease before another member can acquire them.
-//   - Only a majority of the group serves. Of two equal halves, the one with the member that has
-//     been in the group longest serves. The majority is counted among the current members, so a
-//     group may shrink to one member by leaves, or to two by one failure after the other.
-//   - With the default options, the keys of a member can be acquired again about 2.6 s after its
-//     process was killed, and 3 to 4 s after it froze or was cut off. A member that comes back
-//     joins again by itself. A broken link between two members is bridged by a third.
+//   - Two members never have a valid tenure of one key at the same moment, as long as the store
+//     keeps what it has acknowledged and the rates of the members' clocks differ by less than 6 %.
+//     That holds through crashes, pauses and partitions, whatever gossip believes.
+//   - Any number of members may fail, and any one that reaches the store goes on. The keys of a
+//     member that has crashed, frozen or lost the store move within one and a half of its leases.
+//   - In a planned move the key's guards end first, then `release` runs to its end, and only then
+//     can `acquire` begin on the next holder. A few shards move at a time, and a request waits only
+//     for its own. cluster::leave(), cluster::agreed() after drain(), `lifering drain --wait` and
+//     `lifering rolling` wait for the releases, and leave() fails if a key was lost.
+//   - A member whose lease runs out stops by its own clock, before another takes over: its tenures
+//     become invalid, and `lose` is called, or `pause` if you have given that handler.
+//   - A new member waits for the longest lease in the group before it takes shards, and GET /ready
+//     fails until then.
+//   - A member that for 15 s reaches fewer than half of the group by gossip hands its keys to
+//     better-connected members, if there are any. A member that has crashed twice in a quarter of
+//     an hour gets no keys until it has run twice as long as before, for 10 minutes at most, unless
+//     most of the group is in that state.
 //
 // Limits:
-//   - A process can stall between its check of valid() and its write, for any length of time. It
-//     then writes, and gets its `lose`, after another member has acquired the key. Only the system
-//     that you write to can stop that. Let `acquire` raise an epoch in the key's record there, and
-//     make every write conditional on that epoch, as examples/tenant_service does.
-//   - After `lose`, what the member had not stored is gone. A network outage or a pause of more
-//     than half the lease can cause that, even if no other member takes over.
-//   - Two groups can be founded apart, and each then holds all keys until they meet. Members found
-//     a group when they find none, so a process that starts while it is cut off founds its own. Set
-//     the cluster's `options::bootstrap_expect` to prevent that: a group is then founded only by
-//     that many members together. More than half of your members is enough unless that many
-//     processes start while they are all cut off from a running group. The full number always is.
-//   - If the majority is lost, nobody serves until it is back. If its processes have died, the
-//     group is founded again as soon as every one of them has been restarted at its old address,
-//     under the same rule of `bootstrap_expect`. If they won't come back, see
-//     ownership::force_quorum().
-//   - Run at least three members. Of two, the younger one stops serving when the older one fails.
-//   - While a member doesn't answer but has not yet been removed, no planned move proceeds.
-//
-// The members connect to each other over TCP, on a port of their own (see
-// `ownership_options::bind`), which suits groups of up to about a hundred. The cluster's keyring
-// and `allow` list apply.
+//   - While the store is down, every key waits. An outage of more than half a lease can end all
+//     tenures, and what they had not stored is then gone, unless you give `pause` and `resume`.
+//     A member that has to end during an outage loses its keys either way. Members stay ready.
+//   - A store that is wiped, restored from a backup, or replaced by a replica that lagged has
+//     broken its promise. The members notice that, log an error and recover by themselves. But all
+//     keys may be lost, and for up to a lease a key may have two holders. A member that was paused
+//     or cut off may even resume with stale state until the others notice it, in about a lease.
+//   - A process can stall between its check of valid() and its write, for any length of time. Only
+//     the system that you write to can refuse that write; see tenure::fencing_token().
+//   - Members that use different stores exclude each other only if they meet by gossip. The newer
+//     ones then take nothing, and say why. So to change the store, `shard_bits`, the group's name
+//     or the cluster's id, stop all members first. All other options may differ between members.
 #pragma once
 
 #include <any>
@@ -69,10 +61,11 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/lease_store.hpp>
 #include <memory>
 #include <optional>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <type_traits>
@@ -80,23 +73,38 @@
 
 namespace lifering {
 
-namespace shards::detail {
+namespace ownership_detail {
 struct holding;
-class ownership_engine;
-}  // namespace shards::detail
+struct access;
+class shell;
+}  // namespace ownership_detail
 
-/// One unbroken holding of one key by this process, from the start of `acquire` to the end of
-/// `release`, or until the key is lost. Copies are cheap and refer to the same holding. They may be
-/// kept for any time, used on any thread, and don't delay a release.
+/// One holding of one key by this process, from the start of `acquire` to the end of `release`, or
+/// until the key is lost. Copies are cheap and refer to the same holding. They may be kept for any
+/// time, used on any thread, and don't delay a release.
 class LIFERING_API tenure {
  public:
   /// The key. The reference is valid while a copy of this tenure lives.
   const std::string& key() const noexcept;
 
-  /// Whether this process still holds the key, so that no other does. Once false, it stays false.
-  /// It compares the lease with a clock that also counts the time in which the host was suspended,
-  /// so it is right at once after a pause. Takes no lock.
+  /// Whether this process holds the key now, so that no other does. Once false, it stays false,
+  /// unless `resume` is called. The tenure of a guard also becomes invalid when the guard has
+  /// outlasted `release_timeout`. The function reads a clock that counts the time in which the host
+  /// was suspended, so it is right at once after a pause. Takes no lock.
   bool valid() const noexcept;
+
+  /// A number that is greater than that of every earlier tenure of this key, on any member. It is
+  /// between 1 and 2^63, so it fits a signed 64-bit column. Let `acquire` write it to the key's
+  /// record unless that has a greater one, and make every later write conditional on it. The
+  /// database then refuses a former holder that has stalled. Tokens begin at the wall clock's time,
+  /// so they also rise over a loss of the store, as far as the members' clocks agree.
+  std::uint64_t fencing_token() const noexcept;
+
+  /// Is told to stop when the key has to go or is lost, or when a handler has missed its deadline.
+  /// A stream or another long request must watch it, and end its guard; its client then connects to
+  /// the next holder. The tenure may still be valid. It is not told of a `pause`. Stop callbacks
+  /// run on a thread of the handlers, and must not block.
+  std::stop_token stop_token() const noexcept;
 
   /// A place for your state of the key, so that you need no table of your own. Assign it in
   /// `acquire`, and only read it afterwards. It is destroyed with the last tenure or guard, so a
@@ -112,21 +120,23 @@ class LIFERING_API tenure {
 
  private:
   friend class guard;
-  friend class shards::detail::ownership_engine;
-  explicit tenure(std::shared_ptr<shards::detail::holding> held) : held_(std::move(held)) {}
+  friend struct ownership_detail::access;
+  tenure() = default;
 
-  std::shared_ptr<shards::detail::holding> held_;
+  std::shared_ptr<ownership_detail::holding> held_;
+  bool is_of_guard_ = false;
 };
 
 /// A request's permission to work on a key. While it lives, the key's `release` waits, for at most
-/// `ownership_options::release_timeout`. It can't prevent `lose`, so check `guard->valid()` before
-/// you write or answer. A key may have many guards at once; they don't exclude each other.
+/// `ownership_options::release_timeout`. It can't prevent `lose`, so check `guard->valid()` after
+/// you have changed the state and before you answer. A key may have many guards at once; they don't
+/// exclude each other.
 ///
 /// A guard may be moved to another thread, and may outlive the `ownership` object.
 class LIFERING_API guard {
  public:
   /// An empty guard.
-  guard() noexcept : tenure_(nullptr) {}
+  guard() noexcept = default;
   /// Takes over from `other`, which becomes empty.
   guard(guard&& other) noexcept = default;
   /// Ends this guard, and takes over from `other`.
@@ -145,8 +155,7 @@ class LIFERING_API guard {
   const tenure* operator->() const noexcept { return &tenure_; }
 
  private:
-  friend class shards::detail::ownership_engine;
-  explicit guard(tenure entered) noexcept : tenure_(std::move(entered)) {}
+  friend struct ownership_detail::access;
 
   tenure tenure_;
 };
@@ -157,14 +166,15 @@ struct entry {
   lifering::guard guard{};
   /// Otherwise the member to forward the request to, which must call enter() in turn. If it doesn't
   /// answer, call enter() again: that waits while the holder is known to be unreachable.
-  std::optional<member> holder{};
+  std::shared_ptr<const member> holder{};
 };
 
-/// One of the application's three handlers. Assign a function of either form:
+/// One of the application's handlers. Assign a function of either form:
 ///   - `void(const tenure&)` may block, and has finished when it returns;
 ///   - `void(const tenure&, key_handler::completion done)` has finished when it has returned and
 ///     `done` has been called, which may happen later and on any thread.
-/// A handler fails by throwing, or by passing an error to `done`. Failures are logged and counted.
+/// A handler fails by throwing, or by passing an error to `done`. Failures are counted, and logged
+/// at a bounded rate.
 class key_handler {
  public:
   /// Reports the end of a handler. Copies share one call: only the first counts, and if all copies
@@ -180,8 +190,8 @@ class key_handler {
     std::function<void(result<>)> report_;
   };
 
-  /// A handler that does nothing.
-  key_handler() : key_handler([](const tenure&) {}) {}
+  /// No handler, which succeeds at once.
+  key_handler() = default;
 
   /// A handler that has finished when it returns.
   template <class Function>
@@ -197,7 +207,7 @@ class key_handler {
       : function_(std::move(function)) {}
 
  private:
-  friend class shards::detail::ownership_engine;
+  friend struct ownership_detail::access;
   std::function<void(const tenure&, completion)> function_;
 };
 
@@ -208,68 +218,89 @@ class key_handler {
 /// the requests for its own key and, during a move, those for the other keys of its shard. It never
 /// delays leases or gossip. A handler may call any function of `ownership` but the destructor,
 /// though enter() for its own key would only wait for its timeout.
+///
+/// Every handler has a deadline; see `ownership_options`. If it misses that, its tenure ends, its
+/// stop token is told to stop, and its shard may move. The key counts as *stuck* until the handler
+/// finishes: the log and `lifering status` name it, and this member refuses its requests.
 struct ownership_handlers {
   /// Loads the key's state or starts its job. It runs at the key's first request on this member, or
-  /// without one after keep_active(). Requests wait for it. If it fails, the waiting requests get
-  /// its error, neither `release` nor `lose` follows, and the next request tries again. The code of
-  /// an exception is that of a std::system_error, and otherwise std::errc::io_error.
+  /// without one after keep_active(). Requests wait for it. If it fails, neither `release` nor
+  /// `lose` follows, and requests get its error for a pause, which grows from 50 ms to 2 s while it
+  /// keeps failing. The code of an exception is that of a std::system_error, and otherwise
+  /// std::errc::io_error.
   key_handler acquire{};
 
-  /// Stores the key's state or stops its job. It runs after the key's last guard has ended. No
-  /// other member acquires the key before it has finished, as long as tenure::valid() is true.
+  /// Stores the key's state or stops its job. It runs after the key's last guard has ended or has
+  /// become invalid. No other member acquires the key before it has finished, as long as
+  /// tenure::valid() is true. If it fails, it is called again, until `release_timeout` has passed.
   key_handler release{};
 
   /// Says that another member may hold the key already. Drop the state and stop the job, quickly,
   /// and don't write. It is called in place of `release`, without waiting for guards. It is also
-  /// called after a `release` that has failed, or during which the key was lost.
+  /// called after a `release` that has never succeeded, or during which the key was lost.
   ///
-  /// If the key is lost while its `acquire` or `release` is running, tenure::valid() becomes false
-  /// at once, but `lose` waits for its turn. So a handler that takes long should check valid().
+  /// If the key is lost while another of its handlers is running, tenure::valid() becomes false at
+  /// once, but `lose` waits for its turn. So a handler that takes long should check valid().
   key_handler lose{};
+
+  /// If you give `pause` or `resume`, keys outlast an outage of the store and a pause of this
+  /// process. `pause` is then called in place of `lose` when the lease runs out. Stop the job and
+  /// don't write, but keep the state. Requests wait. An application without jobs has nothing to do
+  /// here, and gives two empty functions.
+  key_handler pause{};
+
+  /// Follows `pause` if the lease is renewed and no other member has held the key meanwhile. The
+  /// tenure is valid again, with the same fencing token. Otherwise `lose` follows `pause`, which
+  /// can take until this member reaches the store again. `lose` also follows if either of the two
+  /// fails.
+  key_handler resume{};
 };
 
-/// The options of an `ownership` object. All members of a group must have the same `name`,
-/// `shard_bits`, `lease` and `trust_closed_port`.
+/// The options of an `ownership` object. All members of a group must have the same `name` and
+/// `shard_bits`. The others may differ, so a rollout can change them.
 struct LIFERING_API ownership_options {
-  /// The name of the group, 1 to 64 bytes. The member publishes its address under this name in
-  /// member::services. Members that don't are no part of the group, and nobody waits for them.
+  /// The name of the group and of its named ring, 1 to 64 bytes. One store can keep the leases of
+  /// many groups and clusters. The member publishes up to three entries in member::services, which
+  /// take about 110 bytes and three times the name.
   std::string name = "ownership";
 
-  /// The `IP:PORT` on which to listen for the other members. Empty means the cluster's IP address
-  /// and its port plus 1000, so 8946 by default, or any free port if the cluster's port is 0. A
-  /// second group, or a cache, in the same process needs another port.
-  std::string bind{};
-
-  /// The `IP:PORT` at which the other members reach `bind`, if that differs, as behind NAT.
-  std::string advertise{};
-
-  /// The base-2 logarithm of the number of shards, 1 to 16. The keys of a shard move together.
+  /// The base-2 logarithm of the number of shards, 1 to 16. The keys of a shard move together, also
+  /// for a pin or the balancer. Allow about 100 shards for each member of the largest group that
+  /// you expect. A member takes nothing while the running members have another value.
   unsigned shard_bits = 10;
 
-  /// How long a majority's answer to a ping lets this member hold keys. It pings four times in this
-  /// period. A longer lease survives longer pauses and outages, but the keys of a failed member
-  /// have no holder for that long. 100 ms to 1 min.
-  std::chrono::milliseconds lease{2400};
+  /// How long an acknowledged write to the store lets this member hold keys. A longer lease
+  /// survives longer pauses and outages, but the keys of a failed member have no holder for that
+  /// long, and a new member waits that long. 100 ms to 1 min.
+  std::chrono::milliseconds lease{4000};
 
-  /// How long a key that has to go may take for it: for a running `acquire`, its guards and its
-  /// `release` together. After that the key is lost, and its shard moves anyway when `lose` has
-  /// finished or an eighth of a lease has passed. 1 ms to 1 h. If releases can take more than 7 s,
-  /// give cluster::leave() a longer timeout than its default.
-  std::chrono::milliseconds release_timeout{30000};
+  /// How long a key that has to go waits for its guards, and for a running `acquire`. The guards
+  /// then become invalid, and `release` runs. That has the same time again, for all its attempts,
+  /// after which the key is lost. 1 ms to 1 h.
+  ///
+  /// cluster::leave() waits for three quarters of its timeout, so give it at least three times this
+  /// value. The defaults fit each other, and fit into the 30 s of grace that Kubernetes grants.
+  std::chrono::milliseconds release_timeout{8000};
+
+  /// How long one call of `acquire`, `lose`, `pause` or `resume` may take. 1 ms to 1 h.
+  std::chrono::milliseconds handler_timeout{30000};
 
   /// A key that has had no guard for this long is released, after at most half as long again. Its
-  /// next request acquires it anew. 10 ms to 1 year, or 0 for never.
+  /// next request acquires it anew. If that `release` fails, its deadline begins only when the key
+  /// is needed, so an outage of your database loses no idle key. 10 ms to 1 year, or 0 for never.
   std::chrono::milliseconds idle_timeout{0};
 
-  /// Takes a refused connection as proof that a member's process is gone. Its keys then move in
-  /// about a second instead of a lease, and either of two members survives the other's crash. Set
-  /// it only if no firewall or proxy between the members ever rejects a connection, because that
-  /// would give two holders.
-  bool trust_closed_port = false;
-
-  /// How many calls of `acquire` and `release` may block at once; further calls wait for a thread.
-  /// `lose` has as many threads of its own. They are started when needed. 1 to 10,000.
+  /// How many calls of `acquire` may be under way at once; further calls wait for their turn. As
+  /// many calls of `release` may be under way beside them, and as many of `lose`. Threads are
+  /// started when they are needed, and end when they are idle. 1 to 10,000.
   unsigned threads_max = 256;
+
+  /// Makes the group's ring the cluster's *default ring*, as soon as half of the serving members
+  /// ask for that. lifering::balancer then moves held keys, and `lifering owner`, `lifering pin`
+  /// and outside clients mean the holders unless they name a ring. Set it to false if you use this
+  /// object only for jobs, and route your requests by cluster::owner(). Of two objects in one
+  /// process, the first that asks is the default.
+  bool is_default_ring = true;
 
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;
@@ -278,19 +309,26 @@ struct LIFERING_API ownership_options {
 /// The state of an `ownership` object, and its counters since it was constructed. The control
 /// address shows the same in `lifering status`, in /metrics and on the status page.
 struct ownership_status {
-  bool serving = false;           ///< This member has a lease.
-  bool balanced = false;          ///< The group agrees on its members, and `shards_moving` is 0.
-  std::size_t members = 0;        ///< The members of the group, including this one.
+  bool serving = false;           ///< This member has a lease, and may take shards.
+  bool balanced = false;          ///< It is serving, and holds exactly the shards that it should.
+  std::size_t members = 0;        ///< The members that have a lease in the store, including us.
   std::size_t active_keys = 0;    ///< Keys between the start of `acquire` and their last handler.
-  std::size_t shards = 0;         ///< The shards that are assigned to this member.
+  std::size_t stuck_keys = 0;     ///< Keys with a handler that is running past its deadline.
+  std::size_t shards = 0;         ///< The shards that this member holds.
   std::size_t shards_moving = 0;  ///< Shards that still have to move to this member or away.
   /// The members for which moves are waiting. Our own name stands for our guards and handlers.
   member_names waiting_for{};
+  /// What keeps this member from doing its part, such as the store's error. Empty if nothing does.
+  std::string trouble{};
 
   std::uint64_t acquired = 0;  ///< Calls of `acquire` that have succeeded.
   std::uint64_t released = 0;  ///< Calls of `release` that have succeeded in time.
-  std::uint64_t lost = 0;      ///< Calls of `lose`.
+  std::uint64_t lost = 0;      ///< Keys that were acquired, and have ended without a release.
   std::uint64_t failed = 0;    ///< Calls of any handler that have failed.
+
+  std::uint64_t store_requests = 0;   ///< Calls of the store.
+  std::uint64_t store_errors = 0;     ///< Those of them that have failed.
+  std::uint64_t store_rollbacks = 0;  ///< How often the store has lost acknowledged writes.
 };
 
 /// A short description for logs and test reports. `std::cout << value` prints the same text.
@@ -298,109 +336,87 @@ LIFERING_API std::string to_string(const ownership_options& settings);
 /// A short description for logs and test reports.
 LIFERING_API std::string to_string(const ownership_status& state);
 
+/// Makes a lease store for members on one host, which needs no server. It keeps its records in a
+/// file inside the folder `path`, which it creates, and which must be on a local file system. All
+/// members must run as one user. It takes no lock, so a frozen member holds up nobody. It is
+/// thread-safe. Throws std::system_error with errc::invalid_option if `path` is empty.
+LIFERING_API std::shared_ptr<lease_store> file_lease_store(const std::string& path);
+
 /// This member's part in holding keys. Every function may be called from any thread. Besides the
-/// handlers' threads, the object runs one for leases and moves, "lifering-shards".
+/// handlers' threads, the object runs three: "lifering-lease" calls the store, "lifering-hold"
+/// watches the deadlines, and "lifering-group" follows gossip.
 ///
 /// Functions that take a key throw std::system_error with errc::empty_key if it is empty, and with
-/// errc::message_too_large if it has more than 65535 bytes.
+/// errc::message_too_large if it has more than 65535 bytes. <lifering/asio.hpp> has async_enter().
 class LIFERING_API ownership {
  public:
-  /// How long enter() waits unless you give it a timeout. That outlasts the failure of a member.
-  static constexpr std::chrono::milliseconds default_wait{5000};
+  /// How long enter() waits unless you give it a timeout. With the default lease, that outlasts the
+  /// failure of a member.
+  static constexpr std::chrono::milliseconds default_wait{7000};
 
-  /// Opens the TCP port and joins the group. The cluster must have been started, and must outlive
-  /// this object. Handlers are called only after the first enter() or keep_active().
+  /// Joins the group, and returns without waiting for the store. The member takes shards, in
+  /// proportion to its weight, while its phase is `serving`. The cluster must have been started,
+  /// and must outlive this object. Handlers are called only after the first enter() or
+  /// keep_active().
   ///
-  /// If there is no group yet, the first enter(), keep_active() or wait_balanced() on any member
-  /// founds it, once that member's phase is no longer `joining`. So if you call cluster::join(), do
-  /// that first. A member that has `options::seeds` and is still alone waits 2 s for them.
-  ///
-  /// Throws std::system_error with errc::invalid_option, invalid_address, address_in_use or
-  /// not_started, or with name_in_use if the member has a service of that name already.
-  ownership(cluster& members, ownership_handlers handlers, ownership_options settings = {});
+  /// Throws std::system_error with errc::invalid_option, also for a null store; not_started;
+  /// service_too_long; or name_in_use if the member has a service of that name already.
+  ownership(cluster& members, std::shared_ptr<lease_store> store, ownership_handlers handlers,
+            ownership_options settings = {});
 
-  /// Releases the keys that are still active, within `release_timeout`, leaves the group, and waits
-  /// for handlers that are blocking. So declare what the handlers use before this object. Calling
-  /// cluster::leave() first is better, because requests are then forwarded instead of failing.
-  /// A handler whose completion is still outstanding then gets no `lose`; its tenure is invalid.
+  /// Releases the keys that are still active, leaves the group, and waits for running handlers. So
+  /// declare what the handlers use before this object. Calling cluster::leave() first is better,
+  /// because requests are then forwarded instead of failing. It gives the remaining keys up when no
+  /// `release` has succeeded for twice `release_timeout`.
   ///
-  /// After cluster::leave() or cluster::stop() the object has left its group for good. To take part
+  /// It doesn't wait for a handler that is stuck. That goes on running, and no `lose` follows it.
+  /// So if a handler can hang, let it share the ownership of what it uses, or end the process.
+  ///
+  /// After cluster::leave() or cluster::stop() the object leaves its group for good. To take part
   /// again after another join, construct a new one.
   ~ownership();
 
   ownership(const ownership&) = delete;
   ownership& operator=(const ownership&) = delete;
 
-  /// Returns a guard for the key, or the member that holds it. For a key that is active here, that
-  /// takes less than 200 ns, allocates nothing, and locks only the key's shard. Otherwise it waits
-  /// while the key is being acquired, released or moved, and while its holder is unreachable. After
-  /// cluster::leave() it still names the members that took over, so that late requests succeed.
+  /// Returns a guard for the key, or the member that holds it. For a key that is active here or
+  /// held elsewhere, that takes about 60 ns, allocates nothing, and locks only the key's shard.
+  /// Otherwise it waits while the key is being acquired, released or moved, and while its holder is
+  /// unreachable. A member without a lease names one that has a lease. After cluster::leave() it
+  /// still names the members that took over, so that late requests succeed.
   ///
-  /// Don't wait in enter() while you keep a guard: a move that waits for that guard would make you
-  /// wait for the timeout. The timeout is 0 to 1 h.
+  /// A request that has a guard may enter other keys, here or on other members. A shard whose
+  /// guards don't end promptly lets requests in again from time to time, so such calls don't block
+  /// a move.
+  ///
+  /// The timeout is up to 1 h. With 0 the call doesn't wait, but still starts `acquire`.
   ///
   /// Errors, after all of which the request may be repeated: errc::timed_out; errc::unreachable if
-  /// at the timeout this member had no majority; errc::busy if 65536 calls are waiting;
-  /// errc::stopped; and the error of a failed `acquire`.
+  /// at the timeout this member had no lease; errc::busy if 65536 calls are waiting; errc::stopped;
+  /// and the error of a failed `acquire`.
   result<entry> enter(std::string_view key, std::chrono::milliseconds timeout = default_wait);
 
-  /// Asynchronous enter(), with the signature `void(result<entry>)`. It takes any completion token
-  /// of Asio, such as a callback or asio::use_awaitable. The handler is posted to its associated
-  /// executor, or else to the cluster's, where it must not block. It can't be canceled.
-  template <class CompletionToken>
-  auto async_enter(std::string key, CompletionToken&& token,
-                   std::chrono::milliseconds timeout = default_wait);
-
-  /// Keeps the key active without requests, for a job or a singleton: whenever its shard is
-  /// assigned to this member, it is acquired at once, and it is never idle. A failed `acquire` is
-  /// repeated after a second. Call this on every member, since it is not passed on. Doesn't wait.
+  /// Keeps the key active without requests, for a job or a singleton: whenever this member holds
+  /// its shard, it is acquired at once, and it is never idle. A failed `acquire` is repeated. Call
+  /// this on every member, since it is not passed on. Doesn't wait.
   void keep_active(std::string_view key);
 
   /// Undoes keep_active(), and releases the key if it is active on this member. Its next request
   /// acquires it anew. Doesn't wait.
   void deactivate(std::string_view key);
 
-  /// Waits until this member has a lease and exactly the shards that it should have. Requests need
-  /// not wait for this, but the next step of a rolling restart should. Errors: timed_out, stopped.
+  /// Waits until this member may take shards, and has exactly those that it should have. Requests
+  /// need not wait for this, but the next step of a rolling restart should. Errors: timed_out, with
+  /// the reason in the message; stopped.
   result<> wait_balanced(std::chrono::milliseconds timeout);
-
-  /// Lets this member, and those that it reaches, go on without a majority that is lost for good.
-  /// `lifering force-quorum` does the same through the control address. Call it on one member, and
-  /// only when you know that the missing processes have ended: if they are merely cut off, both
-  /// sides hold the same keys until they meet. It also founds a group with fewer members than
-  /// `bootstrap_expect`. It does nothing if a majority answers.
-  ///
-  /// Waits as wait_balanced() does, which takes up to three leases.
-  result<> force_quorum(std::chrono::milliseconds timeout = default_timeout);
 
   /// The current state and the counters. The time is linear in the number of shards.
   ownership_status status() const;
 
  private:
-  using callback = std::function<void(result<entry>)>;
-  static void check_key(std::string_view key);
-  void start_enter(std::string_view key, std::chrono::milliseconds timeout, callback done);
+  friend struct ownership_detail::access;
 
-  asio::any_io_executor executor_;
-  std::unique_ptr<shards::detail::ownership_engine> engine_;
+  std::shared_ptr<ownership_detail::shell> shell_;
 };
-
-template <class CompletionToken>
-auto ownership::async_enter(std::string key, CompletionToken&& token,
-                            std::chrono::milliseconds timeout) {
-  check_key(key);
-  auto initiation = [this, timeout](auto handler, const std::string& wanted) {
-    using posted = async_detail::posted_completion<decltype(handler), result<entry>>;
-    auto work = asio::make_work_guard(handler, executor_);
-    auto held = std::make_shared<std::pair<decltype(handler), decltype(work)>>(std::move(handler),
-                                                                               std::move(work));
-    start_enter(wanted, timeout, [held = std::move(held)](result<entry> entered) {
-      asio::post(held->second.get_executor(), posted{std::move(held->first), std::move(entered)});
-      held->second.reset();
-    });
-  };
-  return asio::async_initiate<CompletionToken, void(result<entry>)>(std::move(initiation), token,
-                                                                    std::move(key));
-}
 
 }  // namespace lifering

@@ -1,5 +1,6 @@
 // A network in memory, for testing a service with several members in one process and without
-// sockets. It can partition the members and lose packets.
+// sockets. It can partition the members and lose packets. For <lifering/ownership.hpp> there is a
+// lease store in memory, and a test for a store of your own.
 //
 //     using lifering::testing::eventually;
 //     lifering::testing::network network;
@@ -20,6 +21,7 @@
 #include <chrono>
 #include <functional>
 #include <lifering/config.hpp>
+#include <lifering/lease_store.hpp>
 #include <lifering/options.hpp>
 #include <memory>
 #include <string>
@@ -64,6 +66,54 @@ class LIFERING_API network {
  private:
   const std::shared_ptr<state> state_;
 };
+
+/// A lease store in memory, with outages. Give one object to all members, or give each its own
+/// connect(), so that they can fail apart. Thread-safe.
+class LIFERING_API memory_lease_store final : public lease_store {
+ public:
+  /// An empty store.
+  memory_lease_store();
+  ~memory_lease_store() override;
+
+  /// Another way to the same records. It is down while it or this object has been stopped.
+  std::shared_ptr<memory_lease_store> connect();
+
+  /// From now on all calls fail with errc::unreachable. The records are kept.
+  void stop();
+  /// Ends the outage.
+  void start();
+  /// Erases all records, which a real store must never do.
+  void wipe();
+
+  /// As lease_store::list() describes.
+  result<std::vector<lease_record>> list(const std::string& group,
+                                         std::chrono::milliseconds timeout) override;
+  /// As lease_store::get() describes.
+  result<std::vector<lease_record>> get(const std::string& group,
+                                        const std::vector<std::string>& keys,
+                                        std::chrono::milliseconds timeout) override;
+  /// As lease_store::write() describes.
+  result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
+                                           std::chrono::milliseconds timeout) override;
+  /// As lease_store::erase() describes.
+  result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
+                     std::chrono::milliseconds timeout) override;
+
+ private:
+  struct link;
+  std::shared_ptr<link> link_;
+};
+
+/// Tests whether a store keeps the rules of <lifering/lease_store.hpp>, and returns a message for
+/// each rule that it breaks, so an empty list if it passes. `connect` must return a new client of
+/// the same store each time. The test makes about 2000 calls, on up to four threads, in groups with
+/// random names, and erases its records afterwards. It doesn't restart the store, so it can't tell
+/// whether acknowledged writes are durable.
+///
+///     for (const auto& fault : lifering::testing::check_lease_store([] { return my_store(); }))
+///       std::cerr << fault << '\n';
+[[nodiscard]] LIFERING_API std::vector<std::string> check_lease_store(
+    const std::function<std::shared_ptr<lease_store>()>& connect);
 
 /// Evaluates `condition` every few milliseconds until it is true. Returns false if it is still
 /// false after the timeout. The default is generous, because only a failing test waits that long.

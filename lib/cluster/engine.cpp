@@ -570,7 +570,13 @@ void engine::announce_leave(swim::command_id id, outcome agreement) {
     agreement.reason =
         "the ring without us was not confirmed by " + base::name_list(agreement.lagging);
   }
-  const bool incomplete = agreement.error == errc::timed_out;
+  bool incomplete = agreement.error == errc::timed_out;
+  for (const auto& [name, report] : service_reports()) {
+    if (report.handed_over) continue;
+    agreement.error = report.handed_over.error;
+    agreement.reason = report.handed_over.message + (incomplete ? ", and " + agreement.reason : "");
+    incomplete = true;
+  }
   if (incomplete) log_(log_level::warning, "Leaving, although " + agreement.reason + '.');
   issue(swim::leave_command{new_id(), time_until(leaving_->deadline)},
         [=, this](const swim::completed& done) {

@@ -122,6 +122,11 @@ class engine : public std::enable_shared_from_this<engine> {
   listener on_command(std::function<void(service_command)> obey);
   std::size_t command_services(service_command given) { return command_listeners_.call_all(given); }
   std::vector<metric> service_metrics() const;
+  struct key_listing {
+    std::size_t limit;
+    std::vector<held_keys> found{};
+  };
+  function_table<key_listing&>& key_listers() { return key_listers_; }
   std::vector<rejection> rejections() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
@@ -243,6 +248,7 @@ class engine : public std::enable_shared_from_this<engine> {
   log_queue log_queue_;
 
   function_table<std::vector<metric>&> collectors_;
+  function_table<key_listing&> key_listers_;
   function_table<service_command> command_listeners_;
 
   mutable std::mutex mutex_;  ///< Held to write this group, and to read it off the strand.

@@ -1,5 +1,7 @@
 #include <algorithm>
+#include <lifering/asio.hpp>
 #include <lifering/extension.hpp>
+#include <map>
 
 #include "cluster/claim_change.hpp"
 #include "cluster/request.hpp"
@@ -63,6 +65,26 @@ bool extension::warming_up() const noexcept {
   return engine::of(*cluster_).warming_up();
 }
 
+std::string extension::default_ring() const {
+  std::map<std::string_view, std::size_t> wishes;
+  std::size_t voters = 0;
+  const member_list members = cluster_->members();
+  for (const member& each : members) {
+    if (!each.takes_keys()) continue;
+    ++voters;
+    const auto wish = each.services.find(default_ring_service);
+    if (wish != each.services.end()) ++wishes[wish->second];
+  }
+  for (const auto& [ring, count] : wishes) {
+    if (2 * count >= voters) return std::string(ring);
+  }
+  return {};
+}
+
+void extension::tell(question asked, std::chrono::milliseconds timeout) const {
+  cluster_detail::query_request(*cluster_, std::move(asked), timeout)(nullptr);
+}
+
 void extension::report_service(const std::string& name,
                                std::optional<service_report> report) const {
   engine::of(*cluster_).report_service(name, report);
@@ -90,6 +112,19 @@ std::vector<metric> extension::service_metrics() const {
     add_claim_metrics(each, all);
   std::ranges::stable_sort(all, {}, &metric::name);
   return all;
+}
+
+listener extension::add_key_lister(std::function<held_keys(std::size_t)> list) const {
+  return engine::of(*cluster_).key_listers().add(
+      [list = std::move(list)](engine::key_listing& into) {
+        into.found.push_back(list(into.limit));
+      });
+}
+
+std::vector<held_keys> extension::list_held_keys(std::size_t limit) const {
+  engine::key_listing listing{limit};
+  engine::of(*cluster_).key_listers().call_all(listing);
+  return std::move(listing.found);
 }
 
 void extension::log(log_level level, std::string_view line) const {

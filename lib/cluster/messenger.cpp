@@ -40,7 +40,8 @@ request<result<>> reliable_request(cluster& member, std::string to, std::string 
   return make_request(on, send_step(std::move(to), true, std::move(payload)));
 }
 
-request<result<query_result>> query_request(cluster& member, question asked, milliseconds timeout) {
+request<result<query_result>> query_request(const cluster& member, question asked,
+                                            milliseconds timeout) {
   auto& on = engine::of(member);
   if (is_running(on)) {
     require_fits("question", asked.topic.size() + asked.payload.size(),

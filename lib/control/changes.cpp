@@ -62,10 +62,12 @@ response post_ready(context& on, const request& asked) {
 
 response post_leave(context& on, const request& asked) {
   accept_only(asked, {"timeout_ms"});
-  const auto left = on.cluster.leave(timeout_of(asked));
+  const auto left = on.cluster.leave(asked.query.contains("timeout_ms") ? timeout_of(asked)
+                                                                        : default_leave_timeout);
   // If no peer acknowledged in time, the member has left all the same. That is reported as a
   // success, since repeating the request would change nothing.
-  if (on.cluster.self().state != member_state::left) left.or_throw();
+  if (on.cluster.self().state != member_state::left || left.error == errc::keys_lost)
+    left.or_throw();
   return reply({{"name", monitor(on.cluster).settings().name},
                 {"acknowledged", left.value.acknowledged},
                 {"lagging", left.value.lagging}});

@@ -41,6 +41,7 @@ constexpr route routes[] = {
     {"POST", "/keys/rotate", post_rotate},
     {"POST", "/phase", post_phase},
     {"GET", "/pins", get_pins},
+    {"GET", "/held", get_held},
     {"POST", "/pin", post_pin},
     {"POST", "/unpin", post_unpin},
     {"POST", "/dedicate", post_dedicate},

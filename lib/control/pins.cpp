@@ -1,5 +1,7 @@
-// The routes for pins and dedicated members, and the parameter that selects a named ring.
+// The routes for pins, dedicated members and held keys, and the parameter that selects a named
+// ring.
 #include <algorithm>
+#include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/routing.hpp>
 #include <set>
@@ -13,8 +15,9 @@ namespace {
 std::set<std::string> offered_services(const cluster& of) {
   std::set<std::string> names;
   for (const member& each : of.members()) {
-    for (const auto& [service, address] : each.services)
-      names.insert(service);
+    for (const auto& [service, address] : each.services) {
+      if (!service.starts_with("lifering.")) names.insert(service);
+    }
   }
   return names;
 }
@@ -43,10 +46,14 @@ std::string readable_key(const std::string& key) {
 
 }  // namespace
 
+std::string default_ring_of(const cluster& member) {
+  const std::string& configured = monitor(member).settings().control_ring;
+  return configured.empty() ? extension(member).default_ring() : configured;
+}
+
 std::string ring_name_of(const context& on, const request& asked) {
   const auto given = asked.query.find("ring");
-  if (given == asked.query.end() || given->second.empty())
-    return monitor(on.cluster).settings().control_ring;
+  if (given == asked.query.end() || given->second.empty()) return default_ring_of(on.cluster);
   const auto offered = offered_services(on.cluster);
   if (offered.contains(given->second)) return given->second;
   throw http_error(
@@ -83,6 +90,25 @@ response get_pins(context& on, const request& asked) {
     }
   }
   return reply({{"pins", std::move(rows)}, {"dedicated", dedicated}});
+}
+
+response get_held(context& on, const request& asked) {
+  constexpr std::uint64_t limit_max = 1'000'000;
+  const auto limit = static_cast<std::size_t>(number_of(asked, "limit", 100, limit_max));
+  auto groups = json::array();
+  for (const held_keys& service : extension(on.cluster).list_held_keys(limit)) {
+    auto rows = json::array();
+    for (const held_key& each : service.keys) {
+      rows.push_back({{"key", readable_key(each.key)},
+                      {"stage", each.stage},
+                      {"age", std::chrono::duration<double>(each.age).count()},
+                      {"guards", each.guards},
+                      {"stuck", each.is_stuck}});
+    }
+    groups.push_back(
+        {{"name", service.service}, {"total", service.total}, {"keys", std::move(rows)}});
+  }
+  return reply({{"groups", std::move(groups)}});
 }
 
 response post_pin(context& on, const request& asked) {

@@ -56,7 +56,11 @@ std::chrono::milliseconds timeout_of(const request& asked);
 /// dangerous: /leave?name=other would make this member leave, not the other one.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
 
-/// The value of the parameter `ring`, or else `options::control_ring`. Throws status 404 if no
+/// The ring that a request means if it names none: `options::control_ring`, or else the cluster's
+/// default ring.
+std::string default_ring_of(const cluster& member);
+
+/// The value of the parameter `ring`, or else default_ring_of(). Throws status 404 if no
 /// member offers the service that the parameter names.
 std::string ring_name_of(const context& on, const request& asked);
 
@@ -92,6 +96,7 @@ response post_log(context& on, const request& asked);
 
 // pins.cpp
 response get_pins(context& on, const request& asked);
+response get_held(context& on, const request& asked);
 response post_pin(context& on, const request& asked);
 response post_unpin(context& on, const request& asked);
 response post_dedicate(context& on, const request& asked);

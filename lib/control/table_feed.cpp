@@ -117,7 +117,7 @@ table_request table_feed::read(const request& asked) const {
   table_request result{.ring = text_of("ring"),
                        .takes_changes = flag_of(asked, "changes"),
                        .deadline = std::chrono::steady_clock::now() + timeout};
-  if (result.ring.empty()) result.ring = monitor(cluster_).settings().control_ring;
+  if (result.ring.empty()) result.ring = default_ring_of(cluster_);
   const auto after = text_of("after");
   const auto* const end = after.data() + after.size();
   if (after.empty() ||

@@ -7,12 +7,11 @@ lifering_layer(shards_machine
   LINKS lifering::sodium)
 
 lifering_layer(shards
-  SOURCES shell/cache.cpp shell/cache_store.cpp shell/engine.cpp shell/network.cpp shell/node.cpp shell/ownership.cpp
+  SOURCES shell/cache.cpp shell/cache_store.cpp shell/engine.cpp shell/network.cpp shell/node.cpp
     shell/streams.cpp
   LINKS lifering)
 
 lifering_companion(shards LINKS lifering::sodium)
 target_sources(lifering-shards
   PRIVATE $<TARGET_OBJECTS:lifering_shards_machine>
-  PUBLIC FILE_SET HEADERS FILES ${PROJECT_SOURCE_DIR}/include/lifering/ownership.hpp
-    ${PROJECT_SOURCE_DIR}/include/lifering/store.hpp)
+  PUBLIC FILE_SET HEADERS FILES ${PROJECT_SOURCE_DIR}/include/lifering/store.hpp)

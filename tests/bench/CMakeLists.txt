@@ -25,9 +25,11 @@ lifering_benchmark(bench_balancer sim_balancing balancer_machine sim wire swim r
 
 lifering_benchmark(bench_blocking cluster net wire ring swim base)
 
-if(TARGET lifering::shards)
-  lifering_program(bench_ownership SOURCES bench_ownership.cpp LINKS lifering::shards)
-  lifering_program(holder SOURCES holder.cpp LINKS lifering::shards)
+if(TARGET lifering::ownership)
+  lifering_program(bench_ownership SOURCES bench_ownership.cpp LINKS lifering::ownership lifering::balancer)
+  lifering_program(holder SOURCES holder.cpp
+    LINKS lifering::ownership $<TARGET_NAME_IF_EXISTS:lifering::postgres> $<TARGET_NAME_IF_EXISTS:lifering::kubernetes>)
+  target_include_directories(holder PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 endif()
 
 if(TARGET lifering::lifering)

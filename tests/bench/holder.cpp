@@ -1,20 +1,23 @@
 // An instance that holds its share of 60 tenants and prints when its handlers run, for holders.py.
 //
-//     holder NAME IP:PORT EXPECTED_MEMBERS SEED...
+//     holder NAME IP:PORT STORE SEED...
 //
-// All other options are the defaults. It leaves when its standard input ends. Each line of its
-// output is `EVENT TENANT TIME`, in seconds of the monotonic clock, which all processes share.
+// STORE is as tests/support/named_store.hpp reads it. All other options are the defaults. It leaves
+// when its standard input ends. Each line of its output is `EVENT TENANT TIME`, in seconds of the
+// monotonic clock, which all processes share. It answers each line of input with `requests COUNT
+// TIME`, which counts its calls of the store.
 #include <chrono>
 #include <cstdio>
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/ownership.hpp>
-#include <limits>
 #include <map>
 #include <mutex>
 #include <stop_token>
 #include <string>
 #include <thread>
+
+#include "support/named_store.hpp"
 
 namespace {
 
@@ -44,7 +47,7 @@ class jobs {
   void stop(const lifering::tenure& held) {
     const std::lock_guard lock(mutex_);
     const auto found = running_.find(held.key());
-    if (found == running_.end()) return;  // `lose` may follow `release`.
+    if (found == running_.end()) return;  // `lose` may follow `release` or `pause`.
     found->second.work();
     print("worked", held.key(), found->second.last_valid);
     running_.erase(found);
@@ -78,14 +81,13 @@ class jobs {
 
 int main(int argc, char** argv) {
   if (argc < 5) {
-    std::cerr << "usage: holder NAME IP:PORT EXPECTED_MEMBERS SEED...\n";
+    std::cerr << "usage: holder NAME IP:PORT STORE SEED...\n";
     return 2;
   }
   lifering::options options;
   options.cluster = "holders";
   options.name = argv[1];
   options.bind = argv[2];
-  options.bootstrap_expect = static_cast<unsigned>(std::stoul(argv[3]));
   options.seeds.assign(argv + 4, argv + argc);
   lifering::cluster cluster(options);
   cluster.start();
@@ -106,12 +108,23 @@ int main(int argc, char** argv) {
     work.stop(held);
     print("lost", held.key());
   };
-  lifering::ownership tenants(cluster, {.acquire = acquire, .release = release, .lose = lose});
+  const auto pause = [&](const lifering::tenure& held) {
+    work.stop(held);
+    print("paused", held.key());
+  };
+  const auto resume = [&](const lifering::tenure& held) {
+    print("acquiring", held.key());
+    work.start(held);
+    print("acquired", held.key());
+  };
+  lifering::ownership tenants(cluster, lifering_test::named_store(argv[3]),
+                              {acquire, release, lose, pause, resume});
   for (int number = 0; number < tenant_count; ++number)
     tenants.keep_active("tenant-" + std::to_string(number));
   tenants.wait_balanced(2min).or_throw();
   print("balanced", "-");
 
-  std::cin.ignore(std::numeric_limits<std::streamsize>::max());
+  for (std::string line; std::getline(std::cin, line);)
+    print("requests", std::to_string(tenants.status().store_requests));
   cluster.leave().or_throw();
 }

@@ -1,23 +1,27 @@
-"""Whether a key of lifering::ownership ever has two holders, for how long it has none, and what holding costs in packets.
+"""Whether a key of lifering::ownership ever has two holders, for how long it has none, and what holding costs the store.
 
-    python3 tests/bench/holders.py HOLDER [--logs FOLDER] [SCENARIO...]
+    python3 tests/bench/holders.py HOLDER [--kubernetes FOLDER] [--logs FOLDER] [SCENARIO...]
 
 HOLDER is the program built from holder.cpp. Each instance is a process in a network namespace of its own, on a bridge.
-Needs root, iproute2 and nftables. With 100 members, net.ipv4.neigh.default.gc_thresh3 must be above 10000. It takes
-about two minutes, and fails if a key had two holders or if a scenario didn't end with every key held.
+The store is a PostgreSQL server on that bridge, or a kube-apiserver. Needs root, iproute2 and nftables. With 100 members,
+net.ipv4.neigh.default.gc_thresh3 must be above 10000. It takes about three minutes, and fails if a key had two holders
+or if a scenario didn't end with every key held.
 
-An instance counts as a holder from the start of `acquire` to the end of `release` or `lose`. A frozen process can't run
-`lose` in time, so it counts until its tenure was last valid, which it checks again when it wakes.
+An instance counts as a holder from the start of `acquire` or `resume` to the end of `release`, `lose` or `pause`. A
+frozen process can't run those in time, so it counts until its tenure was last valid, which it checks again when it wakes.
 
 A key counts as without a holder from the last work on it to the end of the next `acquire`. If its holder was killed,
 frozen or cut off, that time begins with the fault, since the others can't reach the holder from then on.
 """
 import argparse
 import concurrent.futures
+import contextlib
 import dataclasses
 import itertools
 import math
+import os
 import pathlib
+import queue
 import signal
 import subprocess
 import sys
@@ -25,7 +29,12 @@ import threading
 import time
 from time import monotonic as now
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import servers
+
 TENANTS = 60
+LEASE = 4  # Seconds; the default.
+STORE_IP = "10.9.0.254"
 ISOLATED = ["unshare", "--net", "--mount", "sh", "-c", 'mount -t tmpfs none /run && exec "$@"', "sh"]
 
 
@@ -53,15 +62,17 @@ class Tenure:
     acquired: float = math.inf
     worked: float = math.inf
     ended: float = math.inf
+    was_cut_short: bool = False  # It ended with `lose` or `pause`.
     is_lost: bool = False
 
 
 class Instance:
-    def __init__(self, host, members, log):
+    def __init__(self, name, host, store, log):
         seeds = [address(seed) for seed in range(3)]
         self.process = subprocess.Popen(
-            ["ip", "netns", "exec", f"h{host}", arguments.holder, f"m{host}", f"{address(host)}:7946", str(members), *seeds],
+            ["ip", "netns", "exec", f"h{host}", arguments.holder, name, f"{address(host)}:7946", store, *seeds],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+        self.request_counts = queue.Queue()
         self.tenures, self.is_balanced, self.was_frozen, self.failed_at = [], False, False, math.inf
         self.reader = threading.Thread(target=self.read_events, args=(host, log), daemon=True)
         self.reader.start()
@@ -73,28 +84,32 @@ class Instance:
             event, tenant, at = line.split()
             if event == "balanced":
                 self.is_balanced = True
+            elif event == "requests":
+                self.request_counts.put((int(tenant), float(at)))
             elif event == "acquiring":
                 latest[tenant] = Tenure(tenant, float(at))
                 self.tenures.append(latest[tenant])
             elif event in ("acquired", "worked"):
                 setattr(latest[tenant], event, float(at))
             else:
-                latest[tenant].ended, latest[tenant].is_lost = float(at), event == "lost"
+                tenure = latest[tenant]
+                tenure.ended = min(tenure.ended, float(at))
+                tenure.was_cut_short, tenure.is_lost = event != "released", event == "lost"
 
     def active_tenants(self):
         return [each.tenant for each in self.tenures if each.acquired < each.worked == math.inf]
 
     def holding(self, tenure):
-        return tenure.acquiring, tenure.worked if self.was_frozen and tenure.is_lost else tenure.ended
+        return tenure.acquiring, tenure.worked if self.was_frozen and tenure.was_cut_short else tenure.ended
 
     def serving(self, tenure):
-        was_hit = tenure.is_lost and tenure.acquired < self.failed_at < tenure.ended
+        was_hit = tenure.was_cut_short and tenure.acquired < self.failed_at < tenure.ended
         return tenure.acquired, self.failed_at if was_hit else tenure.worked
 
-    def packets_sent(self):
-        for line in pathlib.Path(f"/proc/{self.process.pid}/net/dev").read_text().splitlines():
-            if line.strip().startswith("eth0:"):
-                return int(line.split()[10])
+    def count_requests(self):
+        """The number of its calls of the store so far, and the time."""
+        print(file=self.process.stdin, flush=True)
+        return self.request_counts.get(timeout=60)
 
 
 class Cluster:
@@ -103,9 +118,19 @@ class Cluster:
     def __init__(self, size, log):
         self.size, self.log, self.all, self.running = size, log, [], {}
 
-    def set_up(self):
-        run("ip link add hub up type bridge mcast_snooping 0")
-        for host in range(self.size):
+    def set_up(self, cleanup):
+        run("ip -batch -", f"link set lo up\nlink add hub up type bridge mcast_snooping 0\naddress add {STORE_IP}/24 dev hub\n")
+        if arguments.kubernetes:
+            self.server = servers.Kubernetes(cleanup, arguments.kubernetes, STORE_IP)
+            self.server.grant_leases()
+            os.environ.update(self.server.environment)
+            self.store = f"kubernetes:{self.server.folder}"
+        else:
+            self.server = servers.Postgres(cleanup, "-h", STORE_IP, "-N", "150")
+            pathlib.Path(self.server.folder, "data/pg_hba.conf").write_text("local all all trust\nhost all all all trust\n")
+            self.server.query("SELECT pg_reload_conf()")
+            self.store = "postgres:" + self.server.address_in(STORE_IP)
+        for host in range(self.size + 2):  # Two are spare.
             run("ip -batch -", f"netns add h{host}\nlink add p{host} up master hub type veth peer name eth0 netns h{host}\n")
             run(f"ip -n h{host} -batch -", f"link set lo up\nlink set eth0 addrgenmode none\nlink set eth0 up\n"
                                            f"address add {address(host)}/24 dev eth0\n")
@@ -113,9 +138,9 @@ class Cluster:
         self.settle()
         self.began = now()
 
-    def start(self, hosts):
-        for host in hosts:
-            self.running[host] = Instance(host, self.size // 2 + 1, self.log)
+    def start(self, hosts, names=None):
+        for host, name in zip(hosts, names or [f"m{host}" for host in hosts]):
+            self.running[host] = Instance(name, host, self.store, self.log)
             self.all.append(self.running[host])
         wait_until(lambda: all(each.is_balanced for each in self.running.values()), "all instances are balanced")
 
@@ -127,7 +152,7 @@ class Cluster:
         def is_settled():
             shares = [each.active_tenants() for each in self.running.values()]
             last_move = max([called, *(tenure.acquiring for each in self.all for tenure in each.tenures)])
-            return len(set().union(*shares)) == TENANTS and (all(shares) or self.size > 9) and now() > last_move + 3
+            return len(set().union(*shares)) == TENANTS and (all(shares) or self.size > 5) and now() > last_move + 3
 
         wait_until(is_settled, "every tenant is held, every instance has its share, and nothing moves")
 
@@ -170,17 +195,18 @@ def rolling_restart(cluster):
         cluster.start([host])
 
 
-def kill(cluster, host):
-    cluster.mark_failed([host])
-    instance = cluster.running.pop(host)
-    instance.process.kill()
-    instance.process.wait()
-    instance.reader.join()
-    for tenure in instance.tenures:
-        if tenure.ended == math.inf:
-            tenure.ended, tenure.is_lost = now(), True
-    time.sleep(8)
-    cluster.start([host])
+def kill(cluster, hosts, seconds=12, back_at=None):
+    """After that time the instances start again under their names, by default on their old hosts."""
+    cluster.mark_failed(hosts)
+    for instance in [cluster.running.pop(host) for host in hosts]:
+        instance.process.kill()
+        instance.process.wait()
+        instance.reader.join()
+        for tenure in instance.tenures:
+            if tenure.ended == math.inf:
+                tenure.ended, tenure.was_cut_short, tenure.is_lost = now(), True, True
+    time.sleep(seconds)
+    cluster.start(back_at or hosts, [f"m{host}" for host in hosts])
 
 
 def freeze(cluster, host, seconds):
@@ -193,10 +219,10 @@ def freeze(cluster, host, seconds):
 
 
 def cut_off(cluster, hosts, seconds):
-    """Moves the hosts to a bridge of their own, so that packets between the two sides vanish."""
+    """Moves the hosts to a bridge of their own, so that they reach neither the others nor the store."""
     run("ip link add island up type bridge mcast_snooping 0")
     run("ip -batch -", "".join(f"link set p{host} master island\n" for host in hosts))
-    cluster.mark_failed(list(cluster.running))  # Of equal halves, either may be the one that loses its keys.
+    cluster.mark_failed(hosts)
     time.sleep(seconds)
     run("ip -batch -", "".join(f"link set p{host} master hub\n" for host in hosts))
 
@@ -209,31 +235,50 @@ def reject(cluster, victim):
     cluster.filter({victim: rejecting(""), **others}, victims=[victim])
 
 
-def count_packets(cluster):
-    before, began = [each.packets_sent() for each in cluster.all], now()
-    time.sleep(10)
-    rates = [(each.packets_sent() - sent) / (now() - began) for each, sent in zip(cluster.all, before)]
-    return f"packets a second per member: mean {sum(rates) / len(rates):.1f}, most {max(rates):.1f}"
+def stop_store(cluster):
+    rule = f"ip saddr {STORE_IP} drop"
+    if arguments.kubernetes:
+        cluster.filter({host: rule for host in cluster.running}, victims=[], seconds=20)
+    else:
+        cluster.server.stop()
+        time.sleep(20)
+        cluster.server.start()
+    back = now()
+    wait_until(lambda: sum(len(each.active_tenants()) for each in cluster.all) == TENANTS, "every tenant is served again")
+    return f"serving {now() - back:.2f} s after the store's return"
+
+
+def count_requests(cluster):
+    """Calls of the store, and on Kubernetes also the requests for leases that its server has counted."""
+    def served():
+        lines = cluster.server.call("GET", "/metrics")[1].splitlines() if arguments.kubernetes else []
+        return now(), sum(float(line.split()[-1]) for line in lines
+                          if line.startswith("apiserver_request_total") and 'resource="leases"' in line)
+
+    before, first = [each.count_requests() for each in cluster.all], served()
+    time.sleep(20)
+    after, last = [each.count_requests() for each in cluster.all], served()
+    rates = [(b[0] - a[0]) / (b[1] - a[1]) * LEASE for a, b in zip(before, after)]
+    at_server = (last[1] - first[1]) / (last[0] - first[0]) * LEASE / cluster.size
+    return (f"calls per member and lease: mean {sum(rates) / len(rates):.1f}, most {max(rates):.1f}"
+            + (f"; HTTP requests {at_server:.1f}" if arguments.kubernetes else ""))
 
 
 # For each name, the number of instances and what happens to them.
 SCENARIOS = {
-    "cut-off-60s": (4, lambda cluster: cut_off(cluster, [3], 60)),
     "rolling-restart": (4, rolling_restart),
-    "kill": (4, lambda cluster: kill(cluster, 3)),
-    "kill-first": (4, lambda cluster: kill(cluster, 0)),
-    "frozen-6s": (4, lambda cluster: freeze(cluster, 3, 6)),
-    "frozen-first-6s": (4, lambda cluster: freeze(cluster, 0, 6)),
-    "cut-off-8s": (4, lambda cluster: cut_off(cluster, [3], 8)),
-    "cut-off-first-8s": (4, lambda cluster: cut_off(cluster, [0], 8)),
+    "kill": (4, lambda cluster: kill(cluster, [3])),
+    "kill-4-of-5": (5, lambda cluster: kill(cluster, [0, 1, 2, 3])),
+    "new-addresses": (3, lambda cluster: kill(cluster, [1, 2], seconds=3, back_at=[3, 4])),
+    "store-down-20s": (4, stop_store),
+    "frozen-8s": (4, lambda cluster: freeze(cluster, 3, 8)),
+    "cut-off-20s": (4, lambda cluster: cut_off(cluster, [3], 20)),
     "two-against-two": (4, lambda cluster: cut_off(cluster, [2, 3], 8)),
-    "two-of-nine": (9, lambda cluster: cut_off(cluster, [0, 8], 12)),
     "one-way-link": (4, lambda cluster: cluster.filter({0: f"ip saddr {address(1)} drop"}, victims=[], seconds=20)),
     "receives-nothing": (4, lambda cluster: cluster.filter({3: "drop"}, victims=[3])),
     "rejecting-firewall": (4, lambda cluster: reject(cluster, 3)),
-    "packets-5": (5, count_packets),
-    "packets-20": (20, count_packets),
-    "packets-100": (100, count_packets),
+    "requests-5": (5, count_requests),
+    "requests-100": (100, count_requests),
 }
 
 
@@ -241,8 +286,9 @@ def play(name):
     """Plays one scenario in this process's namespaces, and prints its line."""
     size, scenario = SCENARIOS[name]
     cluster = Cluster(size, open(f"{arguments.logs}/{name}.log" if arguments.logs else "/dev/null", "w"))
+    cleanup = contextlib.ExitStack()
     try:
-        cluster.set_up()
+        cluster.set_up(cleanup)
         remark = scenario(cluster)
         cluster.settle()
         two_holders, no_holder, lost = cluster.report()
@@ -254,16 +300,18 @@ def play(name):
     finally:
         for instance in cluster.all:
             instance.process.kill()
+        cleanup.close()
 
 
 def play_isolated(name):
-    logs = ["--logs", arguments.logs] if arguments.logs else []
-    return subprocess.call([*ISOLATED, sys.executable, __file__, *logs, "--isolated", arguments.holder, name]) == 0
+    options = [f"--{option}={value}" for option in ("logs", "kubernetes") if (value := getattr(arguments, option))]
+    return subprocess.call([*ISOLATED, sys.executable, __file__, *options, "--isolated", arguments.holder, name]) == 0
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
 parser.add_argument("holder")
 parser.add_argument("scenarios", nargs="*", default=list(SCENARIOS), help=", ".join(SCENARIOS))
+parser.add_argument("--kubernetes", help="use Kubernetes as the store; the folder has bin/kube-apiserver and bin/etcd")
 parser.add_argument("--logs", help="an existing folder for the events and the log of each scenario")
 parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
 arguments = parser.parse_intermixed_args()
@@ -273,7 +321,7 @@ if arguments.isolated:
     sys.exit(0 if play(arguments.scenarios[0]) else 1)
 
 # Starting a hundred processes would disturb the times of the other scenarios, so that comes last.
-with concurrent.futures.ThreadPoolExecutor(8) as pool:
+with concurrent.futures.ThreadPoolExecutor(2 if arguments.kubernetes else 6) as pool:
     results = list(pool.map(play_isolated, [name for name in arguments.scenarios if SCENARIOS[name][0] < 100]))
 results += [play_isolated(name) for name in arguments.scenarios if SCENARIOS[name][0] >= 100]
 sys.exit(0 if all(results) else 1)

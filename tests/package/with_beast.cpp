@@ -6,6 +6,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
+#include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 
 #if defined(ASIO_VERSION)

@@ -2,30 +2,28 @@
 
     python3 tenant_service_test.py PROGRAM FOLDER_OF_GENERATED_MODULES [CASE...]
 
-No case depends on how fast the machine is. The rolling restart has a lease that no stall outlasts, and the other cases
-make only durable calls, which survive the loss of a lease.
+The lease is long, so that a busy machine doesn't cost the group a member before a case takes one.
 """
 import concurrent.futures
 import contextlib
-import glob
 import itertools
 import os
 import pathlib
 import queue
 import secrets
-import shutil
 import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import threading
-import time
 import unittest
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from servers import PATIENCE, Postgres, wait_until
 
 PROGRAM, MODULES = sys.argv[1:3]
 SOURCES = pathlib.Path(__file__).resolve().parents[2] / "examples/tenant_service"
-PATIENCE = 120  # Seconds to wait for anything.
 TENANTS = [f"tenant-{number}" for number in range(60)]
 
 sys.path.insert(0, MODULES)
@@ -37,19 +35,6 @@ try:
     from tenant_pb2_grpc import TenantsStub
 except ImportError as error:
     sys.exit(f"SKIPPED: {error}; install python3-grpcio and python3-protobuf")
-
-INITDB = shutil.which("initdb") or max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
-if not INITDB:
-    sys.exit("SKIPPED: PostgreSQL is not installed")
-POSTGRES = pathlib.Path(INITDB).resolve().parent
-
-
-def wait_until(condition, what):
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"gave up waiting until {what}")
-        time.sleep(0.05)
 
 
 def in_background(function, *arguments):
@@ -66,31 +51,10 @@ def in_background(function, *arguments):
     return future
 
 
-class Database:
-    """A PostgreSQL server that listens only on a Unix socket in a temporary folder."""
-
+class Database(Postgres):
     def __init__(self, cleanup):
-        self.folder = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
-        user = {"cwd": self.folder}
-        if os.geteuid() == 0:  # PostgreSQL refuses to run as root.
-            shutil.chown(self.folder, "nobody")
-            user["user"] = "nobody"
-        subprocess.run([POSTGRES / "initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=UTF8",
-                        "--no-locale", "data"], stdout=subprocess.DEVNULL, check=True, **user)
-        server = subprocess.Popen([POSTGRES / "postgres", "-D", "data", "-F", "-k", self.folder, "-h", "", "-p", "5432",
-                                   "--log_min_messages=panic"], **user)
-        cleanup.callback(server.wait)
-        cleanup.callback(server.send_signal, signal.SIGQUIT)
-        self.address = self.address_in(self.folder)
-        wait_until(lambda: subprocess.call([POSTGRES / "pg_isready", "-qd", self.address]) == 0, "PostgreSQL runs")
+        super().__init__(cleanup)
         self.query((SOURCES / "schema.sql").read_text())
-
-    @staticmethod
-    def address_in(folder):
-        return f"host={folder} port=5432 user=test dbname=postgres"
-
-    def query(self, statement):
-        return subprocess.check_output([POSTGRES / "psql", "-XAtc", statement, self.address], text=True).strip()
 
     def items(self, tenant):
         return set(self.query(f"SELECT items FROM tenants WHERE name = '{tenant}'").split())
@@ -208,21 +172,19 @@ class TenantService(unittest.TestCase):
     def setUp(self):
         self.cleanup = contextlib.ExitStack()
         self.addCleanup(self.cleanup.close)
-        self.database.query("TRUNCATE tenants")
+        self.database.query("TRUNCATE tenants; DROP TABLE IF EXISTS lifering_leases")
 
     def start(self, name, *arguments, database=None):
-        instance = Instance(name, (database or self.database).address, arguments, self.key_file.name)
+        instance = Instance(name, (database or self.database).address, [*arguments, "--lease", "8000"], self.key_file.name)
         self.cleanup.callback(instance.process.wait)
         self.cleanup.callback(instance.process.kill)
         instance.connect()
         return instance
 
-    def start_three(self, lease_ms=8000, database_of_c=None):
-        """The lease is long, so that a busy machine doesn't cost the group a member before the test takes one."""
-        options = "--lease", str(lease_ms)
-        a = self.start("a", "--expect", "3", *options)
-        b = self.start("b", "--expect", "3", a.gossip, *options)
-        c = self.start("c", "--expect", "3", a.gossip, *options, database=database_of_c)
+    def start_three(self, *options_of_a, database_of_c=None):
+        a = self.start("a", *options_of_a)
+        b = self.start("b", a.gossip)
+        c = self.start("c", a.gossip, database=database_of_c)
         for instance in a, b, c:
             instance.wait_until_ready()
         return [a, b, c]
@@ -232,7 +194,7 @@ class TenantService(unittest.TestCase):
         self.assertEqual(instance.process.wait(PATIENCE), 0)
 
     def test_rolling_restart_fails_no_call_and_loses_no_update(self):
-        instances = self.start_three(lease_ms=60000)
+        instances = self.start_three()
         load = Load(instances)
         for _ in range(3):
             load.wait_for_calls(2 * len(TENANTS))
@@ -240,7 +202,7 @@ class TenantService(unittest.TestCase):
             load.end(old)
             self.stop(old)
             load.wait_for_calls(len(TENANTS))
-            instances.append(self.start(old.name, instances[0].gossip, "--lease", "60000"))
+            instances.append(self.start(old.name, instances[0].gossip))
             instances[-1].wait_until_ready()
             load.begin(instances[-1])
         load.wait_for_calls(len(TENANTS))
@@ -253,6 +215,27 @@ class TenantService(unittest.TestCase):
         for instance in instances:
             self.stop(instance)
         self.assertEqual(set(self.database.query("SELECT items FROM tenants").split()), set().union(*load.added.values()))
+
+    def test_items_in_memory_survive_an_outage_of_the_database(self):
+        control = self.cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp")) + "/control"
+
+        def get(path):
+            with socket.socket(socket.AF_UNIX) as connection:
+                connection.connect(control)
+                connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+                return connection.makefile().read()
+
+        instances = self.start_three("--control", control)
+        holders = {tenant: instances[0].add(tenant, "anvil", durable=False) for tenant in TENANTS}
+        for tenant in TENANTS[:10]:
+            wait_until(lambda: f'"owner":"{holders[tenant]}"' in get(f"/owner?key={tenant}"), "/owner names the holder")
+        self.database.stop()
+        wait_until(lambda: '"stage":"paused"' in get("/held"), "the lease has run out")
+        self.assertIn('"ready":true', get("/ready"))
+        self.database.start()
+        for instance in instances:
+            self.stop(instance)
+        self.assertEqual(self.database.query("SELECT count(*) FROM tenants WHERE items = E'anvil\\n'"), str(len(TENANTS)))
 
     def test_durable_items_survive_a_kill(self):
         a, b, c = self.start_three()
@@ -295,9 +278,9 @@ class TenantService(unittest.TestCase):
         self.assertIn(b"INSERT 0 0\0", self.stall_c(b"INSERT INTO tenants"))
 
     def test_holder_loads_again_after_a_refused_write(self):
-        a = self.start("a", "--expect", "1")
+        a = self.start("a")
         a.add("acme", "first")
-        self.database.query("UPDATE tenants SET epoch = epoch + 1, items = items || E'foreign\\n'")
+        self.database.query("UPDATE tenants SET token = token + 1, items = items || E'foreign\\n'")
         a.add("acme", "second")
         self.assertEqual(self.database.items("acme"), {"first", "foreign", "second"})
 

@@ -10,7 +10,7 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
     LAYERS base ring swim wire shards_machine)
 endif()
 
-lifering_test(shards SOURCES cache_test.cpp loader_test.cpp node_test.cpp ownership_test.cpp transport_test.cpp
+lifering_test(shards SOURCES cache_test.cpp loader_test.cpp node_test.cpp transport_test.cpp
   LINKS lifering::shards LABELS long WAITS)
 
 # Debian's python3-pymemcache is installed for /usr/bin/python3.

@@ -1,10 +1,12 @@
 #include <atomic>
 #include <chrono>
+#include <filesystem>
 #include <iostream>
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 #include <map>
 #include <memory>
+#include <random>
 #include <string>
 
 using namespace std::chrono_literals;
@@ -12,9 +14,9 @@ using counter = std::shared_ptr<std::atomic<int>>;  // A tenant's state in memor
 
 std::atomic<int> database = 40;  // Stands for the tenant's row in your database.
 
-// One instance of your service. The long timeouts are only for running this on a busy machine.
+// One instance of your service.
 struct instance {
-  explicit instance(const lifering::options& options) : cluster(options) {
+  instance(const lifering::options& options, const std::string& lease_folder) : cluster(options) {
     lifering::ownership_handlers handlers;
     handlers.acquire = [name = options.name](const lifering::tenure& held) {
       held.state() = std::make_shared<std::atomic<int>>(database.load());
@@ -25,10 +27,11 @@ struct instance {
       std::cout << name << " stores " << held.key() << ": " << database << '\n';
     };
     handlers.lose = [](const lifering::tenure&) {};  // Stop the tenant's work, and don't write.
+    handlers.pause = handlers.resume = [](const lifering::tenure&) {};  // Keep it in an outage.
 
     cluster.start();
-    tenants = std::make_unique<lifering::ownership>(cluster, handlers,
-                                                    lifering::ownership_options{.lease = 30s});
+    tenants = std::make_unique<lifering::ownership>(
+        cluster, lifering::file_lease_store(lease_folder), handlers);
   }
 
   lifering::cluster cluster;
@@ -51,11 +54,12 @@ std::string count_visit(const std::string& at, const std::string& tenant, int ho
 
 int main() {
   lifering::testing::network network;
+  const auto folder =
+      std::filesystem::temp_directory_path() / ("leases-" + std::to_string(std::random_device{}()));
   for (const char* name : {"a", "b", "c"}) {
     auto options = network.options(name);
-    options.bootstrap_expect = 3;
-    options.protocol.tolerated_outage = 30s;
-    instances.try_emplace(name, options);
+    options.protocol.tolerated_outage = 30s;  // The long timeouts are only for a busy machine.
+    instances.try_emplace(name, options, folder);
   }
   for (auto& [name, each] : instances)
     each.tenants->wait_balanced(60s).or_throw();
@@ -70,4 +74,5 @@ int main() {
 
   std::cout << "the others stop\n";
   instances.clear();
+  std::filesystem::remove_all(folder);
 }

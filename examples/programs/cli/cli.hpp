@@ -101,6 +101,7 @@ int run_keys(const invocation& call);
 int run_rolling(const invocation& call);
 int run_owner(const invocation& call);
 int run_pins(const invocation& call);
+int run_held(const invocation& call);
 int run_pin(const invocation& call);
 int run_unpin(const invocation& call);
 int run_dedicate(const invocation& call);

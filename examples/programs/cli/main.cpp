@@ -38,6 +38,8 @@ constexpr command commands[] = {
     {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling,
      "drain each, run COMMAND with {name} and {host}, await its return", 60},
     {"owner", "KEY [--ring NAME]", 1, 1, run_owner, "the member that owns the key"},
+    {"held", "[--all]", 0, 0, run_held,
+     "the keys that it holds, stuck ones first; --all: past 100"},
     {"pins", "[--ring NAME]", 0, 0, run_pins, "the pinned keys and the dedicated members"},
     {"pin", "KEY MEMBER [--ring NAME]", 2, 2, run_pin, "give the key to that member"},
     {"unpin", "KEY [--ring NAME]", 1, 1, run_unpin, "let the hash place the key again"},
@@ -45,7 +47,7 @@ constexpr command commands[] = {
     {"watch", "", 0, 0, run_watch, "events as they happen"},
     {"drain", "[--wait]", 0, 0, run_drain, "give the keys away; --wait: until all members know"},
     {"ready", "[--wait]", 0, 0, run_ready, "take the keys back"},
-    {"leave", "", 0, 0, run_leave, "drain, then leave the cluster"},
+    {"leave", "", 0, 0, run_leave, "drain, then leave the cluster", 25},
     {"join", "HOST[:PORT]...", 1, 32, run_join, "join through these seeds"},
     {"forget", "NAME", 1, 1, run_forget, "stop waiting for a failed member"},
     {"force-quorum", "", 0, 0, run_force_quorum, "hold keys without a majority that has died"},
@@ -114,7 +116,7 @@ programs::syntax syntax_for(invocation& call, other_flags& other) {
          if (given.source == "--ring") other.typed_switches.emplace_back("--ring NAME");
        }},
       {"timeout", "S",
-       "seconds to wait for the cluster (default 10; why, keys, a step of rolling: 60)",
+       "seconds to wait for the cluster (default 10; leave: 25; why, keys, a step of rolling: 60)",
        [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
   };
   for (const std::string_view name : {"all", "off", "wait", "without-left"}) {

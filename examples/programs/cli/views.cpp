@@ -1,4 +1,4 @@
-// The commands that only read: members, owner, pins and watch.
+// The commands that only read: members, owner, held, pins and watch.
 #include <ctime>
 #include <iomanip>
 #include <iostream>
@@ -72,6 +72,26 @@ int run_owner(const invocation& call) {
   if (answer.at("owner").is_null())
     throw failure(exit_try_again, "no member owns keys at the moment", answer);
   return print(call, answer, answer.at("owner"));
+}
+
+int run_held(const invocation& call) {
+  const auto answer =
+      call.member.get("/held", {{"limit", call.switches.contains("--all") ? "1000000" : "100"}});
+  if (call.as_json) return print(call, answer, "");
+  std::vector<std::vector<std::string>> rows{{"KEY", "GROUP", "STAGE", "AGE", "GUARDS"}};
+  std::size_t total = 0;
+  for (const auto& group : answer.at("groups")) {
+    total += group.at("total").get<std::size_t>();
+    for (const auto& each : group.at("keys")) {
+      rows.push_back({each.value("key", ""), group.value("name", ""),
+                      each.value("stage", "") + (each.value("stuck", false) ? ", stuck" : ""),
+                      age_text(each.value("age", 0.0)), each.at("guards").dump()});
+    }
+  }
+  if (total == 0) return print(call, answer, "This member holds no key.");
+  print_table(rows);
+  const std::size_t rest = total - (rows.size() - 1);
+  return rest == 0 ? 0 : print(call, answer, std::to_string(rest) + " more; --all lists them.");
 }
 
 int run_pins(const invocation& call) {

@@ -1,0 +1,37 @@
+// PostgreSQL as the lease store of lifering::ownership. Link lifering::postgres, which needs libpq.
+//
+//     lifering::ownership tenants(cluster, lifering::postgres_lease_store("host=db dbname=shop"),
+//                                 handlers);
+#pragma once
+
+#include <lifering/config.hpp>
+#include <lifering/lease_store.hpp>
+#include <memory>
+#include <string>
+
+namespace lifering {
+
+/// Makes a store that keeps leases in one table of PostgreSQL 13 or later. It opens one connection
+/// when it is first used, and another after each error. It is thread-safe.
+///
+/// `connection` is a connection string or URI of libpq, and libpq's environment variables apply. Of
+/// several hosts, the first that accepts writes is chosen. Connecting may take 2 s for each host
+/// that doesn't answer, unless you set `connect_timeout`. Each call is one transaction that keeps
+/// nothing in the session, so PgBouncer may stand in between, also in its transaction mode. The
+/// server is told to give up when the call does, so a locked table doesn't collect connections.
+///
+/// The table is created if it doesn't exist. If the role may not do that, create it yourself, and
+/// grant SELECT, INSERT, UPDATE and DELETE on it:
+///
+///     CREATE TABLE lifering_leases (lease_group text, key text, version text NOT NULL,
+///                                   value text NOT NULL, PRIMARY KEY (lease_group, key));
+///
+/// A failover to an *asynchronous* replica can undo acknowledged writes. <lifering/ownership.hpp>
+/// says what that can cost.
+///
+/// Throws std::system_error with errc::invalid_option if libpq can't read `connection`, or if
+/// `table` is not a name of a-z, 0-9 and '_', with an optional schema and a dot in front.
+LIFERING_API std::shared_ptr<lease_store> postgres_lease_store(
+    const std::string& connection, const std::string& table = "lifering_leases");
+
+}  // namespace lifering

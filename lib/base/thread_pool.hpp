@@ -1,0 +1,131 @@
+// Threads for the application's functions, which may block or hang.
+#pragma once
+
+#include <chrono>
+#include <condition_variable>
+#include <cstddef>
+#include <deque>
+#include <functional>
+#include <list>
+#include <memory>
+#include <string>
+#include <system_error>
+#include <thread>
+#include <utility>
+
+#include "base/mutex.hpp"
+#include "base/thread.hpp"
+
+namespace lifering::base {
+
+/// Runs each task at once, on an idle thread or on a new one, so a task never waits for one that
+/// hangs. The caller limits how many tasks it has under way. Threads end when they have been idle
+/// for a while, except for the last. Thread-safe.
+class thread_pool {
+ public:
+  /// Starts the first thread, and throws std::system_error if that fails.
+  explicit thread_pool(std::string name) : state_(std::make_shared<state>(std::move(name))) {
+    const unique_lock lock(state_->mutex_);
+    state_->add_thread();
+  }
+  ~thread_pool() { finish(0, std::chrono::years{10}); }
+
+  /// After finish() has been called, the task is dropped.
+  void post(std::function<void()> task) { state_->post(std::move(task)); }
+
+  /// Runs the remaining tasks, and ends the threads. It stops waiting when at most `hung_tasks` are
+  /// still running, or after `patience`. Those tasks go on by themselves, so they must own what
+  /// they use.
+  void finish(std::size_t hung_tasks, std::chrono::milliseconds patience) {
+    state_->finish(hung_tasks, patience);
+  }
+
+ private:
+  class state : public std::enable_shared_from_this<state> {
+   public:
+    explicit state(std::string name) : name_(std::move(name)) {}
+
+    void post(std::function<void()> task) {
+      const unique_lock lock(mutex_);
+      if (is_finishing_) return;
+      tasks_.push_back(std::move(task));
+      find_thread();
+    }
+
+    void finish(std::size_t hung_tasks, std::chrono::milliseconds patience) {
+      unique_lock lock(mutex_);
+      if (std::exchange(is_finishing_, true)) return;
+      has_task_.notify_all();
+      has_ended_.wait_for(lock, patience, [&]() LIFERING_REQUIRES(mutex_) {
+        return tasks_.empty() && idle_ == 0 && threads_.size() <= hung_tasks;
+      });
+      for (std::jthread& each : threads_)
+        each.detach();
+      const std::jthread last = std::move(ended_);
+      lock.unlock();
+    }
+
+   private:
+    friend class thread_pool;
+    static constexpr std::chrono::seconds idle_time_max{10};
+
+    void add_thread() LIFERING_REQUIRES(mutex_) {
+      threads_.push_back(start_thread(name_, [self = shared_from_this()] { self->work(); }));
+      ++idle_;
+    }
+
+    // Only one thread is added at a time, which adds the next if it finds another task waiting. So
+    // a burst of quick tasks needs few threads.
+    void find_thread() LIFERING_REQUIRES(mutex_) {
+      if (idle_ > 0) return has_task_.notify_one();
+      try {
+        add_thread();
+      } catch (const std::system_error&) {
+        // The system has no more threads. The tasks share those that we have.
+      }
+    }
+
+    void work() {
+      unique_lock lock(mutex_);
+      for (;;) {
+        has_task_.wait_for(lock, idle_time_max, [this]() LIFERING_REQUIRES(mutex_) {
+          return !tasks_.empty() || is_finishing_;
+        });
+        if (tasks_.empty() && (is_finishing_ || threads_.size() > 1)) break;
+        if (tasks_.empty()) continue;
+        std::function<void()> task = std::move(tasks_.front());
+        tasks_.pop_front();
+        --idle_;
+        if (!tasks_.empty()) find_thread();
+        lock.unlock();
+        std::exchange(task, nullptr)();  // What the task owns is destroyed without the lock, too.
+        lock.lock();
+        ++idle_;
+      }
+      // A thread can't join itself, so each joins the one that has ended before it.
+      --idle_;
+      std::jthread earlier;
+      threads_.remove_if([&](std::jthread& each) LIFERING_REQUIRES(mutex_) {
+        if (each.get_id() != std::this_thread::get_id()) return false;
+        earlier = std::exchange(ended_, std::move(each));
+        return true;
+      });
+      has_ended_.notify_all();
+      lock.unlock();
+    }
+
+    const std::string name_;
+    mutex mutex_;
+    std::condition_variable has_task_;
+    std::condition_variable has_ended_;
+    std::deque<std::function<void()>> tasks_ LIFERING_GUARDED_BY(mutex_);
+    std::list<std::jthread> threads_ LIFERING_GUARDED_BY(mutex_);
+    std::jthread ended_ LIFERING_GUARDED_BY(mutex_);
+    std::size_t idle_ LIFERING_GUARDED_BY(mutex_) = 0;  ///< Threads that run no task.
+    bool is_finishing_ LIFERING_GUARDED_BY(mutex_) = false;
+  };
+
+  const std::shared_ptr<state> state_;
+};
+
+}  // namespace lifering::base

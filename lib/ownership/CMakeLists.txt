@@ -1,0 +1,29 @@
+# lifering::ownership, which holds a key on one member at a time: a library of its own on top of lifering::lifering.
+
+# The decisions, which need no socket and no thread. The simulator links this alone.
+lifering_layer(ownership_machine SOURCES keeper.cpp leases.cpp records.cpp roster.cpp standing.cpp)
+
+lifering_layer(ownership SOURCES ownership.cpp shell.cpp stores/file.cpp LINKS lifering)
+
+lifering_companion(ownership)
+target_sources(lifering-ownership PRIVATE $<TARGET_OBJECTS:lifering_ownership_machine>)
+
+# A store that has a dependency is a library of its own, and is built where that is found.
+find_package(PostgreSQL QUIET)
+if(PostgreSQL_FOUND)
+  lifering_layer(postgres SOURCES stores/postgres.cpp LINKS PostgreSQL::PostgreSQL)
+  lifering_companion(postgres LINKS PostgreSQL::PostgreSQL)
+  target_link_libraries(lifering-postgres PUBLIC lifering-ownership)
+else()
+  message(STATUS "lifering::postgres left out: it needs libpq")
+endif()
+
+find_package(CURL QUIET)
+find_package(nlohmann_json 3.10 QUIET)
+if(CURL_FOUND AND nlohmann_json_FOUND)
+  lifering_layer(kubernetes SOURCES stores/kubernetes.cpp LINKS CURL::libcurl nlohmann_json::nlohmann_json)
+  lifering_companion(kubernetes LINKS CURL::libcurl)
+  target_link_libraries(lifering-kubernetes PUBLIC lifering-ownership)
+else()
+  message(STATUS "lifering::kubernetes left out: it needs libcurl and nlohmann-json")
+endif()

@@ -1,0 +1,64 @@
+// What a lifering::tenure refers to. The application's threads read it without a lock.
+#pragma once
+
+#include <any>
+#include <atomic>
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <stop_token>
+#include <string>
+#include <utility>
+
+#include "base/time.hpp"
+
+namespace lifering::ownership_detail {
+
+/// Until when the tenures of one member are valid.
+class term {
+ public:
+  /// Whoever sees the term expire sets its end to 0. So a renewal that was under way at that moment
+  /// can't undo what the application has seen, and extend() reports the break.
+  bool includes(base::time_point now) noexcept {
+    base::time_point end = end_;
+    while (now >= end) {
+      if (end_.compare_exchange_weak(end, {})) return false;
+    }
+    return true;
+  }
+
+  /// Moves the end of a term that has not expired. Returns false, and ends the term, otherwise.
+  bool extend(base::time_point until, base::time_point now) noexcept {
+    base::time_point end = end_;
+    if (now < end && now < until && end_.compare_exchange_strong(end, until)) return true;
+    end_ = base::time_point{};
+    return false;
+  }
+
+  /// Begins again after a break. No holding may be live at this moment.
+  void restart(base::time_point until) noexcept { end_ = until; }
+
+ private:
+  std::atomic<base::time_point> end_{};
+};
+
+struct holding {
+  holding(std::string name, std::uint64_t token, std::shared_ptr<term> of_member)
+      : key(std::move(name)), fencing_token(token), lease(std::move(of_member)) {}
+
+  /// The term is read first. If that is a new one, `is_live` has been cleared before.
+  bool is_valid(base::time_point now) const noexcept { return lease->includes(now) && is_live; }
+
+  const std::string key;
+  const std::uint64_t fencing_token;
+  const std::shared_ptr<term> lease;
+  std::atomic<bool> is_live{true};  ///< It has not been released, lost or paused.
+  std::atomic<bool> are_guards_valid{true};
+  std::atomic<std::size_t> guards{0};
+  std::stop_source stop;
+  std::any state;
+};
+
+using holding_ptr = std::shared_ptr<holding>;
+
+}  // namespace lifering::ownership_detail

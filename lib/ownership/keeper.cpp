@@ -1,0 +1,657 @@
+#include "ownership/keeper.hpp"
+
+#include <algorithm>
+#include <tuple>
+
+#include "base/check.hpp"
+#include "base/text.hpp"
+
+namespace lifering::ownership_detail {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr duration retry_pause_min = 50ms;
+constexpr duration retry_pause_max = 2s;
+
+/// For about how long a draining shard keeps new requests out at first; see keeper::turn_gate().
+constexpr duration first_gate_period = 80ms;
+
+/// Beyond this many, stuck handlers count against the limit of calls, since each may have a thread.
+constexpr std::size_t stuck_calls_max = 1024;
+
+constexpr std::array<const char*, 5> handler_names{"acquire", "release", "lose", "pause", "resume"};
+constexpr std::array<const char*, 5> stage_names{"acquiring", "releasing", "losing", "pausing",
+                                                 "resuming"};
+
+std::string name_of(handler_kind kind) {
+  return handler_names.at(static_cast<std::size_t>(kind));
+}
+
+/// Guards end without telling us, so we look for that, less often the longer it takes.
+time_point next_check(time_point waiting_since, time_point now) {
+  return now + std::clamp<duration>((now - waiting_since) / 8, 1ms, 50ms);
+}
+
+}  // namespace
+
+keeper::keeper(const settings& given, leases& shards, base::rng random)
+    : settings_(given),
+      leases_(shards),
+      random_(random),
+      shards_(std::size_t{1} << given.shard_bits),
+      worn_out_(given.shard_bits) {}
+
+// --- Inputs ---
+
+void keeper::enter(request_id id, std::string_view key, time_point now, time_point deadline) {
+  follow_lease(now);
+  key_state& state = find_or_add(key);
+  state.requests.insert(id);
+  state.is_requested = true;
+  requests_.emplace(id, waiting_request{&state, now, deadline});
+  request_deadlines_.emplace(deadline, id);
+  step(state, now);
+}
+
+void keeper::refuse(request_id id, const result<>& reason, time_point now) {
+  const auto found = requests_.find(id);
+  if (found == requests_.end()) return;
+  key_state& key = *found->second.key;
+  answer(id, {reason, {}});
+  step(key, now);
+}
+
+void keeper::keep_active(std::string_view key, time_point now) {
+  key_state& state = find_or_add(key);
+  state.is_kept = true;
+  step(state, now);
+}
+
+void keeper::deactivate(std::string_view key, time_point now) {
+  key_state& state = find_or_add(key);
+  state.is_kept = false;
+  if (state.tenure && !state.tenure->going_since) {
+    state.tenure->going_since = now;
+    if (state.tenure->is_acquired) out_.stops.push_back(state.tenure->held);
+  }
+  step(state, now);
+}
+
+void keeper::finished(const holding& held, const result<>& outcome, time_point now) {
+  follow_lease(now);
+  key_state& key = find_or_add(held.key);
+  LIFERING_CHECK(key.tenure && key.tenure->held.get() == &held && key.tenure->running);
+  auto& tenure = *key.tenure;
+  const handler_kind kind = *std::exchange(tenure.running, std::nullopt);
+  tenure.changed_at = tenure.used_at = now;
+  if (std::exchange(tenure.is_stuck, false)) {
+    stuck_.erase(held.key);
+  } else {
+    --lanes_[lane_of(kind)].running;
+  }
+  if (!outcome) {
+    ++counters_.failed;
+    out_.notices.push_back(
+        {notice::kind::handler_failed, "The handler " + name_of(kind) + " has failed for " +
+                                           base::quoted(held.key) + ": " + outcome.message});
+  }
+
+  if (kind == handler_kind::acquire && outcome) {
+    ++counters_.acquired;
+    if (tenure.lost_at) ++counters_.lost;
+    tenure.is_acquired = true;
+    key.retry_pause = {};
+    // The requests that have waited for it get in, even if the key has to go again by now.
+    if (held.is_live && !tenure.may_release) admit_all(key);
+  } else if (kind == handler_kind::acquire) {
+    // If we have told the handler to stop, its error is not the key's, and the requests wait on.
+    const bool was_disturbed = !held.is_live || held.stop.stop_requested();
+    key.acquire_error = was_disturbed ? result<>{} : outcome;
+    note_failure(key, now);
+    end_tenure(key);
+  } else if (kind == handler_kind::release && outcome && !tenure.lost_at) {
+    ++counters_.released;
+    if (gives_up_at_) gives_up_at_ = now + 2 * settings_.release_timeout;
+    key.retry_pause = {};
+    end_tenure(key);
+  } else if (kind == handler_kind::release) {
+    note_failure(key, now);
+  } else if (kind == handler_kind::lose) {
+    end_tenure(key);
+  } else if (!outcome) {
+    mark_lost(key, now);
+  }
+  step(key, now);
+}
+
+time_point keeper::advance(time_point now) {
+  follow_lease(now);
+  if (std::exchange(followed_revision_, leases_.revision()) != leases_.revision())
+    follow_shards(now);
+  while (!timers_.empty() && timers_.begin()->first <= now)
+    step(*timers_.begin()->second, now);
+  give_up_if_leave_is_stuck(now);
+  finish_moves(now);
+  begin_moves(now);
+  start_calls(now);
+  // This comes last, so that even a request that doesn't wait starts `acquire`.
+  while (!request_deadlines_.empty() && request_deadlines_.begin()->first <= now) {
+    const request_id id = request_deadlines_.begin()->second;
+    refuse(id, reason_of_timeout(*requests_.at(id).key, now), now);
+  }
+
+  time_point next = has_lease_ ? term_end() : base::never;
+  if (!timers_.empty()) next = std::min(next, timers_.begin()->first);
+  if (!request_deadlines_.empty()) next = std::min(next, request_deadlines_.begin()->first);
+  if (leases_.gives_all_at() > now) next = std::min(next, leases_.gives_all_at());
+  next = std::min(next, gives_up_at_.value_or(base::never));
+  for (const shard_id id : moving_) {
+    if (shards_[id].phase == shard_phase::draining) next = std::min(next, shards_[id].check_at);
+  }
+  return next;
+}
+
+// --- The lease and the shards ---
+
+/// Calls `change` with each key of the shard, and then does what follows for that key.
+void keeper::visit_keys(shard& home, time_point now, auto change) {
+  for (auto each = home.keys.begin(); each != home.keys.end();) {
+    key_state& key = (each++)->second;  // step() may erase it.
+    change(key);
+    step(key, now);
+  }
+}
+
+// We stop a little before the lease does, so that `lose` has time to run.
+time_point keeper::term_end() const {
+  return leases_.lease_end() - settings_.lease / 16;
+}
+
+void keeper::follow_lease(time_point now) {
+  if (has_lease_ && term_->extend(term_end(), now)) return;
+  if (std::exchange(has_lease_, false)) {
+    followed_revision_ = 0;
+    if (counters_.active > 0 && !leases_.held().empty()) {
+      out_.notices.push_back({notice::kind::lease_ran_out,
+                              "Our lease has run out, so " + std::to_string(counters_.active) +
+                                  (settings_.can_pause ? " keys are paused." : " keys are lost.")});
+    }
+    for (shard& home : shards_) {
+      visit_keys(home, now, [&](key_state& key) {
+        if (!key.tenure) return;
+        key.tenure->held->is_live = false;
+        if (!settings_.can_pause) mark_lost(key, now);
+      });
+    }
+  }
+  if (now >= term_end()) return;
+  term_->restart(term_end());
+  has_lease_ = true;
+  followed_revision_ = 0;
+  for (shard& home : shards_)
+    visit_keys(home, now, [](key_state&) {});
+}
+
+void keeper::follow_shards(time_point now) {
+  for (shard_id id = 0; id < shards_.size(); ++id) {
+    shard& home = shards_[id];
+    if (const route way = leases_.route_of(id, has_lease_);
+        home.holder != (way.needs_fresh_list ? nullptr : way.to)) {
+      const base::unique_lock lock(home.mutex);
+      home.holder = way.needs_fresh_list ? nullptr : way.to;
+    }
+    const std::uint64_t epoch = leases_.epoch(id);
+    if (std::exchange(home.epoch, epoch) == epoch) continue;
+    home.phase = epoch != 0 ? shard_phase::open : shard_phase::away;
+    home.tenures = 0;
+    set_shut(home, epoch == 0);
+    moving_.erase(id);
+    worn_out_.erase(id);
+    visit_keys(home, now, [&](key_state& key) { mark_lost(key, now); });
+  }
+  for (auto each = requests_.begin(); each != requests_.end();) {
+    const request_id id = each->first;
+    step(*each->second.key, now);
+    each = requests_.upper_bound(id);
+  }
+}
+
+// Only as many shards move at a time as keep the calls of `release` busy. The others stay open.
+void keeper::begin_moves(time_point now) {
+  const auto load_of = [](const shard& home) {
+    // A shard whose guards take long must not keep the others waiting.
+    return home.phase == shard_phase::closing || home.gate_turns <= 1 ? home.holdings : 0;
+  };
+  std::size_t load = 0;
+  for (const shard_id id : moving_)
+    load += load_of(shards_[id]);
+  if (load >= settings_.calls_max) return;
+
+  (leases_.to_give(now) | worn_out_).for_each([&](shard_id id) {
+    shard& home = shards_[id];
+    if (home.phase != shard_phase::open) return;
+    if (home.holdings > 0 && (load >= settings_.calls_max || !has_lease_)) return;
+    home.phase = shard_phase::draining;
+    home.going_since = home.gate_turns_at = now;
+    home.gate_turns = 0;
+    moving_.insert(id);
+    drain(home, now);
+    load += load_of(home);
+  });
+  finish_moves(now);
+}
+
+void keeper::finish_moves(time_point now) {
+  std::erase_if(moving_, [&](shard_id id) {
+    shard& home = shards_[id];
+    if (home.phase == shard_phase::draining && now >= home.check_at) drain(home, now);
+    if (home.phase != shard_phase::closing || home.holdings > 0) return false;
+    home.phase = shard_phase::away;
+    home.epoch = 0;
+    worn_out_.erase(id);
+    leases_.released(id);
+    return true;
+  });
+}
+
+void keeper::drain(shard& home, time_point now) {
+  const auto is_busy = [](const auto& each) {
+    const auto& tenure = each.second.tenure;
+    return tenure && !tenure->lost_at && !tenure->may_release &&
+           (!tenure->is_acquired || tenure->held->guards > 0);
+  };
+  const time_point deadline = home.going_since + settings_.release_timeout;
+  base::unique_lock lock(home.mutex);
+  const bool is_drained = now >= deadline || std::ranges::none_of(home.keys, is_busy);
+  if (is_drained) home.is_shut = true;
+  lock.unlock();
+  if (is_drained) return close(home, now);
+  if (now >= home.gate_turns_at) turn_gate(home, now);
+  home.check_at = std::min({next_check(home.going_since, now), home.gate_turns_at, deadline});
+}
+
+// A guard may be waiting for a request to another key that is draining too, whose guards may be
+// waiting for a request to this one. We can't tell such requests from new ones. So a shard that
+// doesn't drain is shut and opened in turn, for random and growing times, until it happens to be
+// shut while the other is open. It stays shut in the second half of its time, for requests that are
+// long.
+void keeper::turn_gate(shard& home, time_point now) {
+  const time_point half_time = home.going_since + settings_.release_timeout / 2;
+  const duration period = first_gate_period * (1U << std::min(home.gate_turns / 2, 4U));
+  const auto spread = random_.below(static_cast<std::uint64_t>(period.count()));
+  const bool shuts = !home.is_shut || now >= half_time;
+  home.gate_turns_at =
+      now >= half_time
+          ? base::never
+          : std::min(half_time, now + period / 2 + duration(static_cast<std::int64_t>(spread)));
+  ++home.gate_turns;
+  set_shut(home, shuts);
+  visit_keys(home, now, [&](key_state& key) {
+    if (shuts && key.tenure && !key.tenure->held->stop.stop_requested())
+      out_.stops.push_back(key.tenure->held);
+  });
+}
+
+void keeper::close(shard& home, time_point now) {
+  home.phase = shard_phase::closing;
+  visit_keys(home, now, [&](key_state& key) {
+    if (key.tenure) end_guards(key, now);
+  });
+}
+
+// Without this, a leave during an outage of the application's database would wait for the deadline
+// of one shard after the other.
+void keeper::give_up_if_leave_is_stuck(time_point now) {
+  if (!leases_.is_leaving()) return;
+  if (!gives_up_at_ && !leases_.to_give(now).empty())
+    gives_up_at_ = now + 2 * settings_.release_timeout;
+  if (now < gives_up_at_.value_or(base::never)) return;
+  gives_up_at_ = base::never;
+  leases_.held().for_each([&](shard_id id) {
+    shard& home = shards_[id];
+    home.phase = shard_phase::closing;
+    set_shut(home, true);
+    moving_.insert(id);
+    visit_keys(home, now, [&](key_state& key) { mark_lost(key, now); });
+  });
+}
+
+void keeper::set_shut(shard& home, bool is_shut) {
+  const base::unique_lock lock(home.mutex);
+  home.is_shut = is_shut;
+}
+
+// --- One key ---
+
+keeper::key_state& keeper::find_or_add(std::string_view key) {
+  const shard_id id = shard_of(key, settings_.shard_bits);
+  shard& home = shards_[id];
+  if (const auto found = home.keys.find(key); found != home.keys.end()) return found->second;
+  const base::unique_lock lock(home.mutex);
+  auto& [name, state] = *home.keys.try_emplace(std::string(key)).first;
+  state.name = &name;
+  state.shard = id;
+  return state;
+}
+
+/// Does all that is due for the key, sets its timer, and erases it if nothing is left to remember.
+void keeper::step(key_state& key, time_point now) {
+  shard& home = shards_[key.shard];
+  if (key.tenure) step_tenure(key, now);
+  answer_requests(key, now);
+  if (home.is_shut) key.is_requested = false;
+  if (const auto kind = due_handler(key, now)) {
+    const priority rank = key.requests.empty() ? ordinary : awaited;
+    if (!std::exchange(key.is_queued[lane_of(*kind)][rank], true))
+      lanes_[lane_of(*kind)].queues[rank].push_back(&key);
+  }
+
+  const time_point next = next_step_of(key, now);
+  if (key.timer && (*key.timer)->first == next) return;
+  if (key.timer) timers_.erase(*std::exchange(key.timer, std::nullopt));
+  if (next != base::never) {
+    key.timer = timers_.emplace(next, &key);
+  } else if (!key.tenure && !key.is_kept && key.requests.empty() &&
+             key.is_queued == decltype(key.is_queued){}) {
+    const base::unique_lock lock(home.mutex);
+    home.keys.erase(home.keys.find(*key.name));
+  }
+}
+
+void keeper::step_tenure(key_state& key, time_point now) {
+  auto& tenure = *key.tenure;
+  shard& home = shards_[key.shard];
+  if (tenure.running && !tenure.is_stuck && now >= tenure.call_deadline) mark_stuck(key, now);
+  if (settings_.idle_timeout != duration{} && key.open && !key.is_kept) check_idleness(key, now);
+  set_open(key, tenure.is_acquired && !tenure.running && !tenure.is_paused &&
+                    tenure.held->is_live && !tenure.going_since && !tenure.may_release);
+
+  if (tenure.going_since && !tenure.may_release && !tenure.lost_at) {
+    const bool is_busy = !tenure.is_acquired || tenure.held->guards > 0;
+    if (!is_busy || now >= *tenure.going_since + settings_.release_timeout) end_guards(key, now);
+  }
+  // The deadline begins with the first attempt, and for an idle key only when the key is needed.
+  if (home.phase != shard_phase::open || key.is_kept || !key.requests.empty())
+    tenure.is_idle = false;
+  if (tenure.has_tried_release && !tenure.is_idle && !tenure.release_by)
+    tenure.release_by = now + settings_.release_timeout;
+  if (tenure.release_by && now >= *tenure.release_by && !tenure.running && tenure.held->is_live) {
+    out_.notices.push_back(
+        {notice::kind::release_gave_up,
+         base::quoted(*key.name) + " was not released within release_timeout, so it is lost."});
+    mark_lost(key, now);
+  }
+  // A lost key holds up its shard until `lose` has finished, but not for longer than it would have
+  // had after the end of the lease.
+  if (tenure.lost_at && now >= *tenure.lost_at + settings_.lease / 8 &&
+      std::exchange(tenure.holds_up_shard, false))
+    --home.holdings;
+}
+
+void keeper::check_idleness(key_state& key, time_point now) {
+  auto& tenure = *key.tenure;
+  const base::unique_lock lock(shards_[key.shard].mutex);
+  // A guard that lives now may end just after this check, so it counts for the next one too.
+  if (std::exchange(key.was_used, tenure.held->guards != 0) || key.was_used) tenure.used_at = now;
+  if (now < tenure.used_at + settings_.idle_timeout) return;
+  key.open = nullptr;
+  tenure.going_since = now;
+  tenure.is_idle = true;
+}
+
+void keeper::set_open(key_state& key, bool is_open) {
+  if (is_open == (key.open != nullptr)) return;
+  const base::unique_lock lock(shards_[key.shard].mutex);
+  key.open = is_open ? key.tenure->held : nullptr;
+}
+
+/// The key has waited long enough for its guards and its `acquire`, or they have all ended.
+void keeper::end_guards(key_state& key, time_point now) {
+  auto& tenure = *key.tenure;
+  if (tenure.lost_at || std::exchange(tenure.may_release, true)) return;
+  set_open(key, false);
+  tenure.held->are_guards_valid = false;
+  if (!tenure.is_acquired) return mark_stuck(key, now);
+  if (tenure.held->guards == 0) return;
+  out_.notices.push_back({notice::kind::guards_overdue,
+                          "A guard of " + base::quoted(*key.name) +
+                              " has outlasted release_timeout, and is now invalid. Let long "
+                              "requests watch tenure::stop_token()."});
+}
+
+void keeper::mark_stuck(key_state& key, time_point now) {
+  auto& tenure = *key.tenure;
+  tenure.is_stuck = true;
+  stuck_.insert(*key.name);
+  --lanes_[lane_of(*tenure.running)].running;
+  out_.notices.push_back({notice::kind::handler_is_stuck, describe_stuck(key, now) + '.'});
+  mark_lost(key, now);
+}
+
+std::string keeper::describe_stuck(const key_state& key, time_point now) const {
+  const auto age = std::chrono::duration_cast<milliseconds>(now - key.tenure->changed_at);
+  return "The key " + base::quoted(*key.name) + " is stuck: its handler " +
+         name_of(*key.tenure->running) + " has been running for " + std::to_string(age.count()) +
+         " ms";
+}
+
+void keeper::mark_lost(key_state& key, time_point now) {
+  if (!key.tenure || key.tenure->lost_at) return;
+  auto& tenure = *key.tenure;
+  tenure.lost_at = now;
+  tenure.held->is_live = false;
+  set_open(key, false);
+  if (tenure.running) out_.stops.push_back(tenure.held);
+  if (!tenure.is_acquired) return;
+  ++counters_.lost;
+  if (leases_.is_leaving()) ++counters_.lost_in_leave;
+}
+
+void keeper::end_tenure(key_state& key) {
+  key.tenure->held->is_live = false;
+  if (key.tenure->holds_up_shard) --shards_[key.shard].holdings;
+  key.tenure.reset();
+  --counters_.active;
+}
+
+void keeper::note_failure(key_state& key, time_point now) {
+  key.retry_pause = std::clamp(2 * key.retry_pause, retry_pause_min, retry_pause_max);
+  key.retry_at = now + key.retry_pause;
+}
+
+time_point keeper::next_step_of(const key_state& key, time_point now) const {
+  time_point next = base::never;
+  const auto at = [&](time_point when) {
+    if (when > now) next = std::min(next, when);
+  };
+  at(key.retry_at);
+  if (!key.tenure) {
+    // The pause grows only if the next attempt still finds it.
+    if (key.retry_pause != duration{}) at(key.retry_at + 2 * retry_pause_max);
+    return next;
+  }
+  const auto& tenure = *key.tenure;
+  if (tenure.running && !tenure.is_stuck) at(tenure.call_deadline);
+  if (tenure.lost_at) {
+    if (tenure.holds_up_shard) at(*tenure.lost_at + settings_.lease / 8);
+    return next;
+  }
+  if (tenure.release_by) at(*tenure.release_by);
+  if (tenure.going_since && !tenure.may_release) at(next_check(*tenure.going_since, now));
+  if (settings_.idle_timeout != duration{} && key.open && !key.is_kept)
+    at(now + settings_.idle_timeout / 6);
+  return next;
+}
+
+// --- Its handlers ---
+
+keeper::lane_id keeper::lane_of(handler_kind kind) {
+  if (kind == handler_kind::acquire) return acquire_lane;
+  return kind == handler_kind::release ? release_lane : other_lane;
+}
+
+std::optional<handler_kind> keeper::due_handler(const key_state& key, time_point now) const {
+  const bool may_try = has_lease_ && now >= key.retry_at;
+  if (!key.tenure) {
+    const shard& home = shards_[key.shard];
+    const bool is_wanted = key.is_kept || key.is_requested || !key.requests.empty();
+    if (is_wanted && may_try && !home.is_shut && !worn_out_.contains(key.shard))
+      return handler_kind::acquire;
+    return std::nullopt;
+  }
+  const auto& tenure = *key.tenure;
+  if (tenure.running) return std::nullopt;
+  if (tenure.lost_at) return handler_kind::lose;
+  if (tenure.is_paused) return has_lease_ ? std::optional(handler_kind::resume) : std::nullopt;
+  if (!tenure.held->is_live) return handler_kind::pause;
+  return tenure.may_release && may_try ? std::optional(handler_kind::release) : std::nullopt;
+}
+
+void keeper::start_calls(time_point now) {
+  for (const lane_id id : {other_lane, release_lane, acquire_lane}) {
+    lane& its = lanes_[id];
+    const std::size_t too_many_stuck = std::max(stuck_.size(), stuck_calls_max) - stuck_calls_max;
+    while (its.running + too_many_stuck < settings_.calls_max && its.has_queued()) {
+      const priority rank = its.queues[awaited].empty() ? ordinary : awaited;
+      key_state& key = *its.queues[rank].front();
+      its.queues[rank].pop_front();
+      key.is_queued[id][rank] = false;
+      // Much may have happened while it was waiting for its turn.
+      if (const auto kind = due_handler(key, now); kind && lane_of(*kind) == id)
+        start(*kind, key, now);
+      step(key, now);
+    }
+  }
+}
+
+void keeper::start(handler_kind kind, key_state& key, time_point now) {
+  if (kind == handler_kind::acquire) {
+    shard& home = shards_[key.shard];
+    if (++home.tenures == settings_.tenures_per_epoch) worn_out_.insert(key.shard);
+    const std::uint64_t token = home.epoch << tenure_bits | home.tenures;
+    key.tenure = {.held = std::make_shared<holding>(*key.name, token, term_)};
+    key.is_requested = false;
+    key.acquire_error = {};
+    ++home.holdings;
+    ++counters_.active;
+  }
+  auto& tenure = *key.tenure;
+  tenure.running = kind;
+  tenure.changed_at = now;
+  tenure.call_deadline = now + settings_.handler_timeout;
+  if (kind == handler_kind::release) {
+    tenure.has_tried_release = true;
+    tenure.call_deadline = tenure.release_by.value_or(now + settings_.release_timeout);
+  }
+  if (kind == handler_kind::pause) tenure.is_paused = true;
+  if (kind == handler_kind::resume) {
+    tenure.is_paused = false;
+    tenure.held->is_live = true;
+    tenure.has_tried_release = false;  // Its time has passed without a chance, so it begins again.
+    tenure.release_by.reset();
+  }
+  ++lanes_[lane_of(kind)].running;
+  out_.calls.emplace_back(kind, tenure.held);
+}
+
+bool keeper::has_calls() const {
+  return std::ranges::any_of(
+      lanes_, [](const lane& each) { return each.running > 0 || each.has_queued(); });
+}
+
+// --- Its requests ---
+
+void keeper::answer_requests(key_state& key, time_point now) {
+  if (key.requests.empty()) return;
+  const shard& home = shards_[key.shard];
+  if (key.open && !home.is_shut) return admit_all(key);
+
+  const route way = leases_.route_of(key.shard, has_lease_);
+  while (way.to && !key.requests.empty()) {
+    const request_id oldest = *key.requests.begin();
+    if (way.needs_fresh_list && requests_.at(oldest).arrived_at > leases_.listed_at()) break;
+    answer(oldest, {{}, {.holder = way.to}});
+  }
+  if (way.needs_fresh_list && !key.requests.empty()) leases_.refresh();
+  if (leases_.has_left()) {
+    answer_all(key, {errc::stopped, "this member has left its group"});
+  } else if (home.phase == shard_phase::open && key.tenure && key.tenure->is_stuck) {
+    answer_all(key, {errc::timed_out, describe_stuck(key, now)});
+  } else if (home.phase == shard_phase::open && !key.acquire_error && now < key.retry_at) {
+    answer_all(key, key.acquire_error);
+    key.is_requested = false;
+  }
+}
+
+void keeper::answer(request_id id, result<admission> given) {
+  const waiting_request request = requests_.extract(id).mapped();
+  request.key->requests.erase(id);
+  request_deadlines_.erase({request.deadline, id});
+  out_.answers.emplace_back(id, std::move(given));
+}
+
+void keeper::answer_all(key_state& key, const result<>& reason) {
+  while (!key.requests.empty())
+    answer(*key.requests.begin(), {reason, {}});
+}
+
+void keeper::admit_all(key_state& key) {
+  key.is_requested = false;
+  if (key.requests.empty()) return;
+  {
+    const base::unique_lock lock(shards_[key.shard].mutex);
+    key.was_used = true;
+  }
+  key.tenure->held->guards += key.requests.size();
+  while (!key.requests.empty())
+    answer(*key.requests.begin(), {{}, {.held = key.tenure->held}});
+}
+
+result<> keeper::reason_of_timeout(const key_state& key, time_point now) const {
+  const shard& home = shards_[key.shard];
+  const std::string trouble = leases_.trouble(now);
+  const std::string because = trouble.empty() ? "" : "; " + trouble;
+  if (!has_lease_) return {errc::unreachable, "this member has no lease" + because};
+  if (home.phase == shard_phase::open)
+    return {errc::timed_out, "the key has not been acquired yet"};
+  if (leases_.sessions().place_of(key.shard).target == nullptr)
+    return {errc::timed_out, "no member takes keys at the moment" + because};
+  return {errc::timed_out, "the key is moving, or its holder doesn't answer"};
+}
+
+// --- For the operator ---
+
+std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const {
+  std::vector<const key_state*> keys;
+  for (const shard& home : shards_) {
+    for (const auto& [name, key] : home.keys) {
+      if (key.tenure) keys.push_back(&key);
+    }
+  }
+  const auto is_active = [this](const key_state& key) {
+    return key.open && shards_[key.shard].phase == shard_phase::open;
+  };
+  const auto shown = keys.begin() + static_cast<std::ptrdiff_t>(std::min(limit, keys.size()));
+  std::ranges::partial_sort(keys, shown, {}, [&](const key_state* key) {
+    return std::tuple(!key->tenure->is_stuck, is_active(*key), key->tenure->changed_at);
+  });
+  keys.erase(shown, keys.end());
+
+  std::vector<held_key> rows;
+  for (const key_state* key : keys) {
+    const auto& tenure = *key->tenure;
+    const char* stage = is_active(*key) ? "active" : "draining";
+    if (tenure.may_release) stage = "releasing";
+    if (!tenure.held->is_live) stage = tenure.lost_at ? "losing" : "paused";
+    if (tenure.running) stage = stage_names.at(static_cast<std::size_t>(*tenure.running));
+    rows.push_back({.key = *key->name,
+                    .stage = stage,
+                    .age = std::chrono::duration_cast<milliseconds>(now - tenure.changed_at),
+                    .guards = tenure.held->guards,
+                    .is_stuck = tenure.is_stuck});
+  }
+  return rows;
+}
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,267 @@
+// Decides when each key is acquired, paused, released and lost, and answers the requests for it.
+// Like `leases`, which says what shards we hold, it knows no socket, clock or thread.
+//
+// Invariant: a holding is valid only while `leases` holds its shard with the same epoch, and the
+// lease has not ended. It holds because a shard is reported as released only when none of its keys
+// is live, and because the term of all holdings ends a little before the lease does.
+//
+// The work of a turn is proportional to the keys that have changed, and to the keys of the shards
+// that have. try_enter() may be called on any thread. All other calls must be serialized.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <lifering/error.hpp>
+#include <lifering/extension.hpp>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/mutex.hpp"
+#include "ownership/holding.hpp"
+#include "ownership/leases.hpp"
+
+namespace lifering::ownership_detail {
+
+enum class handler_kind : std::uint8_t { acquire, release, lose, pause, resume };
+
+using request_id = std::uint64_t;
+
+/// The answer to a request: a guard, which is counted in holding::guards already, or the holder.
+struct admission {
+  holding_ptr held{};
+  std::shared_ptr<const member> holder{};
+};
+
+class keeper {
+ public:
+  /// A fencing token is a shard's epoch, followed by this many bits that count its tenures.
+  static constexpr unsigned tenure_bits = 20;
+
+  struct settings {
+    unsigned shard_bits = 0;
+    duration lease{};
+    duration release_timeout{};
+    duration handler_timeout{};
+    duration idle_timeout{};  ///< 0 for never.
+    std::size_t calls_max = 0;
+    bool can_pause = false;
+    /// After this many tenures a shard is released and taken again, to get a new epoch.
+    std::uint32_t tenures_per_epoch = (1U << tenure_bits) - 1;
+  };
+
+  /// The caller carries these out, after it has released its lock, and empties them.
+  struct effects {
+    /// Each must be followed by finished(). Before `release` and `lose`, request the stop.
+    std::vector<std::pair<handler_kind, holding_ptr>> calls;
+    std::vector<holding_ptr> stops;  ///< Request the stop of these.
+    std::vector<std::pair<request_id, result<admission>>> answers;
+    std::vector<notice> notices;
+  };
+
+  struct counters {
+    std::size_t active = 0;
+    std::uint64_t acquired = 0;
+    std::uint64_t released = 0;
+    std::uint64_t lost = 0;
+    std::uint64_t lost_in_leave = 0;
+    std::uint64_t failed = 0;
+  };
+
+  keeper(const settings& given, leases& shards, base::rng random);
+
+  /// Answers a request at once, if its key is active here or at rest elsewhere. It calls `now()`
+  /// only if it needs the time.
+  template <class Clock>
+  admission try_enter(std::string_view key, Clock now);
+
+  // Inputs. Call advance() after them.
+
+  /// Its answer appears in `effects::answers`.
+  void enter(request_id id, std::string_view key, time_point now, time_point deadline);
+  /// Answers the request with an error, unless it has been answered.
+  void refuse(request_id id, const result<>& reason, time_point now);
+  void keep_active(std::string_view key, time_point now);
+  void deactivate(std::string_view key, time_point now);
+  void finished(const holding& held, const result<>& outcome, time_point now);
+
+  /// Follows what `leases` says now, and does what is due. Returns when it must be called next.
+  time_point advance(time_point now);
+
+  // Outputs.
+
+  effects& out() { return out_; }
+  const counters& count() const { return counters_; }
+  /// Whether a handler is running or due, apart from those that are stuck.
+  bool has_calls() const;
+  /// The keys whose handlers are running past their deadlines.
+  const std::set<std::string, std::less<>>& stuck_keys() const { return stuck_; }
+  /// At most `limit` keys: the stuck ones first, then others in a change, each the oldest first.
+  std::vector<held_key> list_keys(std::size_t limit, time_point now) const;
+
+ private:
+  struct key_state;
+  using timer_map = std::multimap<time_point, key_state*>;
+
+  /// Calls of each lane have a limit of their own, so that hung calls of `acquire` don't hold up
+  /// those of `release`, and neither holds up `lose`.
+  enum lane_id : std::uint8_t { acquire_lane, release_lane, other_lane, lane_count };
+  /// A key for which a request waits goes before the others, of which there may be thousands.
+  enum priority : std::uint8_t { awaited, ordinary, priority_count };
+  struct lane {
+    bool has_queued() const { return !queues[awaited].empty() || !queues[ordinary].empty(); }
+
+    std::array<std::deque<key_state*>, priority_count> queues;
+    std::size_t running = 0;  ///< Without those that are stuck.
+  };
+
+  /// What we know about a key beyond its tenure. It exists while any of this matters.
+  struct key_state {
+    holding_ptr open;       ///< Set while new guards are welcome. Guarded by the shard's mutex.
+    bool was_used = false;  ///< Entered since the last check for idleness. Likewise guarded.
+
+    const std::string* name = nullptr;
+    shard_id shard = 0;
+    bool is_kept = false;
+    bool is_requested = false;  ///< A request has come since the last `acquire` began.
+    std::array<std::array<bool, priority_count>, lane_count> is_queued{};
+    std::set<request_id> requests;
+    std::optional<timer_map::iterator> timer;
+
+    // After a failed call.
+    duration retry_pause{};
+    time_point retry_at{};
+    result<> acquire_error{};
+
+    /// From the start of `acquire` to the end of the last handler.
+    struct tenure_state {
+      holding_ptr held;
+      std::optional<handler_kind> running{};
+      time_point call_deadline{};
+      time_point changed_at{};  ///< When a handler last began or ended.
+      time_point used_at{};
+      bool is_acquired = false;
+      bool is_paused = false;  ///< `pause` has been called, and `resume` has not.
+      bool is_stuck = false;
+      bool holds_up_shard = true;
+      std::optional<time_point> lost_at{};
+      std::optional<time_point> going_since{};  ///< It has to go, although its shard stays.
+      bool may_release = false;                 ///< Its guards have ended or become invalid.
+      bool is_idle = false;                     ///< It goes only because nobody uses it.
+      bool has_tried_release = false;
+      std::optional<time_point> release_by{};
+    };
+    std::optional<tenure_state> tenure;
+  };
+
+  /// A shard that has to go is *draining* until none of its keys has a guard, and then *closing*
+  /// until all of them have been released.
+  enum class shard_phase : std::uint8_t { away, open, draining, closing };
+  struct shard {
+    /// Held to change the next three and the guarded fields of the keys. Only try_enter() needs it
+    /// for reading, since all else is serialized, so Clang's annotations can't express this.
+    base::mutex mutex;
+    std::map<std::string, key_state, std::less<>> keys;
+    std::shared_ptr<const member> holder;  ///< Set if requests can be forwarded at once.
+    bool is_shut = true;                   ///< No new guards are admitted.
+
+    shard_phase phase = shard_phase::away;
+    std::uint64_t epoch = 0;
+    std::uint32_t tenures = 0;  ///< Begun in this epoch.
+    std::size_t holdings = 0;   ///< Keys that hold the shard up.
+    time_point going_since{};
+    time_point check_at{};
+    time_point gate_turns_at{};
+    unsigned gate_turns = 0;
+  };
+
+  struct waiting_request {
+    key_state* key;
+    time_point arrived_at;
+    time_point deadline;
+  };
+
+  // The lease and the shards.
+  time_point term_end() const;
+  void follow_lease(time_point now);
+  void follow_shards(time_point now);
+  void begin_moves(time_point now);
+  void drain(shard& home, time_point now);
+  void turn_gate(shard& home, time_point now);
+  void close(shard& home, time_point now);
+  void finish_moves(time_point now);
+  void give_up_if_leave_is_stuck(time_point now);
+  void set_shut(shard& home, bool is_shut);
+  void visit_keys(shard& home, time_point now, auto change);
+
+  // One key.
+  key_state& find_or_add(std::string_view key);
+  void step(key_state& key, time_point now);
+  void step_tenure(key_state& key, time_point now);
+  void check_idleness(key_state& key, time_point now);
+  void set_open(key_state& key, bool is_open);
+  void end_guards(key_state& key, time_point now);
+  void mark_stuck(key_state& key, time_point now);
+  std::string describe_stuck(const key_state& key, time_point now) const;
+  void mark_lost(key_state& key, time_point now);
+  void end_tenure(key_state& key);
+  void note_failure(key_state& key, time_point now);
+  time_point next_step_of(const key_state& key, time_point now) const;
+
+  // Its handlers.
+  static lane_id lane_of(handler_kind kind);
+  std::optional<handler_kind> due_handler(const key_state& key, time_point now) const;
+  void start_calls(time_point now);
+  void start(handler_kind kind, key_state& key, time_point now);
+
+  // Its requests.
+  void answer_requests(key_state& key, time_point now);
+  void answer(request_id id, result<admission> given);
+  void answer_all(key_state& key, const result<>& reason);
+  void admit_all(key_state& key);
+  result<> reason_of_timeout(const key_state& key, time_point now) const;
+
+  const settings settings_;
+  leases& leases_;
+  base::rng random_;
+  effects out_;
+  counters counters_;
+
+  const std::shared_ptr<term> term_ = std::make_shared<term>();
+  bool has_lease_ = false;
+  std::uint64_t followed_revision_ = 0;
+
+  std::vector<shard> shards_;
+  std::set<shard_id> moving_;              ///< Draining or closing.
+  shard_set worn_out_;                     ///< Those that have used up their epoch.
+  std::optional<time_point> gives_up_at_;  ///< In a leave. Each release puts it off.
+
+  timer_map timers_;
+  std::array<lane, lane_count> lanes_;
+  std::set<std::string, std::less<>> stuck_;
+  std::map<request_id, waiting_request> requests_;
+  std::set<std::pair<time_point, request_id>> request_deadlines_;
+};
+
+template <class Clock>
+admission keeper::try_enter(std::string_view key, Clock now) {
+  shard& home = shards_[shard_of(key, settings_.shard_bits)];
+  const base::unique_lock lock(home.mutex);
+  if (home.is_shut || home.holder) return {.holder = home.holder};
+  const auto found = home.keys.find(key);
+  if (found == home.keys.end()) return {};
+  key_state& state = found->second;
+  if (!state.open || !state.open->is_valid(now())) return {};
+  state.was_used = true;
+  ++state.open->guards;
+  return {.held = state.open};
+}
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,254 @@
+// Decides which shards this process may hold, from records in a store. It knows no socket, clock or
+// thread. Its caller asks next() for a request, performs it, and reports the reply to done(): one
+// request at a time.
+//
+// The rules, which the comments in leases.cpp and the model tests/model/leases.pml refer to:
+//
+//   1. Renew three times a lease, which runs from the *sending* of an acknowledged write. Claim the
+//      shards that we hold or should hold.
+//   2. Take a shard if our last write was acknowledged, and a later list shows our claim alone. To
+//      give it away, release its keys first, and then drop the claim.
+//   3. Before taking, raise the epoch in the head. If another member is faster, use its epoch.
+//   4. Revoke a session by erasing a version that we have seen unchanged for *its* lease plus 1/15.
+//   5. Hold off for the longest lease when our session is new, or when the store has gone back.
+//
+// Invariant: while we hold a shard and our lease has not ended, our record exists and claims that
+// shard. We drop a claim only after releasing, and by rule 4 others erase the record only after the
+// lease. Of two claimants, the one that lists later sees the other's claim, so by rule 2 at most
+// one holds the shard. For the same reason, a renewal after a pause proves that nobody has held our
+// shards meanwhile. By rule 3, a shard's epoch is greater than that of its previous holder.
+#pragma once
+
+#include <cstdint>
+#include <lifering/lease_store.hpp>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "base/rng.hpp"
+#include "ownership/roster.hpp"
+#include "ownership/standing.hpp"
+
+namespace lifering::ownership_detail {
+
+/// One call of a lease_store.
+struct store_request {
+  enum class kind : std::uint8_t { list, get, write, erase };
+
+  kind what = kind::list;
+  std::vector<std::string> keys{};  ///< For `get`.
+  lease_record record{};            ///< For `write`, and without a value for `erase`.
+};
+
+struct store_reply {
+  enum class kind : std::uint8_t {
+    done,
+    refused,  ///< The version was another.
+    unknown,  ///< An error. The request may have been performed, or may still be at any time.
+  };
+
+  kind what = kind::done;
+  std::vector<lease_record> records{};  ///< For `list` and `get`.
+  std::string version{};                ///< For `write`.
+  std::string error{};
+};
+
+/// Where a request goes whose shard we can't serve.
+struct route {
+  std::shared_ptr<const member> to{};  ///< Null if the request has to wait.
+
+  /// The shard is moving, so `to` holds only for requests that arrived before our last list was
+  /// sent. Otherwise the old and the new holder could pass a request back and forth.
+  bool needs_fresh_list = false;
+};
+
+/// What the operator should know.
+struct notice {
+  enum class kind : std::uint8_t {
+    store_failed,
+    store_is_back,
+    store_went_back,
+    conflict,
+    lease_ran_out,
+    was_revoked,
+    has_revoked,
+    steps_back,
+    handler_failed,
+    handler_is_stuck,
+    guards_overdue,
+    release_gave_up,
+    count_
+  };
+
+  kind what{};
+  std::string text;
+};
+
+class leases {
+ public:
+  struct settings {
+    std::string member;
+    milliseconds lease{};
+    unsigned shard_bits = 0;
+  };
+
+  /// The caller empties these.
+  struct effects {
+    std::set<std::string> hints;  ///< Members that should read the store now. Hints may be lost.
+    std::vector<notice> notices;
+  };
+
+  struct counters {
+    std::uint64_t requests = 0;
+    std::uint64_t errors = 0;
+    std::uint64_t rollbacks = 0;
+  };
+
+  leases(settings given, base::rng random, wall_time wall);
+
+  // Inputs. After each of them, needs_turn() may be true.
+
+  void set_view(gossip_view view, time_point now);
+  /// Another member says that the store has news for us.
+  void hint() { want_list(urgency::at_once); }
+  /// Asks for a list, at a pace that the store can bear if all members do so.
+  void refresh() { want_list(urgency::paced); }
+  /// No key of this shard, which we hold, is active any more.
+  void released(shard_id id);
+  /// Gives all shards away, and then ends the session for good.
+  void leave(time_point now);
+
+  // Requests.
+
+  /// Whether an input has come since the last next(), which must then be called again.
+  bool needs_turn() const { return needs_turn_; }
+  /// The request to perform now. If there is none, ask again at next_deadline(). The wall clock
+  /// only orders sessions, is a lower bound for epochs, and lets crashes be forgotten.
+  std::optional<store_request> next(time_point now, wall_time wall);
+  void done(const store_reply& reply, time_point now);
+  time_point next_deadline() const { return deadline_; }
+
+  // What we may do.
+
+  /// Until then no other member can take our shards. It lies in the past if we have no session.
+  time_point lease_end() const { return lease_end_; }
+  /// The epoch with which we hold the shard, or 0 if we don't.
+  std::uint64_t epoch(shard_id id) const { return held_.contains(id) ? epochs_[id] : 0; }
+  /// The shards that we hold, and whose keys should now be released.
+  shard_set to_give(time_point now) const;
+  /// From then on to_give() has all shards, since we are leaving.
+  time_point gives_all_at() const { return gives_all_at_; }
+  route route_of(shard_id id, bool has_lease) const;
+  /// When our last list was sent.
+  time_point listed_at() const { return listed_at_; }
+  /// Changes whenever epoch(), route_of() or listed_at() may have changed.
+  std::uint64_t revision() const { return revision_; }
+
+  // For the cluster and the operator.
+
+  announcement announced(time_point now) const;
+  /// Whether we are in the ring of the store's sessions whenever our phase is `serving`.
+  bool is_eligible() const;
+  bool may_take(time_point now) const { return is_ripe_ && now < lease_end_; }
+  bool is_balanced(time_point now) const;
+  bool is_leaving() const { return gives_all_at_ != base::never; }
+  bool has_left() const { return is_leaving() && version_.empty() && step_ == step::none; }
+  const shard_set& held() const { return held_; }
+  const roster& sessions() const { return roster_; }
+  /// What keeps us from doing our part, or an empty text.
+  std::string trouble(time_point now) const;
+  const counters& count() const { return counters_; }
+  effects& out() { return out_; }
+
+ private:
+  enum class step : std::uint8_t { none, renew, list, peek, write_head, read_head, revoke, quit };
+  enum class urgency : std::uint8_t { none, paced, at_once };
+
+  bool is_due(time_point when);
+  store_request ask(step what, store_request request);
+  void want_list(urgency how);
+  duration lease() const { return settings_.lease; }
+
+  offer current_offer(time_point now) const;
+  std::optional<store_request> next_write(bool is_renewal_only);
+  std::optional<store_request> next_for_head();
+  std::optional<store_request> next_revocation();
+  std::optional<store_request> next_read();
+  time_point revocable_at(const session& other) const;
+  bool is_at_rest() const;
+
+  void failed(const std::string& error, time_point now);
+  void renewed(const std::string& version, time_point now);
+  void listed(const std::vector<lease_record>& records, time_point now);
+  void peeked(const std::vector<lease_record>& records, time_point now);
+  void head_was_raised(const std::vector<lease_record>& records, time_point now);
+  void read_head(const std::vector<lease_record>& records, time_point now);
+  void check_own_record(time_point now);
+  void plan_head_write(const std::vector<session>& revoked, time_point now);
+  void take(std::uint64_t epoch);
+  void review(time_point now);
+  void hold_off(time_point now);
+  void went_back(const std::string& evidence, time_point now);
+  void end_session();
+  void hint_at(const session* other);
+
+  const settings settings_;
+  base::rng random_;
+  roster roster_;
+  standing standing_;
+  effects out_;
+  counters counters_;
+  std::uint64_t revision_ = 1;
+
+  // The request that is under way, and the next.
+  step step_ = step::none;
+  time_point sent_at_{};
+  wall_time wall_ = 0;  ///< The wall clock at `sent_at_`.
+  time_point deadline_{};
+  bool needs_turn_ = true;
+  std::string error_;  ///< Of the last request, if that has failed.
+  time_point retry_at_{};
+
+  // Our session.
+  std::string key_;
+  std::string version_;  ///< Empty if we have no session.
+  session_record acknowledged_;
+  session_record sending_;
+  bool is_sure_ = false;  ///< Our last write was acknowledged, so no earlier one can still land.
+  bool is_version_unknown_ = false;  ///< Our last write was refused.
+  bool is_ripe_ = false;             ///< The session has outlasted its first hold-off.
+  bool may_be_revoked_ = false;      ///< The store has failed us until well after our lease.
+  time_point began_at_{};
+  time_point written_at_{};  ///< When our last write was acknowledged.
+  time_point renew_at_{};
+  time_point lease_end_{};
+  time_point gives_all_at_ = base::never;
+
+  // Our shards.
+  shard_set held_;
+  shard_set free_;  ///< Those that we take as soon as the epoch has been raised.
+  std::vector<std::uint64_t> epochs_;
+  milliseconds longest_lease_;
+  time_point holds_off_since_{};
+
+  // The head.
+  std::optional<head_record> head_;  ///< As last read, with the crashes that we have seen since.
+  std::string head_version_;         ///< Without `head_`, this is of an unreadable head, or empty.
+  head_record proposed_head_;
+  step head_step_ = step::none;
+  std::uint64_t highest_epoch_ = 0;
+
+  // Watching the others.
+  urgency list_wanted_ = urgency::none;
+  time_point listed_at_{};
+  time_point list_answered_at_{};
+  time_point looked_at_{};  ///< When our last list or peek was sent.
+  bool must_tell_ = false;  ///< We have changed the ring, and hint at those concerned after a list.
+  std::string victim_;
+  std::optional<time_point> outage_ended_at_;
+  std::optional<time_point> went_back_at_;
+};
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,136 @@
+// The public classes of <lifering/ownership.hpp>. They check their arguments, and call the shell.
+#include <lifering/asio.hpp>
+#include <lifering/ownership.hpp>
+
+#include "base/option_checks.hpp"
+#include "base/text.hpp"
+#include "base/wait.hpp"
+#include "ownership/shell.hpp"
+
+namespace lifering {
+namespace ownership_detail {
+namespace {
+
+void check_key(std::string_view key) {
+  constexpr std::size_t key_max = 65535;
+  if (key.empty()) throw_if(problem{errc::empty_key, "an empty key has no holder"});
+  if (key.size() <= key_max) return;
+  throw_if(problem{errc::message_too_large, "the key " + base::quoted(key) + " is too long; " +
+                                                std::to_string(key_max) + " bytes are allowed"});
+}
+
+}  // namespace
+
+async_detail::request<result<entry>> enter_request(ownership& keys, std::string key,
+                                                   std::optional<milliseconds> timeout) {
+  check_key(key);
+  return [&on = access::shell_of(keys), key = std::move(key), timeout](shell::receiver done) {
+    result<entry> entered;
+    if (on.try_enter(key, entered.value)) return done->complete(std::move(entered));
+    on.enter(key, timeout.value_or(ownership::default_wait), std::move(done));
+  };
+}
+
+const cluster& cluster_of(const ownership& keys) noexcept {
+  return access::shell_of(keys).members();
+}
+
+}  // namespace ownership_detail
+
+const std::string& tenure::key() const noexcept {
+  return held_->key;
+}
+
+bool tenure::valid() const noexcept {
+  return held_->is_valid(ownership_detail::boot_time()) &&
+         (!is_of_guard_ || held_->are_guards_valid);
+}
+
+std::uint64_t tenure::fencing_token() const noexcept {
+  return held_->fencing_token;
+}
+
+std::stop_token tenure::stop_token() const noexcept {
+  return held_->stop.get_token();
+}
+
+std::any& tenure::state() const noexcept {
+  return held_->state;
+}
+
+guard::~guard() {
+  if (tenure_.held_) --tenure_.held_->guards;
+}
+
+std::optional<problem> ownership_options::validate() const {
+  using namespace std::chrono_literals;
+  base::option_checks check;
+  check.range("the length of the name", name.size(), 1, 64);
+  check.range("shard_bits", shard_bits, 1, ownership_detail::shard_bits_max);
+  check.range("lease", lease, 100ms, ownership_detail::lease_max);
+  check.range("release_timeout", release_timeout, 1ms, 1h);
+  check.range("handler_timeout", handler_timeout, 1ms, 1h);
+  check.zero_or_range("idle_timeout", idle_timeout, 10ms, std::chrono::years{1});
+  check.range("threads_max", threads_max, 1, 10'000);
+  return check.result();
+}
+
+std::string to_string(const ownership_options& settings) {
+  return base::quoted(settings.name) + " with 2^" + std::to_string(settings.shard_bits) +
+         " shards and a lease of " + base::to_text(settings.lease);
+}
+
+std::string to_string(const ownership_status& state) {
+  return std::string{state.serving ? "serving" : "not serving"} + " as one of " +
+         std::to_string(state.members) + " members, " + std::to_string(state.active_keys) +
+         " active keys, " + std::to_string(state.shards_moving) + " shards moving" +
+         (state.waiting_for.empty() ? "" : ", waiting for " + base::name_list(state.waiting_for)) +
+         (state.trouble.empty() ? "" : "; " + state.trouble);
+}
+
+ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
+                     ownership_handlers handlers, ownership_options settings) {
+  throw_if(settings.validate());
+  if (!store) {
+    throw_if(problem{errc::invalid_option,
+                     "the lease store is null; pass postgres_lease_store(), "
+                     "kubernetes_lease_store(), file_lease_store() or a store of your own"});
+  }
+  shell_ = std::make_shared<ownership_detail::shell>(members, std::move(store), std::move(handlers),
+                                                     settings);
+  shell_->start();
+}
+
+ownership::~ownership() {
+  shell_->stop();
+}
+
+result<entry> ownership::enter(std::string_view key, std::chrono::milliseconds timeout) {
+  ownership_detail::check_key(key);
+  result<entry> entered;
+  if (!shell_->try_enter(key, entered.value)) {
+    entered = *base::wait_for_result<result<entry>>(
+        [&](auto done) { shell_->enter(key, timeout, std::move(done)); });
+  }
+  return entered;
+}
+
+void ownership::keep_active(std::string_view key) {
+  ownership_detail::check_key(key);
+  shell_->set_kept(key, true);
+}
+
+void ownership::deactivate(std::string_view key) {
+  ownership_detail::check_key(key);
+  shell_->set_kept(key, false);
+}
+
+result<> ownership::wait_balanced(std::chrono::milliseconds timeout) {
+  return shell_->wait_balanced(timeout);
+}
+
+ownership_status ownership::status() const {
+  return shell_->status();
+}
+
+}  // namespace lifering

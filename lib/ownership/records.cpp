@@ -1,0 +1,307 @@
+#include "ownership/records.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <lifering/hash.hpp>
+#include <vector>
+
+namespace lifering::ownership_detail {
+namespace {
+
+constexpr std::uint64_t record_format = 1;
+constexpr std::string_view hex_digits = "0123456789abcdef";
+
+/// Epochs stay below this, so that a fencing token fits 63 bits.
+constexpr std::uint64_t epoch_max = (std::uint64_t{1} << 43) - 1;
+
+std::string hex(std::uint64_t value, std::size_t digits = 16) {
+  std::string text(digits, '0');
+  for (; digits > 0; value >>= 4)
+    text[--digits] = hex_digits[value & 15];
+  return text;
+}
+
+/// Percent-encodes all but letters, digits and three signs, as in a URL.
+std::string escape(std::string_view bytes) {
+  std::string text;
+  for (const char c : bytes) {
+    const bool is_plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
+                          (c >= '0' && c <= '9') || c == '-' || c == '.' || c == '_';
+    text += is_plain ? std::string(1, c) : '%' + hex(static_cast<unsigned char>(c), 2);
+  }
+  return text;
+}
+
+std::vector<std::string_view> split(std::string_view text, char separator) {
+  std::vector<std::string_view> parts;
+  while (!text.empty()) {
+    parts.push_back(text.substr(0, text.find(separator)));
+    text.remove_prefix(std::min(text.size(), parts.back().size() + 1));
+  }
+  return parts;
+}
+
+/// Writes the fields of a record. A field that is 0 or empty is left out.
+class field_writer {
+ public:
+  field_writer& text(std::string_view name, std::string_view value) {
+    if (!value.empty())
+      line_.append(line_.empty() ? "" : " ").append(name).append("=").append(value);
+    return *this;
+  }
+  field_writer& number(std::string_view name, std::uint64_t value) {
+    return text(name, value == 0 ? "" : std::to_string(value));
+  }
+  field_writer& time(std::string_view name, milliseconds value) {
+    return number(name, static_cast<std::uint64_t>(value.count()));
+  }
+  std::string finish() { return std::move(line_); }
+
+ private:
+  std::string line_;
+};
+
+/// Reads the fields of a record, and remembers whether anything was malformed.
+class field_reader {
+ public:
+  explicit field_reader(std::string_view line) : fields_(split(line, ' ')) {}
+
+  std::string_view text(std::string_view name) const {
+    for (const std::string_view field : fields_) {
+      if (field.starts_with(name) && field.substr(name.size()).starts_with('='))
+        return field.substr(name.size() + 1);
+    }
+    return {};
+  }
+
+  /// The items of a list, each of which must have `width` parts.
+  std::vector<std::vector<std::string_view>> items(std::string_view name, std::size_t width) {
+    std::vector<std::vector<std::string_view>> all;
+    for (const std::string_view item : split(text(name), ',')) {
+      if (auto parts = split(item, ':'); require(parts.size() == width)) all.push_back(parts);
+    }
+    return all;
+  }
+
+  std::uint64_t number(std::string_view name, std::uint64_t max = UINT64_MAX) {
+    return to_number(text(name), max);
+  }
+  std::uint64_t id(std::string_view name) { return to_number(text(name), UINT64_MAX, 16); }
+  bool flag(std::string_view name) { return number(name, 1) == 1; }
+
+  std::uint64_t to_number(std::string_view digits, std::uint64_t max, int base = 10) {
+    std::uint64_t value = 0;
+    if (digits.empty()) return 0;
+    const char* const end = digits.data() + digits.size();
+    const auto read = std::from_chars(digits.data(), end, value, base);
+    return require(read.ec == std::errc{} && read.ptr == end && value <= max) ? value : 0;
+  }
+
+  milliseconds to_time(std::string_view digits) {
+    constexpr std::uint64_t century = std::uint64_t{100} * 365 * 24 * 3600 * 1000;
+    return milliseconds(static_cast<std::int64_t>(to_number(digits, century)));
+  }
+
+  /// Undoes escape(), for the name of a member or for a pinned key.
+  std::string to_name(std::string_view escaped) {
+    std::string bytes;
+    for (std::size_t i = 0; i < escaped.size(); ++i) {
+      if (escaped[i] != '%') {
+        bytes += escaped[i];
+      } else if (require(i + 2 < escaped.size())) {
+        bytes += static_cast<char>(to_number(escaped.substr(i + 1, 2), 255, 16));
+        i += 2;
+      }
+    }
+    require(!bytes.empty() && bytes.size() <= 255);
+    return bytes;
+  }
+
+  unsigned shard_bits() {
+    const auto bits = static_cast<unsigned>(number("shard_bits", shard_bits_max));
+    require(bits > 0);
+    return bits;
+  }
+
+  bool require(bool condition) {
+    is_well_formed_ = is_well_formed_ && condition;
+    return condition;
+  }
+
+  template <class Record>
+  std::optional<Record> finish(Record record) {
+    require(number("format") == record_format);
+    return is_well_formed_ ? std::optional(std::move(record)) : std::nullopt;
+  }
+
+ private:
+  std::vector<std::string_view> fields_;
+  bool is_well_formed_ = true;
+};
+
+void append_item(std::string& list, const std::string& item) {
+  list.append(list.empty() ? "" : ",").append(item);
+}
+
+/// One hexadecimal digit for every four shards. The lowest bit of the first digit is shard 0.
+std::string bitmap_text(const shard_set& shards) {
+  std::string text;
+  shards.for_each([&text](shard_id id) {
+    text.resize(id / 4 + 1, '0');
+    text.back() = hex_digits[hex_digits.find(text.back()) | 1U << (id % 4)];
+  });
+  return text;
+}
+
+shard_set read_bitmap(field_reader& fields, std::string_view text, unsigned bits) {
+  shard_set shards(bits);
+  for (shard_id first = 0; const char digit : text) {
+    const std::size_t value = digit == '0' ? 0 : hex_digits.find(digit);
+    for (shard_id bit = 0; value >> bit != 0; ++bit) {
+      if (!fields.require(value < 16 && (first + bit) >> bits == 0)) return shards;
+      if ((value >> bit & 1) != 0) shards.insert(first + bit);
+    }
+    first += 4;
+  }
+  return shards;
+}
+
+offer read_offer(field_reader& fields, unsigned bits) {
+  offer offered;
+  const auto share = weight::from_thousandths(fields.number("weight"));
+  if (fields.require(share.has_value())) offered.weight = *share;
+  for (const auto& pin : fields.items("pins", 2))
+    offered.claims.pins[fields.to_name(pin[0])] = fields.to_number(pin[1], pin_generation_max);
+  auto& segments = offered.claims.segments;
+  for (const auto& item : fields.items("segments", 1)) {
+    const auto segment = static_cast<shard_id>(fields.to_number(item[0], (1U << bits) - 1));
+    fields.require(segments.empty() || segments.back() < segment);
+    segments.push_back(segment);
+  }
+  fields.require(segments.size() <= claimed_segments_max);
+  offered.claims.dedicated = fields.flag("dedicated");
+  offered.claims.claims_only = fields.flag("claims_only");
+  offered.is_cut_off = fields.flag("cut_off");
+  offered.is_on_probation = fields.flag("probation");
+  return offered;
+}
+
+field_writer& write_offer(field_writer& fields, const offer& offered) {
+  std::string pins, segments;
+  for (const auto& [key, generation] : offered.claims.pins)
+    append_item(pins, escape(key) + ':' + std::to_string(generation));
+  for (const shard_id segment : offered.claims.segments)
+    append_item(segments, std::to_string(segment));
+  return fields.number("weight", offered.weight.thousandths())
+      .text("pins", pins)
+      .text("segments", segments)
+      .number("dedicated", offered.claims.dedicated)
+      .number("claims_only", offered.claims.claims_only)
+      .number("cut_off", offered.is_cut_off)
+      .number("probation", offered.is_on_probation);
+}
+
+}  // namespace
+
+std::string encode(const offer& offered) {
+  field_writer fields;
+  return write_offer(fields, offered).finish();
+}
+
+std::string encode(const session_record& record) {
+  field_writer fields;
+  fields.number("format", record_format)
+      .text("member", escape(record.member))
+      .text("process", hex(record.process))
+      .time("lease_ms", record.lease)
+      .number("beat", record.beat)
+      .time("age_ms", record.age)
+      .number("shard_bits", record.shard_bits)
+      .number("reach", record.reach);
+  return write_offer(fields, record.offered).text("claims", bitmap_text(record.claims)).finish();
+}
+
+std::optional<session_record> decode_session(std::string_view text) {
+  field_reader fields(text);
+  session_record record;
+  record.member = fields.to_name(fields.text("member"));
+  record.process = fields.id("process");
+  record.lease = fields.to_time(fields.text("lease_ms"));
+  fields.require(record.lease > milliseconds(0) && record.lease <= lease_max);
+  record.beat = fields.number("beat");
+  record.age = fields.to_time(fields.text("age_ms"));
+  record.shard_bits = fields.shard_bits();
+  record.reach = fields.number("reach");
+  record.offered = read_offer(fields, record.shard_bits);
+  record.claims = read_bitmap(fields, fields.text("claims"), record.shard_bits);
+  return fields.finish(std::move(record));
+}
+
+std::string encode(const head_record& record) {
+  std::string crashes;
+  for (const auto& [name, history] : record.crashes) {
+    append_item(crashes, escape(name) + ':' + std::to_string(history.count) + ':' +
+                             std::to_string(history.longest_life.count()) + ':' +
+                             std::to_string(history.last_at) + ':' + escape(history.last_session));
+  }
+  return field_writer()
+      .number("format", record_format)
+      .text("store", hex(record.store_id))
+      .number("shard_bits", record.shard_bits)
+      .number("epoch", record.epoch)
+      .text("digest", hex(record.digest))
+      .text("crashes", crashes)
+      .finish();
+}
+
+std::optional<head_record> decode_head(std::string_view text) {
+  field_reader fields(text);
+  head_record record;
+  record.store_id = fields.id("store");
+  fields.require(record.store_id != 0);
+  record.shard_bits = fields.shard_bits();
+  record.epoch = fields.number("epoch", epoch_max);
+  record.digest = fields.id("digest");
+  for (const auto& item : fields.items("crashes", 5)) {
+    record.crashes[fields.to_name(item[0])] = {
+        fields.to_number(item[1], UINT32_MAX), fields.to_time(item[2]),
+        fields.to_number(item[3], INT64_MAX), fields.to_name(item[4])};
+  }
+  return fields.finish(std::move(record));
+}
+
+// The names are short, because all of a member's services must fit into 512 bytes.
+std::string encode(const announcement& record) {
+  return field_writer()
+      .text("p", hex(record.process))
+      .number("t", record.since)
+      .text("s", record.store_id == 0 ? "" : hex(record.store_id))
+      .number("e", record.is_established)
+      .number("l", record.has_lapsed)
+      .finish();
+}
+
+std::optional<announcement> decode_announcement(std::string_view text) {
+  field_reader fields(text);
+  const announcement record{fields.id("p"), fields.number("t"), fields.id("s"), fields.flag("e"),
+                            fields.flag("l")};
+  return record.process != 0 ? std::optional(record) : std::nullopt;
+}
+
+// The checksum tells names apart that differ only in what is replaced or cut off here.
+std::string store_group(std::string_view cluster, std::string_view name) {
+  constexpr std::size_t readable_max = 48;
+  const std::string both = escape(cluster) + ' ' + escape(name);
+  std::string readable;
+  for (const char c : both) {
+    const bool is_allowed = (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
+    if (is_allowed || !readable.empty()) readable += is_allowed ? c : '-';
+  }
+  return (readable.empty() ? "" : readable.substr(0, readable_max) + '-') + hex(crc32(both), 8);
+}
+
+std::string session_key(wall_time now, std::uint64_t random) {
+  return 's' + hex(now, 11) + '-' + hex(random);
+}
+
+}  // namespace lifering::ownership_detail

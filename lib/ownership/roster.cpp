@@ -1,0 +1,163 @@
+#include "ownership/roster.hpp"
+
+#include <algorithm>
+#include <lifering/hash.hpp>
+#include <set>
+#include <string_view>
+
+namespace lifering::ownership_detail {
+namespace {
+
+/// For how long, and for how many sessions, a return after their end is recognised.
+constexpr duration ended_remembered_for = std::chrono::hours{24};
+constexpr std::size_t ended_remembered_max = 4096;
+
+/// 64 bits from two checksums. The text is not chosen by an attacker, and a collision only delays
+/// a move.
+std::uint64_t digest_of(std::string text) {
+  const std::uint64_t forwards = crc32(text);
+  std::ranges::reverse(text);
+  return forwards << 32 | crc32(text);
+}
+
+/// Removes the candidates that `is_unfit`, provided that at least `left_min` remain.
+void prefer_others(std::vector<const session*>& candidates, std::size_t left_min, auto is_unfit) {
+  auto fit = candidates;
+  std::erase_if(fit, [&](const session* each) { return is_unfit(each->record.offered); });
+  if (fit.size() >= left_min) candidates = std::move(fit);
+}
+
+}  // namespace
+
+roster::roster(unsigned shard_bits)
+    : shard_bits_(shard_bits),
+      ring_(placement_options::slots(shard_bits)),
+      places_(std::size_t{1} << shard_bits),
+      assigned_to_us_(shard_bits),
+      claimed_by_others_(shard_bits),
+      awaited_(shard_bits) {}
+
+bool roster::observe(const lease_record& found, time_point sent, time_point now) {
+  session& known = sessions_[found.key];
+  bool has_changed = false;
+  if (known.version != found.version) {
+    session_record record = decode_session(found.value)
+                                .value_or(session_record{.member = found.key, .lease = lease_max});
+    has_changed = record.offered != known.record.offered || record.claims != known.record.claims;
+    known = {found.key, found.version, std::move(record), now, false, known.has_returned};
+  }
+  known.was_tried = false;
+  // A renewal is due after a third of the lease.
+  known.is_overdue = sent > known.unchanged_since + duration(known.record.lease) * 2 / 5;
+  return has_changed || known.is_overdue;
+}
+
+roster::changes roster::replace(const std::vector<lease_record>& sessions,
+                                const std::string& own_key, time_point sent, time_point now) {
+  changes found;
+  std::set<std::string_view> present;
+  for (const lease_record& each : sessions) {
+    observe(each, sent, now);
+    present.insert(each.key);
+    if (ended_.erase(each.key) != 0) found.has_gone_back = sessions_[each.key].has_returned = true;
+  }
+  std::erase_if(sessions_, [&](const auto& each) {
+    if (present.contains(each.first)) return false;
+    ended_[each.first] = now;
+    if (each.second.is_overdue && !each.second.has_returned) found.revoked.push_back(each.second);
+    return true;
+  });
+  std::erase_if(ended_, [&](const auto& each) { return now > each.second + ended_remembered_for; });
+  while (ended_.size() > ended_remembered_max)
+    ended_.erase(ended_.begin());
+
+  assign_targets();
+  collect_claims(own_key);
+  return found;
+}
+
+void roster::assign_targets() {
+  std::string offers;
+  std::vector<const session*> candidates;
+  for (const auto& [key, each] : sessions_) {
+    offers += key + ' ' + encode(each.record.offered) + '\n';
+    if (is_like_ours(each) && !each.record.offered.weight.owns_nothing())
+      candidates.push_back(&each);
+  }
+  digest_ = digest_of(std::move(offers));
+
+  prefer_others(candidates, 1, [](const offer& offered) { return offered.is_cut_off; });
+  // If most members keep crashing, the cause may be their load, which the rest would not survive.
+  prefer_others(candidates, (candidates.size() + 1) / 2,
+                [](const offer& offered) { return offered.is_on_probation; });
+
+  std::map<std::string_view, const session*> by_name;  // Of two with one name, the older counts.
+  for (const session* each : candidates)
+    by_name.emplace(each->record.member, each);
+  std::vector<ring_node> nodes;
+  for (const auto& [name, each] : by_name) {
+    const offer& offered = each->record.offered;
+    nodes.push_back({std::string(name), offered.weight, "", 0, offered.claims});
+  }
+  ring_.assign(std::move(nodes));
+
+  const ring_view ring = ring_.view();
+  for (shard_id id = 0; id < places_.size(); ++id) {
+    const ring_node* owner = ring.owner_at(id << (32 - shard_bits_));
+    places_[id] = {.target = owner != nullptr ? by_name.at(owner->name) : nullptr};
+  }
+}
+
+void roster::collect_claims(const std::string& own_key) {
+  claimed_by_others_.clear();
+  is_settled_ = true;
+  bool is_all_claimed = false;
+  for (const auto& entry : sessions_) {
+    const session& each = entry.second;
+    if (!is_like_ours(each)) {
+      is_all_claimed |= each.record.shard_bits == 0 || !each.record.claims.empty();
+      continue;
+    }
+    const bool is_ours = each.key == own_key;
+    each.record.claims.for_each([&](shard_id id) {
+      place& at = places_[id];
+      if (!is_ours) claimed_by_others_.insert(id);
+      if (at.target == &each) {
+        at.is_claimed_by_target = true;
+        return;
+      }
+      is_settled_ = false;
+      if (!is_ours) at.giver = &each;
+    });
+  }
+
+  assigned_to_us_.clear();
+  awaited_.clear();
+  for (shard_id id = 0; id < places_.size(); ++id) {
+    const place& at = places_[id];
+    if (is_all_claimed) claimed_by_others_.insert(id);
+    if (at.target != nullptr && at.target->key == own_key) assigned_to_us_.insert(id);
+    if (at.target == nullptr || at.is_claimed_by_target) {
+      awaited_.insert(id);
+    } else {
+      is_settled_ = false;
+    }
+  }
+}
+
+bool roster::has_session_with(unsigned shard_bits) const {
+  return std::ranges::any_of(
+      sessions_, [=](const auto& each) { return each.second.record.shard_bits == shard_bits; });
+}
+
+const session* roster::find(const std::string& key) const {
+  const auto found = sessions_.find(key);
+  return found == sessions_.end() ? nullptr : &found->second;
+}
+
+const session& roster::successor_of(const std::string& key) const {
+  const auto after = sessions_.upper_bound(key);
+  return (after == sessions_.end() ? sessions_.begin() : after)->second;
+}
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,77 @@
+// Shards, and sets of them.
+#pragma once
+
+#include <algorithm>
+#include <bit>
+#include <cstddef>
+#include <cstdint>
+#include <lifering/hash.hpp>
+#include <string_view>
+#include <vector>
+
+namespace lifering::ownership_detail {
+
+using shard_id = std::uint32_t;
+
+inline constexpr unsigned shard_bits_max = 16;
+
+/// The key's shard, which is its segment in a ring with the placement `slots(bits)`. It doesn't
+/// depend on the cluster's placement, so all members that share a store agree on it.
+inline shard_id shard_of(std::string_view key, unsigned bits) noexcept {
+  return mix32(crc32(key)) >> (32 - bits);
+}
+
+/// A bitmap with one bit for each shard. The operands of an operator must have the same size.
+class shard_set {
+ public:
+  shard_set() = default;
+  /// An empty set, for 2^`bits` shards.
+  explicit shard_set(unsigned bits) : words_(((std::size_t{1} << bits) + 63) / 64) {}
+
+  bool contains(shard_id id) const { return (words_[id / 64] >> (id % 64) & 1) != 0; }
+  void insert(shard_id id) { words_[id / 64] |= std::uint64_t{1} << (id % 64); }
+  void erase(shard_id id) { words_[id / 64] &= ~(std::uint64_t{1} << (id % 64)); }
+  void clear() { std::ranges::fill(words_, 0); }
+
+  bool empty() const {
+    return std::ranges::all_of(words_, [](std::uint64_t word) { return word == 0; });
+  }
+
+  std::size_t size() const {
+    std::size_t count = 0;
+    for (const std::uint64_t word : words_)
+      count += static_cast<std::size_t>(std::popcount(word));
+    return count;
+  }
+
+  /// Calls `visit` with each shard of the set, in ascending order.
+  void for_each(auto visit) const {
+    for (std::size_t i = 0; i < words_.size(); ++i) {
+      for (std::uint64_t rest = words_[i]; rest != 0; rest &= rest - 1)
+        visit(static_cast<shard_id>(i * 64 + static_cast<std::size_t>(std::countr_zero(rest))));
+    }
+  }
+
+  /// Union, intersection and difference.
+  friend shard_set operator|(shard_set a, const shard_set& b) {
+    return a.combine(b, [](std::uint64_t x, std::uint64_t y) { return x | y; });
+  }
+  friend shard_set operator&(shard_set a, const shard_set& b) {
+    return a.combine(b, [](std::uint64_t x, std::uint64_t y) { return x & y; });
+  }
+  friend shard_set operator-(shard_set a, const shard_set& b) {
+    return a.combine(b, [](std::uint64_t x, std::uint64_t y) { return x & ~y; });
+  }
+
+  friend bool operator==(const shard_set&, const shard_set&) = default;
+
+ private:
+  shard_set&& combine(const shard_set& other, auto operation) {
+    std::ranges::transform(words_, other.words_, words_.begin(), operation);
+    return std::move(*this);
+  }
+
+  std::vector<std::uint64_t> words_;
+};
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,575 @@
+#include "ownership/shell.hpp"
+
+#include <time.h>
+
+#include <algorithm>
+#include <atomic>
+#include <lifering/messenger.hpp>
+#include <lifering/monitor.hpp>
+#include <random>
+#include <set>
+#include <utility>
+
+#include "base/text.hpp"
+#include "base/thread.hpp"
+
+namespace lifering::ownership_detail {
+namespace {
+
+constexpr std::size_t waiting_requests_max = 65536;
+constexpr milliseconds hint_timeout{500};
+/// Events wake us for gossip at once. This covers a slow listener of the application, and stop().
+constexpr milliseconds gossip_poll_interval{250};
+
+wall_time wall_clock() {
+  const auto now = std::chrono::system_clock::now().time_since_epoch() / milliseconds(1);
+  return static_cast<wall_time>(std::max<std::int64_t>(now, 0));
+}
+
+base::rng fresh_rng() {
+  std::random_device device;
+  return base::rng(std::uint64_t{device()} << 32 | device());
+}
+
+void sleep_until(std::condition_variable& wakeup, base::unique_lock& lock, time_point deadline) {
+  wakeup.wait_for(lock, std::min<duration>(deadline - boot_time(), std::chrono::minutes{1}));
+}
+
+/// Runs the application's code, and turns its exception into an error.
+result<> catching(auto work) try {
+  work();
+  return {};
+} catch (const std::system_error& error) {
+  return {error.code() ? error.code() : std::make_error_code(std::errc::io_error), error.what()};
+} catch (const std::exception& error) {
+  return {std::make_error_code(std::errc::io_error), error.what()};
+} catch (...) {
+  return {std::make_error_code(std::errc::io_error), "an exception was thrown"};
+}
+
+keeper::settings keeper_settings(const ownership_options& given,
+                                 const ownership_handlers& handlers) {
+  return {.shard_bits = given.shard_bits,
+          .lease = given.lease,
+          .release_timeout = given.release_timeout,
+          .handler_timeout = given.handler_timeout,
+          .idle_timeout = given.idle_timeout,
+          .calls_max = given.threads_max,
+          .can_pause = access::function_of(handlers.pause) || access::function_of(handlers.resume)};
+}
+
+log_level level_of(notice::kind what) {
+  using enum notice::kind;
+  if (what == store_is_back || what == has_revoked) return log_level::info;
+  // Runbook: "has lost acknowledged writes", "Taking no keys"
+  if (what == store_went_back || what == conflict) return log_level::error;
+  // Runbook: "The lease store fails", "Our lease has run out", "leaves the keys to the others",
+  // "has failed for", "is stuck", "was not released within release_timeout",
+  // "has outlasted release_timeout"
+  return log_level::warning;
+}
+
+}  // namespace
+
+time_point boot_time() noexcept {
+  timespec time{};
+  ::clock_gettime(CLOCK_BOOTTIME, &time);
+  return time_point(std::chrono::seconds{time.tv_sec} + duration{time.tv_nsec});
+}
+
+shell::shell(cluster& members, std::shared_ptr<lease_store> store, ownership_handlers handlers,
+             const ownership_options& settings)
+    : cluster_(members),
+      store_(std::move(store)),
+      handlers_(std::move(handlers)),
+      settings_(settings),
+      member_(monitor(members).settings().name),
+      group_(store_group(monitor(members).settings().cluster, settings.name)),
+      channel_("lifering.leases." + settings.name),
+      leases_({member_, settings.lease, settings.shard_bits}, fresh_rng(), wall_clock()),
+      keeper_(keeper_settings(settings, handlers_), leases_, fresh_rng()),
+      log_(base::logger(
+          [this](log_level level, std::string_view line) { extension(cluster_).log(level, line); },
+          log_level::debug)) {}
+
+// --- Turns ---
+
+void shell::turn(auto change) {
+  base::unique_lock lock(mutex_);
+  if (is_stopped_) return;
+  const time_point now = boot_time();
+  change(now);
+  const time_point deadline = keeper_.advance(now);
+  if (deadline < std::exchange(keeper_deadline_, deadline)) deadline_wakeup_.notify_one();
+  if (leases_.needs_turn()) store_wakeup_.notify_one();
+  has_turned_.notify_all();
+
+  keeper::effects effects = std::exchange(keeper_.out(), {});
+  log(leases_.out().notices, now);
+  log(effects.notices, now);
+  std::vector<receiver> receivers;
+  for (const auto& [id, answer] : effects.answers)
+    receivers.push_back(std::move(receivers_.extract(id).mapped()));
+  lock.unlock();
+
+  if (!effects.stops.empty()) {
+    workers_.post([stops = std::move(effects.stops)] {
+      for (const holding_ptr& each : stops)
+        each->stop.request_stop();
+    });
+  }
+  for (auto& [kind, held] : effects.calls)
+    call_handler(kind, std::move(held));
+  for (std::size_t i = 0; i < receivers.size(); ++i) {
+    result<admission>& answer = effects.answers[i].second;
+    result<entry> entered{{answer.error, std::move(answer.message)}, {}};
+    access::fill(entered.value, std::move(answer.value));
+    receivers[i]->complete(std::move(entered));
+  }
+}
+
+void shell::log(std::vector<notice>& notices, time_point now) {
+  for (const notice& each : notices)
+    log_(each.what, level_of(each.what), now, [&] { return settings_.name + ": " + each.text; });
+  notices.clear();
+}
+
+// --- Starting and stopping ---
+
+void shell::start() {
+  const member self = cluster_.self();
+  if (self.services.contains(settings_.name) || self.services.contains(channel_)) {
+    throw_if(problem{errc::name_in_use, "this member has a service called " +
+                                            base::quoted(settings_.name) +
+                                            " already; choose another ownership_options::name"});
+  }
+  const extension host(cluster_);
+  base::unique_lock lock(mutex_);
+  service_map entries{{channel_, encode(leases_.announced(boot_time()))}};
+  lock.unlock();
+  if (settings_.is_default_ring && !self.services.contains(default_ring_service))
+    entries.emplace(default_ring_service, settings_.name);
+  cluster_.update({.services = entries});
+  published_ = std::move(entries);
+
+  try {
+    host.set_segment_bits(settings_.name, settings_.shard_bits).or_throw();
+    const auto leave = [this](service_command given) {
+      if (given != service_command::leave) return;
+      turn([this](time_point now) LIFERING_REQUIRES(mutex_) {
+        leases_.leave(now);
+        report(now);
+      });
+    };
+    const auto take_hint = [this](const incoming_query& asked) {
+      asked.respond("");
+      turn([this](time_point) LIFERING_REQUIRES(mutex_) { leases_.hint(); });
+    };
+    const auto list_keys = [this](std::size_t limit) {
+      const base::unique_lock listing(mutex_);
+      return held_keys{settings_.name, keeper_.count().active,
+                       keeper_.list_keys(limit, boot_time())};
+    };
+    listeners_ = {host.on_command(leave), messenger(cluster_).on_query(channel_, take_hint),
+                  cluster_.on_event([this](const event&) { wake_gossip(); }),
+                  host.add_collector([this](std::vector<metric>& all) { collect(all); }),
+                  host.add_key_lister(list_keys)};
+    turn([this](time_point now) LIFERING_REQUIRES(mutex_) {
+      read_view(now);
+      report(now);
+    });
+    deadline_thread_ = base::start_thread("lifering-hold", [this] { run_deadlines(); });
+    gossip_thread_ = base::start_thread("lifering-group", [this] { run_gossip(); });
+    store_thread_ = base::start_thread("lifering-lease",
+                                       [self = shared_from_this()] { self->run_store_calls(); });
+  } catch (...) {
+    stop();
+    throw;
+  }
+}
+
+void shell::stop() {
+  turn([this](time_point now) LIFERING_REQUIRES(mutex_) { leases_.leave(now); });
+  base::unique_lock lock(mutex_);
+  // The keeper bounds the first wait. The store and the handlers might never end the others.
+  has_turned_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return leases_.held().empty(); });
+  has_turned_.wait_for(lock, settings_.lease + store_timeout(),
+                       [this]() LIFERING_REQUIRES(mutex_) { return leases_.has_left(); });
+  has_turned_.wait_for(lock, settings_.handler_timeout,
+                       [this]() LIFERING_REQUIRES(mutex_) { return !keeper_.has_calls(); });
+  is_stopped_ = true;
+  const bool store_hangs = is_calling_store_;
+  const std::size_t stuck = keeper_.stuck_keys().size();
+  const auto waiting = std::exchange(receivers_, {});
+  for (auto* each : {&store_wakeup_, &deadline_wakeup_, &gossip_wakeup_, &has_turned_})
+    each->notify_all();
+  lock.unlock();
+
+  for (const auto& [id, done] : waiting)
+    done->complete({{errc::stopped, "this member has left its group"}, {}});
+  for (const listener& each : listeners_)
+    each.remove();
+  if (store_hangs) store_thread_.detach();
+  for (std::jthread* each : {&store_thread_, &deadline_thread_, &gossip_thread_})
+    *each = {};
+  workers_.finish(stuck, std::chrono::seconds{1} + settings_.lease);
+  publish({});
+  extension(cluster_).report_service(settings_.name, std::nullopt);
+}
+
+// --- The application's calls ---
+
+void shell::enter(std::string_view key, milliseconds timeout, receiver done) {
+  result<> refusal{errc::stopped, "this member has left its group"};
+  turn([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    if (receivers_.size() >= waiting_requests_max) {
+      refusal = {errc::busy, "too many requests are waiting; try again later"};
+      return;
+    }
+    const request_id id = ++last_request_;
+    done->on_cancel([weak = weak_from_this(), id] {
+      if (const auto self = weak.lock()) self->cancel(id);
+    });
+    receivers_.emplace(id, std::move(done));
+    keeper_.enter(id, key, now,
+                  now + std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1}));
+  });
+  if (done) done->complete({refusal, {}});
+}
+
+void shell::cancel(request_id id) {
+  turn([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    keeper_.refuse(id, {errc::canceled, "the request was canceled"}, now);
+  });
+}
+
+void shell::set_kept(std::string_view key, bool is_kept) {
+  turn([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    is_kept ? keeper_.keep_active(key, now) : keeper_.deactivate(key, now);
+  });
+}
+
+result<> shell::wait_balanced(milliseconds timeout) {
+  // The caller may just have changed its phase or weight.
+  turn([this](time_point now) LIFERING_REQUIRES(mutex_) { read_view(now); });
+  base::unique_lock lock(mutex_);
+  const bool has_ended =
+      has_turned_.wait_for(lock, std::min<milliseconds>(timeout, std::chrono::years{1}),
+                           [this]() LIFERING_REQUIRES(mutex_) {
+                             return leases_.is_leaving() || leases_.is_balanced(boot_time());
+                           });
+  if (leases_.is_leaving()) return {errc::stopped, "this member has left its group"};
+  const time_point now = boot_time();
+  if (!has_ended) return {errc::timed_out, "not balanced yet: " + to_string(describe(now))};
+  report(now);  // So that GET /ready agrees with us from now on.
+  return {};
+}
+
+ownership_status shell::status() {
+  const base::unique_lock lock(mutex_);
+  return describe(boot_time());
+}
+
+// --- Handlers ---
+
+/// One call of a handler. It ends when the function has returned and its completion has been
+/// called.
+class shell::handler_call {
+ public:
+  handler_call(std::weak_ptr<shell> owner, holding_ptr held)
+      : owner_(std::move(owner)), held_(std::move(held)) {}
+
+  void arrive(const result<>& outcome) {
+    base::unique_lock lock(mutex_);
+    if (first_error_) first_error_ = outcome;
+    if (--missing_ > 0) return;
+    const result<> ended = first_error_;
+    lock.unlock();
+    if (const auto owner = owner_.lock()) owner->handler_ended(*held_, ended);
+  }
+
+  /// Shared by the copies of a key_handler::completion.
+  struct once {
+    explicit once(std::shared_ptr<handler_call> of) : call(std::move(of)) {}
+    ~once() { report({errc::canceled, "its completion was never called"}); }
+    void report(const result<>& outcome) {
+      if (!is_reported.exchange(true)) call->arrive(outcome);
+    }
+
+    const std::shared_ptr<handler_call> call;
+    std::atomic<bool> is_reported{false};
+  };
+
+ private:
+  const std::weak_ptr<shell> owner_;
+  const holding_ptr held_;
+  base::mutex mutex_;
+  int missing_ LIFERING_GUARDED_BY(mutex_) = 2;
+  result<> first_error_ LIFERING_GUARDED_BY(mutex_);
+};
+
+void shell::call_handler(handler_kind kind, holding_ptr held) {
+  workers_.post([self = shared_from_this(), kind, held = std::move(held)] {
+    const ownership_handlers& all = self->handlers_;
+    const std::array handlers{&all.acquire, &all.release, &all.lose, &all.pause, &all.resume};
+    const auto& function = access::function_of(*handlers.at(static_cast<std::size_t>(kind)));
+    if (kind == handler_kind::release || kind == handler_kind::lose) held->stop.request_stop();
+    // This process may have been paused since the call was decided.
+    const bool needs_key = kind == handler_kind::acquire || kind == handler_kind::release;
+    if (needs_key && !held->is_valid(boot_time()))
+      return self->handler_ended(*held, {errc::canceled, "the lease ran out before its turn"});
+    if (!function) return self->handler_ended(*held, {});
+
+    const auto call = std::make_shared<handler_call>(self, held);
+    const auto done = std::make_shared<handler_call::once>(call);
+    const result<> outcome = catching([&] {
+      function(access::make_tenure(held),
+               key_handler::completion([done](const result<>& given) { done->report(given); }));
+    });
+    call->arrive(outcome);
+    if (!outcome) done->report(outcome);
+  });
+}
+
+void shell::handler_ended(const holding& held, const result<>& outcome) {
+  turn([&](time_point now) LIFERING_REQUIRES(mutex_) { keeper_.finished(held, outcome, now); });
+}
+
+void shell::run_deadlines() {
+  base::unique_lock lock(mutex_);
+  while (!is_stopped_) {
+    if (boot_time() < keeper_deadline_) {
+      sleep_until(deadline_wakeup_, lock, keeper_deadline_);
+      continue;
+    }
+    lock.unlock();
+    turn([](time_point) {});
+    lock.lock();
+  }
+}
+
+// --- The store ---
+
+milliseconds shell::store_timeout() const {
+  return std::max(settings_.lease / 2, milliseconds(1000));
+}
+
+void shell::run_store_calls() {
+  base::unique_lock lock(mutex_);
+  while (!is_stopped_) {
+    const auto request = leases_.next(boot_time(), wall_clock());
+    if (!request) {
+      sleep_until(store_wakeup_, lock, leases_.next_deadline());
+      continue;
+    }
+    is_calling_store_ = true;
+    lock.unlock();
+    const store_reply reply = perform(*request);
+    turn([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      is_calling_store_ = false;
+      leases_.done(reply, now);
+      has_news_for_gossip_ = true;
+      gossip_wakeup_.notify_one();
+    });
+    lock.lock();
+  }
+}
+
+store_reply shell::perform(const store_request& request) {
+  store_reply reply;
+  const auto value_of = [](auto outcome) {
+    if (!outcome && outcome.message.empty()) outcome.message = outcome.error.message();
+    return std::move(outcome).or_throw();
+  };
+  const result<> outcome = catching([&] {
+    const lease_record& record = request.record;
+    switch (request.what) {
+      case store_request::kind::list:
+        reply.records = value_of(store_->list(group_, store_timeout()));
+        break;
+      case store_request::kind::get:
+        reply.records = value_of(store_->get(group_, request.keys, store_timeout()));
+        break;
+      case store_request::kind::write:
+        reply.version = value_of(store_->write(group_, record, store_timeout())).value_or("");
+        if (reply.version.empty()) reply.what = store_reply::kind::refused;
+        break;
+      case store_request::kind::erase:
+        if (!value_of(store_->erase(group_, record.key, record.version, store_timeout())))
+          reply.what = store_reply::kind::refused;
+        break;
+    }
+  });
+  return outcome ? reply
+                 : store_reply{.what = store_reply::kind::unknown, .error = outcome.message};
+}
+
+// --- Gossip ---
+
+void shell::wake_gossip() {
+  const base::unique_lock lock(mutex_);
+  has_news_for_gossip_ = true;
+  gossip_wakeup_.notify_one();
+}
+
+// It has a thread of its own, because cluster::update() waits for the protocol's thread.
+void shell::run_gossip() {
+  for (bool is_last = false; !is_last;) {
+    turn([this](time_point now) LIFERING_REQUIRES(mutex_) { read_view(now); });
+    base::unique_lock lock(mutex_);
+    is_last = is_stopped_;
+    has_news_for_gossip_ = false;
+    if (const auto hints = std::exchange(leases_.out().hints, {}); !hints.empty())
+      extension(cluster_).tell({channel_, "", {hints.begin(), hints.end()}}, hint_timeout);
+    const time_point now = boot_time();
+    report(now);
+    service_map entries;
+    if (const auto mark = published_.find(default_ring_service); mark != published_.end())
+      entries.insert(*mark);
+    entries[channel_] = encode(leases_.announced(now));
+    // That puts us into the named ring. Clients are given member::service as our address there.
+    if (leases_.is_eligible()) entries[settings_.name] = "holder";
+    const bool has_left = leases_.has_left();
+    lock.unlock();
+
+    if (!has_left) publish(std::move(entries));
+    lock.lock();
+    gossip_wakeup_.wait_for(lock, gossip_poll_interval, [this]() LIFERING_REQUIRES(mutex_) {
+      return has_news_for_gossip_ || is_stopped_;
+    });
+  }
+}
+
+void shell::read_view(time_point now) {
+  if (!monitor(cluster_).running()) leases_.leave(now);
+  const member_list members = cluster_.members();
+  const bool is_isolated = monitor(cluster_).connectivity() == connectivity::isolated;
+  // The cluster shares one list until something changes.
+  const bool is_same = !members.empty() && !viewed_.empty() && &members[0] == &viewed_[0];
+  if (std::exchange(is_isolated_, is_isolated) == is_isolated && is_same) return;
+  viewed_ = members;
+
+  gossip_view view;
+  for (const member& each : members) {
+    if (each.name == member_) {
+      phase_ = each.phase;
+      if (each.phase == member_phase::serving) view.weight = each.weight;
+      view.claims = each.claims_on(settings_.name);
+    } else if (const auto entry = each.services.find(channel_); entry != each.services.end()) {
+      if (const auto announced = decode_announcement(entry->second)) {
+        view.peers.push_back({std::make_shared<const member>(each), *announced,
+                              each.state == member_state::alive && !is_isolated});
+      }
+    }
+  }
+  leases_.set_view(std::move(view), now);
+}
+
+/// Replaces our entries in member::services.
+void shell::publish(service_map entries) {
+  if (entries == published_) return;
+  service_map change = entries;
+  for (const auto& [name, value] : published_)
+    change.emplace(name, "");
+  published_ = std::move(entries);
+  if (const auto done = catching([&] { cluster_.update({.services = change}); }); !done) {
+    extension(cluster_).log(log_level::error,
+                            settings_.name +
+                                ": The other members can't be told of this one, so "
+                                "they can't forward requests to it: " +
+                                done.message);
+  }
+}
+
+// --- Reports ---
+
+void shell::report(time_point now) {
+  const ownership_status state = describe(now);
+  is_ready_ = is_ready_ || state.serving;
+  service_report made{.available = is_ready_ || leases_.is_leaving(),
+                      .waiting_for = state.waiting_for,
+                      .summary = std::to_string(state.active_keys) + " active keys, " +
+                                 std::to_string(state.shards_moving) + " shards moving"};
+  if (!state.trouble.empty()) made.summary += ", " + state.trouble;
+
+  const bool is_settled = leases_.is_leaving() ? leases_.has_left()
+                          : phase_ == member_phase::draining
+                              ? state.shards == 0
+                              : state.balanced && state.stuck_keys == 0;
+  if (is_settled) made.settled_in = phase_;
+  if (const std::uint64_t lost = keeper_.count().lost_in_leave; lost > 0) {
+    made.handed_over = {errc::keys_lost, base::quoted(settings_.name) + " has lost " +
+                                             std::to_string(lost) +
+                                             " keys without a release; the log says why"};
+  }
+  extension(cluster_).report_service(settings_.name, std::move(made));
+}
+
+ownership_status shell::describe(time_point now) const {
+  const roster& sessions = leases_.sessions();
+  const keeper::counters& keys = keeper_.count();
+  ownership_status state{.serving = leases_.may_take(now),
+                         .balanced = leases_.is_balanced(now),
+                         .active_keys = keys.active,
+                         .stuck_keys = keeper_.stuck_keys().size(),
+                         .shards = leases_.held().size(),
+                         .trouble = leases_.trouble(now),
+                         .acquired = keys.acquired,
+                         .released = keys.released,
+                         .lost = keys.lost,
+                         .failed = keys.failed,
+                         .store_requests = leases_.count().requests,
+                         .store_errors = leases_.count().errors,
+                         .store_rollbacks = leases_.count().rollbacks};
+  for (const auto& [key, each] : sessions.sessions())
+    state.members += sessions.is_like_ours(each);
+  if (state.stuck_keys > 0) {
+    state.trouble += (state.trouble.empty() ? "the key " : ", and the key ") +
+                     base::quoted(*keeper_.stuck_keys().begin()) + " is stuck in a handler";
+  }
+
+  std::set<std::string_view> awaited;
+  const shard_set& ours = sessions.assigned_to_us();
+  (ours - leases_.held()).for_each([&](shard_id id) {
+    ++state.shards_moving;
+    if (const session* giver = sessions.place_of(id).giver) awaited.insert(giver->record.member);
+  });
+  (leases_.held() - ours).for_each([&](shard_id id) {
+    ++state.shards_moving;
+    const bool is_our_turn = sessions.awaited().contains(id);
+    awaited.insert(is_our_turn ? member_ : sessions.place_of(id).target->record.member);
+  });
+  state.waiting_for.assign(awaited.begin(), awaited.end());
+  return state;
+}
+
+void shell::collect(std::vector<metric>& all) {
+  const ownership_status now = status();
+  const auto add = [&](const char* name, const char* help, bool counter, std::uint64_t value) {
+    all.push_back({std::string("ownership_") + name,
+                   help,
+                   {{"group", settings_.name}},
+                   counter,
+                   static_cast<double>(value)});
+  };
+  add("serving", "1 while this member has a lease and may take shards.", false, now.serving);
+  add("members", "Members that have a lease in the store.", false, now.members);
+  add("active_keys", "Keys that this member holds.", false, now.active_keys);
+  add("stuck_keys", "Keys with a handler that is past its deadline.", false, now.stuck_keys);
+  add("shards", "Shards that this member holds.", false, now.shards);
+  add("shards_moving", "Shards on their way to or from this member.", false, now.shards_moving);
+  add("acquired", "Keys acquired.", true, now.acquired);
+  add("released", "Keys released in time.", true, now.released);
+  add("lost", "Keys lost without a successful release.", true, now.lost);
+  add("handler_failures", "Calls of handlers that have failed.", true, now.failed);
+  add("store_requests", "Calls of the lease store.", true, now.store_requests);
+  add("store_errors", "Calls of the lease store that have failed.", true, now.store_errors);
+  add("store_rollbacks", "Times that the lease store has lost acknowledged writes.", true,
+      now.store_rollbacks);
+  for (const std::string& name : now.waiting_for) {
+    add("waiting_for", "1 for each member that a move is waiting for.", false, 1);
+    all.back().labels.emplace_back("member", name);
+  }
+}
+
+}  // namespace lifering::ownership_detail

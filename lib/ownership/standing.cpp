@@ -1,0 +1,146 @@
+#include "ownership/standing.hpp"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "base/text.hpp"
+
+namespace lifering::ownership_detail {
+namespace {
+
+constexpr wall_time crash_remembered_ms = 15 * 60 * 1000;
+constexpr std::size_t crashes_remembered_max = 32;
+constexpr milliseconds probation_max = std::chrono::minutes{10};
+
+bool is_recent(const crash_history& history, wall_time now) {
+  return now < history.last_at + crash_remembered_ms;
+}
+
+/// Of members that use different stores, the one for which this is least decides. An established
+/// member comes first, so that a newcomer with a wrong clock can't displace a running group.
+auto seniority(const announcement& announced, const std::string& name) {
+  return std::tuple<bool, wall_time, const std::string&>(!announced.is_established, announced.since,
+                                                         name);
+}
+
+}  // namespace
+
+void note_crash(head_record& head, const session& revoked, wall_time now) {
+  // A session that ended during its hold-off has done no harm.
+  if (revoked.record.offered.weight.owns_nothing()) return;
+  std::erase_if(head.crashes, [&](const auto& each) { return !is_recent(each.second, now); });
+  crash_history& history = head.crashes[revoked.record.member];
+  if (std::exchange(history.last_session, revoked.key) == revoked.key) return;
+  // The life before the first crash says nothing about a loop. It may have lasted for months.
+  if (++history.count > 1)
+    history.longest_life = std::max(history.longest_life, revoked.record.age);
+  history.last_at = now;
+  if (head.crashes.size() > crashes_remembered_max) {
+    head.crashes.erase(std::ranges::min_element(
+        head.crashes, {}, [](const auto& each) { return each.second.last_at; }));
+  }
+}
+
+standing::standing(std::string member, std::uint64_t process, wall_time since)
+    : member_(std::move(member)), announced_{.process = process, .since = since} {}
+
+bool standing::set_view(gossip_view view) {
+  const bool is_same =
+      std::ranges::equal(view.peers, view_.peers, [](const peer& a, const peer& b) {
+        return a.announced == b.announced && a.is_alive == b.is_alive &&
+               a.contact->phase == b.contact->phase;
+      });
+  view_ = std::move(view);
+  established_.clear();
+  for (const peer& each : view_.peers) {
+    if (each.takes_requests() && each.announced.is_established &&
+        each.contact->phase == member_phase::serving)
+      established_.push_back(&each);
+  }
+  return !is_same;
+}
+
+void standing::review(const roster& sessions, const std::optional<head_record>& head,
+                      time_point now) {
+  crashes_.reset();
+  if (head) {
+    announced_.store_id = head->store_id;
+    if (const auto found = head->crashes.find(member_); found != head->crashes.end())
+      crashes_ = found->second;
+  }
+  conflict_ = find_conflict(sessions, head);
+  if (!conflict_.empty()) announced_.is_established = false;
+  count_reach(sessions, now);
+}
+
+std::string standing::find_conflict(const roster& sessions,
+                                    const std::optional<head_record>& head) const {
+  if (!head) return {};
+  const announcement* senior = &announced_;
+  const std::string* senior_name = &member_;
+  for (const peer& each : view_.peers) {
+    if (each.announced.store_id != 0 &&
+        seniority(each.announced, each.contact->name) < seniority(*senior, *senior_name)) {
+      senior = &each.announced;
+      senior_name = &each.contact->name;
+    }
+  }
+  if (senior->store_id != announced_.store_id) {
+    return "the older member " + base::quoted(*senior_name) +
+           " keeps its leases in another store; give all members the same store";
+  }
+  if (head->shard_bits != sessions.shard_bits() && sessions.has_session_with(head->shard_bits)) {
+    return "shard_bits is " + std::to_string(sessions.shard_bits()) +
+           ", but the members in the store have " + std::to_string(head->shard_bits) +
+           "; use that value, or stop all members to change it";
+  }
+  return {};
+}
+
+void standing::count_reach(const roster& sessions, time_point now) {
+  std::vector<const session*> others;  // That have renewed their leases, and still do.
+  for (const auto& [key, each] : sessions.sessions()) {
+    if (each.record.process != announced_.process && sessions.is_like_ours(each) &&
+        !each.is_overdue && each.record.age > milliseconds(0))
+      others.push_back(&each);
+  }
+  reach_ = 1;
+  for (const session* each : others) {
+    if (const peer* known = peer_of(*each); known != nullptr && known->is_alive) ++reach_;
+  }
+  if (2 * reach_ >= others.size() + 1) {
+    minority_since_.reset();
+  } else if (!minority_since_) {
+    minority_since_ = now;
+  }
+  knows_better_connected_ = std::ranges::any_of(others, [this](const session* each) {
+    const session_record& other = each->record;
+    return !other.offered.weight.owns_nothing() && (other.reach == 0 || other.reach > reach_);
+  });
+}
+
+offer standing::offered(duration age, time_point now, wall_time wall) const {
+  if (view_.weight.owns_nothing()) return {};
+  offer result{view_.weight, view_.claims};
+  result.claims.segment_bits = 0;
+  result.is_cut_off =
+      minority_since_ && now >= *minority_since_ + cut_off_after && knows_better_connected_;
+  result.is_on_probation = crashes_ && is_recent(*crashes_, wall) &&
+                           age < std::min(2 * crashes_->longest_life, probation_max);
+  return result;
+}
+
+const peer* standing::peer_of(const session& other) const {
+  const auto found = std::ranges::lower_bound(
+      view_.peers, other.record.member, {},
+      [](const peer& each) -> const std::string& { return each.contact->name; });
+  const bool is_it = found != view_.peers.end() && found->announced.process == other.record.process;
+  return is_it ? &*found : nullptr;
+}
+
+const peer* standing::any_peer(std::size_t choice) const {
+  return established_.empty() ? nullptr : established_[choice % established_.size()];
+}
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,85 @@
+// Whether this member is fit to take shards, and whom it can reach.
+//
+// All that gossip contributes to ownership passes through here. None of it decides who may hold a
+// shard within one store, so a wrong view can only delay a move or cause a needless one.
+#pragma once
+
+#include <cstdint>
+#include <lifering/member.hpp>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "ownership/roster.hpp"
+
+namespace lifering::ownership_detail {
+
+/// Another present member that takes part in the group.
+struct peer {
+  std::shared_ptr<const member> contact;  ///< Never null.
+  announcement announced;
+  bool is_alive = true;  ///< It is not suspected, and we are not isolated.
+
+  /// Whether a request that we forward to it can be served.
+  bool takes_requests() const { return is_alive && !announced.has_lapsed; }
+};
+
+/// What the cluster says at one moment.
+struct gossip_view {
+  lifering::weight weight{0};  ///< Ours, or 0 unless our phase is `serving`.
+  ring_claims claims{};        ///< Ours, on the group's ring.
+  std::vector<peer> peers{};   ///< Sorted by name.
+};
+
+/// Adds a session that had to be revoked to the history of its member.
+void note_crash(head_record& head, const session& revoked, wall_time now);
+
+class standing {
+ public:
+  /// For how long a member must reach only a minority before it gives its shards away.
+  static constexpr duration cut_off_after = std::chrono::seconds{15};
+
+  standing(std::string member, std::uint64_t process, wall_time since);
+
+  /// Returns whether a peer has come, gone or changed in a way that may move shards.
+  bool set_view(gossip_view view);
+
+  /// Draws the conclusions. Call it after each change of the view, the roster or the head.
+  void review(const roster& sessions, const std::optional<head_record>& head, time_point now);
+
+  /// Call it when our session has outlasted its hold-off, and there is no conflict().
+  void establish() { announced_.is_established = true; }
+
+  /// What we ask of the ring, if we may take shards at all. `age` is that of our session.
+  offer offered(duration age, time_point now, wall_time wall) const;
+
+  /// Why we must not take part in this group, for the operator. Empty if we may.
+  const std::string& conflict() const { return conflict_; }
+  /// The value for session_record::reach.
+  std::uint64_t reach() const { return minority_since_ ? reach_ : 0; }
+  /// Its field `has_lapsed` is not set.
+  const announcement& announced() const { return announced_; }
+
+  /// The peer that is the process of this session, or null.
+  const peer* peer_of(const session& other) const;
+  /// Some peer that has a lease in the group's store, or null. `choice` spreads the answers.
+  const peer* any_peer(std::size_t choice) const;
+
+ private:
+  std::string find_conflict(const roster& sessions, const std::optional<head_record>& head) const;
+  void count_reach(const roster& sessions, time_point now);
+
+  const std::string member_;
+  announcement announced_;
+  gossip_view view_;
+  std::vector<const peer*> established_;  ///< Those peers that any_peer() chooses from.
+
+  std::string conflict_;
+  std::optional<crash_history> crashes_;
+  std::uint64_t reach_ = 1;
+  std::optional<time_point> minority_since_;
+  bool knows_better_connected_ = false;
+};
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,178 @@
+// A lease store in a file. It takes no lock, because a member that is frozen while it holds one
+// would stop all others. Its one atomic step is rename(), which fails if its source is gone.
+//
+// Each group has a folder. Its records are in a file `records.NUMBER.RANDOM` that never changes,
+// and one empty file `current.NUMBER.RANDOM` names that file. A writer makes the next file of
+// records, and renames the empty file to match. Of several writers only one finds it under the old
+// name.
+//
+// Nothing is synced to the disk. All members run on this host, so a crash of the host ends all of
+// their leases anyway.
+#include <algorithm>
+#include <cerrno>
+#include <filesystem>
+#include <fstream>
+#include <lifering/ownership.hpp>
+
+#include "base/text.hpp"
+#include "ownership/stores/support.hpp"
+
+namespace lifering::ownership_detail {
+namespace {
+
+namespace fs = std::filesystem;
+
+class file_store final : public lease_store {
+ public:
+  explicit file_store(fs::path root) : root_(std::move(root)) {}
+
+  result<std::vector<lease_record>> list(const std::string& group,
+                                         std::chrono::milliseconds timeout) override {
+    return as_result([&] { return read(root_ / group, clock::now() + timeout).records; });
+  }
+
+  result<std::vector<lease_record>> get(const std::string& group,
+                                        const std::vector<std::string>& keys,
+                                        std::chrono::milliseconds timeout) override {
+    auto found = list(group, timeout);
+    std::erase_if(found.value, [&](const lease_record& each) {
+      return std::ranges::count(keys, each.key) == 0;
+    });
+    return found;
+  }
+
+  result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
+                                           std::chrono::milliseconds timeout) override {
+    return as_result([&] {
+      const lease_record next{record.key, random_version(), record.value};
+      const bool is_done = replace(root_ / group, record.key, record.version, &next, timeout);
+      return is_done ? std::optional(next.version) : std::nullopt;
+    });
+  }
+
+  result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
+                     std::chrono::milliseconds timeout) override {
+    return as_result([&] { return replace(root_ / group, key, version, nullptr, timeout); });
+  }
+
+ private:
+  using clock = std::chrono::steady_clock;
+  static constexpr std::string_view current_prefix = "current.";
+  static constexpr std::string_view records_prefix = "records.";
+
+  struct snapshot {
+    std::string name;  ///< `NUMBER.RANDOM`
+    std::vector<lease_record> records{};
+  };
+
+  [[noreturn]] static void fail(const fs::path& path, std::error_code error) {
+    throw store_error{error, "can't use " + path.string() + " for leases: " + error.message() +
+                                 "; name a folder that this user may create or write"};
+  }
+
+  static std::uint64_t number_of(std::string_view name) {
+    std::uint64_t number = 0;
+    base::parse_number(name.substr(0, name.find('.')), number);
+    return number;
+  }
+
+  /// What follows that prefix in the names of the folder's files.
+  static std::vector<std::string> names_in(const fs::path& folder, std::string_view prefix) {
+    std::vector<std::string> names;
+    std::error_code error;
+    for (fs::directory_iterator each(folder, error), end; each != end; each.increment(error)) {
+      const std::string name = each->path().filename().string();
+      if (name.starts_with(prefix)) names.push_back(name.substr(prefix.size()));
+    }
+    if (error && error != std::errc::no_such_file_or_directory) fail(folder, error);
+    return names;
+  }
+
+  static fs::path file(const fs::path& folder, std::string_view prefix, const std::string& name) {
+    return folder / (std::string(prefix) + name);
+  }
+
+  /// Renaming a folder fails if the target has files, so only one member can create a group.
+  void create(const fs::path& folder) const {
+    const fs::path draft = root_ / (".new." + random_version());
+    std::error_code error;
+    if (fs::create_directories(draft, error); error) fail(root_, error);
+    std::ofstream(file(draft, current_prefix, "0." + random_version())).close();
+    if (fs::rename(draft, folder, error); error) fs::remove_all(draft, error);
+  }
+
+  snapshot read(const fs::path& folder, clock::time_point deadline) const {
+    do {
+      const std::vector<std::string> current = names_in(folder, current_prefix);
+      if (current.empty()) create(folder);
+      if (current.size() != 1) continue;
+      snapshot found{current.front()};
+      std::ifstream in(file(folder, records_prefix, found.name));
+      const std::error_code error(in ? 0 : errno, std::generic_category());
+      if (error && error != std::errc::no_such_file_or_directory) fail(folder, error);
+      for (lease_record each;
+           in >> each.key >> each.version && std::getline(in.ignore(), each.value);)
+        found.records.push_back(each);
+      if (in.bad()) fail(folder, std::make_error_code(std::errc::io_error));
+      // A file that is missing has just been replaced, unless the group is new.
+      if (std::error_code ignored;
+          !error || fs::exists(file(folder, current_prefix, found.name), ignored))
+        return found;
+    } while (clock::now() < deadline);
+    throw store_error{errc::timed_out, folder.string() +
+                                           " has no single file \"current.*\"; stop "
+                                           "all members, and delete that folder"};
+  }
+
+  /// Replaces the record by `next`, or erases it if that is null, provided that it has `version`.
+  bool replace(const fs::path& folder, const std::string& key, const std::string& version,
+               const lease_record* next, std::chrono::milliseconds timeout) const {
+    const auto deadline = clock::now() + timeout;
+    do {
+      snapshot state = read(folder, deadline);
+      const auto found = std::ranges::find(state.records, key, &lease_record::key);
+      if ((found == state.records.end() ? "" : found->version) != version) return false;
+      if (found != state.records.end()) state.records.erase(found);
+      if (next != nullptr) state.records.push_back(*next);
+      if (commit(folder, state)) return true;
+    } while (clock::now() < deadline);
+    throw store_error{errc::timed_out, "other members have kept changing " + folder.string()};
+  }
+
+  /// Makes these records current, unless the file that they were read from has been replaced.
+  static bool commit(const fs::path& folder, const snapshot& changed) {
+    const std::uint64_t number = number_of(changed.name) + 1;
+    const std::string name = std::to_string(number) + '.' + random_version();
+    std::ofstream out(file(folder, records_prefix, name));
+    for (const lease_record& each : changed.records)
+      out << each.key << ' ' << each.version << ' ' << each.value << '\n';
+    out.close();
+    std::error_code error(out ? 0 : errno != 0 ? errno : EIO, std::generic_category()), ignored;
+    if (!error) {
+      fs::rename(file(folder, current_prefix, changed.name), file(folder, current_prefix, name),
+                 error);
+    }
+    if (error) {
+      fs::remove(file(folder, records_prefix, name), ignored);
+      if (error != std::errc::no_such_file_or_directory) fail(folder, error);
+      return false;
+    }
+    // This also removes the drafts of writers that have crashed, which can never become current.
+    for (const std::string& other : names_in(folder, records_prefix)) {
+      if (other != name && number_of(other) <= number)
+        fs::remove(file(folder, records_prefix, other), ignored);
+    }
+    return true;
+  }
+
+  const fs::path root_;
+};
+
+}  // namespace
+}  // namespace lifering::ownership_detail
+
+std::shared_ptr<lifering::lease_store> lifering::file_lease_store(const std::string& path) {
+  if (path.empty())
+    throw_if(problem{errc::invalid_option, "the path of the lease store is empty; name a folder"});
+  return std::make_shared<ownership_detail::file_store>(std::filesystem::absolute(path));
+}

@@ -1,0 +1,30 @@
+// What the lease stores share.
+#pragma once
+
+#include <cstdint>
+#include <lifering/error.hpp>
+#include <random>
+#include <string>
+
+namespace lifering::ownership_detail {
+
+/// A version that no record has had before, even in a store that was restored from a backup.
+inline std::string random_version() {
+  std::random_device device;
+  return std::to_string(std::uint64_t{device()} << 32 | device());
+}
+
+/// Ends a call of a store with an error. The stores throw it inside, and return it as a result.
+struct store_error {
+  std::error_code code;
+  std::string message;
+};
+
+template <class Work>
+auto as_result(Work work) -> result<decltype(work())> try {
+  return {{}, work()};
+} catch (const store_error& error) {
+  return {{error.code, error.message}, {}};
+}
+
+}  // namespace lifering::ownership_detail

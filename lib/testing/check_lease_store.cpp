@@ -1,0 +1,199 @@
+// The conformance test for lease stores. Each case checks one rule of <lifering/lease_store.hpp>,
+// in a group of its own.
+#include <algorithm>
+#include <atomic>
+#include <future>
+#include <lifering/testing.hpp>
+#include <random>
+#include <set>
+#include <stdexcept>
+
+namespace lifering::testing {
+namespace {
+
+using connector = std::function<std::shared_ptr<lease_store>()>;
+using record_list = std::vector<lease_record>;
+
+void expect(bool condition, const char* otherwise) {
+  if (!condition) throw std::runtime_error(otherwise);
+}
+
+/// One client and one group. An error of the store ends the case.
+class store_client {
+ public:
+  store_client(const connector& connect, std::string group)
+      : connect_(connect), store_(connect()), group_(std::move(group)) {}
+
+  store_client another() const { return {connect_, group_}; }
+  store_client in_group(const std::string& suffix) const { return {connect_, group_ + suffix}; }
+
+  record_list list() const { return sorted(store_->list(group_, timeout).or_throw()); }
+  record_list get(const std::vector<std::string>& keys) const {
+    return sorted(store_->get(group_, keys, timeout).or_throw());
+  }
+  std::optional<std::string> write(const lease_record& record) const {
+    return store_->write(group_, record, timeout).or_throw();
+  }
+  bool erase(const lease_record& record) const {
+    return store_->erase(group_, record.key, record.version, timeout).or_throw();
+  }
+
+  /// A write that must succeed. Returns the record with its new version.
+  lease_record put(lease_record record) const {
+    const auto version = write(record);
+    expect(version.has_value(), "a write whose condition holds was refused");
+    expect(!version->empty(), "a write returned the empty version");
+    record.version = *version;
+    return record;
+  }
+
+  void clear() const {
+    for (const lease_record& each : list())
+      erase(each);
+  }
+
+ private:
+  static constexpr std::chrono::seconds timeout{30};
+
+  static record_list sorted(record_list records) {
+    std::ranges::sort(records, {}, &lease_record::key);
+    return records;
+  }
+
+  const connector& connect_;
+  std::shared_ptr<lease_store> store_;
+  std::string group_;
+};
+
+/// Runs `work` with four clients at once, each with its number.
+void race(const store_client& first, const std::function<void(const store_client&, int)>& work) {
+  std::vector<std::future<void>> runs;
+  for (int i = 0; i < 4; ++i)
+    runs.push_back(std::async(std::launch::async, work, first.another(), i));
+  for (auto& each : runs)
+    each.get();
+}
+
+void check_reading(const store_client& one) {
+  expect(one.list().empty() && one.get({"a"}).empty(), "a new group has records");
+  const lease_record a = one.put({"a", "", "first"});
+  const lease_record ab = one.put({"a-b", "", "second"});
+  const store_client other = one.another();
+  expect(other.list() == record_list{a, ab}, "list() differs from what another client has written");
+  expect(other.get({"a"}) == record_list{a}, "get() of one key differs from what was written");
+  expect(other.get({"a-b", "a"}) == record_list{a, ab}, "get() of two keys doesn't return both");
+  expect(other.get({"c", "a"}) == record_list{a}, "get() doesn't leave out a missing key");
+  const lease_record changed = one.put({"a", a.version, "third"});
+  expect(other.get({"a"}) == record_list{changed} && other.list() == record_list{changed, ab},
+         "a client has read a value that another had replaced");
+}
+
+void check_conditions(const store_client& one) {
+  const lease_record first = one.put({"a", "", "first"});
+  expect(!one.write({"a", "", "second"}), "a write without a version has replaced a record");
+  const lease_record second = one.put({"a", first.version, "second"});
+  expect(!one.write({"a", first.version, "third"}), "a write with an old version has succeeded");
+  expect(!one.erase(first), "an erase with an old version has succeeded");
+  expect(one.list() == record_list{second}, "a refused call has changed the record");
+  expect(one.erase(second) && one.list().empty(), "an erase with the right version has failed");
+  expect(!one.erase(second), "an erase of a missing record has returned true");
+  expect(!one.write({"a", second.version, "fourth"}) && one.list().empty(),
+         "a write with a version has created an erased record again");
+}
+
+void check_versions(const store_client& one) {
+  std::set<std::string> versions;
+  for (int life = 0; life < 3; ++life) {
+    lease_record record{"a", "", ""};
+    for (const char* value : {"x", "y", "x"}) {
+      record.value = value;
+      record = one.put(record);
+      expect(versions.insert(record.version).second, "a key has got a version that it had before");
+    }
+    one.erase(record);
+  }
+}
+
+void check_groups(const store_client& one) {
+  const store_client longer = one.in_group("-a");
+  const lease_record here = one.put({"a-b", "", "here"});
+  const lease_record there = longer.put({"b", "", "there"});
+  const bool are_apart = one.list() == record_list{here} && longer.list() == record_list{there} &&
+                         one.get({"b"}).empty();
+  longer.clear();
+  expect(are_apart, "the records of two groups are mixed up");
+}
+
+void check_sizes(const store_client& one) {
+  std::string value;
+  while (value.size() < 65536)
+    value += static_cast<char>(' ' + value.size() % 95);
+  const lease_record large = one.put({std::string(63, 'k'), "", value});
+  expect(one.list() == record_list{large}, "the longest key or value has not come back unchanged");
+  for (int i = 0; i < 300; ++i)
+    one.put({'k' + std::to_string(i), "", "v"});
+  expect(one.list().size() == 301, "list() doesn't return all of 301 records");
+}
+
+void check_races(const store_client& one) {
+  constexpr int rounds = 40;
+  std::atomic<int> created = 0, increments = 0;
+  one.put({"count", "", "0"});
+  race(one, [&](const store_client& client, int number) {
+    for (int round = 0; round < rounds; ++round) {
+      created +=
+          client.write({'k' + std::to_string(round), "", std::to_string(number)}).has_value();
+      lease_record count = client.get({"count"}).at(0);
+      count.value = std::to_string(std::stoi(count.value) + 1);
+      increments += client.write(count).has_value();
+    }
+  });
+  expect(created == rounds, "of several clients that create one key, not exactly one succeeds");
+  expect(one.get({"count"}).at(0).value == std::to_string(increments),
+         "two writes with the same version have both succeeded");
+}
+
+// The writer raises a before b and b before c, so at every moment a >= b >= c >= a - 1.
+void check_snapshots(const store_client& one) {
+  record_list records{one.put({"a", "", "0"}), one.put({"b", "", "0"}), one.put({"c", "", "0"})};
+  race(one, [&](const store_client& client, int number) {
+    for (int round = 1; round <= 60; ++round) {
+      if (number == 0) {
+        for (lease_record& each : records)
+          each = client.put({each.key, each.version, std::to_string(round)});
+        continue;
+      }
+      const record_list seen = client.list();
+      expect(seen.size() == 3, "list() has missed a record that was being written");
+      const int a = std::stoi(seen[0].value), b = std::stoi(seen[1].value),
+                c = std::stoi(seen[2].value);
+      expect(a >= b && b >= c && c >= a - 1, "list() has mixed records of different moments");
+    }
+  });
+}
+
+}  // namespace
+
+std::vector<std::string> check_lease_store(const connector& connect) {
+  const std::pair<const char*, void (*)(const store_client&)> cases[] = {
+      {"reading", check_reading},    {"conditions", check_conditions}, {"versions", check_versions},
+      {"groups", check_groups},      {"sizes", check_sizes},           {"races", check_races},
+      {"snapshots", check_snapshots}};
+  std::vector<std::string> faults;
+  for (const auto& [name, check] : cases) {
+    std::string group = std::string("check-") + name + '-' + std::to_string(std::random_device{}());
+    if (check == check_sizes) group.resize(63, 'g');
+    const auto attempt = [&, name = name](auto step) {
+      try {
+        step(store_client(connect, group));
+      } catch (const std::exception& error) {
+        faults.push_back(std::string(name) + ": " + error.what());
+      }
+    };
+    attempt(check);
+    attempt(std::mem_fn(&store_client::clear));
+  }
+  return faults;
+}
+
+}  // namespace lifering::testing

@@ -1,0 +1,98 @@
+// The lease store in memory.
+#include <atomic>
+#include <cstdint>
+#include <lifering/testing.hpp>
+#include <map>
+
+#include "base/mutex.hpp"
+
+namespace lifering::testing {
+
+struct memory_lease_store::link {
+  using group = std::map<std::string, lease_record>;
+  struct records {
+    base::mutex mutex;
+    std::map<std::string, group> groups LIFERING_GUARDED_BY(mutex);
+    std::uint64_t last_version LIFERING_GUARDED_BY(mutex) = 0;
+  };
+
+  /// Calls `work` with the records of the group and an unused version, unless the store is down.
+  template <class Value>
+  result<Value> with(const std::string& name, auto work) {
+    for (const link* each = this; each != nullptr; each = each->parent.get()) {
+      if (each->is_stopped) return {{errc::unreachable, "the store in memory is stopped"}, {}};
+    }
+    const base::unique_lock lock(all->mutex);
+    return {{}, work(all->groups[name], std::to_string(++all->last_version))};
+  }
+
+  std::shared_ptr<records> all = std::make_shared<records>();
+  std::shared_ptr<const link> parent;
+  std::atomic<bool> is_stopped{false};
+};
+
+memory_lease_store::memory_lease_store() : link_(std::make_shared<link>()) {}
+memory_lease_store::~memory_lease_store() = default;
+
+std::shared_ptr<memory_lease_store> memory_lease_store::connect() {
+  auto other = std::make_shared<memory_lease_store>();
+  other->link_->all = link_->all;
+  other->link_->parent = link_;
+  return other;
+}
+
+void memory_lease_store::stop() {
+  link_->is_stopped = true;
+}
+
+void memory_lease_store::start() {
+  link_->is_stopped = false;
+}
+
+void memory_lease_store::wipe() {
+  const base::unique_lock lock(link_->all->mutex);
+  link_->all->groups.clear();
+}
+
+result<std::vector<lease_record>> memory_lease_store::list(const std::string& group,
+                                                           std::chrono::milliseconds) {
+  return link_->with<std::vector<lease_record>>(group, [](link::group& records, std::string) {
+    std::vector<lease_record> found;
+    for (const auto& [key, record] : records)
+      found.push_back(record);
+    return found;
+  });
+}
+
+result<std::vector<lease_record>> memory_lease_store::get(const std::string& group,
+                                                          const std::vector<std::string>& keys,
+                                                          std::chrono::milliseconds) {
+  return link_->with<std::vector<lease_record>>(group, [&](link::group& records, std::string) {
+    std::vector<lease_record> found;
+    for (const std::string& key : keys) {
+      if (records.contains(key)) found.push_back(records.at(key));
+    }
+    return found;
+  });
+}
+
+result<std::optional<std::string>> memory_lease_store::write(const std::string& group,
+                                                             const lease_record& record,
+                                                             std::chrono::milliseconds) {
+  return link_->with<std::optional<std::string>>(
+      group, [&](link::group& records, std::string version) -> std::optional<std::string> {
+        const auto found = records.find(record.key);
+        if ((found == records.end() ? "" : found->second.version) != record.version) return {};
+        records[record.key] = {record.key, version, record.value};
+        return version;
+      });
+}
+
+result<bool> memory_lease_store::erase(const std::string& group, const std::string& key,
+                                       const std::string& version, std::chrono::milliseconds) {
+  return link_->with<bool>(group, [&](link::group& records, std::string) {
+    return records.contains(key) && records.at(key).version == version && records.erase(key) == 1;
+  });
+}
+
+}  // namespace lifering::testing

@@ -1,0 +1,241 @@
+// What the application and its clients see while keys move, in the simulator.
+#include <algorithm>
+
+#include "simulator.hpp"
+#include "support/catch.hpp"
+#include "support/sanitized.hpp"
+
+namespace lifering_test::holders {
+namespace {
+
+const std::vector<std::string> no_errors;
+
+/// Makes one handler of one key behave differently.
+void misbehave(simulator& world, handler_kind kind, const std::string& key,
+               handler_behaviour does) {
+  world.application = [=](handler_kind called, const std::string& with) {
+    return called == kind && with == key ? does : handler_behaviour{};
+  };
+}
+
+duration time_to_leave(simulator& world, simulator::process& leaver) {
+  world.leave(leaver);
+  return world.run_until([&] { return leaver.shards.has_left(); });
+}
+
+TEST_CASE("a leave with many keys takes the time of the database, and a key waits only briefly") {
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", is_sanitized ? 6'000 : 30'000);
+  simulator::process& leaver = *world.start_group(2, {.shard_bits = 9}).front();
+  const auto keys = static_cast<int>(leaver.keys.count().active);
+  const auto released_before = leaver.keys.count().released;
+  duration busy_until{};  // The database stores 2000 keys a second.
+  world.application = [&](handler_kind kind, const std::string&) {
+    if (kind != handler_kind::release) return handler_behaviour{};
+    busy_until = std::max(busy_until, world.now()) + 500us;
+    return handler_behaviour{busy_until - world.now()};
+  };
+  world.start_clients(simulator::numbered("job-", 200), 100ms);
+  CHECK(time_to_leave(world, leaver) < keys * 500us + 100ms);
+  CHECK(leaver.keys.count().released - released_before == static_cast<unsigned>(keys));
+  CHECK(world.clients.errors == no_errors);
+  CHECK(world.clients.longest_wait < 300ms);
+}
+
+TEST_CASE("a stream is told that its key has to go, and one that ignores that becomes invalid") {
+  simulator world(1);
+  world.start_group(2);
+  simulator::process& holder = *world.holder_of("job-0");
+  holding_ptr held;
+  std::function<void()> end_stream;
+  world.request(holder, "job-0", [&](auto&, const holding_ptr& entered, auto end) {
+    held = entered;
+    end_stream = end;
+  });
+  world.run_for(1s);
+  CHECK(!held->stop.stop_requested());
+  world.leave(holder);
+  world.run_for(100ms);
+  CHECK(held->stop.stop_requested());
+  CHECK(holder.shards.held().size() == 1);
+  SECTION("it ends") {
+    end_stream();
+    CHECK(world.settle() < 200ms);
+    CHECK(world.clients.errors == no_errors);
+  }
+  SECTION("it goes on") {
+    world.run_for(7800ms);
+    CHECK((held->are_guards_valid && held->is_live));
+    world.run_for(300ms);
+    CHECK(!held->are_guards_valid);
+    CHECK(holder.shards.has_left());
+    CHECK(holder.has_noticed(notice::kind::guards_overdue));
+  }
+  CHECK(world.calls(handler_kind::lose) == 0);
+}
+
+TEST_CASE("tenants that call each other without a break don't wait for a timeout in a move") {
+  simulator world(GENERATE(1U, 2U, 3U));
+  world.jobs.clear();
+  simulator::process& leaver = *world.start_group(3, {.shard_bits = 10}).front();
+  const auto call_partner = [&](const std::string& key) -> simulator::work {
+    const std::string partner = 't' + std::to_string(std::stoi(key.substr(1)) ^ 1);
+    return [&world, partner](simulator::process& at, const holding_ptr&, auto end) {
+      world.after(10ms, [&world, &at, partner, end] { world.request(at, partner, {}, end); });
+    };
+  };
+  for (int clients = 0; clients < 3; ++clients)
+    world.start_clients(simulator::numbered("t", 40), 2ms, call_partner);
+  world.run_for(200ms);
+  CHECK(time_to_leave(world, leaver) < 4s);
+  CHECK(world.clients.errors == no_errors);
+  CHECK(world.clients.longest_wait < 2s);
+}
+
+TEST_CASE("a release that fails is repeated until its deadline") {
+  simulator world(1);
+  world.start_group(2);
+  simulator::process& holder = *world.holder_of("job-0");
+  misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
+  SECTION("the database comes back") {
+    world.after(5s, [&] { world.application = {}; });
+    CHECK(time_to_leave(world, holder) < 7100ms);
+    CHECK(holder.keys.count().lost_in_leave == 0);
+  }
+  SECTION("it stays down") {
+    const duration took = time_to_leave(world, holder);
+    CHECK((took > 8s && took < 8200ms));
+    CHECK(holder.keys.count().lost_in_leave == 1);
+    CHECK(world.calls(handler_kind::lose) == 1);
+  }
+}
+
+TEST_CASE("a leave ends within twice release_timeout if nothing can be released") {
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 4000);
+  simulator::process& leaver = *world.start_group(2, {.can_pause = true}).front();
+  const std::size_t keys = leaver.keys.count().active;
+  if (GENERATE(true, false)) {
+    world.application = [](handler_kind kind, const std::string&) {
+      return handler_behaviour{.succeeds = kind != handler_kind::release};
+    };
+  } else {
+    world.stores[0].is_down = true;
+    world.run_for(5s);
+  }
+  CHECK(time_to_leave(world, leaver) < 18s);
+  CHECK(leaver.keys.count().lost_in_leave == keys);
+}
+
+TEST_CASE("an idle key is released, and is not lost while its release fails") {
+  simulator world(1);
+  world.jobs.clear();
+  simulator::process& only = *world.start_group(1, {.idle_timeout = 6s}).front();
+  misbehave(world, handler_kind::release, "tenant", {.succeeds = false});
+  world.request(only, "tenant");
+  world.run_for(6s);
+  CHECK(world.calls(handler_kind::release) == 0);
+  world.run_for(3s);
+  CHECK(world.calls(handler_kind::release) > 0);
+  world.run_for(60s);
+  world.application = {};
+  world.request(only, "tenant");
+  world.run_for(3s);
+  CHECK(world.clients.served == 2);
+  CHECK(only.keys.count().released == 1);
+  CHECK(only.keys.count().lost == 0);
+}
+
+TEST_CASE("after a failed acquire callers get its error, for a pause of at most 2 s") {
+  simulator world(1);
+  world.jobs.clear();
+  world.start_group(1);
+  misbehave(world, handler_kind::acquire, "tenant", {.succeeds = false});
+  world.start_clients({"tenant"}, 10ms);
+  world.run_for(20s);
+  CHECK(world.clients.errors.size() > 1500);
+  CHECK(world.clients.errors.back() == "the database is down");
+  CHECK(world.calls(handler_kind::acquire) <= 16);
+  CHECK(world.clients.longest_wait < 10ms);
+  world.application = {};
+  CHECK(world.run_until([&] { return world.clients.served > 0; }) <= 2050ms);
+}
+
+TEST_CASE("a handler that hangs is named after its deadline, and holds up no other key") {
+  simulator world(1);
+  world.start_group(2);
+  misbehave(world, handler_kind::acquire, "hung", {.takes = 100s});
+  world.request(*world.running().front(), "hung");
+  world.run_for(29900ms);
+  simulator::process& holder = *world.holder_of("hung");
+  CHECK(holder.keys.stuck_keys().empty());
+  world.run_for(200ms);
+  CHECK(holder.keys.stuck_keys().contains("hung"));
+  const auto first = holder.keys.list_keys(3, world.clock_of(holder)).at(0);
+  CHECK((first.key == "hung" && first.stage == "acquiring" && first.is_stuck && first.age > 30s));
+  world.request(holder, "hung");
+  world.run_for(10ms);
+  CHECK_THAT(world.clients.errors.back(), Catch::Matchers::ContainsSubstring("\"hung\" is stuck"));
+
+  SECTION("it ends after all") {
+    world.application = {};
+    world.run_for(70s);
+    CHECK(world.calls(handler_kind::lose) == 1);
+    world.request(holder, "hung");
+    world.run_for(20ms);
+    CHECK(world.clients.served == 1);
+  }
+  SECTION("its member leaves") {
+    CHECK(time_to_leave(world, holder) < 1s);
+    CHECK(holder.keys.count().lost_in_leave == 0);
+  }
+}
+
+TEST_CASE("a request is served before a backlog of jobs") {
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 5000);
+  world.application = [](handler_kind, const std::string&) { return handler_behaviour{1s}; };
+  simulator::process& only = world.start("only");
+  world.run_for(4500ms);
+  world.request(only, "job-4999");
+  world.request(only, "tenant");
+  world.run_for(2s);
+  CHECK(world.clients.served == 2);
+  CHECK(only.keys.count().acquired < 1000);
+}
+
+TEST_CASE("a pin and a claim move a held key, with release and acquire") {
+  simulator world(1);
+  const auto group = world.start_group(3);
+  for (simulator::process* taker : group) {
+    taker->claims.pins["job-0"] = static_cast<std::uint64_t>(world.now() / 1ms);
+    taker->claims.segments = {shard_of("job-1", 6)};
+    world.gossip_soon();
+    world.run_for(500ms);
+    CHECK(world.holder_of("job-0") == taker);
+    CHECK(world.holder_of("job-1") == taker);
+    taker->claims.segments.clear();
+  }
+  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.take_longest_gap() <= 100ms);
+}
+
+TEST_CASE("fencing tokens go on rising when a shard has used up its epoch") {
+  simulator world(1);
+  world.jobs.clear();
+  simulator::process& only = *world.start_group(1, {.tenures_per_epoch = 3}).front();
+  std::set<std::uint64_t> epochs;
+  for (int tenures = 0; tenures < 10; ++tenures) {
+    world.request(only, "tenant", [&](auto&, const holding_ptr& held, auto end) {
+      epochs.insert(held->fencing_token >> keeper::tenure_bits);
+      end();
+    });
+    world.run_for(100ms);
+    world.act(only, [&](time_point now) { only.keys.deactivate("tenant", now); });
+  }
+  CHECK(world.clients.served == 10);
+  CHECK(epochs.size() == 4);
+}
+
+}  // namespace
+}  // namespace lifering_test::holders

@@ -1,0 +1,387 @@
+// Who holds the shards, through faults of members, of gossip and of the store. The simulator checks
+// in every case that no key has two holders.
+#include <algorithm>
+#include <cstdlib>
+
+#include "simulator.hpp"
+#include "support/catch.hpp"
+#include "support/sanitized.hpp"
+
+namespace lifering_test::holders {
+namespace {
+
+using process = simulator::process;
+
+/// Runs a story with several seeds. LIFERING_SEED replays one, and LIFERING_RUNS asks for more.
+void with_seeds(std::uint64_t runs, void (*story)(simulator&)) {
+  std::uint64_t first = 1;
+  if (is_sanitized) runs = 1 + runs / 20;
+  if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
+  if (const char* given = std::getenv("LIFERING_SEED")) first = std::stoull(given), runs = 1;
+  for (std::uint64_t seed = first; seed < first + runs; ++seed) {
+    INFO("LIFERING_SEED=" << seed);
+    simulator world(seed);
+    REQUIRE_NOTHROW(story(world));
+  }
+}
+
+void restart_in_turn(simulator& world, const member_options& options = {}) {
+  for (process* old : world.running()) {
+    world.leave(*old);
+    world.run_until([&] { return !old->is_running; });
+    world.start(old->name, options);
+    world.settle();
+  }
+}
+
+/// Random faults of every kind but a loss of acknowledged writes.
+void shake(simulator& world, int clock_spread_per_mille) {
+  const auto any = [&](std::uint64_t bound) { return static_cast<int>(world.random.below(bound)); };
+  const auto start = [&] {
+    world.start("m" + std::to_string(any(7)),
+                {.lease = 1s * (1 + any(5)),
+                 .can_pause = any(2) == 0,
+                 .clock_per_mille = 1000 + clock_spread_per_mille * any(2),
+                 .wall_clock_error = 1min * (any(21) - 10),
+                 .idle_timeout = 300ms * any(2),
+                 .tenures_per_epoch = 40});
+  };
+  world.application = [&world](handler_kind, const std::string&) {
+    const auto most = world.random.chance(1, 100) ? 12'000'000'000U : 20'000'000U;
+    return handler_behaviour{duration(world.random.below(most)), !world.random.chance(1, 30)};
+  };
+  world.start_clients(simulator::numbered("tenant-", 10), 400ms);
+  for (int step = 0; step < 50; ++step) {
+    while (world.running().size() < 3)
+      start();
+    const auto all = world.running();
+    process& some = *all[world.random.below(all.size())];
+    const std::function<void()> faults[] = {
+        [&] { start(); },
+        [&] { world.kill(some); },
+        [&] { world.leave(some); },
+        [&] { world.freeze(some, 100ms * any(80)); },
+        [&] { some.reaches_store = any(2) == 0; },
+        [&] { some.hears_store = any(2) == 0; },
+        [&] { some.side = any(2); },
+        [&] { some.weight = 1 + any(3); },
+        [&] { some.claims.pins["job-" + std::to_string(any(24))] = world.random.below(100); },
+        [&] { world.stores[0].is_down = any(4) == 0; },
+        [&] { world.stores[0].latency = any(3) == 0 ? 1ms * any(900) : 1ms; },
+        [&] { world.stores[0].lost_percent = any(2) == 0 ? 30 : 0; }};
+    faults[world.random.below(std::size(faults))]();
+    world.gossip_soon();
+    world.run_for(std::array{5ms, 50ms, 500ms, 2000ms, 6000ms}.at(world.random.below(5)));
+  }
+  world.application = {};
+  world.stores[0] = {std::move(world.stores[0].records)};
+  start();
+  for (process* each : world.running()) {
+    each->reaches_store = each->hears_store = true;
+    each->side = 0;
+  }
+  world.gossip_soon();
+  world.run_for(25s);
+  world.run_until([&] { return world.is_whole(); }, 15s);
+}
+
+TEST_CASE("no key has two holders under random faults, and the group is whole afterwards") {
+  with_seeds(10, [](simulator& world) { shake(world, 60); });
+}
+
+TEST_CASE("no key has two holders in many runs of random faults", "[long]") {
+  with_seeds(300, [](simulator& world) {
+    world.random = lifering::base::rng(world.random.next());
+    shake(world, 60);
+  });
+}
+
+TEST_CASE("the simulator finds two holders if a clock or the store breaks its promise") {
+  simulator world(1);
+  SECTION("a clock that is too slow") {
+    world.start_group(2);
+    process& slow = world.start("slow", {.clock_per_mille = 500});
+    world.settle();
+    slow.reaches_store = false;
+    CHECK_THROWS_WITH(world.run_for(20s), Catch::Matchers::ContainsSubstring("two holders"));
+  }
+  SECTION("a store that forgets a revocation") {
+    process& frozen = *world.start_group(3, {.can_pause = true}).front();
+    world.freeze(frozen, 8s);
+    const auto backup = world.stores[0].records;
+    world.run_for(7990ms);
+    world.stores[0].records = backup;
+    CHECK_THROWS_WITH(world.run_for(5s),
+                      Catch::Matchers::ContainsSubstring("resumed after another holder"));
+  }
+}
+
+TEST_CASE("a new member takes nothing for one lease") {
+  simulator world(1);
+  process& first = world.start("first");
+  world.run_for(4200ms);
+  CHECK(!first.shards.may_take(world.clock_of(first)));
+  world.run_for(200ms);
+  CHECK(world.is_whole());
+}
+
+TEST_CASE("a rolling restart fails no request, and leaves no key without a holder for long") {
+  with_seeds(5, [](simulator& world) {
+    world.start_group(4);
+    world.start_clients(world.jobs, 20ms);
+    restart_in_turn(world);
+    CHECK(world.take_longest_gap() <= 100ms);
+    CHECK(world.calls(handler_kind::lose) == 0);
+    CHECK(world.clients.errors == std::vector<std::string>{});
+    CHECK(world.clients.longest_wait < 200ms);
+    CHECK(world.clients.most_hops <= 3);
+  });
+}
+
+TEST_CASE("a rollout may change the lease, and each member is given its own") {
+  simulator world(1);
+  world.start_group(3);
+  process& patient = world.start("patient", {.lease = 12s});
+  world.settle();
+  world.freeze(patient, 7s);
+  world.run_for(10s);
+  restart_in_turn(world, {.lease = 1s});
+  CHECK(world.calls(handler_kind::lose) == 0);
+}
+
+TEST_CASE("the keys of a failed member move within one and a half leases") {
+  with_seeds(20, [](simulator& world) {
+    process& victim = *world.start_group(5).at(world.random.below(5));
+    world.run_for(duration(world.random.below(4'000'000'000)));
+    // Gossip says nothing about the last of these.
+    const std::function<void()> faults[] = {[&] { world.kill(victim); },
+                                            [&] { world.freeze(victim, 9s); },
+                                            [&] { victim.reaches_store = false; }};
+    faults[world.random.below(3)]();
+    world.run_for(6s);
+    for (const std::string& job : world.jobs) {
+      CHECK(world.holder_of(job) != nullptr);
+      CHECK(world.holder_of(job) != &victim);
+    }
+  });
+}
+
+TEST_CASE("one survivor of five goes on, also without gossip") {
+  with_seeds(5, [](simulator& world) {
+    const auto group = world.start_group(5);
+    group[4]->side = 1;
+    world.gossip_soon();
+    world.run_for(3s);
+    for (std::size_t i = 0; i < 4; ++i)
+      world.kill(*group[i]);
+    world.run_for(1s);
+    world.settle();
+    CHECK(world.take_longest_gap() < 10s);
+  });
+}
+
+TEST_CASE("with pause and resume, an outage of the store loses no key") {
+  with_seeds(10, [](simulator& world) {
+    world.start_group(5, {.can_pause = true});
+    world.stores[0].is_down = true;
+    world.run_for(2s + duration(world.random.below(20'000'000'000)));
+    world.stores[0].is_down = false;
+    CHECK(world.settle() < 1s);
+    world.run_for(20s);
+    CHECK(world.calls(handler_kind::lose) == 0);
+    CHECK(world.calls(handler_kind::pause) == world.calls(handler_kind::resume));
+  });
+}
+
+TEST_CASE("without pause and resume, an outage ends the tenures, and new ones begin after it") {
+  simulator world(1);
+  world.start_group(3);
+  world.stores[0].is_down = true;
+  world.run_for(2400ms);
+  CHECK(world.calls(handler_kind::lose) == 0);
+  world.run_for(1400ms);
+  CHECK(world.calls(handler_kind::lose) == world.jobs.size());
+  world.stores[0].is_down = false;
+  CHECK(world.settle() < 1s);
+}
+
+TEST_CASE("a member that alone can't reach the store forwards its requests, and loses its keys") {
+  simulator world(1);
+  process& alone = *world.start_group(3, {.can_pause = true}).front();
+  alone.reaches_store = false;
+  world.run_for(9s);
+  for (const std::string& job : world.jobs)
+    world.request(alone, job);
+  world.run_for(100ms);
+  CHECK(world.clients.served == world.jobs.size());
+  CHECK(world.calls(handler_kind::lose) == 0);
+  alone.reaches_store = true;
+  world.run_for(3s);
+  CHECK(world.calls(handler_kind::resume) == 0);
+  CHECK(world.calls(handler_kind::lose) == world.calls(handler_kind::pause));
+  CHECK(alone.has_noticed(notice::kind::was_revoked));
+  CHECK(alone.shards.count().rollbacks == 0);
+  world.settle();
+}
+
+TEST_CASE("a store whose every call takes 900 ms keeps the leases, and lets a crash be healed") {
+  simulator world(1);
+  process& victim = *world.start_group(4).front();
+  world.stores[0].latency = 900ms;
+  world.run_for(10s);
+  world.kill(victim);
+  world.run_for(1s);
+  CHECK(world.settle() < 25s);
+  CHECK(world.calls(handler_kind::lose) == 0);
+}
+
+TEST_CASE("a minority of gossip hands its keys over after 15 s, if anybody is better connected") {
+  simulator world(1);
+  const auto group = world.start_group(5);
+  const auto split = [&](std::array<int, 5> sides) {
+    for (std::size_t i = 0; i < 5; ++i)
+      group[i]->side = sides.at(i);
+    world.gossip_soon();
+    const auto before = world.calls(handler_kind::release);
+    world.run_for(14900ms);
+    CHECK(world.calls(handler_kind::release) == before);
+    world.run_for(6s);
+    std::string holders;
+    for (const process* each : group)
+      holders += each->shards.held().empty() ? '-' : 'x';
+    return holders;
+  };
+  SECTION("two against three") {
+    CHECK(split({0, 0, 1, 1, 1}) == "--xxx");
+  }
+  SECTION("no side has half") {
+    CHECK(split({0, 1, 1, 2, 2}) == "-xxxx");
+  }
+  SECTION("each is alone") {
+    const auto before = world.calls(handler_kind::release);
+    CHECK(split({0, 1, 2, 3, 4}) == "xxxxx");
+    CHECK(world.calls(handler_kind::release) == before);
+  }
+  CHECK(world.is_whole());
+  for (process* each : group)
+    each->side = 0;
+  world.gossip_soon();
+  world.run_for(2s);
+  CHECK(std::ranges::none_of(group, [](process* each) { return each->shards.held().empty(); }));
+  CHECK(world.calls(handler_kind::lose) == 0);
+}
+
+TEST_CASE("a member that crashes again and again gets no keys, until it has run for longer") {
+  const milliseconds up = GENERATE(1s, 6s, 40s);
+  const milliseconds down = GENERATE(100ms, 20s);
+  CAPTURE(up.count(), down.count());
+  simulator world(1);
+  process* looping = world.start_group(4).front();
+  for (int life = 0; life < 8; ++life) {
+    world.kill(*looping);
+    world.run_for(down);
+    if (life == 3) world.take_longest_gap();
+    looping = &world.start("m0");
+    world.run_for(up);
+    if (life >= 1) CHECK(looping->keys.count().acquired == 0);
+  }
+  CHECK(world.take_longest_gap() <= (up + down < 2s ? 2s : 0s));
+  world.run_until([&] { return !looping->shards.held().empty(); }, up + 7s);
+}
+
+TEST_CASE("if most members crash again and again, they all still take keys") {
+  simulator world(1);
+  world.start_group(3);
+  for (int life = 0; life < 3; ++life) {
+    for (process* each : world.running()) {
+      if (each->name == "m0") continue;
+      world.kill(*each);
+      world.start(each->name);
+    }
+    world.run_for(15s);
+    for (const process* each : world.running())
+      CHECK(!each->shards.held().empty());
+  }
+}
+
+TEST_CASE("a member with another store or other shards takes nothing, and says why") {
+  simulator world(1);
+  const bool has_other_store = GENERATE(true, false);
+  const member_options other = has_other_store ? member_options{.wall_clock_error = -1h, .store = 1}
+                                               : member_options{.shard_bits = 7};
+  const auto group = world.start_group(2);
+  process& odd = world.start("odd", other);
+  world.run_for(30s);
+  CHECK(odd.keys.count().acquired == 0);
+  CHECK(!odd.shards.may_take(world.clock_of(odd)));
+  CHECK_THAT(
+      odd.shards.trouble(world.clock_of(odd)),
+      Catch::Matchers::ContainsSubstring(has_other_store ? "another store" : "shard_bits is 7"));
+  CHECK(world.take_longest_gap() == 0s);
+  world.request(odd, "job-0");
+  world.run_for(10ms);
+  CHECK(world.clients.served == 1);
+
+  for (process* each : group)
+    world.leave(*each);
+  world.settle();
+}
+
+TEST_CASE("a store that is wiped or goes back is reported, and the group recovers") {
+  with_seeds(12, [](simulator& world) {
+    const auto group = world.start_group(4, {.can_pause = world.random.chance(1, 2)});
+    const auto backup =
+        world.random.chance(1, 3) ? simulator::store().records : world.stores[0].records;
+    if (world.random.chance(1, 2)) world.start("late");
+    if (world.random.chance(1, 2)) world.leave(*group[1]);
+    world.run_for(2s + duration(world.random.below(8'000'000'000)));
+    world.stores[0].records = backup;
+    world.run_for(2s);
+    CHECK(group[0]->has_noticed(notice::kind::store_went_back));
+    world.run_for(15s);
+    CHECK(world.is_whole());
+    CHECK(group[0]->shards.count().rollbacks == 1);
+  });
+}
+
+TEST_CASE("an unreadable record keeps shards from moving until it has been revoked") {
+  simulator world(1);
+  process& leaver = *world.start_group(2).front();
+  world.stores[0].records["s1"] = {"s1", "v", "format=2 member=future"};
+  world.leave(leaver);
+  world.run_for(60s);
+  process& other = *world.running().at(0);
+  CHECK(!world.is_whole());
+  CHECK_THAT(other.shards.trouble(world.clock_of(other)),
+             Catch::Matchers::ContainsSubstring("unreadable"));
+  CHECK(world.settle() < 6s);
+}
+
+/// The most requests that one member makes in one lease, while nothing changes.
+double requests_at_rest(int members) {
+  simulator world(1);
+  const auto group = world.start_group(members, {.shard_bits = 10});
+  std::vector<std::uint64_t> before;
+  for (const process* each : group)
+    before.push_back(each->shards.count().requests);
+  world.run_for(40s);
+  std::uint64_t most = 0;
+  for (std::size_t i = 0; i < group.size(); ++i)
+    most = std::max(most, group[i]->shards.count().requests - before[i]);
+  return static_cast<double>(most) / 10;
+}
+
+TEST_CASE("at rest a member makes six requests in a lease") {
+  CHECK(requests_at_rest(1) <= 6.2);
+  CHECK(requests_at_rest(20) <= 6.2);
+}
+
+// It takes minutes and gigabytes, so it runs only when it is named.
+TEST_CASE("at rest each of 1000 members makes six requests in a lease", "[.]") {
+  const double most = requests_at_rest(1000);
+  WARN(most);
+  CHECK(most <= 6.2);
+}
+
+}  // namespace
+}  // namespace lifering_test::holders

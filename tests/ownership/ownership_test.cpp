@@ -1,0 +1,241 @@
+// lifering::ownership with its threads, on a network and a store in memory. The decisions are
+// tested in the simulator.
+//
+// A busy machine can stall a member for longer than its lease. So all members have `pause` and
+// `resume`, and a lease that outlasts any likely stall where another member could take over.
+#include <asio/bind_cancellation_slot.hpp>
+#include <asio/cancellation_signal.hpp>
+#include <future>
+#include <lifering/asio.hpp>
+#include <lifering/extension.hpp>
+#include <lifering/ownership.hpp>
+#include <lifering/testing.hpp>
+#include <mutex>
+#include <thread>
+
+#include "support/catch.hpp"
+#include "support/log_memory.hpp"
+#include "support/thrown_by.hpp"
+
+namespace lifering_test::tenants {
+namespace {
+
+using namespace std::chrono_literals;
+using lifering::errc;
+using lifering::tenure;
+using lifering::testing::eventually;
+using lines = std::vector<std::string>;
+
+constexpr std::chrono::milliseconds patience = 60s;
+constexpr std::chrono::milliseconds long_lease = 8s;
+
+struct world {
+  /// Handlers that write lines such as "a acquire" into `journal`.
+  lifering::ownership_handlers handlers_of(const std::string& name) {
+    const auto noting = [&](const char* what) {
+      return [line = name + ' ' + what, this](const tenure&) { journal.sink()(0, line); };
+    };
+    return {noting("acquire"), noting("release"), noting("lose")};
+  }
+
+  lifering::testing::network network;
+  std::shared_ptr<lifering::testing::memory_lease_store> store =
+      std::make_shared<lifering::testing::memory_lease_store>();
+  log_memory journal;
+  log_memory log;
+};
+
+struct instance {
+  instance(world& in, const std::string& name, lifering::ownership_handlers handlers,
+           lifering::ownership_options settings = {.lease = 500ms}, bool can_pause = true)
+      : member([&] {
+          auto options = in.network.options(name);
+          options.protocol.tolerated_outage = 30s;
+          options.log = in.log.sink();
+          options.level = lifering::log_level::warning;
+          return options;
+        }()) {
+    member.start();
+    if (can_pause) handlers.pause = [](const tenure&) {};
+    keys.emplace(member, in.store, std::move(handlers), settings);
+  }
+
+  lifering::service_report report() const {
+    return lifering::extension(member).service_reports().at("ownership");
+  }
+
+  lifering::cluster member;
+  std::optional<lifering::ownership> keys;
+};
+
+TEST_CASE("leave() and agreed() wait for a key's guards and its release", "[long]") {
+  const bool leaves = GENERATE(true, false);
+  world here;
+  const lifering::ownership_options settings{.lease = long_lease, .release_timeout = 1h};
+  instance a(here, "a", here.handlers_of("a"), settings);
+  instance b(here, "b", here.handlers_of("b"), settings);
+  REQUIRE(eventually(
+      [&] {
+        return a.keys->status().balanced && b.keys->status().balanced &&
+               a.keys->status().shards + b.keys->status().shards == 1024 &&
+               b.member.ring("ownership").size() == 2;
+      },
+      patience));
+  CHECK(lifering::extension(b.member).default_ring() == "ownership");
+  std::string key = "k";
+  while (!b.member.ring("ownership").owns("a", key))
+    key += 'k';
+  CHECK(b.keys->enter(key, patience).or_throw().holder->name == "a");
+
+  auto entered = a.keys->enter(key, patience).or_throw();
+  const tenure held = *entered.guard;
+  auto gone = std::async(std::launch::async, [&] {
+    if (leaves) return a.member.leave(patience).error;
+    a.member.drain();
+    return a.member.agreed(patience).error;
+  });
+  CHECK(eventually([&] { return held.stop_token().stop_requested(); }, patience));
+  CHECK(eventually([&] { return a.keys->status().shards == 1; }, patience));
+  CHECK(a.keys->status().waiting_for == lifering::member_names{"a"});
+  CHECK(gone.wait_for(50ms) == std::future_status::timeout);
+  CHECK(held.valid());
+  entered.guard = {};
+  CHECK(!gone.get());
+  CHECK(!held.valid());
+  CHECK(a.keys->enter(key, patience).or_throw().holder->name == "b");
+  lifering::guard taken;
+  CHECK(eventually([&] { return bool(taken = std::move(b.keys->enter(key).value.guard)); },
+                   patience));
+  CHECK(taken->fencing_token() > held.fencing_token());
+  CHECK(here.journal.lines() == lines{"a acquire", "a release", "b acquire"});
+}
+
+TEST_CASE("a member is ready once it may take shards, and releases its keys however it ends") {
+  world here;
+  here.store->stop();
+  instance a(here, "a", here.handlers_of("a"));
+  CHECK(a.keys->enter("key", 0ms).error == errc::unreachable);
+  CHECK(!a.report().available);
+  CHECK(eventually([&] { return here.log.says("The lease store fails: the store in memory"); }));
+  here.store->start();
+  REQUIRE(a.keys->wait_balanced(patience));
+  CHECK(a.report().available);
+  REQUIRE(a.keys->enter("key", patience));
+  SECTION("by leave()") {
+    CHECK(a.member.leave(patience));
+    CHECK(a.keys->enter("key", patience).error == errc::stopped);
+  }
+  SECTION("by stop()") {
+    a.member.stop();
+    CHECK(eventually([&] { return a.keys->status().released == 1; }));
+  }
+  SECTION("by the destructor") {
+    a.keys.reset();
+    CHECK(a.member.self().services.empty());
+  }
+  CHECK(here.journal.lines() == lines{"a acquire", "a release"});
+}
+
+TEST_CASE("an outage of the store pauses or loses the keys, and leaves the member ready") {
+  const bool can_pause = GENERATE(true, false);
+  world here;
+  instance a(here, "a", here.handlers_of("a"), {.lease = 500ms}, can_pause);
+  const lifering::guard guard = a.keys->enter("key", patience).or_throw().guard;
+  here.store->stop();
+  CHECK(eventually([&] { return !guard->valid() && !a.report().settled_in; }));
+  CHECK(a.report().available);
+  CHECK_THAT(a.keys->enter("key", 10ms).message, Catch::Matchers::ContainsSubstring("is stopped"));
+  here.store->start();
+  const lifering::guard later = a.keys->enter("key", patience).or_throw().guard;
+  CHECK((later->fencing_token() == guard->fencing_token()) == can_pause);
+  CHECK(here.journal.says("a lose") == !can_pause);
+  CHECK(guard->stop_token().stop_requested() == !can_pause);
+}
+
+TEST_CASE("a handler may block, finish later or fail, without delaying other keys") {
+  world here;
+  std::promise<void> unblock;
+  std::promise<lifering::key_handler::completion> deferred;
+  const auto acquire = [&, blocker = unblock.get_future().share()](
+                           const tenure& held, lifering::key_handler::completion done) {
+    if (held.key() == "throws") throw std::runtime_error("no database");
+    if (held.key() == "later") return deferred.set_value(done);
+    if (held.key().starts_with("blocks")) blocker.wait();
+    if (held.key() != "forgets") done();
+  };
+  instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
+  for (int i = 0; i < 20; ++i)
+    a.keys->keep_active("blocks " + std::to_string(i));
+  CHECK(a.keys->enter("quick", patience));
+  CHECK(a.keys->enter("throws", patience).message == "no database");
+  CHECK(a.keys->enter("forgets", patience).error == errc::canceled);
+  a.keys->keep_active("later");
+  const auto done = deferred.get_future().get();
+
+  asio::cancellation_signal cancel;
+  std::promise<std::error_code> ended;
+  const auto note = [&](lifering::result<lifering::entry> got) { ended.set_value(got.error); };
+  lifering::async_enter(*a.keys, "later", patience,
+                        asio::bind_cancellation_slot(cancel.slot(), note));
+  // A signal must be emitted on the handler's executor.
+  asio::post(lifering::get_executor(a.member), [&] { cancel.emit(asio::cancellation_type::all); });
+  CHECK(ended.get_future().get() == errc::canceled);
+
+  done();
+  CHECK(a.keys->enter("later", patience));
+  unblock.set_value();
+  CHECK(eventually([&] { return a.keys->status().acquired == 22; }, patience));
+  CHECK_THAT(lifering::to_prometheus(lifering::extension(a.member).service_metrics()),
+             Catch::Matchers::ContainsSubstring("ownership_active_keys{group=\"ownership\"} 22"));
+}
+
+TEST_CASE("a stuck release is named and fails the leave, and the destructor doesn't wait for it") {
+  world here;
+  std::promise<void> unblock;
+  const auto has_ended = std::make_shared<std::atomic<bool>>(false);
+  const auto release = [has_ended, blocker = unblock.get_future().share()](const tenure&) {
+    blocker.wait();
+    *has_ended = true;
+  };
+  instance a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
+  REQUIRE(a.keys->enter("acme", patience));
+  CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
+  CHECK(a.member.leave(patience).error == errc::keys_lost);
+  const bool is_stuck = eventually(
+      [&] { return a.keys->status().active_keys == 0 || here.log.says("\"acme\" is stuck"); });
+  CHECK(is_stuck);
+  const bool has_begun = a.keys->status().stuck_keys == 1;  // Unless the machine has stalled.
+  a.keys.reset();
+  unblock.set_value();
+  if (has_begun) CHECK(eventually([&] { return has_ended.use_count() <= 2; }));
+}
+
+TEST_CASE("thousands of keys are acquired from several threads at once", "[long]") {
+  world here;
+  instance a(here, "a", {});
+  const auto enter_all = [&] {
+    for (int key = 0; key < 3000; ++key)
+      a.keys->enter(std::to_string(key), patience).or_throw();
+  };
+  auto other = std::async(std::launch::async, enter_all);
+  enter_all();
+  other.get();
+  CHECK(a.keys->status().acquired == 3000);
+}
+
+TEST_CASE("wrong arguments are thrown, and leave nothing behind") {
+  world here;
+  instance a(here, "a", {});
+  const auto constructing = [&](auto store, lifering::ownership_options settings) {
+    return thrown_by([&] { return lifering::ownership(a.member, store, {}, settings).status(); });
+  };
+  CHECK(constructing(here.store, {}) == errc::name_in_use);
+  CHECK(constructing(nullptr, {.name = "jobs"}) == errc::invalid_option);
+  CHECK(constructing(here.store, {.name = "jobs", .lease = 99ms}) == errc::invalid_option);
+  CHECK(!constructing(here.store, {.name = "jobs"}));
+  CHECK(a.member.self().services.at("lifering.default-ring") == "ownership");
+  CHECK(thrown_by([&] { return a.keys->enter(""); }) == errc::empty_key);
+}
+
+}  // namespace
+}  // namespace lifering_test::tenants

@@ -1,0 +1,57 @@
+// The texts in the store and in gossip. Members of different versions read each other's, so the
+// recorded ones must stay readable.
+#include "ownership/records.hpp"
+
+#include "support/catch.hpp"
+
+namespace lifering_test::holders {
+namespace {
+
+using namespace lifering::ownership_detail;
+
+const std::string recorded_session =
+    "format=1 member=app%20%c3%bc process=00000000000000ab lease_ms=4000 beat=7 age_ms=8000 "
+    "shard_bits=4 reach=2 weight=1500 pins=a%3ab:9,c:0 segments=0,15 dedicated=1 claims_only=1 "
+    "cut_off=1 probation=1 claims=3008";
+
+TEST_CASE("recorded records are read, and written again in the same way") {
+  const auto session = decode_session(recorded_session + " later_field=1");
+  REQUIRE(session);
+  CHECK(session->member == "app \xc3\xbc");
+  CHECK(session->offered.claims.pins.at("a:b") == 9);
+  CHECK(
+      (session->claims.size() == 3 && session->claims.contains(1) && session->claims.contains(15)));
+  CHECK(encode(*session) == recorded_session);
+
+  const std::string head =
+      "format=1 store=00000000000000cd shard_bits=10 epoch=1798273370000 digest=00000000000000ef "
+      "crashes=app-1:2:9000:1798273360000:s1-2";
+  CHECK(encode(decode_head(head).value()) == head);
+  const std::string announced = "p=00000000000000ab t=1798273360000 s=00000000000000cd e=1 l=1";
+  CHECK(encode(decode_announcement(announced).value()) == announced);
+}
+
+TEST_CASE("a record that is malformed or out of range is not read") {
+  for (const char* field :
+       {"format=2", "member=", "member=%4", "lease_ms=60001", "lease_ms=0", "shard_bits=17",
+        "shard_bits=3", "weight=5", "pins=a", "pins=:1", "segments=2,1", "segments=16",
+        "claims=00001", "claims=g", "beat=-1", "cut_off=2"}) {
+    CAPTURE(field);
+    CHECK(!decode_session(field + (' ' + recorded_session)));  // The first of two fields counts.
+  }
+  CHECK(!decode_head("format=1 store=1 shard_bits=10 epoch=8796093022208"));
+  CHECK(!decode_announcement("10.0.0.1:8946"));
+}
+
+TEST_CASE("any cluster and name give a group of their own that every store accepts") {
+  CHECK(store_group("shop", "ownership").starts_with("shop-ownership-"));
+  CHECK(store_group("a", "b-c") != store_group("a-b", "c"));
+  for (const std::string& odd : {std::string("___"), std::string(64, '\xff'), std::string("A")}) {
+    const std::string group = store_group(odd, odd);
+    CHECK((group.size() <= 63 && group.front() != '-' && group.back() != '-'));
+    CHECK(group.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-") == group.npos);
+  }
+}
+
+}  // namespace
+}  // namespace lifering_test::holders

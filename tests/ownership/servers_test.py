@@ -1,0 +1,111 @@
+"""The lease stores for PostgreSQL and Kubernetes, against real servers.
+
+    python3 servers_test.py STORE_CLIENT FOLDER_FOR_KUBERNETES CASE...
+"""
+import contextlib
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+import unittest
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import servers
+
+PROGRAM, KUBERNETES_PROGRAMS = sys.argv[1:3]
+
+
+class StoreTest(unittest.TestCase):
+    def setUp(self):
+        self.cleanup = contextlib.ExitStack()
+        self.addCleanup(self.cleanup.close)
+
+    def connect(self, store, **environment):
+        """Returns a function that gives the client a command, and returns its answer."""
+        client = servers.start(self.cleanup, [PROGRAM, store], env={**os.environ, **environment},
+                               stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+        def ask(command):
+            with contextlib.suppress(BrokenPipeError):
+                os.write(client.stdin.fileno(), command.encode() + b"\n")
+            return client.stdout.readline().strip()
+        return ask
+
+    def await_answer(self, ask, text):
+        """A write has only a second, which a busy machine may need more than once."""
+        servers.wait_until(lambda: text in ask("write"), f"a write is answered with '{text}'")
+
+
+class Postgres(StoreTest):
+    def setUp(self):
+        super().setUp()
+        self.server = servers.Postgres(self.cleanup)
+        self.ask = self.connect(f"postgres:{self.server.address}")
+
+    def test_conforms_and_carries_a_group(self):
+        self.assertEqual(self.ask("check"), "ok")
+        self.assertEqual(self.ask("hold"), "ok")
+        self.assertEqual(self.server.query("SELECT key FROM lifering_leases"), "head")
+
+    def test_works_through_pgbouncer(self):
+        address = self.server.start_pgbouncer()
+        if not address:
+            self.skipTest("PgBouncer is not installed")
+        self.assertEqual(self.connect(f"postgres:{address}")("check"), "ok")
+
+    def test_survives_a_restart_a_frozen_server_and_a_dropped_table(self):
+        self.await_answer(self.ask, "ok")
+        self.server.stop()
+        self.assertIn(f"PostgreSQL at {self.server.folder}", self.ask("write"))
+        self.server.start()
+        self.await_answer(self.ask, "ok")
+        backend = int(self.server.query("SELECT pid FROM pg_stat_activity WHERE application_name = 'lifering' "
+                                        "ORDER BY backend_start DESC LIMIT 1"))
+        os.kill(backend, signal.SIGSTOP)
+        self.assertIn("not answered in time", self.ask("write"))
+        os.kill(backend, signal.SIGCONT)
+        self.server.query("DROP TABLE lifering_leases")
+        self.await_answer(self.ask, "ok")
+
+    def test_locked_table_collects_no_connections(self):
+        self.await_answer(self.ask, "ok")
+        locker = servers.start(self.cleanup, [self.server.programs / "psql", "-Xq", self.server.address],
+                               stdin=subprocess.PIPE, text=True)
+        print("BEGIN; LOCK TABLE lifering_leases;", file=locker.stdin, flush=True)
+        servers.wait_until(lambda: self.ask("write") != "ok", "the table is locked")
+        for _ in range(3):
+            self.assertNotEqual(self.ask("write"), "ok")
+        count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'lifering'"
+        servers.wait_until(lambda: self.server.query(count) == "0", "the server has given up too")
+
+    def test_says_what_is_wrong_but_not_the_password(self):
+        self.server.query("CREATE ROLE guest LOGIN")
+        guest = self.connect("postgres:" + self.server.address_in(self.server.folder, user="guest"))
+        self.await_answer(guest, "can't create the table lifering_leases: ERROR:  permission denied")
+        answer = self.connect("postgres:password=two secrets")("write")
+        self.assertIn("can't read the connection string", answer)
+        self.assertNotIn("secrets", answer)
+
+
+class Kubernetes(StoreTest):
+    def test_conforms_and_follows_its_service_account(self):
+        server = servers.Kubernetes(self.cleanup, KUBERNETES_PROGRAMS)
+        ask = self.connect(f"kubernetes:{server.folder}", **server.environment)
+        self.await_answer(ask, "allow the service account to get, list, create, update and delete leases")
+        server.grant_leases()
+        self.await_answer(ask, "ok")
+        self.assertEqual(ask("check"), "ok")
+        self.assertEqual(ask("hold"), "ok")
+
+        server.replace_account()
+        self.await_answer(ask, "status 401")
+        server.mount_token()
+        self.await_answer(ask, "ok")
+
+        (server.folder / "ca.crt").unlink()
+        self.assertIn("ca.crt", self.connect(f"kubernetes:{server.folder}", **server.environment)("write"))
+        self.assertIn("run in a pod", self.connect("kubernetes:/", KUBERNETES_SERVICE_HOST="")("write"))
+
+
+unittest.main(argv=[sys.argv[0], *sys.argv[3:]], verbosity=2, warnings="ignore")

@@ -1,0 +1,388 @@
+#include "simulator.hpp"
+
+#include <algorithm>
+#include <stdexcept>
+#include <utility>
+
+namespace lifering_test::holders {
+namespace {
+
+constexpr duration gossip_delay = 300ms;
+constexpr duration hop_delay = 200us;
+constexpr duration request_timeout = 7s;
+
+void require(bool condition, const std::string& key, const char* broken_promise) {
+  if (!condition) throw std::logic_error(key + ": " + broken_promise);
+}
+
+}  // namespace
+
+simulator::process::process(const std::string& called, const member_options& given,
+                            lifering::base::rng& random, wall_time wall)
+    : name(called),
+      options(given),
+      shards({called, given.lease, given.shard_bits}, lifering::base::rng(random.next()), wall),
+      keys({.shard_bits = given.shard_bits,
+            .lease = given.lease,
+            .release_timeout = 8s,
+            .handler_timeout = 30s,
+            .idle_timeout = given.idle_timeout,
+            .calls_max = 256,
+            .can_pause = given.can_pause,
+            .tenures_per_epoch = given.tenures_per_epoch},
+           shards, lifering::base::rng(random.next())) {}
+
+bool simulator::process::has_noticed(notice::kind what) const {
+  return std::ranges::count(notices, what, &notice::what) > 0;
+}
+
+std::vector<std::string> simulator::numbered(const std::string& prefix, int count) {
+  std::vector<std::string> names;
+  for (int i = 0; i < count; ++i)
+    names.push_back(prefix + std::to_string(i));
+  return names;
+}
+
+// --- Time ---
+
+time_point simulator::clock_of(const process& of) const {
+  return time_point(now_ * of.options.clock_per_mille / 1000);
+}
+
+wall_time simulator::wall_of(const member_options& options) const {
+  return static_cast<wall_time>((now_ + options.wall_clock_error + std::chrono::years{50}) / 1ms);
+}
+
+void simulator::after(duration delay, std::function<void()> event) {
+  events_.emplace(now_ + delay, std::move(event));
+}
+
+/// A process that has ended misses the event, and a frozen one gets it when it wakes.
+void simulator::at_process(process& on, duration delay, std::function<void(time_point)> event) {
+  after(delay, [this, &on, event = std::move(event)] {
+    if (now_ < on.frozen_until) return at_process(on, on.frozen_until - now_, event);
+    act(on, event);
+  });
+}
+
+void simulator::run_for(duration time) {
+  const duration end = now_ + time;
+  while (now_ < end) {
+    const duration step_end = std::min<duration>(end, now_ + 10ms);
+    while (!events_.empty() && events_.begin()->first <= step_end) {
+      const auto event = events_.extract(events_.begin());
+      now_ = event.key();
+      event.mapped()();
+    }
+    now_ = step_end;
+    sample_gaps();
+  }
+}
+
+duration simulator::run_until(const std::function<bool()>& condition, duration limit) {
+  const duration began = now_;
+  for (; !condition(); run_for(10ms))
+    require(now_ - began < limit, "the simulation", "what it waits for has not happened in time");
+  return now_ - began;
+}
+
+// --- Processes ---
+
+simulator::process& simulator::start(const std::string& name, const member_options& options) {
+  process& made = processes_.emplace_back(name, options, random, wall_of(options));
+  act(made, [&](time_point now) {
+    for (const std::string& job : jobs)
+      made.keys.keep_active(job, now);
+  });
+  gossip_soon();
+  return made;
+}
+
+std::vector<simulator::process*> simulator::start_group(int size, const member_options& options) {
+  for (const std::string& name : numbered("m", size)) {
+    start(name, options);
+    run_for(duration(random.below(1'500'000'000 / static_cast<unsigned>(size))));
+  }
+  settle();
+  run_for(3s);
+  settle();
+  take_longest_gap();
+  return running();
+}
+
+void simulator::kill(process& victim) {
+  victim.is_running = false;
+  for (const auto& [id, done] : std::exchange(victim.receivers, {}))
+    done({{lifering::errc::unreachable, "the connection was reset"}, {}});
+  gossip_soon();
+}
+
+void simulator::freeze(process& victim, duration time) {
+  victim.frozen_until = std::max(victim.frozen_until, now_ + time);
+  after(1s, [this] { gossip_soon(); });
+  after(time, [this] { gossip_soon(); });
+}
+
+void simulator::leave(process& leaver) {
+  at_process(leaver, {}, [this, &leaver](time_point now) {
+    leaver.phase = lifering::member_phase::draining;
+    leaver.shards.leave(now);
+    after(1ms, [this] { spread_gossip(); });
+  });
+}
+
+void simulator::act(process& on, const std::function<void(time_point)>& change) {
+  if (!on.is_running) return;
+  const time_point now = clock_of(on);
+  change(now);
+  time_point deadline = on.keys.advance(now);
+  if (!on.is_calling_store) {
+    const auto request = on.shards.next(now, wall_of(on.options));
+    if (request) call_store(on, *request);
+    if (!request) deadline = std::min(deadline, on.shards.next_deadline());
+  }
+  require(deadline > now, on.name, "a deadline lies in the past");
+  if (deadline != lifering::base::never) {
+    const duration delay = (deadline - now) * 1000 / on.options.clock_per_mille + 2ns;
+    if (on.wakes_at <= now_ || now_ + delay < on.wakes_at) {
+      on.wakes_at = now_ + delay;
+      at_process(on, delay, [](time_point) {});
+    }
+  }
+
+  const leases::effects said = std::exchange(on.shards.out(), {});
+  keeper::effects done = std::exchange(on.keys.out(), {});
+  for (const auto* notices : {&said.notices, &std::as_const(done.notices)})
+    on.notices.insert(on.notices.end(), notices->begin(), notices->end());
+  for (process& other : processes_) {
+    if (!said.hints.empty() && said.hints.contains(other.name) && other.side == on.side)
+      at_process(other, hop_delay, [&other](time_point) { other.shards.hint(); });
+  }
+  if (std::exchange(on.announced, on.shards.announced(now)) != on.shards.announced(now))
+    gossip_soon();
+  for (const holding_ptr& each : done.stops)
+    each->stop.request_stop();
+  for (const auto& [kind, held] : done.calls)
+    call_handler(on, kind, held);
+  for (auto& [id, answer] : done.answers)
+    after({}, std::bind_front(std::move(on.receivers.extract(id).mapped()), std::move(answer)));
+  if (on.shards.has_left()) after(50ms, [this, &on] { kill(on); });
+}
+
+std::vector<simulator::process*> simulator::running() {
+  std::vector<process*> all;
+  for (process& each : processes_) {
+    if (each.is_running) all.push_back(&each);
+  }
+  return all;
+}
+
+// --- Gossip ---
+
+void simulator::gossip_soon() {
+  if (std::exchange(is_gossip_due_, true)) return;
+  after(gossip_delay, [this] {
+    is_gossip_due_ = false;
+    spread_gossip();
+  });
+}
+
+void simulator::spread_gossip() {
+  std::vector<process*> all = running();
+  std::ranges::stable_sort(all, {}, &process::name);
+  std::vector<peer> peers;
+  for (const process* each : all) {
+    lifering::member contact;
+    contact.name = each->name;
+    contact.phase = each->phase;
+    contact.epoch = each->announced.process;
+    peers.push_back({std::make_shared<const lifering::member>(contact), each->announced});
+  }
+  for (process* each : all) {
+    const bool serves = each->phase == lifering::member_phase::serving;
+    gossip_view view{serves ? each->weight : lifering::weight(0), each->claims};
+    for (std::size_t i = 0; i < all.size(); ++i) {
+      if (all[i]->name != each->name && all[i]->side == each->side && now_ >= all[i]->frozen_until)
+        view.peers.push_back(peers[i]);
+    }
+    at_process(*each, {}, [each, view](time_point now) { each->shards.set_view(view, now); });
+  }
+}
+
+// --- The store ---
+
+void simulator::call_store(process& caller, const store_request& request) {
+  store& at = stores.at(caller.options.store);
+  const duration timeout = std::max<duration>(caller.options.lease / 2, 1s);
+  const auto some_of = [this](duration time) {
+    return duration(random.below(static_cast<std::uint64_t>(time.count()) + 1));
+  };
+  const auto answer = [this, &caller](duration delay, const store_reply& reply) {
+    at_process(caller, delay, [&caller, reply](time_point now) {
+      caller.is_calling_store = false;
+      caller.shards.done(reply, now);
+    });
+  };
+  const store_reply failure{.what = store_reply::kind::unknown, .error = "no answer"};
+  caller.is_calling_store = true;
+  if (at.is_down) return answer(1ms, failure);
+  if (!caller.reaches_store) return answer(timeout, failure);
+  if (!caller.hears_store || random.chance(at.lost_percent, 100)) {
+    if (!caller.hears_store || random.chance(1, 2))
+      after(some_of(random.chance(1, 2) ? 10ms : 10s),
+            [this, &at, request] { perform(at, request); });
+    return answer(some_of(timeout), failure);
+  }
+  const duration there = some_of(at.latency);
+  after(there, [=, this, &at] { answer(at.latency - there, perform(at, request)); });
+}
+
+store_reply simulator::perform(store& at, const store_request& request) {
+  store_reply reply;
+  if (request.what == store_request::kind::list) {
+    for (const auto& [key, record] : at.records)
+      reply.records.push_back(record);
+  }
+  for (const std::string& key : request.keys) {
+    if (at.records.contains(key)) reply.records.push_back(at.records.at(key));
+  }
+  const lifering::lease_record& record = request.record;
+  if (record.key.empty()) return reply;
+
+  const bool erases = request.what == store_request::kind::erase;
+  const auto found = at.records.find(record.key);
+  const bool matches = (found == at.records.end() ? "" : found->second.version) == record.version;
+  if (!matches && !(erases && at.ignores_versions)) return {store_reply::kind::refused};
+  if (erases) {
+    at.records.erase(record.key);
+    return reply;
+  }
+  require(found == at.records.end() || found->second.value != record.value, record.key,
+          "it was written with the value that it had");
+  reply.version = std::to_string(++last_version_);
+  at.records[record.key] = {record.key, reply.version, record.value};
+  return reply;
+}
+
+// --- The application ---
+
+void simulator::call_handler(process& on, handler_kind kind, const holding_ptr& held) {
+  ++calls_.at(static_cast<std::size_t>(kind));
+  require(on.running_handlers.insert(held->key).second, held->key, "two handlers run at once");
+  tenure& latest = latest_[held->key];
+  if (kind == handler_kind::acquire || kind == handler_kind::resume) {
+    check_beginning(on, kind, held);
+  } else if (latest.held == held) {
+    latest.was_told = true;
+  }
+  if (kind == handler_kind::release || kind == handler_kind::lose) held->stop.request_stop();
+  const handler_behaviour does = application ? application(kind, held->key) : handler_behaviour{};
+  at_process(on, does.takes, [&on, held, does](time_point now) {
+    on.running_handlers.erase(held->key);
+    const lifering::result<> failure{lifering::errc::unreachable, "the database is down"};
+    on.keys.finished(*held, does.succeeds ? lifering::result<>{} : failure, now);
+  });
+}
+
+void simulator::check_beginning(process& on, handler_kind kind, const holding_ptr& held) {
+  const tenure before = std::exchange(latest_[held->key], {&on, held});
+  if (now_ < tolerates_two_holders_until || !before.held || before.held == held) return;
+  require(kind == handler_kind::acquire, held->key, "it has resumed after another holder");
+  const bool runs = before.on->is_running;
+  require(!runs || !before.held->is_valid(clock_of(*before.on)), held->key, "it has two holders");
+  require(held->fencing_token > before.held->fencing_token ||
+              before.on->options.store != on.options.store,
+          held->key, "its fencing token has not risen");
+  // A failed acquire needs no telling, and a handler that runs must look at valid() itself.
+  const bool could_be_told = runs && now_ > before.on->frozen_until + 1ms &&
+                             !before.on->running_handlers.contains(held->key) &&
+                             before.held.use_count() > 1;
+  require(before.was_told || !could_be_told || before.on == &on, held->key,
+          "it was taken over before its holder was told");
+}
+
+simulator::process* simulator::holder_of(const std::string& key) const {
+  const auto found = latest_.find(key);
+  if (found == latest_.end() || !found->second.held) return nullptr;
+  const auto& [on, held, was_told] = found->second;
+  return on->is_running && now_ >= on->frozen_until && held->is_valid(clock_of(*on)) ? on : nullptr;
+}
+
+bool simulator::is_whole() {
+  std::size_t shards = 0;
+  const std::vector<process*> all = running();
+  for (const process* each : all) {
+    if (!each->shards.is_balanced(clock_of(*each))) return false;
+    shards += each->shards.held().size();
+  }
+  return !all.empty() && shards == std::size_t{1} << all.front()->options.shard_bits &&
+         std::ranges::all_of(jobs, [this](const std::string& job) { return holder_of(job); });
+}
+
+void simulator::sample_gaps() {
+  constexpr std::size_t sampled_max = 24;
+  for (std::size_t i = 0; i < std::min(jobs.size(), sampled_max); ++i) {
+    duration& until = held_until_.try_emplace(jobs[i], now_).first->second;
+    if (holder_of(jobs[i]) != nullptr) until = now_;
+    longest_gap_ = std::max(longest_gap_, now_ - until);
+  }
+}
+
+duration simulator::take_longest_gap() {
+  held_until_.clear();
+  return std::exchange(longest_gap_, {});
+}
+
+// --- Clients ---
+
+void simulator::forward(process& to, const std::string& key, int hops,
+                        std::function<void(process*, lifering::result<admission>)> done) {
+  clients.most_hops = std::max(clients.most_hops, hops);
+  if (hops > 4) return done(nullptr, {{lifering::errc::unreachable, "too many hops"}, {}});
+  const auto answered = [=, this, &to](lifering::result<admission> answer) {
+    if (!answer.value.holder) return done(&to, std::move(answer));
+    for (process& each : processes_) {
+      if (each.announced.process == answer.value.holder->epoch) forward(each, key, hops + 1, done);
+    }
+  };
+  after(std::max(hop_delay, to.frozen_until - now_), [=, this, &to] {
+    if (!to.is_running) return answered({{lifering::errc::unreachable, "the port is closed"}, {}});
+    const admission at_once = to.keys.try_enter(key, [&] { return clock_of(to); });
+    if (at_once.held || at_once.holder) return answered({{}, at_once});
+    to.receivers.emplace(++last_request_, answered);
+    act(to, [&](time_point now) { to.keys.enter(last_request_, key, now, now + request_timeout); });
+  });
+}
+
+void simulator::request(process& at, const std::string& key, work use, std::function<void()> then) {
+  forward(at, key, 0, [=, this, began = now_](process* holder, lifering::result<admission> answer) {
+    clients.longest_wait = std::max(clients.longest_wait, now_ - began);
+    const auto end = [=, this, held = answer.value.held] {
+      if (held) --held->guards;
+      if (held && !(held->is_valid(clock_of(*holder)) && held->are_guards_valid))
+        clients.errors.push_back("the guard has become invalid");
+      if (then) then();
+    };
+    if (!answer) clients.errors.push_back(answer.message);
+    clients.served += answer ? 1U : 0U;
+    answer&& use ? use(*holder, answer.value.held, end) : end();
+  });
+}
+
+void simulator::start_clients(const std::vector<std::string>& keys, duration pause,
+                              const std::function<work(const std::string&)>& work_for) {
+  for (const std::string& key : keys) {
+    after(pause / 2 + duration(random.below(static_cast<std::uint64_t>(pause.count()))), [=, this] {
+      std::vector<process*> ready = running();
+      std::erase_if(ready, [this](const process* each) {
+        return !each->announced.is_established || each->shards.is_leaving() ||
+               now_ < each->frozen_until;
+      });
+      const auto again = [=, this] { start_clients({key}, pause, work_for); };
+      if (ready.empty()) return again();
+      request(*ready[random.below(ready.size())], key, work_for ? work_for(key) : work{}, again);
+    });
+  }
+}
+
+}  // namespace lifering_test::holders

@@ -1,0 +1,169 @@
+// Members that run the real `leases` and `keeper` in virtual time, with a store, gossip, an
+// application and clients that can all misbehave. One seed replays a run.
+//
+// It throws std::logic_error as soon as a promise of <lifering/ownership.hpp> is broken: two valid
+// holders, a fencing token that doesn't rise, a resume after another holder, a takeover before
+// `lose` or `pause`, or two handlers of one key at once.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <list>
+#include <map>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "ownership/keeper.hpp"
+
+namespace lifering_test::holders {
+
+using namespace std::chrono_literals;
+using namespace lifering::ownership_detail;
+
+struct member_options {
+  milliseconds lease = 4s;
+  unsigned shard_bits = 6;
+  bool can_pause = false;
+  int clock_per_mille = 1000;  ///< The rate of its clock.
+  duration wall_clock_error{};
+  std::size_t store = 0;
+  duration idle_timeout{};
+  std::uint32_t tenures_per_epoch = keeper::settings().tenures_per_epoch;
+};
+
+/// What one call of a handler does.
+struct handler_behaviour {
+  duration takes = 5ms;
+  bool succeeds = true;
+};
+
+class simulator {
+ public:
+  struct process {
+    process(const std::string& called, const member_options& given, lifering::base::rng& random,
+            wall_time wall);
+
+    const std::string name;
+    const member_options options;
+    leases shards;
+    keeper keys;
+
+    lifering::member_phase phase = lifering::member_phase::serving;
+    lifering::weight weight{};
+    lifering::ring_claims claims{};
+    int side = 0;               ///< Gossip connects the processes of one side.
+    bool reaches_store = true;  ///< Otherwise its requests vanish.
+    bool hears_store = true;    ///< Otherwise they are performed, but the answers vanish.
+    std::vector<notice> notices;
+
+    bool is_running = true;
+    duration frozen_until{};
+    bool is_calling_store = false;
+    duration wakes_at = duration::max();
+    announcement announced{};
+    std::set<std::string> running_handlers;
+    std::map<request_id, std::function<void(lifering::result<admission>)>> receivers;
+
+    bool has_noticed(notice::kind what) const;
+  };
+
+  struct store {
+    std::map<std::string, lifering::lease_record> records;
+    bool is_down = false;
+    bool ignores_versions = false;  ///< Of an erase. That breaks the store's promise.
+    duration latency = 1ms;
+    unsigned lost_percent = 0;  ///< These requests fail. Half of them are still performed, late.
+  };
+
+  /// What the clients have seen.
+  struct traffic {
+    std::uint64_t served = 0;
+    std::vector<std::string> errors;
+    duration longest_wait{};
+    int most_hops = 0;
+  };
+
+  explicit simulator(std::uint64_t seed) : random(seed) {}
+
+  /// The process keeps `jobs` active.
+  process& start(const std::string& name, const member_options& options = {});
+  /// Starts "m0", "m1" and so on, and runs until they are balanced.
+  std::vector<process*> start_group(int size, const member_options& options = {});
+  void kill(process& victim);
+  void freeze(process& victim, duration time);
+  /// The process ends when it has left.
+  void leave(process& leaver);
+  /// Call it after changing a phase, weight, claim or side.
+  void gossip_soon();
+  /// Calls `work` with the process's time, and carries out what follows.
+  void act(process& on, const std::function<void(time_point)>& work);
+
+  /// Enters the key, following forwards. It keeps the guard while `work` runs, which gets the
+  /// holder and the holding, and must call its last argument when it has finished.
+  using work = std::function<void(process&, const holding_ptr&, std::function<void()>)>;
+  void request(process& at, const std::string& key, work use = {}, std::function<void()> then = {});
+  /// From now on each key gets a request at a random ready member, this long after the last one.
+  void start_clients(const std::vector<std::string>& keys, duration pause,
+                     const std::function<work(const std::string&)>& work_for = {});
+
+  void after(duration delay, std::function<void()> event);
+  void run_for(duration time);
+  /// Returns how long it took, and throws if that would be more than `limit`.
+  duration run_until(const std::function<bool()>& condition, duration limit = 60s);
+  duration settle() {
+    return run_until([this] { return is_whole(); });
+  }
+
+  duration now() const { return now_; }
+  time_point clock_of(const process& of) const;
+  std::vector<process*> running();
+  /// All running processes are balanced and hold all shards, and every job has a valid holder.
+  bool is_whole();
+  process* holder_of(const std::string& key) const;
+  /// The longest time for which a job had no valid holder since the last call.
+  duration take_longest_gap();
+  std::uint64_t calls(handler_kind kind) const { return calls_.at(static_cast<std::size_t>(kind)); }
+
+  lifering::base::rng random;
+  std::array<store, 2> stores;
+  std::vector<std::string> jobs = numbered("job-", 24);
+  std::function<handler_behaviour(handler_kind, const std::string&)> application;
+  traffic clients;
+  /// The store has gone back, so until then only the order of the handlers is checked.
+  duration tolerates_two_holders_until{};
+
+  static std::vector<std::string> numbered(const std::string& prefix, int count);
+
+ private:
+  struct tenure {
+    process* on = nullptr;
+    holding_ptr held;
+    bool was_told = false;  ///< Its application has been told to stop.
+  };
+
+  wall_time wall_of(const member_options& options) const;
+  void at_process(process& on, duration delay, std::function<void(time_point)> event);
+  void call_store(process& caller, const store_request& request);
+  store_reply perform(store& at, const store_request& request);
+  void call_handler(process& on, handler_kind kind, const holding_ptr& held);
+  void check_beginning(process& on, handler_kind kind, const holding_ptr& held);
+  void forward(process& to, const std::string& key, int hops,
+               std::function<void(process*, lifering::result<admission>)> done);
+  void spread_gossip();
+  void sample_gaps();
+
+  duration now_ = 1000s;
+  std::multimap<duration, std::function<void()>> events_;
+  std::list<process> processes_;
+  std::uint64_t last_version_ = 0;
+  request_id last_request_ = 0;
+  bool is_gossip_due_ = false;
+  std::array<std::uint64_t, 5> calls_{};
+  std::map<std::string, tenure> latest_;  ///< By key.
+  std::map<std::string, duration> held_until_;
+  duration longest_gap_{};
+};
+
+}  // namespace lifering_test::holders

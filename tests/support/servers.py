@@ -1,0 +1,161 @@
+"""Real servers for tests and benchmarks. Each lives in a temporary folder, and ends with the ExitStack that it is given.
+
+A constructor ends the process with a line that begins with SKIPPED if its programs are not installed.
+"""
+import glob
+import http.client
+import json
+import os
+import pathlib
+import secrets
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+
+PATIENCE = 120  # Seconds to wait for anything.
+
+
+def wait_until(condition, what):
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        if time.monotonic() > deadline:
+            raise AssertionError(f"gave up waiting until {what}")
+        time.sleep(0.05)
+
+
+def start(cleanup, words, stop_signal=signal.SIGKILL, **options):
+    process = subprocess.Popen(words, **options)
+    cleanup.callback(process.wait)
+    cleanup.callback(process.send_signal, stop_signal)
+    return process
+
+
+class Postgres:
+    """Listens on a Unix socket in its folder, which is also reachable from other network namespaces."""
+
+    def __init__(self, cleanup, *settings):
+        initdb = shutil.which("initdb") or max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=None)
+        if not initdb:
+            sys.exit("SKIPPED: PostgreSQL is not installed")
+        self.programs, self.cleanup, self.settings = pathlib.Path(initdb).resolve().parent, cleanup, settings
+        self.folder = cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp"))
+        self.as_user = {"cwd": self.folder}
+        if os.geteuid() == 0:  # PostgreSQL refuses to run as root.
+            shutil.chown(self.folder, "nobody")
+            self.as_user["user"] = "nobody"
+        subprocess.run([self.programs / "initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=UTF8",
+                        "--no-locale", "data"], stdout=subprocess.DEVNULL, check=True, **self.as_user)
+        self.address = self.address_in(self.folder)
+        self.start()
+
+    @staticmethod
+    def address_in(folder, port=5432, user="test"):
+        return f"host={folder} port={port} user={user} dbname=postgres"
+
+    def answers_at(self, address):
+        return subprocess.call([self.programs / "pg_isready", "-qd", address]) == 0
+
+    def start(self):
+        self.process = start(self.cleanup, [self.programs / "postgres", "-D", "data", "-F", "-k", self.folder, "-h", "",
+                                            "-p", "5432", "--log_min_messages=panic", "--log_min_error_statement=panic",
+                                            *self.settings], signal.SIGQUIT, **self.as_user)
+        wait_until(lambda: self.answers_at(self.address), "PostgreSQL runs")
+
+    def stop(self):
+        self.process.send_signal(signal.SIGINT)
+        self.process.wait(PATIENCE)
+
+    def query(self, statement):
+        return subprocess.check_output([self.programs / "psql", "-XAtc", statement, self.address], text=True).strip()
+
+    def start_pgbouncer(self):
+        """Returns the address of a PgBouncer that shares two connections among all clients, by transaction."""
+        program = shutil.which("pgbouncer", path=os.environ["PATH"] + ":/usr/sbin")
+        if not program:
+            return None
+        pathlib.Path(self.folder, "users").write_text('"test" ""\n')
+        pathlib.Path(self.folder, "pgbouncer.ini").write_text(
+            f"[databases]\n* = host={self.folder}\n[pgbouncer]\nunix_socket_dir = {self.folder}\nlisten_port = 6432\n"
+            "auth_type = trust\nauth_file = users\npool_mode = transaction\ndefault_pool_size = 2\n")
+        start(self.cleanup, [program, "-q", "pgbouncer.ini"], **self.as_user)
+        address = self.address_in(self.folder, 6432)
+        wait_until(lambda: self.answers_at(address), "PgBouncer runs")
+        return address
+
+
+class Kubernetes:
+    """kube-apiserver with etcd, and the files of a service account as a pod sees them. The account has no role yet."""
+
+    ACCOUNT = "/api/v1/namespaces/default/serviceaccounts"
+
+    def __init__(self, cleanup, programs, ip="127.0.0.1"):
+        """`programs` is a folder for the servers of conda-forge, which is filled if they are not on the PATH."""
+        path = f"{os.environ['PATH']}:{programs}/bin"
+        is_installed = lambda: all(shutil.which(name, path=path) for name in ("etcd", "kube-apiserver", "openssl"))
+        if not is_installed() and shutil.which("micromamba"):
+            subprocess.run(["micromamba", "create", "-qy", "-p", programs, "-c", "conda-forge", "kubernetes-server", "etcd"])
+        if not is_installed():
+            sys.exit("SKIPPED: kube-apiserver, etcd or openssl is not installed, and micromamba can't fetch them")
+
+        self.folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        self.ip, self.admin_token = ip, secrets.token_hex()
+        (self.folder / "tokens").write_text(f"{self.admin_token},admin,1,system:masters\n")
+        here = {"cwd": self.folder, "env": {"PATH": path}, "stderr": cleanup.enter_context(open(self.folder / "log", "w"))}
+        subprocess.run("openssl genrsa -out key 2048".split(), check=True, **here)
+        start(cleanup, "etcd --unsafe-no-fsync --listen-client-urls unix://client:0 --advertise-client-urls unix://client:0 "
+                       "--listen-peer-urls unix://peer:0".split(), **here)
+        # The port stays ours until the server has it too, so no other test can take it meanwhile.
+        with socket.socket() as reserved:
+            reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            reserved.bind((ip, 0))
+            self.port = reserved.getsockname()[1]
+            server = start(cleanup, (
+                f"kube-apiserver --etcd-servers=unix://client:0 --cert-dir=. --bind-address={ip} --secure-port={self.port} "
+                "--permit-port-sharing --advertise-address=192.0.2.1 --endpoint-reconciler-type=none "
+                "--service-cluster-ip-range=10.96.0.0/24 --token-auth-file=tokens --authorization-mode=RBAC "
+                "--service-account-key-file=key --service-account-signing-key-file=key --service-account-issuer=test").split(),
+                **here)
+            wait_until(lambda: server.poll() is not None or self.call("GET", "/readyz")[0] == 200, "kube-apiserver runs")
+        assert server.poll() is None, (self.folder / "log").read_text()[-3000:]
+        wait_until(lambda: self.call("GET", "/api/v1/namespaces/default")[0] == 200, "the namespace exists")
+        shutil.copy(self.folder / "apiserver.crt", self.folder / "ca.crt")
+        (self.folder / "namespace").write_text("default")
+        self.environment = {"KUBERNETES_SERVICE_HOST": ip, "KUBERNETES_SERVICE_PORT": str(self.port)}
+        self.replace_account()
+        self.mount_token()
+
+    def call(self, method, path, body=None):
+        """Returns the status and the text of the answer, or 0 if there is none."""
+        connection = http.client.HTTPSConnection(self.ip, self.port, timeout=30, context=ssl._create_unverified_context())
+        try:
+            connection.request(method, path, body and json.dumps(body),
+                               {"Authorization": f"Bearer {self.admin_token}", "Content-Type": "application/json"})
+            answer = connection.getresponse()
+            return answer.status, answer.read().decode()
+        except OSError:
+            return 0, ""
+        finally:
+            connection.close()
+
+    def replace_account(self):
+        """Makes all earlier tokens invalid."""
+        self.call("DELETE", f"{self.ACCOUNT}/service")
+        assert self.call("POST", self.ACCOUNT, {"metadata": {"name": "service"}})[0] == 201
+
+    def mount_token(self):
+        answer = self.call("POST", f"{self.ACCOUNT}/service/token", {"spec": {}})[1]
+        (self.folder / "token.new").write_text(json.loads(answer)["status"]["token"])
+        (self.folder / "token.new").rename(self.folder / "token")
+
+    def grant_leases(self):
+        """Gives the account the role that <lifering/kubernetes.hpp> asks for."""
+        rbac, named = "/apis/rbac.authorization.k8s.io/v1/namespaces/default", {"metadata": {"name": "leases"}}
+        self.call("POST", f"{rbac}/roles", {**named, "rules": [
+            {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["get", "list", "create", "update", "delete"]}]})
+        self.call("POST", f"{rbac}/rolebindings", {**named, "roleRef": {"kind": "Role", "name": "leases"}, "subjects": [
+            {"kind": "ServiceAccount", "name": "service", "namespace": "default"}]})
