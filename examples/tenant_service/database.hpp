@@ -46,12 +46,15 @@ class database {
   }
 
  private:
-  /// Without these timeouts, a server that has vanished would hold a call up for many minutes.
+  /// Without these timeouts, a locked row or a server that has vanished would hold a call up for
+  /// long.
   PGconn* connect() const {
     const char* const names[] = {"connect_timeout",     "tcp_user_timeout", "keepalives_idle",
                                  "keepalives_interval", "dbname",           nullptr};
     const char* const values[] = {"2", "4000", "2", "1", address_.c_str(), nullptr};
-    return PQconnectdbParams(names, values, 1);
+    PGconn* const connection = PQconnectdbParams(names, values, 1);
+    PQclear(PQexec(connection, "SET statement_timeout = '5s'"));
+    return connection;
   }
 
   struct slot {

@@ -82,9 +82,9 @@ bool store(database& db, const lifering::tenure& held) {
 /// A tenant has no job to stop, so `lose`, `pause` and `resume` have nothing to do. Giving the last
 /// two keeps the tenants in memory while the database restarts. A `release` that throws is
 /// repeated; one that is refused has nothing left to store.
-lifering::ownership_handlers handlers_for(database& db) {
-  return {.acquire = [&db](const lifering::tenure& held) { load(db, held); },
-          .release = [&db](const lifering::tenure& held) { store(db, held); },
+lifering::ownership_handlers handlers_for(const std::shared_ptr<database>& db) {
+  return {.acquire = [db](const lifering::tenure& held) { load(*db, held); },
+          .release = [db](const lifering::tenure& held) { store(*db, held); },
           .pause = [](const lifering::tenure&) {},
           .resume = [](const lifering::tenure&) {}};
 }
@@ -171,14 +171,15 @@ struct settings {
 /// Serves until SIGTERM or SIGINT. Returns false if a tenant was lost, or not handed over in time.
 bool run(settings given) {
   const stop_signals stop;
-  database db(given.database_address);
+  // The handlers share it, because one that is stuck may outlive the ownership object.
+  const auto db = std::make_shared<database>(given.database_address);
   given.member.phase = lifering::member_phase::joining;  // Holds no tenant before ready().
   lifering::cluster cluster(given.member);
   cluster.start();
   lifering::ownership keys(cluster, lifering::postgres_lease_store(given.database_address),
                            handlers_for(db), given.ownership);
 
-  service calls(given.member.name, db, keys);
+  service calls(given.member.name, *db, keys);
   int port = 0;
   grpc::ServerBuilder builder;
   builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);
@@ -203,7 +204,7 @@ bool run(settings given) {
   // The server keeps running while the tenants are stored and handed over, to forward late calls.
   const auto left = cluster.leave();
   if (!left) std::cerr << left.message << '\n';
-  server->Shutdown();
+  server->Shutdown(std::chrono::system_clock::now() + 2s);
   return static_cast<bool>(left);
 }
 

@@ -28,6 +28,7 @@
 //     That holds through crashes, pauses and partitions, whatever gossip believes.
 //   - Any number of members may fail, and any one that reaches the store goes on. The keys of a
 //     member that has crashed, frozen or lost the store move within one and a half of its leases.
+//     That takes two if several fail together, and up to three just after an outage of the store.
 //   - In a planned move the key's guards end first, then `release` runs to its end, and only then
 //     can `acquire` begin on the next holder. A few shards move at a time, and a request waits only
 //     for its own. cluster::leave(), cluster::agreed() after drain(), `lifering drain --wait` and
@@ -389,7 +390,8 @@ class LIFERING_API ownership {
   /// guards don't end promptly lets requests in again from time to time, so such calls don't block
   /// a move.
   ///
-  /// The timeout is up to 1 h. With 0 the call doesn't wait, but still starts `acquire`.
+  /// The timeout is up to 1 h. With 0 the call doesn't wait, but still starts `acquire` unless
+  /// `threads_max` calls are under way.
   ///
   /// Errors, after all of which the request may be repeated: errc::timed_out; errc::unreachable if
   /// at the timeout this member had no lease; errc::busy if 65536 calls are waiting; errc::stopped;

@@ -48,7 +48,6 @@ void keeper::enter(request_id id, std::string_view key, time_point now, time_poi
   follow_lease(now);
   key_state& state = find_or_add(key);
   state.requests.insert(id);
-  state.is_requested = true;
   requests_.emplace(id, waiting_request{&state, now, deadline});
   request_deadlines_.emplace(deadline, id);
   step(state, now);
@@ -104,13 +103,14 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
     key.retry_pause = {};
     // The requests that have waited for it get in, even if the key has to go again by now.
     if (held.is_live && !tenure.may_release) admit_all(key);
+    if (tenure.going_since) out_.stops.push_back(tenure.held);
   } else if (kind == handler_kind::acquire) {
     // If we have told the handler to stop, its error is not the key's, and the requests wait on.
     const bool was_disturbed = !held.is_live || held.stop.stop_requested();
-    key.acquire_error = was_disturbed ? result<>{} : outcome;
+    key.acquire_error = was_disturbed ? std::nullopt : std::optional(outcome);
     note_failure(key, now);
     end_tenure(key);
-  } else if (kind == handler_kind::release && outcome && !tenure.lost_at) {
+  } else if (kind == handler_kind::release && outcome && held.is_live) {
     ++counters_.released;
     if (gives_up_at_) gives_up_at_ = now + 2 * settings_.release_timeout;
     key.retry_pause = {};
@@ -171,7 +171,7 @@ time_point keeper::term_end() const {
 void keeper::follow_lease(time_point now) {
   if (has_lease_ && term_->extend(term_end(), now)) return;
   if (std::exchange(has_lease_, false)) {
-    followed_revision_ = 0;
+    followed_revision_.reset();  // The routes depend on whether we have a lease.
     if (counters_.active > 0 && !leases_.held().empty()) {
       out_.notices.push_back({notice::kind::lease_ran_out,
                               "Our lease has run out, so " + std::to_string(counters_.active) +
@@ -188,9 +188,13 @@ void keeper::follow_lease(time_point now) {
   if (now >= term_end()) return;
   term_->restart(term_end());
   has_lease_ = true;
-  followed_revision_ = 0;
-  for (shard& home : shards_)
-    visit_keys(home, now, [](key_state&) {});
+  followed_revision_.reset();
+  for (shard& home : shards_) {
+    // A release has had no chance meanwhile, so its time begins again.
+    visit_keys(home, now, [](key_state& key) {
+      if (key.tenure) key.tenure->release_by.reset();
+    });
+  }
 }
 
 void keeper::follow_shards(time_point now) {
@@ -221,7 +225,8 @@ void keeper::follow_shards(time_point now) {
 void keeper::begin_moves(time_point now) {
   const auto load_of = [](const shard& home) {
     // A shard whose guards take long must not keep the others waiting.
-    return home.phase == shard_phase::closing || home.gate_turns <= 1 ? home.holdings : 0;
+    const bool has_just_begun = home.gate_turns <= 1;
+    return home.phase == shard_phase::closing || has_just_begun ? home.holdings : 0;
   };
   std::size_t load = 0;
   for (const shard_id id : moving_)
@@ -340,7 +345,6 @@ void keeper::step(key_state& key, time_point now) {
   shard& home = shards_[key.shard];
   if (key.tenure) step_tenure(key, now);
   answer_requests(key, now);
-  if (home.is_shut) key.is_requested = false;
   if (const auto kind = due_handler(key, now)) {
     const priority rank = key.requests.empty() ? ordinary : awaited;
     if (!std::exchange(key.is_queued[lane_of(*kind)][rank], true))
@@ -376,7 +380,7 @@ void keeper::step_tenure(key_state& key, time_point now) {
     tenure.is_idle = false;
   if (tenure.has_tried_release && !tenure.is_idle && !tenure.release_by)
     tenure.release_by = now + settings_.release_timeout;
-  if (tenure.release_by && now >= *tenure.release_by && !tenure.running && tenure.held->is_live) {
+  if (tenure.release_by && now >= *tenure.release_by && has_lease_ && !tenure.lost_at) {
     out_.notices.push_back(
         {notice::kind::release_gave_up,
          base::quoted(*key.name) + " was not released within release_timeout, so it is lost."});
@@ -426,7 +430,8 @@ void keeper::mark_stuck(key_state& key, time_point now) {
   stuck_.insert(*key.name);
   --lanes_[lane_of(*tenure.running)].running;
   out_.notices.push_back({notice::kind::handler_is_stuck, describe_stuck(key, now) + '.'});
-  mark_lost(key, now);
+  // A release may hang only because the database is down. It is given up at `release_by`.
+  if (tenure.running != handler_kind::release) mark_lost(key, now);
 }
 
 std::string keeper::describe_stuck(const key_state& key, time_point now) const {
@@ -495,7 +500,7 @@ std::optional<handler_kind> keeper::due_handler(const key_state& key, time_point
   const bool may_try = has_lease_ && now >= key.retry_at;
   if (!key.tenure) {
     const shard& home = shards_[key.shard];
-    const bool is_wanted = key.is_kept || key.is_requested || !key.requests.empty();
+    const bool is_wanted = key.is_kept || !key.requests.empty();
     if (is_wanted && may_try && !home.is_shut && !worn_out_.contains(key.shard))
       return handler_kind::acquire;
     return std::nullopt;
@@ -511,15 +516,21 @@ std::optional<handler_kind> keeper::due_handler(const key_state& key, time_point
 void keeper::start_calls(time_point now) {
   for (const lane_id id : {other_lane, release_lane, acquire_lane}) {
     lane& its = lanes_[id];
-    const std::size_t too_many_stuck = std::max(stuck_.size(), stuck_calls_max) - stuck_calls_max;
-    while (its.running + too_many_stuck < settings_.calls_max && its.has_queued()) {
+    // The other lanes can't have more stuck calls than we hold keys, and must never be blocked.
+    const std::size_t too_many_stuck =
+        id == acquire_lane ? std::max(stuck_.size(), stuck_calls_max) - stuck_calls_max : 0;
+    while (its.has_queued()) {
       const priority rank = its.queues[awaited].empty() ? ordinary : awaited;
       key_state& key = *its.queues[rank].front();
+      // Much may have happened while it was waiting for its turn. Keys whose requests have given up
+      // leave the queue even if no call can start, so that they don't pile up.
+      const auto kind = due_handler(key, now);
+      const bool is_due =
+          kind && lane_of(*kind) == id && (rank == ordinary || !key.requests.empty());
+      if (is_due && its.running + too_many_stuck >= settings_.calls_max) break;
       its.queues[rank].pop_front();
       key.is_queued[id][rank] = false;
-      // Much may have happened while it was waiting for its turn.
-      if (const auto kind = due_handler(key, now); kind && lane_of(*kind) == id)
-        start(*kind, key, now);
+      if (is_due) start(*kind, key, now);
       step(key, now);
     }
   }
@@ -531,8 +542,7 @@ void keeper::start(handler_kind kind, key_state& key, time_point now) {
     if (++home.tenures == settings_.tenures_per_epoch) worn_out_.insert(key.shard);
     const std::uint64_t token = home.epoch << tenure_bits | home.tenures;
     key.tenure = {.held = std::make_shared<holding>(*key.name, token, term_)};
-    key.is_requested = false;
-    key.acquire_error = {};
+    key.acquire_error.reset();
     ++home.holdings;
     ++counters_.active;
   }
@@ -548,8 +558,6 @@ void keeper::start(handler_kind kind, key_state& key, time_point now) {
   if (kind == handler_kind::resume) {
     tenure.is_paused = false;
     tenure.held->is_live = true;
-    tenure.has_tried_release = false;  // Its time has passed without a chance, so it begins again.
-    tenure.release_by.reset();
   }
   ++lanes_[lane_of(kind)].running;
   out_.calls.emplace_back(kind, tenure.held);
@@ -578,9 +586,8 @@ void keeper::answer_requests(key_state& key, time_point now) {
     answer_all(key, {errc::stopped, "this member has left its group"});
   } else if (home.phase == shard_phase::open && key.tenure && key.tenure->is_stuck) {
     answer_all(key, {errc::timed_out, describe_stuck(key, now)});
-  } else if (home.phase == shard_phase::open && !key.acquire_error && now < key.retry_at) {
-    answer_all(key, key.acquire_error);
-    key.is_requested = false;
+  } else if (home.phase == shard_phase::open && key.acquire_error && now < key.retry_at) {
+    answer_all(key, *key.acquire_error);
   }
 }
 
@@ -597,7 +604,6 @@ void keeper::answer_all(key_state& key, const result<>& reason) {
 }
 
 void keeper::admit_all(key_state& key) {
-  key.is_requested = false;
   if (key.requests.empty()) return;
   {
     const base::unique_lock lock(shards_[key.shard].mutex);

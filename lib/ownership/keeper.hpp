@@ -130,7 +130,6 @@ class keeper {
     const std::string* name = nullptr;
     shard_id shard = 0;
     bool is_kept = false;
-    bool is_requested = false;  ///< A request has come since the last `acquire` began.
     std::array<std::array<bool, priority_count>, lane_count> is_queued{};
     std::set<request_id> requests;
     std::optional<timer_map::iterator> timer;
@@ -138,7 +137,7 @@ class keeper {
     // After a failed call.
     duration retry_pause{};
     time_point retry_at{};
-    result<> acquire_error{};
+    std::optional<result<>> acquire_error;
 
     /// From the start of `acquire` to the end of the last handler.
     struct tenure_state {
@@ -236,7 +235,8 @@ class keeper {
 
   const std::shared_ptr<term> term_ = std::make_shared<term>();
   bool has_lease_ = false;
-  std::uint64_t followed_revision_ = 0;
+  std::optional<std::uint64_t>
+      followed_revision_;  ///< Of `leases_`, as follow_shards() last saw it.
 
   std::vector<shard> shards_;
   std::set<shard_id> moving_;              ///< Draining or closing.

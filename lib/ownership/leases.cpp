@@ -46,7 +46,8 @@ leases::leases(settings given, base::rng random, wall_time wall)
       held_(settings_.shard_bits),
       free_(settings_.shard_bits),
       epochs_(std::size_t{1} << settings_.shard_bits),
-      longest_lease_(settings_.lease) {}
+      longest_lease_(settings_.lease),
+      shortest_lease_(settings_.lease) {}
 
 // --- Inputs ---
 
@@ -83,17 +84,19 @@ std::optional<store_request> leases::next(time_point now, wall_time wall) {
   sent_at_ = now;
   wall_ = wall;
   deadline_ = base::never;
-  if (has_left() || !is_due(retry_at_)) return std::nullopt;
+  if (has_left() || !is_due_or_wake_at(retry_at_)) return std::nullopt;
   if (is_version_unknown_) return ask(step::list, {});
   if (is_leaving() && held_.empty())
     return ask(step::quit, {.what = store_request::kind::erase, .record = {key_, version_, ""}});
 
-  if (!is_ripe_ && !version_.empty() && head_ && standing_.conflict().empty() &&
-      is_due(holds_off_since_ + with_drift(longest_lease_))) {
+  if (is_holding_off_ && !version_.empty() && head_ && standing_.conflict().empty() &&
+      is_due_or_wake_at(holds_off_since_ + with_drift(longest_lease_))) {
+    is_holding_off_ = false;
     is_ripe_ = true;
     standing_.establish();
   }
-  // Writes and reads take turns, so that neither can starve the other on a slow store.
+  // A renewal always goes first. A mere change of our record goes first only after a read, and last
+  // otherwise, so that on a slow store neither writes nor reads can starve the other.
   if (auto request = next_write(has_just_written)) return request;
   if (auto request = next_for_head()) return request;
   if (auto request = next_revocation()) return request;
@@ -102,7 +105,7 @@ std::optional<store_request> leases::next(time_point now, wall_time wall) {
 }
 
 /// Whether that time has come. If not, next_deadline() will be no later.
-bool leases::is_due(time_point when) {
+bool leases::is_due_or_wake_at(time_point when) {
   if (when > sent_at_) deadline_ = std::min(deadline_, when);
   return when <= sent_at_;
 }
@@ -120,12 +123,13 @@ offer leases::current_offer(time_point now) const {
 
 // Rule 1.
 std::optional<store_request> leases::next_write(bool is_renewal_only) {
-  const bool must_renew = !is_sure_ || is_due(renew_at_);
+  const bool must_renew = !is_sure_ || is_due_or_wake_at(renew_at_);
   if (!must_renew && is_renewal_only) return std::nullopt;
   offer offered = current_offer(sent_at_);
   shard_set claims = offered.weight.owns_nothing() ? held_ : held_ | roster_.assigned_to_us();
   const bool has_changed = offered != acknowledged_.offered || claims != acknowledged_.claims;
-  if (!must_renew && !(has_changed && is_due(written_at_ + request_spacing))) return std::nullopt;
+  if (!must_renew && !(has_changed && is_due_or_wake_at(written_at_ + request_spacing)))
+    return std::nullopt;
 
   if (version_.empty()) {  // Each attempt has a new key, so that a late one can revive nothing.
     key_ = session_key(wall_, random_.next());
@@ -157,7 +161,7 @@ std::optional<store_request> leases::next_for_head() {
 // Rule 4.
 std::optional<store_request> leases::next_revocation() {
   for (const auto& [key, other] : roster_.sessions()) {
-    if (key == key_ || !is_due(revocable_at(other))) continue;
+    if (key == key_ || !is_due_or_wake_at(revocable_at(other))) continue;
     victim_ = key;
     return ask(step::revoke,
                {.what = store_request::kind::erase, .record = {key, other.version, ""}});
@@ -184,12 +188,12 @@ std::optional<store_request> leases::next_read() {
   if (list_wanted_ != urgency::none) {
     const auto others =
         static_cast<int>(list_wanted_ == urgency::paced ? sessions().sessions().size() : 0);
-    if (is_due(list_answered_at_ + request_spacing + others * spacing_per_session))
+    if (is_due_or_wake_at(list_answered_at_ + request_spacing + others * spacing_per_session))
       return ask(step::list, {});
   }
   if (roster_.sessions().empty()) return std::nullopt;  // Our first write asks for a list.
   const session& watched = roster_.successor_of(key_);
-  if (!is_due(looked_at_ + std::min<duration>(lease(), watched.record.lease) / 3))
+  if (!is_due_or_wake_at(looked_at_ + std::min<duration>(lease(), watched.record.lease) / 3))
     return std::nullopt;
   if (!is_at_rest()) return ask(step::list, {});
   return ask(step::peek, {.what = store_request::kind::get, .keys = {head_key, watched.key}});
@@ -207,8 +211,16 @@ bool leases::is_at_rest() const {
 void leases::done(const store_reply& reply, time_point now) {
   const step ended = std::exchange(step_, step::none);
   LIFERING_CHECK(ended != step::none);
-  if (reply.what == store_reply::kind::unknown) return failed(reply.error, now);
   const bool is_done = reply.what == store_reply::kind::done;
+  if (ended == step::revoke) roster_.set_tried(victim_);
+  if (reply.what == store_reply::kind::unknown) return failed(reply.error, now);
+  // After a refusal we read our version, so a second one in a row is a fault of the store.
+  if (ended == step::renew && std::exchange(was_refused_, !is_done) && !is_done) {
+    is_version_unknown_ = true;
+    return failed("it refuses writes whose condition holds", now);
+  }
+  if (std::exchange(is_failing_, false)) note_silence(now - answered_at_, shortest_lease_, now);
+  answered_at_ = now;
   if (ended == step::renew && is_done && !std::exchange(error_, {}).empty())
     out_.notices.push_back({notice::kind::store_is_back, "The lease store answers again."});
   switch (ended) {
@@ -239,7 +251,6 @@ void leases::done(const store_reply& reply, time_point now) {
             {notice::kind::has_revoked, "The lease of " + name + " has run out."});
         must_tell_ = true;
       }
-      roster_.set_tried(victim_);
       want_list(urgency::at_once);
       break;
     case step::quit:
@@ -258,6 +269,7 @@ void leases::failed(const std::string& error, time_point now) {
   ++counters_.errors;
   // A single error is usually a broken connection, which the next request replaces.
   retry_at_ = now + (error_.empty() ? request_spacing : lease() / 12);
+  is_failing_ = true;
   error_ = "the lease store fails: " + error;
   out_.notices.push_back({notice::kind::store_failed, "The lease store fails: " + error});
   free_.clear();
@@ -268,14 +280,20 @@ void leases::failed(const std::string& error, time_point now) {
   if (is_leaving() && held_.empty() && now >= lease_end_) end_session();
 }
 
+// A member renews after a third of its lease. So it can be revoked through no fault of its own only
+// if the store was away for about two thirds of that lease.
+void leases::note_silence(duration silence, duration of_lease, time_point now) {
+  if (silence <= of_lease * 3 / 5) return;
+  outage_ended_at_ = now;
+  want_list(urgency::at_once);
+}
+
 void leases::renewed(const std::string& version, time_point now) {
   if (version_.empty()) {
     hold_off(now);
     want_list(urgency::at_once);
-  } else if (now > written_at_ + lease() * 3 / 5) {
-    // After a shorter outage, no member that lives can have been silent for a whole lease.
-    outage_ended_at_ = now;
-    want_list(urgency::at_once);
+  } else {
+    note_silence(now - written_at_, lease(), now);
   }
   const shard_set added = sending_.claims - acknowledged_.claims;
   const shard_set dropped = acknowledged_.claims - sending_.claims;
@@ -309,6 +327,7 @@ void leases::listed(const std::vector<lease_record>& records, time_point now) {
   if (changes.has_gone_back) went_back("a session that had ended is there again", now);
   for (const auto& [key, other] : roster_.sessions()) {
     if (roster_.is_like_ours(other)) longest_lease_ = std::max(longest_lease_, other.record.lease);
+    shortest_lease_ = std::min(shortest_lease_, other.record.lease);
   }
   check_own_record(now);
   plan_head_write(changes.revoked, now);
@@ -358,7 +377,7 @@ void leases::plan_head_write(const std::vector<session>& revoked, time_point now
   if (version_.empty() || (!head_ && !head_version_.empty())) return;
 
   // Rules 2 and 5.
-  if (is_sure_ && is_ripe_ && sent_at_ >= holds_off_since_ + with_drift(longest_lease_))
+  if (is_sure_ && !is_holding_off_)
     free_ = (acknowledged_.claims & roster_.assigned_to_us()) - held_ - roster_.claimed_by_others();
 
   proposed_head_ = head_.value_or(head_record{.store_id = random_.next() | 1});
@@ -428,6 +447,7 @@ void leases::review(time_point now) {
 
 // Rule 5: outwait the leases of which the store may have lost the records.
 void leases::hold_off(time_point now) {
+  is_holding_off_ = true;
   holds_off_since_ = now;
   free_.clear();
 }
@@ -452,7 +472,7 @@ void leases::end_session() {
   free_.clear();
   acknowledged_.offered = {};
   acknowledged_.claims.clear();
-  is_sure_ = is_ripe_ = is_version_unknown_ = false;
+  is_sure_ = is_ripe_ = was_refused_ = is_version_unknown_ = false;
   lease_end_ = {};
   ++revision_;
 }
@@ -482,10 +502,14 @@ route leases::route_of(shard_id id, bool has_lease) const {
     return {known != nullptr ? known->contact : nullptr};
   }
   if (known == nullptr || held_.contains(id)) return {};
-  if (at.giver != nullptr) return {known->contact, true};
-  if (acknowledged_.claims.contains(id)) return {};  // The target still sees our claim.
-  if (!at.is_claimed_by_target) return {nullptr, true};
-  return {known->contact, known->contact->phase != member_phase::serving};
+  // The giver may have dropped its claim by now.
+  if (at.giver != nullptr) return {.to = known->contact, .needs_fresh_list = true};
+  // The target still sees our claim, and would send the request back.
+  if (acknowledged_.claims.contains(id)) return {};
+  // The target may not know yet that the shard is coming, so we look until it has claimed it.
+  if (!at.is_claimed_by_target) return {.needs_fresh_list = true};
+  // Gossip tells of a drain before our lists do, and a member that leaves may end at any moment.
+  return {.to = known->contact, .needs_fresh_list = known->contact->phase != member_phase::serving};
 }
 
 announcement leases::announced(time_point now) const {

@@ -111,6 +111,7 @@ class leases {
   // Inputs. After each of them, needs_turn() may be true.
 
   void set_view(gossip_view view, time_point now);
+  void set_isolated_since(time_point since) { standing_.set_isolated_since(since); }
   /// Another member says that the store has news for us.
   void hint() { want_list(urgency::at_once); }
   /// Asks for a list, at a pace that the store can bear if all members do so.
@@ -166,7 +167,7 @@ class leases {
   enum class step : std::uint8_t { none, renew, list, peek, write_head, read_head, revoke, quit };
   enum class urgency : std::uint8_t { none, paced, at_once };
 
-  bool is_due(time_point when);
+  bool is_due_or_wake_at(time_point when);
   store_request ask(step what, store_request request);
   void want_list(urgency how);
   duration lease() const { return settings_.lease; }
@@ -180,6 +181,7 @@ class leases {
   bool is_at_rest() const;
 
   void failed(const std::string& error, time_point now);
+  void note_silence(duration silence, duration of_lease, time_point now);
   void renewed(const std::string& version, time_point now);
   void listed(const std::vector<lease_record>& records, time_point now);
   void peeked(const std::vector<lease_record>& records, time_point now);
@@ -208,7 +210,9 @@ class leases {
   wall_time wall_ = 0;  ///< The wall clock at `sent_at_`.
   time_point deadline_{};
   bool needs_turn_ = true;
-  std::string error_;  ///< Of the last request, if that has failed.
+  std::string error_;         ///< Of the last request that has failed, until the next renewal.
+  bool is_failing_ = false;   ///< The last request has failed.
+  time_point answered_at_{};  ///< When the last request ended that has not.
   time_point retry_at_{};
 
   // Our session.
@@ -217,7 +221,8 @@ class leases {
   session_record acknowledged_;
   session_record sending_;
   bool is_sure_ = false;  ///< Our last write was acknowledged, so no earlier one can still land.
-  bool is_version_unknown_ = false;  ///< Our last write was refused.
+  bool was_refused_ = false;         ///< Our last write was refused.
+  bool is_version_unknown_ = false;  ///< And we have not read our record since.
   bool is_ripe_ = false;             ///< The session has outlasted its first hold-off.
   bool may_be_revoked_ = false;      ///< The store has failed us until well after our lease.
   time_point began_at_{};
@@ -231,6 +236,8 @@ class leases {
   shard_set free_;  ///< Those that we take as soon as the epoch has been raised.
   std::vector<std::uint64_t> epochs_;
   milliseconds longest_lease_;
+  milliseconds shortest_lease_;
+  bool is_holding_off_ = true;
   time_point holds_off_since_{};
 
   // The head.

@@ -47,6 +47,16 @@ result<> catching(auto work) try {
   return {std::make_error_code(std::errc::io_error), "an exception was thrown"};
 }
 
+/// If the member is isolated, the time since it last heard any peer. May wait for the protocol.
+std::optional<milliseconds> time_in_isolation(const cluster& member) {
+  std::optional<milliseconds> shortest;
+  if (monitor(member).connectivity() != connectivity::isolated) return shortest;
+  for (const peer_status& each : monitor(member).agreement().peers) {
+    if (each.heard_ago) shortest = std::min(*each.heard_ago, shortest.value_or(*each.heard_ago));
+  }
+  return shortest;
+}
+
 keeper::settings keeper_settings(const ownership_options& given,
                                  const ownership_handlers& handlers) {
   return {.shard_bits = given.shard_bits,
@@ -415,10 +425,14 @@ void shell::wake_gossip() {
 // It has a thread of its own, because cluster::update() waits for the protocol's thread.
 void shell::run_gossip() {
   for (bool is_last = false; !is_last;) {
-    turn([this](time_point now) LIFERING_REQUIRES(mutex_) { read_view(now); });
+    const auto silence = time_in_isolation(cluster_);
+    turn([&](time_point now) LIFERING_REQUIRES(mutex_) {
+      has_news_for_gossip_ = false;
+      read_view(now);
+      if (silence) leases_.set_isolated_since(now - *silence);
+    });
     base::unique_lock lock(mutex_);
     is_last = is_stopped_;
-    has_news_for_gossip_ = false;
     if (const auto hints = std::exchange(leases_.out().hints, {}); !hints.empty())
       extension(cluster_).tell({channel_, "", {hints.begin(), hints.end()}}, hint_timeout);
     const time_point now = boot_time();

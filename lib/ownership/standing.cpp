@@ -65,7 +65,8 @@ void standing::review(const roster& sessions, const std::optional<head_record>& 
                       time_point now) {
   crashes_.reset();
   if (head) {
-    announced_.store_id = head->store_id;
+    if (announced_.store_id != head->store_id)
+      former_store_id_ = std::exchange(announced_.store_id, head->store_id);
     if (const auto found = head->crashes.find(member_); found != head->crashes.end())
       crashes_ = found->second;
   }
@@ -80,7 +81,10 @@ std::string standing::find_conflict(const roster& sessions,
   const announcement* senior = &announced_;
   const std::string* senior_name = &member_;
   for (const peer& each : view_.peers) {
-    if (each.announced.store_id != 0 &&
+    // A member that can't reach the store doesn't know yet that it was wiped, as we do.
+    const bool is_out_of_date =
+        each.announced.store_id == former_store_id_ && each.announced.has_lapsed;
+    if (each.announced.store_id != 0 && !is_out_of_date &&
         seniority(each.announced, each.contact->name) < seniority(*senior, *senior_name)) {
       senior = &each.announced;
       senior_name = &each.contact->name;

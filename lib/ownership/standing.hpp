@@ -4,6 +4,7 @@
 // shard within one store, so a wrong view can only delay a move or cause a needless one.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <lifering/member.hpp>
 #include <memory>
@@ -48,6 +49,11 @@ class standing {
   /// Draws the conclusions. Call it after each change of the view, the roster or the head.
   void review(const roster& sessions, const std::optional<head_record>& head, time_point now);
 
+  /// Gossip takes some seconds to conclude that no peer answers. This says since when that is so.
+  void set_isolated_since(time_point since) {
+    if (minority_since_) minority_since_ = std::min(*minority_since_, since);
+  }
+
   /// Call it when our session has outlasted its hold-off, and there is no conflict().
   void establish() { announced_.is_established = true; }
 
@@ -75,6 +81,7 @@ class standing {
   gossip_view view_;
   std::vector<const peer*> established_;  ///< Those peers that any_peer() chooses from.
 
+  std::uint64_t former_store_id_ = 0;
   std::string conflict_;
   std::optional<crash_history> crashes_;
   std::uint64_t reach_ = 1;

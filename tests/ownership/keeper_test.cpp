@@ -146,6 +146,40 @@ TEST_CASE("an idle key is released, and is not lost while its release fails") {
   CHECK(only.keys.count().lost == 0);
 }
 
+TEST_CASE("a release that an outage overtakes is repeated, even if it hangs or seems to succeed") {
+  simulator world(1);
+  world.jobs.clear();
+  simulator::process& only = *world.start_group(1, {.can_pause = true, .idle_timeout = 1s}).front();
+  misbehave(world, handler_kind::release, "tenant", {19s, GENERATE(true, false)});
+  world.request(only, "tenant");
+  world.run_until([&] { return world.calls(handler_kind::release) == 1; });
+  world.application = {};
+  world.stores[0].is_down = true;
+  world.run_for(20s);
+  CHECK(only.keys.count().released == 0);
+  world.stores[0].is_down = false;
+  world.run_for(2s);
+  CHECK(only.keys.count().released == 1);
+  CHECK(only.keys.count().lost == 0);
+}
+
+TEST_CASE("any number of hung calls of acquire don't block release, and leave no backlog") {
+  simulator world(1);
+  simulator::process& only = *world.start_group(1).front();
+  world.application = [](handler_kind, const std::string& key) {
+    return handler_behaviour{key.starts_with("hung") ? duration(300s) : 5ms};
+  };
+  for (int round = 0; round < 8; ++round) {
+    for (const std::string& key : simulator::numbered("hung-" + std::to_string(round) + '-', 400))
+      world.request(only, key);
+    world.run_for(31s);
+  }
+  CHECK(only.keys.stuck_keys().size() == 1280);
+  CHECK(!only.keys.has_calls());  // The requests that have given up have left the queue.
+  CHECK(time_to_leave(world, only) < 1s);
+  CHECK(only.keys.count().released == world.jobs.size());
+}
+
 TEST_CASE("after a failed acquire callers get its error, for a pause of at most 2 s") {
   simulator world(1);
   world.jobs.clear();

@@ -149,6 +149,32 @@ TEST_CASE("a rollout may change the lease, and each member is given its own") {
   CHECK(world.calls(handler_kind::lose) == 0);
 }
 
+TEST_CASE("a newcomer with a long lease doesn't keep the others from taking shards") {
+  simulator world(1);
+  process& leaver = *world.start_group(2).front();
+  world.start("patient", {.lease = 60s});
+  world.run_for(1s);
+  world.leave(leaver);
+  world.run_for(5s);
+  CHECK(world.take_longest_gap() <= 100ms);
+}
+
+TEST_CASE("a member with a long lease doesn't revoke one with a short lease for an outage") {
+  with_seeds(20, [](simulator& world) {
+    world.start("long", {.lease = 12s, .can_pause = true});
+    world.start("short", {.can_pause = true});
+    world.run_for(20s + duration(world.random.below(4'000'000'000)));
+    world.stores[0].is_down = true;
+    world.run_for(4500ms + duration(world.random.below(1'000'000'000)));
+    world.stores[0].is_down = false;
+    world.running().back()->reaches_store = false;
+    world.run_for(500ms);
+    world.running().back()->reaches_store = true;
+    world.run_for(10s);
+    CHECK(world.calls(handler_kind::lose) == 0);
+  });
+}
+
 TEST_CASE("the keys of a failed member move within one and a half leases") {
   with_seeds(20, [](simulator& world) {
     process& victim = *world.start_group(5).at(world.random.below(5));
@@ -342,6 +368,16 @@ TEST_CASE("a store that is wiped or goes back is reported, and the group recover
     CHECK(world.is_whole());
     CHECK(group[0]->shards.count().rollbacks == 1);
   });
+}
+
+TEST_CASE("after a wipe the others go on, although the oldest member can't reach the store") {
+  simulator world(1);
+  process& oldest = *world.start_group(3).front();
+  oldest.reaches_store = false;
+  world.stores[0].records.clear();
+  world.run_for(10s);
+  for (const std::string& job : world.jobs)
+    CHECK(world.holder_of(job) != nullptr);
 }
 
 TEST_CASE("an unreadable record keeps shards from moving until it has been revoked") {

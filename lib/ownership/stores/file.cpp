@@ -13,6 +13,7 @@
 #include <filesystem>
 #include <fstream>
 #include <lifering/ownership.hpp>
+#include <thread>
 
 #include "base/text.hpp"
 #include "ownership/stores/support.hpp"
@@ -105,7 +106,10 @@ class file_store final : public lease_store {
     do {
       const std::vector<std::string> current = names_in(folder, current_prefix);
       if (current.empty()) create(folder);
-      if (current.size() != 1) continue;
+      if (current.size() != 1) {
+        std::this_thread::sleep_for(std::chrono::milliseconds(1));
+        continue;
+      }
       snapshot found{current.front()};
       std::ifstream in(file(folder, records_prefix, found.name));
       const std::error_code error(in ? 0 : errno, std::generic_category());
