@@ -247,9 +247,9 @@ class LIFERING_API ring_table {
   std::size_t owners_at(std::uint32_t token, std::span<const ring_node*> out) const;
   std::vector<const ring_node*> owners_at(std::uint32_t token, std::size_t n) const;
 
-  /// Chooses a node for a request by consistent hashing with bounded loads (Mirrokni, Thorup,
-  /// Zadimoghaddam 2018): the key's owner, unless that is overloaded, and otherwise the first node
-  /// in the order of owners() that is not. Returns null if the key has no owner.
+  /// Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018). Returns the
+  /// key's owner, unless that is overloaded, and otherwise the first node in the order of owners()
+  /// that is not. A pinned key always gets its owner. Returns null if the key has no owner.
   ///
   /// `load` returns a node's current load, such as its requests in progress, and `total` is the sum
   /// of all loads. A node is overloaded when its load has reached `factor` / 1000 times its fair

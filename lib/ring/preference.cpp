@@ -195,6 +195,8 @@ const ring_node* ring_table::pick(std::string_view key, node_load load, std::uin
   const std::uint32_t at = token(key);
   ring_detail::node_number chosen = table.owner_at(at);
   if (chosen == ring_detail::no_node) return nullptr;
+  if (const claimed_segment* claim = state_->claim_at(at); claim != nullptr && claim->pinned)
+    return state_->by_number()[chosen];
 
   const auto choose_if_below_bound = [&](ring_detail::node_number number) {
     const ring_node& node = *state_->by_number()[number];

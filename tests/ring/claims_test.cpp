@@ -144,7 +144,17 @@ TEST_CASE("a dedicated node owns only the segments of its pins, until it is the 
   const auto idle = [](const ring_node&) { return std::uint64_t{0}; };
   const auto busy = [](const ring_node& node) { return std::uint64_t{node.name == "c" ? 9U : 0U}; };
   CHECK(ring.pick("big", idle, 1250)->name == "c");
-  CHECK(ring.pick("big", busy, 1250)->name == plain.owner("big")->name);
+  CHECK(ring.pick("big", busy, 1250)->name == "c");
+}
+
+TEST_CASE("a claimed key spills from a busy node, but a pinned key does not", "[ring][claims]") {
+  const ring_snapshot plain = ring_with({{"a"}, {"b"}});
+  const auto busy = [](const ring_node& node) { return std::uint64_t{node.name == "c" ? 9U : 0U}; };
+  const auto claimed = plain.with({.name = "c", .claims = {.segments = {plain.segment("big")}}});
+  CHECK(claimed.pick("big", busy, 1250)->name == plain.owner("big")->name);
+  const auto pinned = plain.with({.name = "c", .claims = {.pins = {{"big", 0}}}});
+  CHECK(pinned.pick("big", busy, 1250)->name == "c");
+  CHECK(pinned.without("c").pick("big", busy, 1250) != nullptr);
 }
 
 TEST_CASE("the fingerprint covers the generations of pins", "[ring][claims]") {
