@@ -21,8 +21,13 @@
 //     equal parts of it, so a very large tenant is shared among the heavier members.
 //   - Among the peers that have room, a shared tenant goes to the zone that has the fewest of its
 //     members, and any other tenant stays in its zone.
-//   - A pinned key never moves. A member takes nothing while it is joining, warming up, draining,
-//     dedicated or paused.
+//   - A pinned key never moves. A member takes nothing while it is joining, draining, dedicated or
+//     paused. One that warms up takes load in proportion to its present weight, and a part of a
+//     very large shared tenant besides.
+//   - A broken member attracts no traffic. If a member counts far less for a tenant than it was
+//     offered, it gives the tenant back within three rounds, and takes nothing for a growing time.
+//   - Cold caches cause no further moves. The members learn what a tenant costs just after a move,
+//     and then move only so much at a time that the taker is hardly busier than the giver was.
 //
 // What you cannot rely on: a move is not exclusive. The old and the new member both get requests
 // for about a second, and a segment may exceed its greatest width for a round or two after a move
@@ -64,10 +69,11 @@ struct balancer_options {
   /// keeps its claims for 48 rounds, so the balance outlasts a short outage of the traffic.
   double least_load = 50;
 
-  /// Whether a member whose large tenant can be neither moved nor shared may give up all of its
-  /// small tenants at once, for as long as the large one needs it. That protects the small tenants,
-  /// but moves a member's whole share of the keys.
-  bool may_evict = true;
+  /// Whether the busiest member may give up all of its small tenants at once, if it has had a large
+  /// one for 24 rounds that can be neither moved nor shared. That protects the small tenants, but
+  /// moves a member's whole share of the keys. Only one member of a cluster sheds at a time, and
+  /// none does while moves are known to be costly.
+  bool may_shed = true;
 
   /// The time between two rounds; 10 ms to 10 minutes. It should be several times as long as gossip
   /// needs to spread a change. Balance returns about six rounds after a sudden change of the load.
@@ -109,7 +115,8 @@ class LIFERING_API balancer {
   void count(std::string_view key, std::uint32_t cost = 1) noexcept;
 
   /// After pause() has returned, this member makes no new offers and accepts none until resume().
-  /// It keeps its claims, and goes on measuring. Pause every member to freeze the whole cluster.
+  /// It keeps its claims, and goes on measuring. The command `lifering balancer pause` does the
+  /// same for the whole cluster; it is a separate switch, which resume() doesn't undo.
   void pause();
   void resume();
 

@@ -1,6 +1,4 @@
 // The shell around the machine: a thread for the rounds, listeners for peers and rings, metrics.
-#include <pthread.h>
-
 #include <algorithm>
 #include <condition_variable>
 #include <functional>
@@ -8,77 +6,71 @@
 #include <lifering/cluster.hpp>
 #include <lifering/extension.hpp>
 #include <lifering/messenger.hpp>
-#include <lifering/monitor.hpp>
-#include <lifering/routing.hpp>
-#include <mutex>
 #include <random>
-#include <sstream>
 #include <thread>
 #include <utility>
 
 #include "balancer/counter.hpp"
 #include "balancer/machine.hpp"
-#include "base/signals_blocked.hpp"
+#include "base/mutex.hpp"
+#include "base/option_checks.hpp"
+#include "base/text.hpp"
+#include "base/thread.hpp"
 
 namespace lifering {
 
 std::optional<problem> balancer_options::validate() const {
-  std::optional<problem> found;
-  const auto check = [&found](const char* name, double value, double least, double most) {
-    if (found || (value >= least && value <= most)) return;
-    std::ostringstream text;
-    text << name << " is " << value << ", but must be from " << least << " to " << most;
-    found = problem{errc::invalid_option, text.str()};
-  };
-  check("max_width", max_width, 1, UINT32_MAX);
-  check("share_above", share_above, 0.05, 1);
-  check("tolerance", tolerance, 0.02, 1);
-  check("least_load", least_load, 0.001, 1e15);
-  check("interval, in milliseconds,", static_cast<double>(interval.count()), 10, 600'000);
-  return found;
+  using namespace std::chrono_literals;
+  base::option_checks check;
+  check.range("max_width", max_width, 1, UINT32_MAX);
+  check.real_range("share_above", share_above, 0.05, 1);
+  check.real_range("tolerance", tolerance, 0.02, 1);
+  check.real_range("least_load", least_load, 0.001, 1e15);
+  check.range("interval", interval, 10ms, 10min);
+  return check.result();
 }
 
 class balancer::shell {
  public:
   shell(cluster& member, const balancer_options& options)
       : cluster_(member),
-        name_(member.self().name),
+        name_(member.name()),
         interval_(options.interval),
         counter_(member.ring().placement()),
         machine_(name_, options, base::rng(std::random_device{}())) {
     listeners_ = {
         messenger(member).on_query(std::string(balancer_detail::topic),
                                    [this](const incoming_query& asked) { answer(asked); }),
+        messenger(member).on_query(std::string(balancer_detail::operator_topic),
+                                   [this](const incoming_query& asked) { answer_operator(asked); }),
         member.on_event([this](const ring_event&) {
-          const std::lock_guard lock(mutex_);
+          const base::unique_lock lock(mutex_);
           if (!machine_.awaits_ring()) return;
           machine_.ring_changed(cluster_.ring());
           publish();
         }),
         extension(member).add_collector([this](auto& metrics) { add_metrics(metrics); })};
-    // The thread inherits a mask that blocks all signals, like the cluster's own threads.
-    const base::signals_blocked blocked;
-    thread_ = std::thread([this] { run(); });
+    thread_ = base::start_thread("lifering-load", [this] { run(); });
   }
 
   ~shell() {
     for (const listener& each : listeners_)
       each.remove();
     {
-      const std::lock_guard lock(mutex_);
+      const base::unique_lock lock(mutex_);
       is_stopping_ = true;
     }
     wake_.notify_one();
     thread_.join();
+    // This fails only if the member has stopped.
     if (published_ != balancer_detail::wanted_claims{})
-      static_cast<void>(
-          extension(cluster_).claim("", {}));  // It fails only if the member has stopped.
+      static_cast<void>(extension(cluster_).claim("", {}));
   }
 
   void count(std::string_view key, std::uint32_t cost) noexcept { counter_.add(key, cost); }
 
   void set_paused(bool is_paused) {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     machine_.set_paused(is_paused);
   }
 
@@ -92,16 +84,20 @@ class balancer::shell {
   };
 
   void run() {
-    pthread_setname_np(pthread_self(), "lifering-load");
     auto began = std::chrono::steady_clock::now();
-    std::unique_lock lock(mutex_);
-    while (!wake_.wait_until(lock, began + interval_, [this] { return is_stopping_; })) {
+    base::unique_lock lock(mutex_);
+    const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
+    while (!wake_.wait_until(lock, began + interval_, is_stopping)) {
       const auto now = std::chrono::steady_clock::now();
       const std::chrono::duration<double> elapsed = now - std::exchange(began, now);
       auto counted = counter_.collect(elapsed.count());
       note_hottest(counted);
       machine_.set_warming_up(extension(cluster_).warming_up());
+      const bool was_barred = machine_.own_trust().barred_rounds() > 0;
       auto asked = machine_.begin_round(cluster_.ring(), counted.loads);
+      // Runbook: did not arrive
+      if (!was_barred && machine_.own_trust().barred_rounds() > 0)
+        extension(cluster_).log(log_level::warning, "The balancer " + describe_trust());
       for (publish(); asked && !is_stopping_; publish()) {
         lock.unlock();  // We go on answering peers while we wait for their answers.
         const auto replies =
@@ -113,7 +109,7 @@ class balancer::shell {
   }
 
   void answer(const incoming_query& asked) {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     const std::uint64_t taken_before = machine_.offers_taken();
     const auto reply = machine_.answer(cluster_.ring(), asked.from, asked.payload);
     // If our record has no room for the claim, we decline, and the giver keeps the segment. The
@@ -121,8 +117,33 @@ class balancer::shell {
     if (reply && (machine_.offers_taken() == taken_before || publish())) asked.respond(*reply);
   }
 
-  /// Writes the machine's claims to our record. The caller holds the lock, which orders the writes.
-  bool publish() {
+  void answer_operator(const incoming_query& asked) {
+    const base::unique_lock lock(mutex_);
+    if (asked.payload == "pause" || asked.payload == "resume") {
+      machine_.order_pause(asked.payload == "pause");
+      // Runbook: Control request
+      extension(cluster_).log(log_level::warning, "Control request from the member " +
+                                                      base::quoted(asked.from) + ": balancer " +
+                                                      asked.payload);
+    } else if (asked.payload != "status") {
+      return;
+    }
+    if (machine_.is_paused_by_order())
+      return asked.respond("is paused until lifering balancer resume");
+    if (machine_.is_paused()) return asked.respond("is paused by the application");
+    asked.respond(machine_.own_trust().is_impaired() ? describe_trust() : "");
+  }
+
+  std::string describe_trust() const LIFERING_REQUIRES(mutex_) {
+    const unsigned rounds = machine_.own_trust().barred_rounds();
+    const auto time = std::chrono::ceil<std::chrono::seconds>(rounds * interval_);
+    return (rounds > 0 ? "takes no tenants for " + std::to_string(time.count()) + " s"
+                       : "takes only small tenants") +
+           ", because the load of those that it took did not arrive";
+  }
+
+  /// Writes the machine's claims to our record. The lock orders the writes.
+  bool publish() LIFERING_REQUIRES(mutex_) {
     auto wanted = machine_.claims();
     if (wanted == published_) return true;
     if (!extension(cluster_).claim("", wanted.segments, wanted.claims_only)) return false;
@@ -130,7 +151,7 @@ class balancer::shell {
     return true;
   }
 
-  void note_hottest(balancer_detail::counter::harvest& counted) {
+  void note_hottest(balancer_detail::counter::harvest& counted) LIFERING_REQUIRES(mutex_) {
     std::vector<balancer_detail::segment_load> top(std::min(hottest_shown, counted.loads.size()));
     std::ranges::partial_sort_copy(counted.loads, top, std::greater{},
                                    &balancer_detail::segment_load::load,
@@ -143,7 +164,7 @@ class balancer::shell {
   }
 
   void add_metrics(std::vector<metric>& metrics) {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     using labels = decltype(metric::labels);
     const auto gauge = [&](const char* name, const char* help, double value, labels given = {}) {
       metrics.push_back({name, help, std::move(given), false, value});
@@ -162,9 +183,13 @@ class balancer::shell {
           machine_.usual_load());
     gauge("balancer_claims", "Segments that this member claims.",
           static_cast<double>(published_.segments.size()));
-    gauge("balancer_evicting", "1 while this member serves only its claims and pins.",
+    gauge("balancer_shedding", "1 while this member serves only its claims and pins.",
           published_.claims_only);
     gauge("balancer_paused", "1 while this member's balancer is paused.", machine_.is_paused());
+    gauge("balancer_barred", "1 while this member takes nothing, because load did not arrive.",
+          machine_.own_trust().barred_rounds() > 0);
+    gauge("balancer_move_cost", "How many times its usual load a tenant has just after a move.",
+          machine_.move_cost_factor());
     metrics.push_back({"balancer_offers_taken",
                        "Segments that this member has taken from peers.",
                        {},
@@ -177,19 +202,19 @@ class balancer::shell {
   const std::chrono::milliseconds interval_;
   balancer_detail::counter counter_;
 
-  std::mutex mutex_;  ///< Guards the next four.
-  balancer_detail::machine machine_;
-  balancer_detail::wanted_claims published_;
-  std::vector<tenant> hottest_;  ///< The hottest comes first.
-  bool is_stopping_ = false;
+  base::mutex mutex_;
+  balancer_detail::machine machine_ LIFERING_GUARDED_BY(mutex_);
+  balancer_detail::wanted_claims published_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<tenant> hottest_ LIFERING_GUARDED_BY(mutex_);  ///< The hottest comes first.
+  bool is_stopping_ LIFERING_GUARDED_BY(mutex_) = false;
 
   std::condition_variable wake_;
   std::vector<listener> listeners_;
-  std::thread thread_;
+  std::jthread thread_;
 };
 
 balancer::balancer(cluster& member, balancer_options options) {
-  if (const auto found = options.validate()) result<>{found->code, found->text}.or_throw();
+  throw_if(options.validate());
   if (member.ring().placement().kind != placement_kind::slots) {
     const std::string kind(to_string(member.ring().placement().kind));
     result<>{errc::invalid_placement,

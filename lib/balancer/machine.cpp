@@ -6,8 +6,6 @@
 #include <tuple>
 #include <utility>
 
-#include "balancer/messages.hpp"
-
 namespace lifering::balancer_detail {
 namespace {
 
@@ -26,13 +24,32 @@ constexpr unsigned rounds_until_offers = 2;
 constexpr unsigned rounds_until_stuck = 4;
 /// After so many overloaded rounds, we accept that many small tenants have to move.
 constexpr unsigned rounds_until_lasting = 7;
-/// After so many rounds with room for the evicted segments, we take them back.
-constexpr unsigned rounds_until_return = 12;
+/// We shed only for a segment that has been too large for so many rounds. Each time that such
+/// a segment ends doubles the number, up to the second, so that a tenant that comes and goes soon
+/// moves nothing any more.
+constexpr unsigned rounds_until_first_shedding = 24;
+constexpr unsigned rounds_until_shedding_max = 384;
+/// After so many rounds with room for the segments that we have shed, we take them back.
+constexpr unsigned rounds_until_return = 6;
 /// After so many rounds in which a claim was not needed, we give it up. The wait lets us learn
 /// whether all loads have fallen. If ours has fallen below the least load, we wait much longer, so
 /// that the balance is still there when the traffic returns from an outage.
 constexpr unsigned rounds_until_withdrawal = 4;
 constexpr unsigned idle_rounds_until_withdrawal = 48;
+
+/// Offered load may be late, since clients learn of a move after us, and a tenant's state may have
+/// to be handed over. We wait for it this long, and for at least two whole rounds.
+constexpr std::chrono::milliseconds arrival_time{3000};
+/// A segment that costs this many times what was offered is taken to have cold caches.
+constexpr double costly_above = 1.5;
+/// For so many rounds we wait for such a cost to fall. If it hasn't, the next wait is twice as
+/// long.
+constexpr unsigned first_costly_rounds_max = 48;
+
+/// Until the cost of a move is known, we assume this factor, but only in so many rounds with
+/// offers.
+constexpr double assumed_move_cost = 10;
+constexpr unsigned probing_rounds_max = 4;
 
 /// What a ring says about one member and one segment.
 struct holding {
@@ -72,10 +89,14 @@ void machine::average::add(double sample, double least_jump) {
 }
 
 machine::machine(std::string name, const balancer_options& options, base::rng random)
-    : name_(std::move(name)), options_(options), random_(random) {}
+    : name_(std::move(name)),
+      options_(options),
+      random_(random),
+      costly_rounds_max_(first_costly_rounds_max),
+      rounds_until_shedding_(rounds_until_first_shedding) {}
 
 wanted_claims machine::claims() const {
-  wanted_claims result{{}, evicted_.has_value()};
+  wanted_claims result{{}, shed_.has_value()};
   for (const auto& [segment, held] : held_) {
     if (held.is_claimed) result.segments.push_back(segment);
   }
@@ -86,7 +107,8 @@ wanted_claims machine::claims() const {
 }
 
 double machine::high_load() const {
-  return std::max(average_load_, latest_load_);
+  return std::max(average_load_, latest_load_) +
+         std::max(surcharge_, (assumed_cost() - 1) * awaited_load());
 }
 
 double machine::low_load() const {
@@ -96,6 +118,13 @@ double machine::low_load() const {
 void machine::add_load(double change) {
   average_load_ += change;
   latest_load_ += change;
+}
+
+double machine::awaited_load() const {
+  double sum = 0;
+  for (const auto& [segment, held] : held_)
+    sum += held.arriving && held.arriving->costly_rounds == 0 ? held.part() : 0;
+  return sum;
 }
 
 bool machine::is_large(const held_segment& held) const {
@@ -121,7 +150,7 @@ double machine::capacity_of(const ring_node& node) const {
 
 bool machine::takes_offers() const {
   // The answer to an offer of our own may add a claim, so there must be room for that one too.
-  return rounds_ >= 2 && !is_paused_ && !is_warming_up_ &&
+  return rounds_ >= 2 && !is_paused() && trust_.barred_rounds() == 0 &&
          claims().segments.size() + (asked_ ? 1U : 0U) < claimed_segments_max;
 }
 
@@ -156,10 +185,10 @@ std::optional<question> machine::begin_round(const ring_table& ring,
     if (++rounds_ > 1) measure(ring, loads);
   } else {
     rounds_ = overloaded_rounds_ = 0;
-    average_load_ = latest_load_ = 0;
+    average_load_ = latest_load_ = surcharge_ = 0;
     rest_ = {};
     held_.clear();
-    evicted_.reset();
+    shed_.reset();
   }
   handed_over_.clear();
   return self != nullptr ? poll(ring) : std::nullopt;
@@ -170,32 +199,34 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
   double rest = 0;
   std::map<std::uint32_t, double> notable;
   for (const auto& [segment, load] : loads) {
-    if (load <= least_tracked * total) {
+    const auto held = held_.find(segment);
+    if (load <= least_tracked * total && (held == held_.end() || !held->second.arriving)) {
       rest += load;
     } else if (!handed_over_.contains(segment)) {
       notable[segment] = load;
       // Until now this segment was a part of the rest, so its own average starts from 0.
-      held_.try_emplace(segment, held_segment{.load = {0, rounds_ - 2}});
+      held_.try_emplace(held, segment, held_segment{.load = {0, rounds_ - 2}});
     }
   }
+  check_arrivals(ring, notable);
 
   const double scale = std::max(total, options_.least_load);
   const double least_jump = options_.tolerance * scale;
   rest_.add(rest, least_jump);
   average_load_ = rest_.value;
   latest_load_ = rest;
+  surcharge_ = 0;
   for (auto at = held_.begin(); at != held_.end();) {
     held_segment& held = at->second;
     const holding now = holding_of(ring, name_, at->first);
     double latest = notable[at->first];
     bool is_kept = now.width != 0;
-    held.is_measured = held.settling == 0;
-    if (held.settling > 0) {
-      // We have served the segment for only a part of the round, so we believe the giver.
-      held.settling = now.width == 0 ? held.settling - 1 : 0;
+    if (held.arriving) {
+      is_kept = (is_kept || held.settling > 0) && now.rank < options_.max_width;
+      if (held.settling > 0) held.settling = now.width == 0 ? held.settling - 1 : 0;
       if (now.width != 0) held.width = now.width;
+      if (is_kept && latest > costly_above * held.part()) surcharge_ += latest - held.part();
       latest = held.part();
-      is_kept = true;
     } else if (now.width != 0) {
       // If the width has changed during the round, the count gives only a range for the whole load.
       const auto before = static_cast<double>(std::exchange(held.width, now.width));
@@ -203,18 +234,77 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
       const double whole = std::clamp(held.load.value, latest * std::min(before, width),
                                       latest * std::max(before, width));
       held.load.add(whole, least_jump * width);
+      held.is_rising = held.load.samples == 0 || whole > costly_above * held.load.value;
       latest = whole / width;
       held.cold_rounds = is_cold(held) ? held.cold_rounds + 1 : 0;
-      if (!is_paused_ && is_surplus(held, now.rank)) held.is_claimed = false;
+      if (!is_paused() && is_surplus(held, now.rank)) held.is_claimed = false;
       if (!held.is_claimed) is_kept = held.width == 1 && held.part() > least_tracked * scale / 8;
     }
     held.is_pinned = now.is_pinned;
+    held.greatest_width = std::max(held.greatest_width, held.width);
     if (is_kept) {
       average_load_ += held.part();
       latest_load_ += latest;
     }
     at = is_kept ? std::next(at) : held_.erase(at);
   }
+}
+
+/// Compares what we count for the segments that we have taken with what their givers have told us.
+/// If it is far less, we may be broken, and give them back. If it is far more, their caches may be
+/// cold. Another move would only make them cold again, so we go on believing the giver.
+void machine::check_arrivals(const ring_table& ring,
+                             const std::map<std::uint32_t, double>& counted) {
+  if (usual_ == 0) return;
+  // The giver may be slower than we are. That is the likelier reason if our own load looks normal.
+  const double low_below = proven_level() < 0.5 ? 0.4 : 0.15;
+  const auto low_rounds_max = std::max<std::int64_t>(2, arrival_time / options_.interval);
+  double arrived = 0, arrived_cost = 0, missing = 0;
+  bool has_waited_in_vain = false;
+  for (auto next = held_.begin(); next != held_.end();) {
+    const auto at = next++;
+    held_segment& held = at->second;
+    // In the round of the move we have served the segment for only a part of the time.
+    if (!held.arriving || held.settling > 0) continue;
+    const auto width = static_cast<double>(holding_of(ring, name_, at->first).width);
+    if (width == 0) continue;
+    const auto found = counted.find(at->first);
+    const double load = found != counted.end() ? found->second : 0;
+    const double part = held.load.value / width;
+    // The width may have changed in the round.
+    const double part_max = std::max(part, held.part());
+    const bool was_seen = held.arriving->costly_rounds > 0;
+    if (!was_seen && load < low_below * std::min(part, held.part())) {
+      if (++held.arriving->low_rounds < low_rounds_max) continue;
+      missing += part;
+      held_.erase(at);
+      continue;
+    }
+    if (!was_seen) {
+      arrived += part;
+      arrived_cost += load * part / part_max;
+    }
+    const bool is_costly = load > costly_above * part_max;
+    if (is_costly && ++held.arriving->costly_rounds <= costly_rounds_max_) continue;
+    has_waited_in_vain = has_waited_in_vain || is_costly;
+    held.arriving.reset();
+  }
+  if (has_waited_in_vain) {
+    // The tenant has grown, or its cache takes longer than we thought.
+    move_cost_ = {move_cost_.generation + 1, 1};
+    costly_rounds_max_ = std::min(2 * costly_rounds_max_, 64 * first_costly_rounds_max);
+  }
+  // A few requests more than expected are chance.
+  const bool is_significant = arrived_cost - arrived > 0.03 * usual_ * capacity_;
+  if (arrived > 0) note_move_cost(is_significant ? arrived_cost / arrived : 1);
+  trust_.end_round(arrived / (usual_ * capacity_), missing / (usual_ * capacity_));
+}
+
+/// The estimate rises at once, and falls by halves. A small factor may be chance, or a slow taker.
+void machine::note_move_cost(double factor) {
+  factor = std::max(factor, (factor + move_cost_.factor) / 2);
+  move_cost_ = {move_cost_.generation + 1,
+                factor < 2.5 ? 1 : std::min(factor, move_cost::factor_max)};
 }
 
 /// Whether the segment has too little load for a claim, or for so many holders.
@@ -227,7 +317,7 @@ bool machine::is_cold(const held_segment& held) const {
 /// Whether we should give up our claim: the segment has more holders than it may have, or has been
 /// cold for long enough. Then only the last holder withdraws, so that they don't all go at once.
 bool machine::is_surplus(const held_segment& held, std::size_t rank) const {
-  const bool is_idle = counted_load_ < options_.least_load;
+  const bool is_idle = counted_load_ < options_.least_load && usual_ < 2 * options_.least_load;
   const unsigned wait = is_idle ? idle_rounds_until_withdrawal : rounds_until_withdrawal;
   return rank >= options_.max_width || (rank == held.width - 1 && held.cold_rounds >= wait);
 }
@@ -261,16 +351,19 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
     const ring_node* node = ring.find(name);
     if (!reply || node == nullptr) continue;
     peer_loads_[name] = reply->load;
+    order_ = std::max(order_, reply->order);
+    move_cost_ = std::max(move_cost_, reply->cost);
     if (!takes_part(node)) continue;
-    if (reply->is_measured) levels.push_back(reply->load / capacity_of(*node));
+    if (reply->is_typical) levels.push_back(reply->load / capacity_of(*node));
     if (reply->takes_offers)
-      peers_.push_back({name, node->zone, capacity_of(*node), reply->load, reply->large_load});
+      peers_.push_back({name, node->zone, capacity_of(*node), reply->load, reply->large_load,
+                        reply->is_warming_up});
   }
   if (levels.empty() || rounds_ < 2) return peers_.clear();
 
   // The usual load is the mean of this sample, in which no member with a giant tenant counts for
   // more than twice the median. It is at least what our own load alone adds to the mean.
-  levels.push_back(average_load_ / capacity_);
+  if (trust_.barred_rounds() == 0) levels.push_back(average_load_ / capacity_);
   std::ranges::sort(levels);
   double sum = 0;
   for (const double level : levels)
@@ -289,9 +382,10 @@ std::optional<question> machine::resume(const ring_table& ring, const query_resu
     note_reply(replies);
   } else {
     learn_loads(ring, replies);
-    if (!peers_.empty() && !is_paused_) plan(ring);
+    if (!peers_.empty() && !is_paused()) plan(ring);
+    if (!steps_.empty() && is_probing()) ++probing_rounds_;
   }
-  for (; !steps_.empty() && offers_left_ > 0 && !is_paused_; steps_.pop_front()) {
+  for (; !steps_.empty() && offers_left_ > 0 && !is_paused(); steps_.pop_front()) {
     if (auto asked = offer(ring, steps_.front())) return asked;
   }
   return std::nullopt;
@@ -304,7 +398,7 @@ void machine::plan(const ring_table& ring) {
   const bool is_overloaded = is_busy && low_load() > (1 + options_.tolerance) * fair;
   overloaded_rounds_ = is_overloaded ? overloaded_rounds_ + 1 : 0;
 
-  evict_or_return();
+  shed_or_return(ring);
   if (!is_busy) return;
 
   std::vector<std::pair<double, std::uint32_t>> largest_first;
@@ -332,17 +426,18 @@ void machine::plan(const ring_table& ring) {
     }
   }
 
-  if (overloaded_rounds_ < rounds_until_offers) return;
+  if (overloaded_rounds_ < (is_probing() ? 1 : rounds_until_offers)) return;
   // Small segments help little and must move in numbers, so they go only if the overload lasts.
   const bool is_lasting = is_stuck() || overloaded_rounds_ >= rounds_until_lasting;
-  const double least = is_lasting ? 0 : 4 * least_claimed * fair;
+  // If moves are costly they are never worth it, and would go on for ever.
+  const bool moves_all = is_probing() || (is_lasting && move_cost_.factor == 1);
+  const double least = moves_all ? 0 : 4 * least_claimed * fair;
   for (const auto& [part, segment] : largest_first) {
     if (part >= least) steps_.push_back({segment, 1});
   }
   if (!is_stuck()) return;
 
-  // Our large segments alone may be too much. We then leave one that heavier members share with us,
-  // or make a peer give up small segments for one of ours. The smallest is the cheapest to move.
+  // Our large segments alone may be too much. We then leave one that heavier members share with us.
   for (const auto& [part, segment] : largest_first) {
     if (!is_too_heavy(ring, segment)) continue;
     add_load(-part);
@@ -350,9 +445,11 @@ void machine::plan(const ring_table& ring) {
     overloaded_rounds_ = rounds_until_offers;
     return steps_.clear();
   }
+  // Or we make a peer give up smaller segments for one of ours. The smallest is the cheapest to
+  // move.
   for (auto at = largest_first.rbegin(); at != largest_first.rend(); ++at) {
     const held_segment& held = held_.at(at->second);
-    if (options_.may_evict && is_large(held) && held.width >= options_.max_width)
+    if (is_large(held) && held.width >= options_.max_width)
       steps_.push_back({.segment = at->second, .takers = 1, .displaces = true});
   }
 }
@@ -364,7 +461,7 @@ bool machine::is_too_heavy(const ring_table& ring, std::uint32_t segment) const 
   const held_segment& held = held_.at(segment);
   const double limit = large_level() - margin();
   if (claim == nullptr || held.width < 2 || claim->claimants.size() != held.width ||
-      !held.is_measured || limit < usual_ + margin()) {
+      held.arriving || is_warming_up_ || limit < usual_ + margin()) {
     return false;
   }
   bool has_heavier = false;
@@ -380,35 +477,61 @@ bool machine::is_too_heavy(const ring_table& ring, std::uint32_t segment) const 
   return has_heavier;
 }
 
-/// Decides whether the hash is to give us segments.
-void machine::evict_or_return() {
-  const double fair = usual_ * capacity_, too_much = (1 + options_.tolerance) * fair;
-  held_segment largest;
-  double tiny = rest_.value;  // The load that is in pieces too small to offer.
-  for (const auto& [segment, held] : held_) {
-    if (held.part() > largest.part()) largest = held;
-    if (held.part() < least_claimed * fair) tiny += held.part();
+double machine::busiest_peer_level(const ring_table& ring) const {
+  double level = 0;
+  for (const auto& [name, load] : peer_loads_) {
+    const ring_node* node = ring.find(name);
+    if (takes_part(node)) level = std::max(level, load / capacity_of(*node));
   }
-  // A segment that all members share weighs on all alike, so it is no reason to evict.
-  const bool has_giant = largest.part() > fair / 3 && largest.width < serving_ &&
-                         (largest.is_pinned || largest.width >= options_.max_width);
-  if (evicted_) {
-    // We return only if that would not make us evict again.
-    const double kept = has_giant ? large_load() : largest.part();
-    calm_rounds_ = kept + *evicted_ * fair < fair ? calm_rounds_ + 1 : 0;
-    if (calm_rounds_ >= rounds_until_return) evicted_.reset();
-  } else if (options_.may_evict && has_giant && is_stuck() &&
-             (largest.part() + tiny > too_much || overloaded_rounds_ >= rounds_until_lasting)) {
-    evict_small_segments();
+  return level;
+}
+
+/// Decides whether the hash is to give us segments. What we shed weighs on all peers, and could
+/// make the next of them shed. So only one member of the cluster sheds, and only the busiest.
+void machine::shed_or_return(const ring_table& ring) {
+  const double fair = usual_ * capacity_;
+  double largest = 0;
+  unsigned giant_rounds = 0;
+  for (auto& [segment, held] : held_) {
+    // A segment that all members share weighs on all alike, so it is no reason to shed.
+    const bool is_giant = held.part() > fair / 3 && held.width < serving_ &&
+                          (held.is_pinned || held.width >= options_.max_width);
+    held.giant_rounds = is_giant ? held.giant_rounds + 1 : 0;
+    giant_rounds = std::max(giant_rounds, held.giant_rounds);
+    largest = std::max(largest, held.part());
+  }
+  const auto other = std::ranges::find_if(ring.nodes(), [this](const ring_node* node) {
+    return takes_part(node) && node->claims.claims_only && node->name != name_;
+  });
+  const bool other_sheds = other != ring.nodes().end();
+  const double busiest_peer = busiest_peer_level(ring) * capacity_;
+  if (!shed_) {
+    if (options_.may_shed && move_cost_.factor == 1 && !other_sheds &&
+        giant_rounds >= rounds_until_shedding_ && is_stuck() && low_load() > busiest_peer) {
+      shed_small_segments();
+    }
+    return;
+  }
+  // We return only if that would not make us shed again.
+  const double load_after = (giant_rounds > 0 ? large_load() : largest) + *shed_ * fair;
+  const bool has_room = giant_rounds == 0 || load_after < std::max(fair, busiest_peer);
+  calm_rounds_ = has_room ? calm_rounds_ + 1 : 0;
+  // Two members shed if they have begun at the same moment, or on two sides of a partition.
+  if (other_sheds && (*other)->name < name_) {
+    shed_.reset();
+  } else if (calm_rounds_ >= rounds_until_return) {
+    shed_.reset();
+    if (giant_rounds == 0)
+      rounds_until_shedding_ = std::min(2 * rounds_until_shedding_, rounds_until_shedding_max);
   }
 }
 
 /// Offers can't cure a large segment on top of very many small ones. So we claim the large ones,
 /// and let the hash give all others to our peers.
-void machine::evict_small_segments() {
+void machine::shed_small_segments() {
   const double fair = usual_ * capacity_;
   std::size_t claimed = claims().segments.size();
-  double evicted = std::exchange(rest_, {}).value;
+  double shed = std::exchange(rest_, {}).value;
   for (auto at = held_.begin(); at != held_.end();) {
     held_segment& held = at->second;
     if (!held.is_claimed && !held.is_pinned && is_large(held) && claimed < claimed_segments_max) {
@@ -416,11 +539,11 @@ void machine::evict_small_segments() {
       ++claimed;
     }
     const bool is_kept = held.is_claimed || held.is_pinned;
-    if (!is_kept) evicted += held.part();
+    if (!is_kept) shed += held.part();
     at = is_kept ? std::next(at) : held_.erase(at);
   }
-  add_load(-evicted);
-  evicted_ = std::min(evicted / fair, 0.9);  // Below 1, so that we return when we have no tenant.
+  add_load(-shed);
+  shed_ = shed / fair;
   calm_rounds_ = 0;
 }
 
@@ -429,19 +552,44 @@ std::optional<double> machine::taker_limit(const step& next, const held_segment&
   const double level = low_load() / capacity_, relief = held.part() / capacity_;
   if (next.new_width != 0) {
     if (!held.is_claimed && claims().segments.size() >= claimed_segments_max) return std::nullopt;
-    // A recruit can pass its own small segments on. That is worth it only if we are overloaded.
-    return overloaded_rounds_ > 0 ? level + relief : usual_ + 2 * margin();
+    // A recruit can pass its own small segments on. That is worth it if we are overloaded, or if
+    // the segment has lost holders or has far too few. In a rollout the next loss follows soon.
+    // When all loads rise, ours does so before the usual load.
+    const double part_max = options_.share_above * std::max(usual_, high_load() / capacity_);
+    const bool is_narrow = held.part() > (held.width < held.greatest_width ? 1 : 2) * part_max;
+    if (overloaded_rounds_ == 0 && !is_narrow) return usual_ + 2 * margin();
+    return std::max(level, usual_) + std::max(relief, is_narrow ? held.part() : 0);
   }
-  if (!held.is_measured) return std::nullopt;
+  // If we offered less than the true load, its taker would take the rest for the cost of the move.
+  if (held.arriving || held.is_rising) return std::nullopt;
   if (next.displaces) {
     if (large_level() < usual_ + 3 * margin()) return std::nullopt;
     return large_level() - margin();
   }
   if (level < usual_ + margin()) return std::nullopt;
+  // A small gain will do now, since the taker may have smaller segments to pass on.
   if (overloaded_rounds_ > rounds_until_stuck && level > usual_ + 3 * margin())
-    return level - margin();  // Any gain will do now, since the taker may have smaller segments.
+    return level - std::max(margin(), relief / 8);
   if (level - relief < usual_ - 2 * margin()) return std::nullopt;
   return std::max(usual_ + margin(), level - relief);
+}
+
+/// Whether nobody knows yet what a move costs, so that we try small segments first.
+bool machine::is_probing() const {
+  return move_cost_.generation == 0 && probing_rounds_ <= probing_rounds_max;
+}
+
+double machine::assumed_cost() const {
+  return is_probing() ? assumed_move_cost : move_cost_.factor;
+}
+
+/// The greatest level that a taker may have while its caches are cold. At first that is our own, so
+/// that no move makes the busiest member busier. A great overload that lasts is worth a higher
+/// peak.
+double machine::peak_limit() const {
+  const double excess = low_load() / capacity_ - usual_;
+  const double worth = excess > usual_ / 2 ? std::min(1 + overloaded_rounds_ / 60.0, 5.0) : 1;
+  return usual_ + worth * excess;
 }
 
 /// The best peer that would stay within `limit` with `part` more load, and has not been asked yet.
@@ -467,15 +615,20 @@ machine::peer* machine::choose_taker(const ring_table& ring, const step& next, d
                       level_after(each));
   };
   // All holders get equal parts, so a lighter recruit may have no room even without small segments.
+  // One that warms up will have room soon, and in a rollout there may be no other.
   const held_segment& held = held_.at(next.segment);
   const double next_part = held.load.value / static_cast<double>(held.width + 1);
   const double large_limit = std::max(usual_ + margin(), large_level() - margin());
   const auto is_too_light = [&](const peer& each) {
-    return each.capacity < capacity_ && (each.large_load + next_part) / each.capacity > large_limit;
+    return each.capacity < capacity_ && !each.is_warming_up &&
+           (each.large_load + next_part) / each.capacity > large_limit;
   };
+  const double cold_part = part * assumed_cost();
+  const double cold_limit = std::max(limit, peak_limit() + (next.displaces ? 2 * margin() : 0));
   peer* best = nullptr;
   for (peer& each : peers_) {
     if (each.last_offered == next.segment || level_after(each) > limit) continue;
+    if ((each.load + cold_part) / each.capacity > cold_limit) continue;
     if (holding_of(ring, each.name, next.segment).width != 0) continue;
     if (!is_move && is_too_light(each)) continue;
     if (best == nullptr || preference(each) < preference(*best)) best = &each;
@@ -541,6 +694,14 @@ void machine::ring_changed(const ring_table& ring) {
 
 // Taking.
 
+/// Whether we may wait for this much more load to arrive. If we have next to no load of our own, we
+/// may be broken without knowing it yet, so we begin with little.
+bool machine::dares_to_take(double part) const {
+  if (usual_ == 0) return false;
+  const double before = awaited_load(), awaited = (before + part) / (usual_ * capacity_);
+  return trust_.allows(awaited) && (before == 0 || awaited < 0.2 || proven_level() > 0.2);
+}
+
 std::optional<std::string> machine::answer(const ring_table& ring, std::string_view from,
                                            std::string_view payload) {
   if (payload.empty()) return reply(load(), false);
@@ -552,13 +713,15 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
   const holding giver = holding_of(ring, from, offered->segment);
   const bool is_taken =
       takes_offers() && takes_part(ring.find(name_)) && high_load() + part <= offered->limit &&
-      offered->width <= options_.max_width && giver.width != 0 && !giver.is_pinned &&
-      giver.width <= options_.max_width && holding_of(ring, name_, offered->segment).width == 0 &&
-      !held_.contains(offered->segment) && !handed_over_.contains(offered->segment);
+      dares_to_take(part) && offered->width <= options_.max_width && giver.width != 0 &&
+      !giver.is_pinned && giver.width <= options_.max_width &&
+      holding_of(ring, name_, offered->segment).width == 0 && !held_.contains(offered->segment) &&
+      !handed_over_.contains(offered->segment);
   if (is_taken) {
     held_[offered->segment] = {.load = {offered->load, rounds_averaged},
                                .width = static_cast<std::size_t>(offered->width),
                                .is_claimed = true,
+                               .arriving = arrival{},
                                .settling = 2};
     add_load(part);
     ++offers_taken_;
@@ -570,7 +733,10 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
 }
 
 std::string machine::reply(double load, bool has_taken) const {
-  return encode(reply_message{load, rounds_ >= 2, takes_offers(), has_taken, large_load()});
+  // If a broken member's load counted towards the usual load, all others would seem overloaded.
+  const bool is_typical = rounds_ >= 2 && trust_.barred_rounds() == 0;
+  return encode(reply_message{load, is_typical, takes_offers(), has_taken, large_load(), order_,
+                              move_cost_, is_warming_up_});
 }
 
 }  // namespace lifering::balancer_detail

@@ -19,12 +19,18 @@
 #include <string_view>
 #include <vector>
 
+#include "balancer/messages.hpp"
+#include "balancer/trust.hpp"
 #include "base/rng.hpp"
 
 namespace lifering::balancer_detail {
 
 /// The topic of all questions. Another format of the messages would need another topic.
 inline constexpr std::string_view topic = "lifering.balancer";
+/// The control address asks "status", "pause" or "resume" with this topic, and gets a phrase for
+/// the operator, which is empty if there is nothing to say. lib/control/balancing.cpp is the other
+/// end.
+inline constexpr std::string_view operator_topic = "lifering.balancer.operator";
 inline constexpr std::chrono::milliseconds question_timeout{500};
 
 /// The cost per second that this member has counted for a segment in one round.
@@ -59,12 +65,18 @@ class machine {
   void ring_changed(const ring_table& ring);
   bool awaits_ring() const { return !handed_over_.empty(); }
 
-  void set_paused(bool is_paused) { is_paused_ = is_paused; }
+  /// Pauses this member alone.
+  void set_paused(bool is_paused) { is_paused_here_ = is_paused; }
+  /// Obeys the operator, and passes the order on to all peers that have an older one.
+  void order_pause(bool is_paused) { order_ = {order_.generation + 1, is_paused}; }
   void set_warming_up(bool is_warming_up) { is_warming_up_ = is_warming_up; }
 
   wanted_claims claims() const;
-  bool is_paused() const { return is_paused_; }
+  bool is_paused() const { return is_paused_here_ || order_.is_paused; }
+  bool is_paused_by_order() const { return order_.is_paused; }
+  const trust& own_trust() const { return trust_; }
   double load() const { return rounds_ >= 2 ? average_load_ : counted_load_; }
+  double move_cost_factor() const { return move_cost_.factor; }
   double usual_load() const { return usual_; }
   std::size_t tracked_segments() const { return held_.size(); }
   std::uint64_t offers_taken() const { return offers_taken_; }
@@ -80,15 +92,24 @@ class machine {
     void add(double sample, double least_jump);
   };
 
+  /// The state of a segment that we have taken, until we count about the load that was offered.
+  struct arrival {
+    unsigned low_rounds = 0;     ///< Whole rounds in which we have counted far less.
+    unsigned costly_rounds = 0;  ///< Whole rounds in which we have counted far more.
+  };
+
   /// A segment that we serve, and that is claimed or has a notable load.
   struct held_segment {
     average load;  ///< Of the whole segment, over all of its holders.
     std::size_t width = 1;
+    std::size_t greatest_width = 1;
     bool is_claimed = false;
     bool is_pinned = false;
-    bool is_measured = false;  ///< False while `load` is only what the giver has told us.
-    unsigned settling = 0;     ///< For how many more rounds our ring may lack our new claim.
+    bool is_rising = false;  ///< The last round had far more than `load`, or began a jump.
+    std::optional<arrival> arriving{};  ///< Meanwhile `load` is what the giver has told us.
+    unsigned settling = 0;  ///< For how many more rounds our ring may lack our new claim.
     unsigned cold_rounds = 0;
+    unsigned giant_rounds = 0;  ///< For how long it has been a reason to shed.
     double part() const { return load.value / static_cast<double>(width); }
   };
 
@@ -99,6 +120,7 @@ class machine {
     double capacity;  ///< Its weight divided by the mean weight.
     double load;
     double large_load;
+    bool is_warming_up;
     std::optional<std::uint32_t> last_offered{};
     bool has_taken = false;  ///< Whether it has accepted that offer.
   };
@@ -108,23 +130,30 @@ class machine {
     std::uint32_t segment;
     std::size_t takers;         ///< How many peers must still accept.
     std::size_t new_width = 0;  ///< The width that recruiting aims at, or 0 for a move.
-    bool displaces = false;     ///< The taker is to make room by shedding its small segments.
+    bool displaces = false;     ///< The taker is to make room by passing its smaller segments on.
   };
 
   void measure(const ring_table& ring, std::span<const segment_load> loads);
+  void check_arrivals(const ring_table& ring, const std::map<std::uint32_t, double>& counted);
+  void note_move_cost(double factor);
   bool is_cold(const held_segment& held) const;
   bool is_surplus(const held_segment& held, std::size_t rank) const;
   std::optional<question> poll(const ring_table& ring);
   void learn_loads(const ring_table& ring, const query_result& replies);
   void plan(const ring_table& ring);
   bool is_too_heavy(const ring_table& ring, std::uint32_t segment) const;
-  void evict_or_return();
-  void evict_small_segments();
+  void shed_or_return(const ring_table& ring);
+  void shed_small_segments();
+  double busiest_peer_level(const ring_table& ring) const;
   std::optional<double> taker_limit(const step& next, const held_segment& held) const;
+  bool is_probing() const;
+  double assumed_cost() const;
+  double peak_limit() const;
   peer* choose_taker(const ring_table& ring, const step& next, double part, double limit);
   std::optional<question> offer(const ring_table& ring, const step& next);
   void note_reply(const query_result& replies);
   bool takes_offers() const;
+  bool dares_to_take(double part) const;
   double capacity_of(const ring_node& node) const;
 
   /// The average lags behind a change, and the latest round is noisy. So we take on load only if
@@ -133,7 +162,12 @@ class machine {
   double low_load() const;
   void add_load(double change);
 
-  /// The load of our large segments, which are those that an eviction leaves with us.
+  /// The load that we have taken and not yet seen.
+  double awaited_load() const;
+  /// Our level without that load, relative to the usual load.
+  double proven_level() const { return (low_load() - awaited_load()) / (usual_ * capacity_); }
+
+  /// The load of our large segments, which are those that we keep when we shed.
   double large_load() const;
   double large_level() const { return large_load() / capacity_; }
   bool is_large(const held_segment& held) const;
@@ -147,7 +181,8 @@ class machine {
   std::string name_;
   balancer_options options_;
   base::rng random_;
-  bool is_paused_ = false;
+  bool is_paused_here_ = false;
+  pause_order order_;
   bool is_warming_up_ = false;
 
   // What we have measured.
@@ -157,12 +192,14 @@ class machine {
   double counted_load_ = 0;  ///< Of the last round, also for segments that are not ours.
   double average_load_ = 0;
   double latest_load_ = 0;
+  double surcharge_ = 0;  ///< What new segments cost on top of that, while their caches are cold.
 
   // What we know about the cluster.
   std::size_t serving_ = 0;
   double mean_weight_ = 1;
   double capacity_ = 1;  ///< Our weight divided by the mean weight.
   double usual_ = 0;     ///< The load of a typical member of mean weight.
+  move_cost move_cost_;
   std::vector<std::string> unpolled_;
   std::map<std::string, double> peer_loads_;
 
@@ -175,7 +212,11 @@ class machine {
   // What we have decided.
   std::map<std::uint32_t, std::string> handed_over_;  ///< Our claims that have a new holder.
   unsigned overloaded_rounds_ = 0;
-  std::optional<double> evicted_;  ///< The load that we have evicted, divided by the usual load.
+  unsigned probing_rounds_ = 0;
+  trust trust_;
+  unsigned costly_rounds_max_;
+  std::optional<double> shed_;  ///< The load that we have shed, divided by our fair load.
+  unsigned rounds_until_shedding_;
   unsigned calm_rounds_ = 0;
   std::uint64_t offers_taken_ = 0;
 };

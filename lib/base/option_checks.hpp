@@ -1,6 +1,7 @@
 // The checks from which the validate() functions of all option structs are made.
 #pragma once
 
+#include <charconv>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -16,6 +17,11 @@ namespace lifering::base {
 
 inline std::string to_text(std::chrono::milliseconds time) {
   return std::to_string(time.count()) + " ms";
+}
+
+inline std::string to_text(double number) {
+  char digits[32];
+  return {digits, std::to_chars(digits, digits + sizeof digits, number).ptr};
 }
 
 /// Runs a sequence of checks and keeps the first problem that they find. `what` is the name of the
@@ -56,6 +62,14 @@ class option_checks {
     require(value >= min && value <= max, errc::invalid_option, [&] {
       return std::string(what) + " is " + std::to_string(value) + "; it must be " +
              std::to_string(min) + " to " + std::to_string(max);
+    });
+  }
+
+  /// For a number that need not be whole. NaN is refused.
+  void real_range(std::string_view what, double value, double min, double max) {
+    require(value >= min && value <= max, errc::invalid_option, [&] {
+      return std::string(what) + " is " + to_text(value) + "; it must be " + to_text(min) + " to " +
+             to_text(max);
     });
   }
 

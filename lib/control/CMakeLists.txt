@@ -10,7 +10,7 @@ configure_file(page.cpp.in page.cpp @ONLY)
 
 lifering_layer(control
   SOURCES
-    changes.cpp diagnosis.cpp exchange.cpp handler.cpp history.cpp json.cpp keys.cpp peer_service.cpp status.cpp
+    balancing.cpp changes.cpp diagnosis.cpp exchange.cpp handler.cpp history.cpp json.cpp keys.cpp peer_service.cpp status.cpp
     pins.cpp table_feed.cpp views.cpp why.cpp
     server/access.cpp server/listener.cpp server/server.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp

@@ -45,6 +45,8 @@ constexpr route routes[] = {
     {"POST", "/pin", post_pin},
     {"POST", "/unpin", post_unpin},
     {"POST", "/dedicate", post_dedicate},
+    {"POST", "/balancer/pause", post_balancer_pause},
+    {"POST", "/balancer/resume", post_balancer_resume},
 };
 // clang-format on
 

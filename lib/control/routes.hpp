@@ -9,6 +9,7 @@
 #include <mutex>
 #include <stdexcept>
 #include <string>
+#include <vector>
 
 #include "control/history.hpp"
 #include "control/json.hpp"
@@ -100,6 +101,12 @@ response get_held(context& on, const request& asked);
 response post_pin(context& on, const request& asked);
 response post_unpin(context& on, const request& asked);
 response post_dedicate(context& on, const request& asked);
+
+// balancing.cpp
+response post_balancer_pause(context& on, const request& asked);
+response post_balancer_resume(context& on, const request& asked);
+/// A sentence for each thing that the balancers of these members have to tell the operator.
+std::vector<std::string> describe_balancers(cluster& asker, std::vector<std::string> members);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.
 response get_status(context& on, const request& asked);

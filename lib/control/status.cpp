@@ -198,8 +198,12 @@ response get_status(context& on, const request& asked) {
   if (found.problems().empty()) found.blocked = find_blocked_path(on.cluster, found.members);
   const auto problems = found.problems();
   auto members = json::array();
-  for (const auto& each : found.members)
+  std::vector<std::string> answering;
+  for (const auto& each : found.members) {
     members.push_back(each);
+    if (each.takes_keys() && std::ranges::count(found.silent, each.name) == 0)
+      answering.push_back(each.name);
+  }
   return reply({{"well", problems.empty()},
                 {"problems", problems},
                 {"cluster", monitor(on.cluster).settings().cluster},
@@ -211,6 +215,7 @@ response get_status(context& on, const request& asked) {
                 {"differing", found.differing},
                 {"unsettled", found.unsettled},
                 {"services", describe_services(on.cluster, found)},
+                {"balancer", describe_balancers(on.cluster, std::move(answering))},
                 {"blocked", found.blocked ? json::array({found.blocked->to, found.blocked->from})
                                           : json::array()},
                 {"members", std::move(members)}});

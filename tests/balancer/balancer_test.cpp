@@ -3,6 +3,7 @@
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/extension.hpp>
+#include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/testing.hpp>
 #include <limits>
@@ -69,6 +70,24 @@ TEST_CASE("a hot tenant is named, shared after a pause, and given back at the en
   CHECK(testing::eventually([&] { return a.ring().claims().empty(); }, 120s));
 }
 
+TEST_CASE("the operator's pause reaches a balancer that starts later", "[balancer]") {
+  testing::network network;
+  cluster a(with_few_segments(network.options("a"))), b(with_few_segments(network.options("b")));
+  const balancer of_a(a, {.interval = 10ms});
+  a.start();
+  b.start();
+  REQUIRE(testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }, 120s));
+  const auto order = [&](const char* what, const char* whom) {
+    return messenger(b).query({"lifering.balancer.operator", what, {whom}}, 120s).or_throw();
+  };
+  CHECK(order("pause", "a").answers.at("a") == "is paused until lifering balancer resume");
+  const balancer of_b(b, {.interval = 10ms});
+  CHECK(testing::eventually([&] { return value_of(b, "balancer_paused") == 1.0; }, 120s));
+  CHECK(order("resume", "b").answers.at("b").empty());
+  CHECK(testing::eventually([&] { return value_of(a, "balancer_paused") == 0.0; }, 120s));
+  CHECK(order("nonsense", "a").answers.empty());
+}
+
 TEST_CASE("a balancer may outlast its member's stop, or see no start", "[balancer]") {
   testing::network network;
   cluster member(with_few_segments(network.options("a")));
@@ -88,7 +107,7 @@ TEST_CASE("a balancer may outlast its member's stop, or see no start", "[balance
 TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]") {
   CHECK_FALSE(balancer_options{}.validate());
   CHECK(balancer_options{.share_above = 2}.validate()->text ==
-        "share_above is 2, but must be from 0.05 to 1");
+        "share_above is 2; it must be 0.05 to 1");
   testing::network network;
   cluster member(network.options("a"));
   for (const balancer_options& wrong :

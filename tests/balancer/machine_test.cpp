@@ -20,8 +20,23 @@ using namespace lifering::balancer_detail;
 struct measured_member {
   measured_member() {
     ring.assign({{"a"}, {"b"}, {"c"}});
+    own_segment = segment_of("a");
     for (int round = 0; round < 3; ++round)
-      own.begin_round(ring.view(), std::vector{segment_load{segment_of("a"), 1000}});
+      run_round({});
+  }
+  /// Counts these loads besides our own, and hears that both peers have 1000 and moves are cheap.
+  std::optional<question> run_round(std::vector<segment_load> loads) {
+    loads.push_back({own_segment, 1000});
+    own.begin_round(ring.view(), loads);
+    const std::string peer = encode(
+        reply_message{.load = 1000, .is_typical = true, .takes_offers = false, .cost = {1, 1}});
+    return own.resume(ring.view(), {{{"b", peer}, {"c", peer}}, {}, {}});
+  }
+  /// Takes the segment from "b", and shows our claim in the ring.
+  bool takes_load(std::uint32_t segment, double load) {
+    const bool is_taken = takes("b", encode(offer_message{segment, 1, load, 2000}));
+    ring.assign({{.name = "a", .claims = {.segments = own.claims().segments}}, {"b"}, {"c"}});
+    return is_taken;
   }
   std::uint32_t segment_of(const std::string& name, std::uint32_t first = 0) const {
     const auto view = ring.view();
@@ -35,6 +50,7 @@ struct measured_member {
   }
 
   hash_ring ring{placement_options::slots()};
+  std::uint32_t own_segment = 0;
   machine own{"a", {.max_width = 2}, base::rng(1)};
 };
 
@@ -63,34 +79,57 @@ TEST_CASE("a member claims its segment before it recruits a second holder", "[ba
   measured_member a;
   const std::uint32_t segment = a.segment_of("a");
   a.own.begin_round(a.ring.view(), std::vector{segment_load{segment, 1000}});
-  const std::string idle = encode(reply_message{0, true, true});
+  const std::string idle =
+      encode(reply_message{.load = 0, .is_typical = true, .takes_offers = true, .cost = {1, 1}});
   const auto asked = a.own.resume(a.ring.view(), {{{"b", idle}, {"c", idle}}, {}, {}});
   CHECK(decode_offer(asked.value().payload).value().width == 2);
   CHECK(a.own.claims().segments == std::vector{segment});
 }
 
-TEST_CASE("a large segment that fits nowhere goes to a peer that can shed small ones",
+TEST_CASE("load that is a round late is kept, and load that never comes is given back",
           "[balancer]") {
   measured_member a;
-  a.own = machine("a", {.max_width = 1}, base::rng(1));
-  const std::uint32_t larger = a.segment_of("a"), smaller = a.segment_of("a", larger + 1);
-  const bool peer_can_shed = GENERATE(false, true);
-  const auto peer_with = [](double large_load) {
-    return encode(reply_message{1100, true, true, false, large_load});
-  };
-  const query_result loads{
-      {{"b", peer_with(1100)}, {"c", peer_with(peer_can_shed ? 0 : 1100)}}, {}, {}};
-  std::optional<question> asked;
-  for (int round = 0; round < 10 && !asked; ++round) {
-    a.own.begin_round(a.ring.view(), std::vector<segment_load>{{larger, 1000}, {smaller, 600}});
-    asked = a.own.resume(a.ring.view(), loads);
+  const std::uint32_t segment = a.segment_of("b");
+  const bool arrives = GENERATE(false, true);
+  REQUIRE(a.takes_load(segment, 100));
+  a.run_round({});  // The round of the move.
+  a.run_round({});
+  CHECK(a.own.claims().segments == std::vector{segment});
+  a.run_round({{segment, arrives ? 90.0 : 5.0}});
+  CHECK(a.own.claims().segments.empty() != arrives);
+  CHECK(a.takes_load(a.segment_of("b", segment + 1), 10) == arrives);
+}
+
+TEST_CASE("a member whose load never arrives waits longer each time, and recovers", "[balancer]") {
+  measured_member a;
+  std::uint32_t segment = 0;
+  std::vector<unsigned> bars;
+  for (int round = 0; round < 150; ++round) {
+    const bool was_barred = a.own.own_trust().barred_rounds() > 0;
+    a.takes_load(segment = a.segment_of("b", segment + 1), 50);
+    a.run_round({});
+    if (!was_barred && a.own.own_trust().barred_rounds() > 0)
+      bars.push_back(a.own.own_trust().barred_rounds());
   }
-  REQUIRE(asked.has_value() == peer_can_shed);
-  if (!asked) return;
-  const offer_message offered = decode_offer(asked->payload).value();
-  CHECK(asked->to == std::vector<std::string>{"c"});
-  CHECK(offered.segment == smaller);
-  CHECK(offered.limit >= 1700);
+  CHECK(bars == std::vector<unsigned>{6, 12, 24, 48, 96});
+  for (int round = 0; round < 150; ++round)
+    a.run_round({});
+  CHECK_FALSE(a.own.own_trust().is_impaired());
+}
+
+TEST_CASE("a segment that is costly after its move stays, and its taker takes no more",
+          "[balancer]") {
+  measured_member a;
+  const std::uint32_t segment = a.segment_of("b");
+  REQUIRE(a.takes_load(segment, 100));
+  for (int round = 0; round < 20; ++round)
+    a.run_round({{segment, 1000}});
+  CHECK(a.own.load() == 1100);
+  CHECK(a.own.move_cost_factor() == 10);
+  CHECK_FALSE(a.takes_load(a.segment_of("b", segment + 1), 10));
+  for (int round = 0; round < 40; ++round)
+    a.run_round({{segment, 1000}});
+  CHECK(a.own.load() == 2000);  // It was no cold cache after all.
 }
 
 TEST_CASE("claims are limited, and those that never reach the ring are forgotten", "[balancer]") {
@@ -109,8 +148,9 @@ TEST_CASE("random replies and ever new keys leave the machine bounded", "[balanc
   base::rng random(2);
   const auto junk = [&] {
     const auto word = [&] { return random.next() >> random.below(64); };
-    return encode_words({word(), random.below(3), random.below(3), random.below(3), word()})
-        .substr(0, 38 + random.below(20));
+    return encode_words({word(), random.below(3), random.below(3), random.below(3), word(), word(),
+                         0, word(), word(), word()})
+        .substr(0, 38 + random.below(60));
   };
   int offers = 0;
   for (std::uint32_t round = 0; round < 60; ++round) {

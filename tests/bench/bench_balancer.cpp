@@ -2,6 +2,7 @@
 // figures depend only on the seed. bench_balancer.py makes the table and the plot from them.
 //
 //     bench_balancer [SEED [WORKLOAD...]]
+//     bench_balancer hardships [NAME [MEMBERS...]]   bursts, broken members and so on; five seeds
 //     bench_balancer count                   the time of balancer::count() beside that of a lookup
 //
 // A workload is a number from 0 to 5, or MEMBERS,TENANTS,SKEW[,WEIGHT...], such as 12,5000,1.1,1,2.
@@ -19,6 +20,7 @@
 
 #include "balancer/counter.hpp"
 #include "sim/balancing/balanced_cluster.hpp"
+#include "sim/balancing/hardships.hpp"
 
 namespace {
 
@@ -39,11 +41,6 @@ balancing_setup parse_workload(std::string text) {
   for (int weight = 0; fields >> weight;)
     setup.weights.push_back(weight);
   return setup;
-}
-
-double quantile(std::vector<double> values, double fraction) {
-  std::ranges::sort(values);
-  return values[static_cast<std::size_t>(fraction * static_cast<double>(values.size() - 1) + 0.5)];
 }
 
 /// Rates drift. Every five minutes a small tenant jumps to about a member's whole load, for ten
@@ -71,8 +68,8 @@ void busy(balancing_setup setup, bool shares) {
     peaks.push_back(figures.busiest / (shares ? 1 : figures.bound));
     absolute.push_back(figures.busiest);
   }
-  std::printf(" median=%.2f p95=%.2f busiest=%.2f", quantile(peaks, 0.5), quantile(peaks, 0.95),
-              quantile(absolute, 0.5));
+  std::printf(" median=%.2f p95=%.2f busiest=%.2f busiest_p95=%.2f", quantile(peaks, 0.5),
+              quantile(peaks, 0.95), quantile(absolute, 0.5), quantile(absolute, 0.95));
 }
 
 /// Rates drift, and nothing else happens.
@@ -108,6 +105,43 @@ void print_trace(const balancing_setup& setup) {
     if (second == 120) all.jump(all.tenants().size() - 1, 1);
     if (second == 240) all.net.stop(all.holders(0)[0], presence::refusing);
     std::printf("%.2f,", all.run(1).busiest);
+  }
+}
+
+/// Prints the figures of five seeds: the means, and the worst ratio to the ring with the same seed.
+void compare_with_ring(const hardship& kind, node_id members) {
+  constexpr std::uint64_t seeds = 5;
+  std::vector<hardship_figures> ring;
+  for (const std::string scheme : {"ring", "one_owner", "shared"}) {
+    hardship_figures mean;
+    double worst_ratio = 0;
+    for (std::uint64_t seed = 1; seed <= seeds; ++seed) {
+      std::optional options = balancer_options{.max_width = scheme == "shared" ? members : 1};
+      if (scheme == "ring") options.reset();
+      const hardship_figures run = endure(kind, members, seed, options);
+      if (scheme == "ring") ring.push_back(run);
+      worst_ratio = std::max(worst_ratio, run.p95 / ring[seed - 1].p95);
+      mean.p95 += run.p95 / seeds;
+      mean.worst += run.worst / seeds;
+      mean.tenants_moved += run.tenants_moved / seeds;
+    }
+    std::printf(
+        "hardship=%s members=%u scheme=%s p95=%.2f worst=%.2f worst_ratio=%.2f moves=%.2f\n",
+        kind.name, members, scheme.c_str(), mean.p95, mean.worst, worst_ratio, mean.tenants_moved);
+    std::fflush(stdout);
+  }
+}
+
+/// `words` are the command's arguments after "hardships".
+void run_hardships(const std::vector<std::string>& words) {
+  std::vector<node_id> sizes{5, 8, 12, 40};
+  if (words.size() > 1) sizes.clear();
+  for (std::size_t i = 1; i < words.size(); ++i)
+    sizes.push_back(static_cast<node_id>(std::stoul(words[i])));
+  for (const hardship& kind : hardships()) {
+    if (!words.empty() && words[0] != "all" && words[0] != kind.name) continue;
+    for (const node_id members : sizes)
+      compare_with_ring(kind, members);
   }
 }
 
@@ -173,6 +207,10 @@ int main(int argc, char** argv) {
   std::vector<std::string> words(argv + 1, argv + argc);
   if (words == std::vector<std::string>{"count"}) {
     time_counting();
+    return 0;
+  }
+  if (!words.empty() && words[0] == "hardships") {
+    run_hardships({words.begin() + 1, words.end()});
     return 0;
   }
   if (words.empty()) words = {"1"};

@@ -53,7 +53,7 @@ set_target_properties(lifering-sim PROPERTIES
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
 
 # A cluster that runs the balancer, for its tests and its benchmark.
-add_library(lifering_sim_balancing OBJECT balancing/balanced_cluster.cpp)
+add_library(lifering_sim_balancing OBJECT balancing/balanced_cluster.cpp balancing/hardships.cpp)
 target_link_libraries(lifering_sim_balancing PUBLIC lifering_sim PRIVATE lifering_development)
 set_target_properties(lifering_sim_balancing PROPERTIES CXX_EXTENSIONS OFF)
 

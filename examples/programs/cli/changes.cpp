@@ -63,6 +63,16 @@ int run_dedicate(const invocation& call) {
                                     : " takes only the keys that are pinned to it."));
 }
 
+int run_balancer(const invocation& call) {
+  const auto& order = call.words[0];
+  if (order != "pause" && order != "resume")
+    throw failure(exit_usage, "balancer takes pause or resume, not \"" + order + '"');
+  const auto answer = call.member.post("/balancer/" + order);
+  return print(call, answer,
+               "The balancer " + std::string(order == "pause" ? "is paused" : "has resumed") +
+                   " on all " + answer.at("members").dump() + " members that have one.");
+}
+
 int run_leave(const invocation& call) {
   const auto answer = post_with_timeout(call, "/leave");
   const auto lagging = joined(answer.at("lagging"));

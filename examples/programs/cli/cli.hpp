@@ -105,6 +105,7 @@ int run_held(const invocation& call);
 int run_pin(const invocation& call);
 int run_unpin(const invocation& call);
 int run_dedicate(const invocation& call);
+int run_balancer(const invocation& call);
 int run_watch(const invocation& call);
 int run_drain(const invocation& call);
 int run_ready(const invocation& call);

@@ -44,6 +44,8 @@ constexpr command commands[] = {
     {"pin", "KEY MEMBER [--ring NAME]", 2, 2, run_pin, "give the key to that member"},
     {"unpin", "KEY [--ring NAME]", 1, 1, run_unpin, "let the hash place the key again"},
     {"dedicate", "MEMBER [--off]", 1, 1, run_dedicate, "let it take only the keys pinned to it"},
+    {"balancer", "pause|resume", 1, 1, run_balancer,
+     "stop or restart the moves of tenants, on all members"},
     {"watch", "", 0, 0, run_watch, "events as they happen"},
     {"drain", "[--wait]", 0, 0, run_drain, "give the keys away; --wait: until all members know"},
     {"ready", "[--wait]", 0, 0, run_ready, "take the keys back"},

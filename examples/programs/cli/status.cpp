@@ -62,6 +62,8 @@ int run_status(const invocation& call) {
   std::string suspect = status.at("members").size() < 2 ? "SEED:PORT" : status.value("self", "");
   for (const char* list : {"blocked", "differing", "silent", "failed"})
     if (status.contains(list) && !status.at(list).empty()) suspect = status.at(list).front();
+  for (const auto& sentence : status.value("balancer", json::array()))
+    explanation += ' ' + sentence.get<std::string>();
   if (!well) explanation += " Try: " + why_command(suspect);
   print(call, status, explanation);
   if (!call.as_json && !status.value("services", json::array()).empty()) {

@@ -106,9 +106,11 @@ void balanced_cluster::round(node_id at) {
     each.since = net.world.now();
     // Independent arrivals. For rare requests that noise would be negative or fractional.
     const double count = mean < 4 ? mean : mean + std::sqrt(mean) * normal(random_);
-    if (count > 0) loads.push_back({each.segment, count / seconds_of(setup_.options->interval)});
+    const double load = count * self.cost / seconds_of(setup_.options->interval);
+    if (load > 0) loads.push_back({each.segment, load});
   }
   std::erase_if(self.flows, [](const flow& each) { return each.rate < 1e-9; });
+  self.machine->set_warming_up(net.at(at).machine().self()->weight != net.initial(at).weight);
   carry_out(at, self.machine->begin_round(ring_of(at), loads));
 }
 
@@ -132,6 +134,27 @@ void balanced_cluster::set_claims(node_id at, const ring_claims& claims) {
   change.id = net.at(at).next_command();
   change.claims = self.claims == ring_claims{} ? claim_map{} : claim_map{{"", self.claims}};
   net.at(at).tell(change);
+}
+
+void balanced_cluster::restart(node_id at, int warm_up_seconds) {
+  net.leave(at);
+  net.world.after(std::chrono::seconds(1), [this, at, warm_up_seconds] {
+    if (net.running(at)) net.stop(at, presence::refusing);
+    // The ten steps of options::warm_up.
+    const weight full = net.initial(at).weight;
+    const auto at_step = [full](unsigned step) {
+      return *weight::from_thousandths(full.thousandths() * step / 10);
+    };
+    net.initial(at).weight = at_step(1);
+    net.start(at);
+    net.initial(at).weight = full;
+    for (unsigned step = 2; step <= 10; ++step) {
+      swim::update_command change{};
+      change.weight = at_step(step);
+      later(at, std::chrono::milliseconds(1000 * warm_up_seconds / 9) * (step - 1),
+            [this, at, change] { net.update(at, change); });
+    }
+  });
 }
 
 // A machine of the protocol must not be called from its own effects, so these three act later.
@@ -178,6 +201,19 @@ void balanced_cluster::add_rate(const std::vector<node_id>& holders, std::size_t
   }
 }
 
+/// Adds to the counts what the member's cold tenants cost on top in one second, and returns the
+/// sum.
+double balanced_cluster::charge_cold_flows(member& at) {
+  if (setup_.cold_seconds == 0) return 0;
+  double sum = 0;
+  for (flow& each : at.flows) {
+    if (net.world.now() >= each.cold_until) continue;
+    each.requests += (setup_.cold_cost - 1) * each.rate;
+    sum += (setup_.cold_cost - 1) * each.rate;
+  }
+  return sum;
+}
+
 void balanced_cluster::rate_changed(std::size_t tenant, double before) {
   const double change = tenants()[tenant].rate() - before;
   total_rate_ += change;
@@ -215,6 +251,11 @@ void balanced_cluster::reroute(router& which, std::size_t tenant) {
   if (now == before) return;
   add_rate(before, tenant, -subject.rate());
   add_rate(now, tenant, subject.rate());
+  for (const node_id at : now) {
+    if (setup_.cold_seconds == 0 || before.empty() || std::ranges::count(before, at) != 0) continue;
+    std::ranges::lower_bound(members_[at].flows, tenant, {}, &flow::tenant)->cold_until =
+        net.world.now() + std::chrono::seconds(setup_.cold_seconds);
+  }
   if (&which == &routers_[0]) {
     const auto stayed =
         std::ranges::count_if(now, [&](node_id at) { return std::ranges::count(before, at) != 0; });
@@ -267,16 +308,18 @@ balanced_cluster::figures balanced_cluster::run(int seconds) {
       for (router& each : routers_)
         follow_ring(each);
     }
+    // A member that warms up counts with its full weight, since its machine has the full size.
     const auto weight_of = [this](node_id at) {
-      return net.running(at) ? ring_node_of(*net.at(at).machine().self()).weight.thousandths() : 0;
+      const bool serves =
+          net.running(at) && !ring_node_of(*net.at(at).machine().self()).weight.owns_nothing();
+      return serves ? net.initial(at).weight.thousandths() : 0;
     };
     double weights = 0;
     for (node_id at = 1; at <= setup_.members; ++at)
       weights += weight_of(at);
     for (node_id at = 1; at <= setup_.members; ++at) {
-      const double share = total_rate_ / weights * net.initial(at).weight.thousandths();
-      fair[at] += share;
-      if (weight_of(at) != 0) served[at] += members_[at].rate;
+      fair[at] += total_rate_ / weights * net.initial(at).weight.thousandths();
+      if (weight_of(at) != 0) served[at] += members_[at].rate + charge_cold_flows(members_[at]);
     }
     for (auto& [tenant, sum] : sent)
       sum += tenants()[tenant].rate();

@@ -30,6 +30,9 @@ struct balancing_setup {
   std::optional<balancer_options> options = balancer_options{};  ///< None: the plain ring.
   std::vector<int> weights{};                                    ///< Given to the members in turn.
   std::vector<std::string> zones{};                              ///< Likewise.
+  /// A tenant costs `cold_cost` times as much for this long after it has come to a member.
+  int cold_seconds = 0;
+  double cold_cost = 10;
 };
 
 class balanced_cluster final : private observer {
@@ -53,6 +56,14 @@ class balanced_cluster final : private observer {
   /// Multiplies the long-run rates of all tenants by a factor above 0.
   void scale(double factor);
 
+  /// From now on the member counts this many times the usual cost for a request. A member that
+  /// fails fast has a small factor, and one whose port is blocked has 0. figures::busiest still
+  /// shows the requests that go there.
+  void set_cost(node_id at, double factor) { members_[at].cost = factor; }
+
+  /// Lets a member leave, and starts it again a second later with a slow start of that length.
+  void restart(node_id at, int warm_up_seconds);
+
   /// The members that the first router sends a tenant's requests to.
   const std::vector<node_id>& holders(std::size_t tenant) const {
     return routers_[0].holders[tenant];
@@ -75,6 +86,7 @@ class balanced_cluster final : private observer {
     double rate = 0;
     double requests = 0;  ///< From the member's last round until `since`.
     time_point since{};
+    time_point cold_until{};
   };
   struct member {
     std::optional<balancer_detail::machine> machine;
@@ -82,6 +94,7 @@ class balanced_cluster final : private observer {
     ring_claims claims;
     std::vector<flow> flows;  ///< Sorted by tenant. A map would double the time of large runs.
     double rate = 0;
+    double cost = 1;
   };
   struct router {
     ring_snapshot ring;
@@ -100,6 +113,7 @@ class balanced_cluster final : private observer {
   void follow_ring(router& which);
   void reroute(router& which, std::size_t tenant);
   void add_rate(const std::vector<node_id>& holders, std::size_t tenant, double rate);
+  double charge_cold_flows(member& at);
   void rate_changed(std::size_t tenant, double before);
 
   balancing_setup setup_;

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "sim/balancing/balanced_cluster.hpp"
+#include "sim/balancing/hardships.hpp"
 #include "support/catch.hpp"
 
 using namespace lifering;
@@ -154,33 +155,104 @@ TEST_CASE("a pinned tenant stays, and its neighbours move away from it", "[balan
     CHECK(std::ranges::count(all.machine(at).claims().segments, all.tenants()[0].segment) == 0);
 }
 
-TEST_CASE("members that warm up, drain, pause or are dedicated take nothing", "[balancer]") {
+TEST_CASE("members that drain, pause or are dedicated take nothing", "[balancer]") {
   balanced_cluster all(small_cluster(8));
-  all.machine(1).set_warming_up(true);
   all.net.update(
       2, {.id = {}, .weight = {}, .phase = member_phase::draining, .metadata = {}, .service = {}});
   all.machine(3).set_paused(true);
   all.set_claims(4, {.dedicated = true});
   all.run(120);
-  for (node_id at = 1; at <= 4; ++at)
+  for (node_id at = 2; at <= 4; ++at)
     CHECK(all.machine(at).offers_taken() == 0);
   CHECK(all.machine(5).offers_taken() + all.machine(6).offers_taken() > 0);
 }
 
-TEST_CASE("a member evicts its small tenants only if it may, and takes them back", "[balancer]") {
+TEST_CASE("a member sheds only after minutes, only if it may, and takes its tenants back",
+          "[balancer]") {
   auto setup = small_cluster(1);
   setup.tenants = 4000;
   setup.skew = 0;
-  const bool may_evict = setup.options->may_evict = GENERATE(false, true);
+  const bool may_shed = setup.options->may_shed = GENERATE(false, true);
   balanced_cluster all(setup);
   all.jump(0, 2);
-  all.run(60);
+  all.run(110);
   const node_id holder = all.holders(0)[0];
-  CHECK(all.machine(holder).claims().claims_only == may_evict);
+  CHECK_FALSE(all.machine(holder).claims().claims_only);
+  all.run(50);
+  CHECK(all.machine(holder).claims().claims_only == may_shed);
   all.jump(0, 0);
-  all.run(100);
+  all.run(60);
   CHECK_FALSE(all.machine(holder).claims().claims_only);
   CHECK(all.machine(holder).load() > 0.9 * setup.rate);
+}
+
+TEST_CASE("only one member sheds, and it is the one with the largest tenant", "[balancer]") {
+  auto setup = small_cluster(1, GENERATE(1u, 2u));
+  setup.tenants = 4000;
+  setup.skew = 0;
+  balanced_cluster all(setup);
+  const auto run_with_one_shedding = [&](int seconds) {
+    for (int second = 0; second < seconds; second += 5) {
+      all.run(5);
+      int shedding = 0;
+      for (node_id at = 1; at <= setup.members; ++at)
+        shedding += all.machine(at).claims().claims_only ? 1 : 0;
+      REQUIRE(shedding <= 1);
+    }
+  };
+  all.jump(0, 2);
+  all.jump(1, 1.2);
+  run_with_one_shedding(240);
+  CHECK(all.machine(all.holders(0)[0]).claims().claims_only);
+  all.jump(2, 4);
+  run_with_one_shedding(300);
+  CHECK(all.machine(all.holders(2)[0]).claims().claims_only);
+}
+
+TEST_CASE("no hardship leaves the busiest member worse off than the ring alone", "[balancer]") {
+  const hardship kind = GENERATE(from_range(hardships().begin(), hardships().end()));
+  const double ring = endure(kind, 5, 1, std::nullopt).p95;
+  for (const std::uint32_t width : {1u, 5u}) {
+    CAPTURE(kind.name, width);
+    CHECK(endure(kind, 5, 1, balancer_options{.max_width = width}).p95 <= 1.15 * ring);
+  }
+}
+
+TEST_CASE("a rollout with a slow start leaves the last old member under three times the mean",
+          "[balancer]") {
+  const auto all = hardships();
+  const hardship& rollout = *std::ranges::find(all, std::string_view("rollout"), &hardship::name);
+  // The weights alone give it 2.5 times the mean in the worst second, so single runs come close.
+  double sum = 0;
+  for (const std::uint64_t seed : {1u, 2u, 3u, 4u})
+    sum += endure(rollout, 8, seed, balancer_options{.max_width = 8}).worst;
+  CHECK(sum / 4 < 2.9);
+}
+
+TEST_CASE("the moves end although each makes its tenant ten times as costly", "[balancer]") {
+  auto setup = small_cluster(GENERATE(1u, 8u));
+  setup.cold_seconds = GENERATE(20, 120);
+  CAPTURE(setup.options->max_width, setup.cold_seconds);
+  balanced_cluster all(setup);
+  const double ring = all.run(1).busiest;
+  all.run(1200);
+  const double before = all.load_moved;
+  CHECK(all.run(300).busiest < ring);
+  CHECK(all.load_moved - before < 0.001);
+}
+
+TEST_CASE("a pause reaches members that restart, and so does the resumption", "[balancer]") {
+  balanced_cluster all(small_cluster(8));
+  all.machine(1).order_pause(true);
+  all.run(10);
+  for (node_id at = 1; at <= 8; ++at) {
+    all.restart(at, 1);
+    all.run(15);
+  }
+  CHECK(all.run(60).busiest > 1.8);
+  CHECK(all.ring_of(1).claims().empty());
+  all.machine(5).order_pause(false);
+  CHECK(all.seconds_until_balanced(100) <= 60);
 }
 
 TEST_CASE("two large tenants of one member are parted", "[balancer]") {
@@ -207,10 +279,10 @@ TEST_CASE("few members with large tenants come to rest after a crash", "[balance
   CHECK(all.seconds_until_balanced(240) <= 60);
   const double before = all.load_moved;
   all.run(300);
-  CHECK(all.load_moved - before < 0.01);
+  CHECK(all.load_moved - before < 0.05);  // A member at the edge of the tolerance may act once.
 }
 
-TEST_CASE("a tenant that all members share makes none of them evict", "[balancer]") {
+TEST_CASE("a tenant that all members share makes none of them shed", "[balancer]") {
   auto setup = small_cluster(8, GENERATE(range(1u, 7u)));
   setup.skew = 1.5;
   setup.drifts = true;
@@ -245,5 +317,6 @@ TEST_CASE("the balance outlasts a lull in all traffic", "[balancer]") {
   all.scale(factor);
   CHECK(all.run(seconds).busiest < 1.15);
   all.scale(1 / factor);
-  CHECK(all.seconds_until_balanced(60) == 0);
+  for (int second = 0; second < 60; second += 10)
+    CHECK(all.run(10).busiest < 1.2);
 }

@@ -1,0 +1,53 @@
+// POST /balancer/pause and /balancer/resume, and the balancers' part of GET /status. A member's
+// lifering::balancer answers these queries itself, so that member needs no control address.
+#include <map>
+#include <string>
+#include <vector>
+
+#include "base/text.hpp"
+#include "control/routes.hpp"
+
+namespace lifering::control {
+namespace {
+
+/// lib/balancer/machine.hpp describes the questions and the answers.
+constexpr char balancer_topic[] = "lifering.balancer.operator";
+
+response order_balancers(cluster& asker, const request& asked, const std::string& order) {
+  accept_only(asked, {});
+  const auto replies =
+      messenger(asker).query({balancer_topic, order}, query_timeout(asker)).or_throw();
+  if (replies.answers.empty() && replies.silent.empty())
+    throw http_error(409, "no member has a lifering::balancer");
+  json answer{{"members", replies.answers.size()}, {"silent", replies.silent}};
+  if (replies.silent.empty()) return reply(answer);
+  answer["error"] = std::to_string(replies.answers.size()) + " members have obeyed, but " +
+                    base::name_list(replies.silent) +
+                    " did not answer; a balancer also learns the order from its peers";
+  return reply(answer, 503);
+}
+
+}  // namespace
+
+response post_balancer_pause(context& on, const request& asked) {
+  return order_balancers(on.cluster, asked, "pause");
+}
+
+response post_balancer_resume(context& on, const request& asked) {
+  return order_balancers(on.cluster, asked, "resume");
+}
+
+std::vector<std::string> describe_balancers(cluster& asker, std::vector<std::string> members) {
+  if (members.empty()) return {};
+  const auto replies =
+      messenger(asker).query({balancer_topic, "status", std::move(members)}, query_timeout(asker));
+  std::map<std::string, std::vector<std::string>> names_by_phrase;
+  for (const auto& [name, phrase] : replies.value.answers)
+    if (!phrase.empty()) names_by_phrase[phrase].push_back(name);
+  std::vector<std::string> sentences;
+  for (const auto& [phrase, names] : names_by_phrase)
+    sentences.push_back("The balancer of " + base::name_list(names) + ' ' + phrase + '.');
+  return sentences;
+}
+
+}  // namespace lifering::control

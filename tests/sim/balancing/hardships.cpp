@@ -1,0 +1,91 @@
+#include "sim/balancing/hardships.hpp"
+
+#include <algorithm>
+
+namespace lifering::sim {
+namespace {
+
+/// Three tenants for every four members run a job in turn. Each adds `size` times a member's load,
+/// for two fifths of a period.
+void run_jobs(balanced_cluster& all, node_id members, int second, int period, double size) {
+  const int jobs = static_cast<int>(members) * 3 / 4;
+  for (int job = 0; job < jobs; ++job) {
+    const int phase = (second + job * period / jobs) % period;
+    const std::size_t tenant = all.tenants().size() - 1 - static_cast<std::size_t>(job);
+    all.jump(tenant, phase < period * 2 / 5 ? size : 0);
+  }
+}
+
+void bursts(balanced_cluster& all, node_id members, int second) {
+  run_jobs(all, members, second, 100, 0.6);
+}
+
+void large_bursts(balanced_cluster& all, node_id members, int second) {
+  run_jobs(all, members, second, 60, 1.5);
+}
+
+/// These last just long enough for a member to shed.
+void long_bursts(balanced_cluster& all, node_id members, int second) {
+  run_jobs(all, members, second, 400, 0.8);
+}
+
+void fails_fast(balanced_cluster& all, node_id, int) {
+  all.set_cost(1, 0.05);
+}
+
+void port_blocked(balanced_cluster& all, node_id, int) {
+  all.set_cost(1, 0);
+}
+
+void nothing(balanced_cluster&, node_id, int) {}
+
+/// One of eight members is restarted every ten seconds, and warms up for ninety.
+void rollout(balanced_cluster& all, node_id members, int second) {
+  for (node_id at = 1; at <= members; ++at) {
+    if (static_cast<int>((at - 1) * 80 / members) == second) all.restart(at, 90);
+  }
+}
+
+constexpr hardship all_hardships[] = {
+    {"bursts", 300, 0.5, 30, 500, bursts},
+    {"large_bursts", 300, 0.5, 30, 300, large_bursts},
+    {"long_bursts", 300, 0.5, 30, 1200, long_bursts},
+    {"fails_fast", 200, 0.6, 60, 400, fails_fast},
+    {"port_blocked", 200, 0.6, 0, 400, port_blocked},
+    {"cold_caches", 200, 0.9, 0, 900, nothing, 30},
+    {"cold_drift", 200, 0.7, 0, 900, nothing, 30, true},
+    {"rollout", 60, 1.3, 90, 200, rollout},
+};
+
+}  // namespace
+
+std::span<const hardship> hardships() {
+  return all_hardships;
+}
+
+double quantile(std::vector<double> values, double fraction) {
+  std::ranges::sort(values);
+  return values[static_cast<std::size_t>(fraction * static_cast<double>(values.size() - 1) + 0.5)];
+}
+
+hardship_figures endure(const hardship& kind, node_id members, std::uint64_t seed,
+                        const std::optional<balancer_options>& options) {
+  balanced_cluster all({.members = members,
+                        .tenants = kind.tenants_per_member * static_cast<int>(members),
+                        .skew = kind.skew,
+                        .drifts = kind.drifts,
+                        .seed = seed,
+                        .segments = members > 12 ? 16U : 14U,
+                        .options = options,
+                        .cold_seconds = kind.cold_seconds});
+  if (kind.settling_seconds > 0) all.run(kind.settling_seconds);
+  const double moved_before = all.tenants_moved;
+  std::vector<double> peaks;
+  for (int second = 0; second < kind.seconds; ++second) {
+    kind.act(all, members, second);
+    peaks.push_back(all.run(1).busiest);
+  }
+  return {quantile(peaks, 0.95), std::ranges::max(peaks), all.tenants_moved - moved_before};
+}
+
+}  // namespace lifering::sim

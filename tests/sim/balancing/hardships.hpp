@@ -1,0 +1,39 @@
+// Circumstances in which a balancer can do harm. Its rule is that the busiest member's load is at
+// most 1.15 times as high as with the ring alone, at the 95th percentile of all seconds.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "sim/balancing/balanced_cluster.hpp"
+
+namespace lifering::sim {
+
+struct hardship {
+  const char* name;
+  int tenants_per_member;
+  double skew;
+  int settling_seconds;  ///< These pass quietly, and are not measured.
+  int seconds;
+  void (*act)(balanced_cluster& all, node_id members, int second);  ///< Called in every second.
+  int cold_seconds = 0;
+  bool drifts = false;
+};
+
+std::span<const hardship> hardships();
+
+struct hardship_figures {
+  double p95 = 0;            ///< Of the busiest member's load over the mean.
+  double worst = 0;          ///< The same in the worst second.
+  double tenants_moved = 0;  ///< How often a tenant has moved, in the mean.
+};
+
+/// Without `options` there is no balancer.
+hardship_figures endure(const hardship& kind, node_id members, std::uint64_t seed,
+                        const std::optional<balancer_options>& options);
+
+double quantile(std::vector<double> values, double fraction);
+
+}  // namespace lifering::sim
