@@ -7,11 +7,12 @@
 
 As a program, it prints the owner and its service address for each key on its standard input:
 
-    echo tenant-42 | LIFERING_CONTROL_TOKEN=... ring_client.py 10.0.0.1:7947 10.0.0.2:7947
+    echo tenant-42 | LIFERING_READ_TOKEN=... ring_client.py 10.0.0.1:7947 10.0.0.2:7947
 
-guide/ring-table.md specifies the protocol and the format. The option `changes` is not used here.
+guide/ring-table.md specifies the protocol and the format.
 """
 import argparse
+import array
 import collections
 import contextlib
 import http.client
@@ -29,6 +30,10 @@ import zlib
 
 Member = collections.namedtuple("Member", "name address service services")
 
+BODY_BYTES_MAX = 16 << 20
+ENTRIES_MAX = 1 << 18  # Further services and sharers, which take far more room in memory than in a table.
+MINORITY_ANSWERS = 16  # After so many, we believe that no larger side can be reached.
+
 
 def token_of(key):
     x = zlib.crc32(key)
@@ -37,46 +42,85 @@ def token_of(key):
     return x ^ x >> 16
 
 
+class Reader(io.BytesIO):
+    """Takes the fields of a table from the front of its bytes."""
+
+    entries = 0
+
+    def take(self, size):
+        part = self.read(size)
+        require(len(part) == size, "it ends too early")
+        return part
+
+    def number(self, size):
+        return int.from_bytes(self.take(size), "big")
+
+    def text(self):
+        return self.take(self.number(1)).decode(errors="surrogateescape")
+
+    def each_entry(self, count_size):
+        count = self.number(count_size)
+        self.entries += count
+        require(self.entries <= ENTRIES_MAX, f"it has more than {ENTRIES_MAX} services and sharers")
+        return range(count)
+
+    def member(self):
+        return Member(self.text(), self.text(), self.text(), dict((self.text(), self.text()) for _ in self.each_entry(1)))
+
+
+def require(holds, otherwise):
+    if not holds:
+        raise ValueError("the table is refused: " + otherwise)
+
+
 class Table:
-    """One immutable table. Raises ValueError if the bytes are malformed or truncated."""
+    """One immutable table, from a whole one or from the changes to `base`. Raises ValueError for malformed bytes."""
 
-    def __init__(self, data):
-        if len(data) < 8 or data[:4] != b"LRT1" or data[-4:] != struct.pack(">I", zlib.crc32(data[:-4])):
-            raise ValueError("the table is truncated, damaged or of another format")
-        source = io.BytesIO(data[4:-4])
+    def __init__(self, data, base=None):
+        require(len(data) >= 8 and data[:4] == b"LRT1", 'it does not begin with "LRT1"')
+        require(data[-4:] == struct.pack(">I", zlib.crc32(data[:-4])), "its checksum is wrong, so it is truncated or damaged")
+        source = Reader(data[4:-4])
+        self.tag, self.fingerprint = source.take(8).hex(), source.take(8).hex()
+        flags, self.bits = source.number(1), source.number(1)
+        require(int(self.tag, 16) != 0 and flags <= 3 and 1 <= self.bits <= 22,
+                "its tag, its flags or its number of segments is out of range")
+        self.minority = bool(flags & 1)
+        self.members = [source.member() for _ in range(source.number(2))]
+        self._names = [each.name.encode(errors="surrogateescape") for each in self.members]
+        require(all(first < second for first, second in zip([b""] + self._names, self._names)), "its members are not sorted by name")
+        self._shared = dict(self._read_shared_segment(source) for _ in range(source.number(4)))
+        self._owners = self._read_changes(source, base) if flags & 2 else self._read_owners(source)
+        require(not source.read(1), "it has bytes after its end")
+        require(max(self._owners) <= len(self.members), "a segment is owned by a member that does not exist")
 
-        def take(size):
-            part = source.read(size)
-            if len(part) != size:
-                raise ValueError("the table ends too early")
-            return part
+    def _read_shared_segment(self, source):
+        segment, sharers = source.number(4), [source.number(2) for _ in source.each_entry(2)]
+        require(segment >> self.bits == 0 and len(sharers) >= 2 and 1 <= min(sharers) and max(sharers) <= len(self.members),
+                "a shared segment or one of its members does not exist")
+        return segment, sharers
 
-        def number(size):
-            return int.from_bytes(take(size), "big")
+    def _read_owners(self, source):
+        if len(self.members) <= 255:
+            return source.take(1 << self.bits)
+        owners = array.array("H", source.take(2 << self.bits))
+        if sys.byteorder == "little":
+            owners.byteswap()
+        return owners
 
-        def text():
-            return take(number(1)).decode(errors="surrogateescape")
+    def _read_changes(self, source, base):
+        require(base and source.take(8).hex() == base.tag and self.bits == base.bits, "it holds the changes to another table than ours")
+        # A segment that is not listed keeps its owner, whose number may have changed.
+        numbers = {name: number for number, name in enumerate(self._names, 1)}
+        renumbered = [0] + [numbers.get(name, 0) for name in base._names]
+        owners = array.array("H", map(renumbered.__getitem__, base._owners))
+        for segment, owner in struct.iter_unpack(">IH", source.take(6 * source.number(4))):
+            require(segment < len(owners), "it names a segment that does not exist")
+            owners[segment] = owner
+        return owners
 
-        def member():
-            return Member(text(), text(), text(), dict((text(), text()) for _ in range(number(1))))
-
-        self.tag, self.fingerprint, flags, self.bits = take(8).hex(), take(8).hex(), number(1), number(1)
-        if int(self.tag, 16) == 0 or flags > 1 or not 1 <= self.bits <= 22:
-            raise ValueError("the table's tag, its flags or its number of segments are out of range")
-        self.alone = flags == 1
-        self.members = [member() for _ in range(number(2))]
-        names = [each.name.encode(errors="surrogateescape") for each in self.members]
-        if any(first >= second for first, second in zip([b""] + names, names)):
-            raise ValueError("the table's members are not sorted by name")
-        self._shared = dict((number(4), [number(2) for _ in range(number(2))]) for _ in range(number(4)))
-        count = 1 << self.bits
-        self._owners = struct.unpack(f">{count}H", take(2 * count)) if len(self.members) > 255 else take(count)
-        if source.read(1):
-            raise ValueError("the table has bytes after its end")
-        if max(self._owners) > len(self.members) or any(
-                segment >= count or len(numbers) < 2 or min(numbers) < 1 or max(numbers) > len(self.members)
-                for segment, numbers in self._shared.items()):
-            raise ValueError("the table names a segment or a member that does not exist")
+    def is_smaller_than(self, other):
+        """Of two sides of a partition, the one with more members is the larger, or else the one with the first name."""
+        return (len(self.members), other._names[:1]) < (len(other.members), self._names[:1])
 
     def owner(self, key):
         """The owner of a key (bytes), or None."""
@@ -116,7 +160,7 @@ class RingClient:
     """Keeps `table` current on a background thread. It is None until the first table has come.
 
     `members` are control addresses, as HOST:PORT. The other arguments mean what they do in
-    <lifering/ring_client.hpp>; times are in seconds. Raises ValueError for a malformed address.
+    <lifering/ring_client.hpp>; times are in seconds. Raises ValueError for a malformed address or token.
     """
 
     def __init__(self, members, token="", ring="", cluster="", heartbeat=5, timeout=2):
@@ -125,9 +169,15 @@ class RingClient:
         self._members = list(members)
         for address in self._members:
             if not re.fullmatch(r"([\w.-]+|\[[\w:.%]+\]):\d{1,5}", address) or not 0 < int(address.rpartition(":")[2]) < 65536:
-                raise ValueError(f"{address!r} is no control address; write HOST:PORT")
-        self._headers = {"Authorization": "Bearer " + token} if token else {}
-        self._query = {"format": 1, "ring": ring, "cluster": cluster, "timeout_ms": int(heartbeat * 1000)}
+                shown = re.sub(r"(?s).*@", "...@", address)  # A URL may have a token before its @.
+                raise ValueError(f"{shown!r} is no control address; write HOST:PORT")
+        if not self._members:
+            raise ValueError("members is empty; give the control address of a member")
+        if not re.fullmatch(r"[!-~]*", token):
+            raise ValueError("the token may have only visible ASCII characters, and no line break")
+        self._token = token
+        self._query = {"format": 1, "changes": 1, "ring": ring, "cluster": cluster}
+        self._latest = None  # The table that we have received last. It is `table`, unless it is a minority's.
         self._heartbeat, self._timeout = heartbeat, timeout
         self._confirmed_at = -math.inf
         self._has_table, self._closed = threading.Event(), threading.Event()
@@ -146,45 +196,71 @@ class RingClient:
         self._closed.set()
 
     def _run(self):
+        """A member that is alone or in a minority may be cut off. So its table is accepted only at the end of a round
+        in which no member has answered for a majority."""
         while not self._closed.is_set():
-            has_followed, from_lone_member = False, None
+            next_round = time.monotonic() + 0.5
+            self._has_followed, self._best_minority = False, None
             for address in self._members:
-                while (table := self._ask(address)) and not table.alone:
-                    self._accept(table)
-                    has_followed = True
-                from_lone_member = from_lone_member or table
-            # A member that is alone may be cut off, so it is believed only if no other one answers.
-            if not has_followed and from_lone_member:
-                self._accept(from_lone_member)
-            elif not has_followed:
-                self._closed.wait(0.5)
+                self._follow(address)
+            if self._best_minority and not self._has_followed:
+                self._accept(self._best_minority)
+            self._closed.wait(next_round - time.monotonic())
+
+    def _follow(self, address):
+        """Follows an address for as long as it answers for the majority. It may lead to many members, so a minority's
+        answer is a reason to ask there again."""
+        doubts = 0
+        # The pause keeps a faulty server from making us spin.
+        while doubts * len(self._members) < MINORITY_ANSWERS and not self._closed.wait(0.02):
+            best = self._best_minority
+            table, has_answered = self._ask(address, self._heartbeat if self._latest is self.table and not best else 0)
+            if table and not table.minority:
+                self._accept(table)
+                self._has_followed, self._best_minority, doubts = True, None, 0
+                continue
+            if not table and not (has_answered and doubts):
+                return
+            if table and not (best and table.is_smaller_than(best)):
+                self._best_minority = table
+            doubts += 1
 
     def _accept(self, table):
-        self.table, self._confirmed_at, self.last_error = table, time.monotonic(), None
+        self.table = self._latest = table
+        self._confirmed_at, self.last_error = time.monotonic(), None
         self._has_table.set()
 
-    def _ask(self, address):
-        """Waits for the member's next table, or its confirmation of ours. Returns None on an error."""
-        if self._closed.wait(0.02):  # The pause keeps a faulty server from making us spin.
-            return None
-        query = urllib.parse.urlencode({**self._query, "after": self.table.tag if self.table else ""})
-        connection = http.client.HTTPConnection(address, timeout=self._timeout)
+    def _ask(self, address, wait):
+        """Returns the member's table, or None after an error; and whether it has answered at all."""
+        status = None
         try:
+            status, body = self._exchange(address, wait)
+            if status == 200:
+                self._latest = Table(body, self._latest)
+            elif status != 204 or not self._latest:
+                raise ValueError(f"status {status} {body[:4096].decode(errors='replace')}")
+            return self._latest, True
+        except Exception as error:  # http.client raises many kinds for hostile bytes, and none may end our thread.
+            message = ("the answer is not HTTP" if type(error) is http.client.BadStatusLine else str(error)) or repr(error)
+            # A server may repeat our request in its answer.
+            message = message.replace(self._token, "[token]") if self._token else message
+            self.last_error = f"no table from {address}: " + re.sub(r"[^ -~]", "?", message[:300].strip())
+            return None, status is not None
+
+    def _exchange(self, address, wait):
+        after = self._latest.tag if self._latest else ""
+        query = urllib.parse.urlencode({**self._query, "after": after, "timeout_ms": int(wait * 1000)})
+        headers = {"Authorization": "Bearer " + self._token} if self._token else {}
+        with contextlib.closing(http.client.HTTPConnection(address, timeout=self._timeout)) as connection:
             connection.connect()
-            with time_limit(connection.sock, self._heartbeat + self._timeout):
-                connection.request("GET", "/ring/table?" + query, headers=self._headers)
-                response = connection.getresponse()
-                body = response.read(64 << 20)
-            if response.status == 204 and self.table:
-                return self.table
-            if response.status != 200:
-                raise ValueError(f"status {response.status} {body[:300].decode(errors='replace').strip()}")
-            return Table(body)
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            self.last_error = f"no table from {address}: {error}"
-            return None
-        finally:
-            connection.close()
+            with time_limit(connection.sock, wait + self._timeout):
+                connection.request("GET", "/ring/table?" + query, headers=headers)
+                response, body = connection.getresponse(), bytearray()
+                while part := response.read1(1 << 16):
+                    body += part
+                    if len(body) > BODY_BYTES_MAX:
+                        raise ValueError("the answer is larger than 16 MiB")
+        return response.status, bytes(body)
 
 
 def main():
@@ -193,7 +269,7 @@ def main():
     parser.add_argument("--ring", default="", help="a named ring instead of the members' default")
     given = parser.parse_args()
     try:
-        client = RingClient(given.members, os.environ.get("LIFERING_CONTROL_TOKEN", ""), given.ring)
+        client = RingClient(given.members, os.environ.get("LIFERING_READ_TOKEN", "").strip(), given.ring)
         client.wait_for_table(10)
     except (TimeoutError, ValueError) as error:
         sys.exit(str(error))

@@ -11,7 +11,8 @@
 //
 // The client downloads the finished table of owners from the control address of a member, and keeps
 // one HTTP request open to learn of each change. If that member fails, the client turns to the
-// next. If none answers, it keeps its last table, and age() grows.
+// next. If none answers, it keeps its last table, and age() grows. In a partition it uses the table
+// of the largest side that it can reach.
 //
 // The cluster must use the placement `slots` without a custom hash, which is the default. The table
 // has owners, but no replicas. It is a little behind the member's own ring, so your service must
@@ -91,7 +92,8 @@ struct LIFERING_API ring_client_options {
   /// addresses. They are tried in this order, so shuffle the list to spread many clients.
   std::vector<std::string> members{};
 
-  /// The members' `options::control_read_token`. It travels unencrypted.
+  /// The members' `options::control_read_token`. It travels unencrypted. The table is not
+  /// authenticated: whoever answers at these addresses decides where your requests go.
   std::string token{};
 
   /// The service whose named ring to follow. Empty: the ring by which the members place their keys.

@@ -16,7 +16,7 @@ namespace {
 using std::chrono::steady_clock;
 
 /// The owners of the largest table take 8 MiB. The rest is room for its members.
-constexpr std::size_t response_bytes_max = 64 << 20;
+constexpr std::size_t response_bytes_max = 16 << 20;
 
 /// Waits until the socket is ready for `events`. Throws errc::timed_out or errc::canceled.
 void await(int socket, short events, steady_clock::time_point deadline, int cancel) {
@@ -58,10 +58,21 @@ std::string exchange(const http_server& server, const http_request& request) {
     if (size == 0) return response;
     response.append(part, static_cast<std::size_t>(size));
   }
-  throw std::system_error(errc::not_a_member, "the answer is larger than 64 MiB");
+  throw std::system_error(errc::not_a_member, "the answer is larger than 16 MiB");
 }
 
 }  // namespace
+
+std::string first_line(std::string_view text, std::string_view token) {
+  constexpr std::size_t line_max = 300;
+  std::string line;
+  while (!text.empty() && text.front() != '\n' && line.size() < line_max) {
+    const bool is_token = !token.empty() && text.starts_with(token);
+    line += is_token ? "[token]" : text.substr(0, 1);
+    text.remove_prefix(is_token ? token.size() : 1);
+  }
+  return line;
+}
 
 result<http_response> http_get(const http_server& server, const http_request& request) try {
   constexpr std::string_view version = "HTTP/1.x ";
@@ -70,8 +81,10 @@ result<http_response> http_get(const http_server& server, const http_request& re
   const std::string_view text = response.body;
   const auto end = text.find(end_of_headers);
   if (end == text.npos || end < version.size() || !text.starts_with("HTTP/1.") ||
-      !base::parse_number(text.substr(version.size(), 3), response.status))
-    return {{errc::not_a_member, "the answer is cut short or not HTTP: " + base::quoted(text)}};
+      !base::parse_number(text.substr(version.size(), 3), response.status)) {
+    return {{errc::not_a_member, "the answer is cut short or not HTTP: " +
+                                     base::quoted_start(first_line(text, request.token))}};
+  }
   response.body.erase(0, end + end_of_headers.size());
   return {{}, std::move(response)};
 } catch (const std::system_error& error) {

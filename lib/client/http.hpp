@@ -6,6 +6,7 @@
 #include <lifering/endpoint.hpp>
 #include <lifering/error.hpp>
 #include <string>
+#include <string_view>
 #include <variant>
 
 namespace lifering::client_detail {
@@ -25,6 +26,10 @@ struct http_response {
   int status = 0;
   std::string body{};
 };
+
+/// The beginning of what a server has sent, for an error message. A server may repeat our request,
+/// so the token is blanked out.
+std::string first_line(std::string_view text, std::string_view token);
 
 /// Blocks until the response is complete. Errors: unreachable, timed_out, canceled, and
 /// not_a_member if the response is not HTTP or is larger than any table.

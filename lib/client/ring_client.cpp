@@ -9,10 +9,11 @@
 #include <lifering/hash.hpp>
 #include <lifering/ring_client.hpp>
 #include <map>
-#include <mutex>
 #include <thread>
 
 #include "base/descriptor.hpp"
+#include "base/mutex.hpp"
+#include "base/option_checks.hpp"
 #include "base/socket_address.hpp"
 #include "base/text.hpp"
 #include "base/thread.hpp"
@@ -31,8 +32,10 @@ using std::chrono::steady_clock;
 
 /// The least time between two requests, so that a faulty server can't make the client spin.
 constexpr milliseconds request_interval = 20ms;
-/// The pause after all members were tried in vain.
-constexpr milliseconds retry_interval = 500ms;
+/// The least time between two rounds through all members.
+constexpr milliseconds round_interval = 500ms;
+/// After so many answers from a minority, we believe that no larger side can be reached.
+constexpr std::size_t minority_answers = 16;
 
 bool is_control_address(const std::string& address) {
   if (base::is_socket_path(address)) return address.size() <= base::socket_address::path_max;
@@ -53,6 +56,13 @@ std::string percent_encoded(std::string_view text) {
 
 std::uint32_t segment_of(const table& in, std::string_view key) noexcept {
   return mix32(crc32(key)) >> (32 - in.bits);
+}
+
+/// Of two sides, the one with more members is the larger, or else the one with the first name.
+bool is_smaller(const table& side, const table& other) {
+  if (side.members.size() != other.members.size())
+    return side.members.size() < other.members.size();
+  return !side.members.empty() && side.members[0].name > other.members[0].name;
 }
 
 }  // namespace
@@ -76,20 +86,27 @@ class follower {
   ring_detail::publication<table> published{std::make_shared<table>()};
   const ring_client_options options;
   std::atomic<steady_clock::time_point> confirmed_at{never};
-  std::mutex mutex;  ///< Guards `last_error`, and is held when `confirmed_at` changes.
+  base::mutex mutex;  ///< Is also held when `confirmed_at` changes.
   std::condition_variable confirmed;
-  result<> last_error;
+  result<> last_error LIFERING_GUARDED_BY(mutex);
 
  private:
   struct answer {
     std::shared_ptr<const table> current{};  ///< The member's table, or null after an error.
+    bool has_status = false;                 ///< Whether the server has answered at all.
     steady_clock::time_point time = steady_clock::now();
   };
 
+  /// What one pass through all members has found.
+  struct round {
+    bool has_followed = false;  ///< Whether any has answered for the majority.
+    answer best_minority{};     ///< Since the last such answer.
+  };
+
   void run();
-  bool try_all_members();
+  void follow(const http_server& server, std::size_t servers, round& so_far);
   std::vector<http_server> resolve(const std::string& address);
-  answer ask(const http_server& server);
+  answer ask(const http_server& server, milliseconds wait);
   void accept(const answer& given);
   answer fail(const std::string& address, const result<>& error);
 
@@ -101,37 +118,48 @@ class follower {
 
   const base::descriptor stop_{::eventfd(0, EFD_CLOEXEC)};  ///< Readable once we are to stop.
   steady_clock::time_point asked_at_ = steady_clock::now() - request_interval;
+  /// The table that we have received last. It is the published one, unless it is a minority's.
+  std::shared_ptr<const table> latest_ = published.latest();
   std::function<void()> announce_;
   std::map<std::string, net::name_lookup> lookups_;  ///< By the text of the address.
   std::jthread thread_;
 };
 
+/// A member that is alone or in a minority may be all that is left of the cluster. But it may also
+/// have just restarted or be cut off, and then gives all keys to its own side. So its table is
+/// accepted only at the end of a round in which no member has answered for a majority.
 void follower::run() {
-  while (pause(try_all_members() ? 0ms : retry_interval)) {
-  }
+  steady_clock::time_point next_round;
+  do {
+    next_round = steady_clock::now() + round_interval;
+    round found;
+    for (const auto& address : options.members) {
+      const auto servers = resolve(address);
+      for (const auto& server : servers)
+        follow(server, options.members.size() * servers.size(), found);
+    }
+    if (!found.has_followed && found.best_minority.current && pause(0ms))
+      accept(found.best_minority);
+  } while (pause(std::chrono::ceil<milliseconds>(next_round - steady_clock::now())));
 }
 
-/// Goes through the members once, and follows each for as long as it has peers and answers. Returns
-/// whether any table was accepted.
-///
-/// A member that is alone may have just restarted, or be cut off from the others, and would then
-/// claim all keys for itself. So its table is accepted only if no other member has offered one.
-bool follower::try_all_members() {
-  bool has_followed = false;
-  answer from_lone_member;
-  for (const auto& address : options.members) {
-    for (const auto& server : resolve(address)) {
-      answer last;
-      while ((last = ask(server)).current && !last.current->alone) {
-        accept(last);
-        has_followed = true;
-      }
-      if (!from_lone_member.current) from_lone_member = last;
+/// Follows one of about `servers` for as long as it answers for the majority. Its address may lead
+/// to many members, so a minority's answer is a reason to ask there again.
+void follower::follow(const http_server& server, std::size_t servers, round& so_far) {
+  for (std::size_t doubts = 0; doubts * servers < minority_answers;) {
+    const auto& best = so_far.best_minority.current;
+    const bool is_current = latest_->tag == published.latest()->tag && !best;
+    const answer got = ask(server, is_current ? options.heartbeat : 0ms);
+    if (got.current && !got.current->minority) {
+      accept(got);
+      so_far = {.has_followed = true};
+      doubts = 0;
+      continue;
     }
+    if (!got.current && !(got.has_status && doubts > 0)) return;
+    if (got.current && !(best && is_smaller(*got.current, *best))) so_far.best_minority = got;
+    ++doubts;
   }
-  if (has_followed || !from_lone_member.current || !pause(0ms)) return has_followed;
-  accept(from_lone_member);
-  return true;
 }
 
 std::vector<http_server> follower::resolve(const std::string& address) {
@@ -151,40 +179,42 @@ std::vector<http_server> follower::resolve(const std::string& address) {
   return {found->addresses.begin(), found->addresses.end()};
 }
 
-/// Waits until the member has another table than ours, or until it confirms ours.
-follower::answer follower::ask(const http_server& server) {
+/// Waits until the member has another table than our latest, or confirms that one after `wait`.
+follower::answer follower::ask(const http_server& server, milliseconds wait) {
   if (!pause(std::chrono::ceil<milliseconds>(asked_at_ + request_interval - steady_clock::now())))
     return {};
   asked_at_ = steady_clock::now();
-  const auto held = published.latest();
   char tag[17];
-  std::snprintf(tag, sizeof tag, "%016" PRIx64, held->tag);
+  std::snprintf(tag, sizeof tag, "%016" PRIx64, latest_->tag);
   const auto target = "/ring/table?format=1&changes=1&after=" + std::string(tag) +
-                      "&timeout_ms=" + std::to_string(options.heartbeat.count()) +
+                      "&timeout_ms=" + std::to_string(wait.count()) +
                       "&ring=" + percent_encoded(options.ring) +
                       "&cluster=" + percent_encoded(options.cluster);
-  const auto got = http_get(server, {target, options.token, options.timeout,
-                                     options.heartbeat + options.timeout, stop_.get()});
+  const auto got = http_get(
+      server, {target, options.token, options.timeout, wait + options.timeout, stop_.get()});
   const auto* path = std::get_if<std::string>(&server);
   const auto address = path ? *path : std::get<endpoint>(server).to_string();
   if (!got) return fail(address, got);
   const auto& [status, body] = got.value;
-  if (status == 204 && held->tag != 0) return {held};
+  if (status == 204 && latest_->tag != 0) return {latest_, true};
   if (status != 200) {
     const auto code = status >= 500 ? errc::busy : errc::invalid_option;
-    const auto reason = base::in_one_line(body.substr(0, std::min<size_t>(body.find('\n'), 300)));
-    return fail(address, {code, "status " + std::to_string(status) + ' ' + reason});
+    const auto reason = base::in_one_line(first_line(body, options.token));
+    fail(address, {code, "status " + std::to_string(status) + ' ' + reason});
+    return {.has_status = true};
   }
-  auto parsed = parse_table(body, *held);
+  auto parsed = parse_table(body, *latest_);
   if (!parsed) return fail(address, parsed);
-  return {std::make_shared<table>(std::move(parsed.value))};
+  latest_ = std::make_shared<table>(std::move(parsed.value));
+  return {latest_, true};
 }
 
 void follower::accept(const answer& given) {
   const bool is_new = given.current->tag != published.latest()->tag;
   if (is_new) published.publish(given.current);
+  latest_ = published.latest();
   {
-    const std::lock_guard lock(mutex);
+    const base::unique_lock lock(mutex);
     confirmed_at = given.time;
     last_error = {};
     confirmed.notify_all();
@@ -193,7 +223,7 @@ void follower::accept(const answer& given) {
 }
 
 follower::answer follower::fail(const std::string& address, const result<>& error) {
-  const std::lock_guard lock(mutex);
+  const base::unique_lock lock(mutex);
   last_error = {error.error, "no table from " + address + ": " + error.message};
   return {};
 }
@@ -226,21 +256,24 @@ std::uint64_t table_view::fingerprint() const noexcept {
 }
 
 std::optional<problem> ring_client_options::validate() const {
-  const auto invalid = [](std::string text) { return problem{errc::invalid_option, text}; };
-  if (members.empty()) return invalid("members is empty; give the control address of a member");
+  using namespace std::chrono_literals;
+  base::option_checks check;
+  check.require(!members.empty(), errc::invalid_option,
+                [] { return "members is empty; give the control address of a member"; });
   for (const auto& address : members) {
-    if (client_detail::is_control_address(address)) continue;
-    return problem{errc::invalid_address,
-                   base::quoted(address) +
-                       " is no control address; write HOST:PORT, srv:NAME or a socket's path"};
+    check.require(client_detail::is_control_address(address), errc::invalid_address, [&] {
+      // A URL may have a token before its @.
+      const auto at = address.rfind('@');
+      return base::quoted(at == address.npos ? address : "..." + address.substr(at)) +
+             " is no control address; write HOST:PORT, srv:NAME or a socket's path";
+    });
   }
-  if (std::ranges::any_of(token, [](char c) { return c < '!' || c > '~'; }))
-    return invalid("the token may have only visible ASCII characters, and no line break");
-  if (heartbeat.count() < 100 || heartbeat.count() > 30'000)
-    return invalid("heartbeat is " + std::to_string(heartbeat.count()) + " ms; use 100 to 30000");
-  if (timeout.count() < 100 || timeout.count() > 600'000)
-    return invalid("timeout is " + std::to_string(timeout.count()) + " ms; use 100 to 600000");
-  return std::nullopt;
+  check.require(
+      std::ranges::all_of(token, [](char c) { return c >= '!' && c <= '~'; }), errc::invalid_option,
+      [] { return "the token may have only visible ASCII characters, and no line break"; });
+  check.range("heartbeat", heartbeat, 100ms, 30s);
+  check.range("timeout", timeout, 100ms, 10min);
+  return check.result();
 }
 
 ring_client::ring_client(ring_client_options options)
@@ -262,7 +295,7 @@ table_view ring_client::ring() const noexcept {
 
 result<> ring_client::wait_for_table(milliseconds timeout) const {
   constexpr milliseconds timeout_max = std::chrono::years(1);  // More could overflow the clock.
-  std::unique_lock lock(follower_->mutex);
+  base::unique_lock lock(follower_->mutex);
   const auto has_table = [this] { return age() != milliseconds::max(); };
   if (follower_->confirmed.wait_for(lock, std::min(timeout, timeout_max), has_table)) return {};
   if (!follower_->last_error) return follower_->last_error;
@@ -276,7 +309,7 @@ milliseconds ring_client::age() const noexcept {
 }
 
 result<> ring_client::last_error() const {
-  const std::lock_guard lock(follower_->mutex);
+  const base::unique_lock lock(follower_->mutex);
   return follower_->last_error;
 }
 

@@ -7,9 +7,11 @@
 namespace lifering::client_detail {
 namespace {
 
-constexpr std::uint8_t flag_alone = 1;
+constexpr std::uint8_t flag_minority = 1;
 constexpr std::uint8_t flag_changes = 2;
 constexpr unsigned bits_max = 22;
+/// The most further services and sharers in a table. In memory each takes 30 times its least size.
+constexpr std::size_t entries_max = 1 << 18;
 
 void require(bool holds, const char* otherwise) {
   if (!holds) throw std::invalid_argument(otherwise);
@@ -40,13 +42,19 @@ struct reader {
     return value;
   }
 
+  void count_entry() {
+    require(++entries <= entries_max, "it has more than 262144 services and sharers");
+  }
+
   std::string_view rest;
+  std::size_t entries = 0;
 };
 
 void read_members(reader& in, table& to) {
   for (auto count = in.number<std::uint16_t>(); count > 0; --count) {
     table_member next{in.text(), in.text(), in.text(), {}};
     for (auto services = in.number<std::uint8_t>(); services > 0; --services) {
+      in.count_entry();
       auto name = in.text();
       next.services[std::move(name)] = in.text();
     }
@@ -61,6 +69,7 @@ void read_shared(reader& in, table& to) {
     auto& sharers = to.shared[in.segment(to)];
     require(sharers.empty(), "it lists a shared segment twice");
     for (auto size = in.number<std::uint16_t>(); size > 0; --size) {
+      in.count_entry();
       sharers.push_back(in.number<member_number>());
       require(sharers.back() >= 1 && sharers.back() <= to.members.size(),
               "a segment is shared by a member that does not exist");
@@ -110,9 +119,9 @@ result<table> parse_table(std::string_view bytes, const table& held) try {
   parsed.tag = in.number<std::uint64_t>();
   parsed.fingerprint = in.number<std::uint64_t>();
   const auto flags = in.number<std::uint8_t>();
-  parsed.alone = (flags & flag_alone) != 0;
+  parsed.minority = (flags & flag_minority) != 0;
   parsed.bits = in.number<std::uint8_t>();
-  require(parsed.tag != 0 && flags <= (flag_alone | flag_changes) && parsed.bits >= 1 &&
+  require(parsed.tag != 0 && flags <= (flag_minority | flag_changes) && parsed.bits >= 1 &&
               parsed.bits <= bits_max,
           "its tag, its flags or its number of segments is out of range");
   read_members(in, parsed);

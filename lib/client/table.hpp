@@ -22,11 +22,11 @@ struct table {
   std::map<std::uint32_t, std::vector<member_number>> shared;  ///< By segment; no list is empty.
   std::uint64_t tag = 0;                                       ///< 0 in no table of a member.
   std::uint64_t fingerprint = 0;
-  bool alone = false;  ///< The member that made the table had no peers.
+  bool minority = false;  ///< Its member is alone, or on the smaller side of a partition.
 };
 
 /// Parses a whole table, or the changes to `held`. Any bytes are safe: every number in the result
-/// is in range. Errors: not_a_member.
+/// is in range, and it takes some tens of megabytes at most. Errors: not_a_member.
 result<table> parse_table(std::string_view bytes, const table& held);
 
 }  // namespace lifering::client_detail

@@ -16,7 +16,7 @@
 namespace lifering::control {
 namespace {
 
-constexpr unsigned flag_alone = 1;
+constexpr unsigned flag_minority = 1;
 constexpr unsigned flag_changes = 2;
 constexpr std::size_t table_members_max = 0xffff;
 
@@ -24,6 +24,8 @@ constexpr std::size_t table_members_max = 0xffff;
 constexpr std::size_t followed_rings_max = 64;
 /// A ring that nobody has asked or waited for in this time is no longer followed.
 constexpr std::chrono::seconds followed_time{5};
+/// Members that have failed are published apart from the others, so we look at them this often.
+constexpr std::chrono::milliseconds minority_check_interval{250};
 
 /// Appends a big-endian number of `size` bytes.
 void put(std::string& to, std::uint64_t number, std::size_t size) {
@@ -77,9 +79,9 @@ std::string describe_members(const ring_table& ring, const node_numbers& numbers
 
 /// Hashes all that decides a table. So members with equal views give it the same tag, and a client
 /// that turns to another member downloads nothing.
-std::uint64_t tag_of(std::string bytes, std::uint64_t fingerprint, bool alone) {
+std::uint64_t tag_of(std::string bytes, std::uint64_t fingerprint, bool minority) {
   put(bytes, fingerprint, 8);
-  put(bytes, alone, 1);
+  put(bytes, minority, 1);
   const std::array<unsigned char, crypto_shorthash_KEYBYTES> key{};
   std::array<unsigned char, crypto_shorthash_BYTES> hash{};
   crypto_shorthash(hash.data(), reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(),
@@ -88,6 +90,25 @@ std::uint64_t tag_of(std::string bytes, std::uint64_t fingerprint, bool alone) {
   for (const auto byte : hash)
     tag = tag << 8 | byte;
   return std::max<std::uint64_t>(tag, 1);
+}
+
+/// Whether we have lost touch with the greater part of a ring's members, which may be serving on
+/// the other side of a partition. Of two equal parts, the one with the first name counts as
+/// greater.
+bool is_in_minority(cluster& self, const member_list& members, const std::string& ring) {
+  struct side {
+    std::size_t size = 0;
+    std::string first_name;
+  } ours, lost;
+  const auto count = [&](const member& each, side& in) {
+    if (!each.takes_keys(ring)) return;
+    if (in.size++ == 0 || each.name < in.first_name) in.first_name = each.name;
+  };
+  for (const member& each : members)
+    count(each, each.state == member_state::suspect ? lost : ours);
+  for (const member& each : monitor(self).unreplaced())
+    if (each.state == member_state::failed && members.find(each.name) == nullptr) count(each, lost);
+  return ours.size != lost.size ? ours.size < lost.size : lost.first_name < ours.first_name;
 }
 
 std::shared_ptr<const table_edition> refusal(int status, const std::string& why) {
@@ -156,9 +177,14 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   table_source& latest = exists ? sources_[name] : unoffered_;
   latest.asked_at = std::chrono::steady_clock::now();
   // Lists of members share their elements for as long as nothing has changed.
-  if (latest.edition && latest.ring.fingerprint() == ring.fingerprint() && latest.alone == alone &&
-      std::to_address(latest.members.begin()) == std::to_address(members.begin()))
+  const bool is_unchanged =
+      latest.edition && latest.ring.fingerprint() == ring.fingerprint() &&
+      std::to_address(latest.members.begin()) == std::to_address(members.begin());
+  if (is_unchanged && latest.asked_at < latest.checked_at + minority_check_interval)
     return latest.edition;
+  const bool minority = alone || is_in_minority(cluster_, members, name);
+  latest.checked_at = latest.asked_at;
+  if (is_unchanged && latest.minority == minority) return latest.edition;
   // A ring is published a moment before its members, so the two may not fit each other yet.
   const auto is_listed = [&](const ring_node* node) {
     const member* found = members.find(node->name);
@@ -166,7 +192,7 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   };
   if (!std::ranges::all_of(ring.nodes(), is_listed))
     return latest.edition ? latest.edition : refusal(503, "the ring is changing; try again");
-  table_source next{ring, members, alone, latest.asked_at};
+  table_source next{ring, members, minority, latest.asked_at, latest.checked_at};
   next.encode(latest);
   latest = std::move(next);
   return latest.edition;
@@ -187,7 +213,7 @@ bool table_feed::make_room_for(const std::string& ring) {
 void table_source::encode(const table_source& previous) {
   const node_numbers numbers = number_nodes(ring);
   const auto common = describe_members(ring, numbers, members);
-  table_edition made{.tag = tag_of(common, ring.fingerprint(), alone)};
+  table_edition made{.tag = tag_of(common, ring.fingerprint(), minority)};
   if (previous.edition && previous.edition->tag == made.tag) {
     owners = previous.owners;
     edition = previous.edition;
@@ -197,7 +223,7 @@ void table_source::encode(const table_source& previous) {
     response answer{.content_type = "application/octet-stream", .body = "LRT1"};
     put(answer.body, made.tag, 8);
     put(answer.body, ring.fingerprint(), 8);
-    put(answer.body, flags | (alone ? flag_alone : 0U), 1);
+    put(answer.body, flags | (minority ? flag_minority : 0U), 1);
     answer.body.append(common).append(ending);
     put(answer.body, crc32(answer.body), 4);
     return answer;

@@ -40,9 +40,10 @@ struct table_source {
 
   ring_snapshot ring{};
   member_list members{};
-  bool alone = false;
+  bool minority = false;  ///< This member is alone, or on the smaller side of a partition.
   std::chrono::steady_clock::time_point asked_at{};
-  std::vector<std::uint16_t> owners{};  ///< The owner's number, for each segment.
+  std::chrono::steady_clock::time_point checked_at{};  ///< When `minority` was last computed.
+  std::vector<std::uint16_t> owners{};                 ///< The owner's number, for each segment.
   std::shared_ptr<const table_edition> edition{};
 };
 

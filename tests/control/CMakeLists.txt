@@ -33,7 +33,7 @@ endif()
 if(NOT LIFERING_SANITIZE)
   lifering_add_test(control.python_client
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/ring_client_test.py ${PROJECT_SOURCE_DIR}/examples
-    LABELS process long)
+    LABELS process long WAITS)
   lifering_add_test(control.page
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py $<TARGET_FILE:lifering-agent>
     LABELS process long

@@ -106,15 +106,17 @@ class scripted_server {
   /// `listening` is a non-blocking socket, and must outlive the server.
   explicit scripted_server(int listening) : listening_(listening) {}
 
-  void answer_with(const std::string& bytes) {
+  void answer_with(const std::string& bytes) { answer_in_turn({bytes}); }
+
+  void answer_in_turn(std::vector<std::string> answers) {
     const std::lock_guard lock(mutex_);
-    bytes_ = bytes;
+    answers_ = std::move(answers);
     answered_ = 0;
   }
 
-  /// Waits until the client has dealt with one answer, which its next request shows.
-  bool is_heard() const {
-    return eventually([&] { return answered_ >= 2; });
+  /// Waits until the client has dealt with so many answers, which its next request shows.
+  bool is_heard(std::size_t answers = 1) const {
+    return eventually([&] { return answered_ > answers; });
   }
 
  private:
@@ -126,15 +128,16 @@ class scripted_server {
       char request[4096];
       ::recv(client.get(), request, sizeof request, 0);
       const std::lock_guard lock(mutex_);
-      ::send(client.get(), bytes_.data(), bytes_.size(), MSG_NOSIGNAL);
+      const std::string& bytes = answers_[answered_ % answers_.size()];
+      ::send(client.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL);
       ++answered_;
     }
   }
 
   const int listening_;
   std::mutex mutex_;
-  std::string bytes_;
-  std::atomic<int> answered_ = 0;
+  std::vector<std::string> answers_{""};
+  std::atomic<std::size_t> answered_ = 0;
   std::jthread thread_{[this](const std::stop_token& stop) { serve(stop); }};
 };
 
@@ -386,6 +389,95 @@ TEST_CASE("a client believes a member that is alone only if no other one answers
   all.start(all.options('b'));
   all.start(all.options('c'));
   CHECK(eventually([&] { return client.ring().members().size() == 2; }));
+}
+
+TEST_CASE("both clients turn from the smaller side of a partition to the larger", "[long]") {
+  served_cluster all;
+  for (const char name : std::string("abcde"))
+    all.start(all.options(name));
+  all.await_rings_of(5);
+  const lifering::ring_client client(following("abcde")), of_minority(following("ab"));
+  process python({"/usr/bin/env", "python3", "-B", LIFERING_FOLLOW_RING, LIFERING_EXAMPLES,
+                  read_token, "", control_of('a'), control_of('b'), control_of('c')});
+  REQUIRE(eventually([&] { return client.ring().members().size() == 5; }));
+  all.network.partition({"a", "b"});
+  REQUIRE(eventually([&] {
+    const auto ring = client.ring();
+    return ring.members().size() == 3 && ring.members()[0].name == "c";
+  }));
+  python.write(lifering::control::fingerprint_text(client.ring().fingerprint()) + '\n');
+  CHECK(python.wait_for_line([](auto&) { return true; }, agent_patience));
+  CHECK(eventually([&] { return of_minority.ring().members().size() == 2; }));
+}
+
+TEST_CASE("of two equal sides, only the one with the first name is no minority", "[long]") {
+  served_cluster all;
+  for (const char name : std::string("abcd"))
+    all.start(all.options(name));
+  all.await_rings_of(4);
+  const lifering::control::handler of_b(all.members.at('b')), of_c(all.members.at('c'));
+  all.network.partition({"a", "b"});
+  all.await_rings_of(2);
+  CHECK(eventually([&] {
+    const auto first = parse_table(of_b({"GET", "/ring/table"}).body, {});
+    const auto second = parse_table(of_c({"GET", "/ring/table"}).body, {});
+    return first && second && !first.value.minority && second.value.minority;
+  }));
+}
+
+TEST_CASE("a client behind one address uses a minority's table only after many such answers") {
+  const scratch_folder folder;
+  const lifering::control::listener listener(folder / "s");
+  scripted_server server(listener.socket());
+  const auto majority = specified_tables()[0];
+  auto minority = majority;
+  minority[4] = minority[12] = minority[20] = 1;  // Its tag, its fingerprint and its flag.
+  minority[13] = 0;
+  minority = status_200 + with_right_checksum(minority);
+  std::vector<std::string> answers(8, minority);
+  answers[3] = "HTTP/1.1 503 Isolated\r\n\r\n";
+  answers.back() = status_200 + majority;
+  server.answer_in_turn(answers);
+  std::atomic<int> changes = 0;
+  const lifering::ring_client client(
+      {.members = {folder / "s"}, .timeout = 60s, .on_change = [&](auto&) { ++changes; }});
+  REQUIRE(server.is_heard(25));
+  CHECK(changes == 1);
+  CHECK(client.ring().fingerprint() == 0x0123456789abcdef);
+  server.answer_with(minority);
+  CHECK(eventually([&] { return changes == 2; }));
+}
+
+TEST_CASE("a table that would take hundreds of megabytes in memory is refused") {
+  std::string bytes = specified_tables()[0].substr(0, 22) + std::string{8, 0};  // 2,048 members.
+  for (int member = 1000; member < 3048; ++member) {
+    bytes += '\4' + std::to_string(member) + std::string{0, 0, '\xff'};
+    for (int service = 0; service < 255; ++service)
+      bytes += {1, static_cast<char>(service), 0};
+  }
+  CHECK_THAT(parse_table(with_right_checksum(bytes + std::string(16, 0)), {}).message,
+             Contains("more than 262144 services"));
+}
+
+TEST_CASE("no message of a client shows its token") {
+  const scratch_folder folder;
+  const lifering::control::listener listener(folder / "s");
+  scripted_server server(listener.socket());
+  const std::string padding(GENERATE(0U, 55U, 290U), '.');  // So that the token is cut in two.
+  const std::string header = GENERATE("", "HTTP/1.1 400 Bad\r\n\r\n");
+  server.answer_with(header + padding + read_token);
+  const lifering::ring_client client(
+      {.members = {folder / "s"}, .token = read_token, .timeout = 60s});
+  REQUIRE(eventually([&] { return !client.last_error(); }));
+  CHECK_THAT(client.last_error().message, !Contains("token-"));
+  if (padding.empty()) CHECK_THAT(client.last_error().message, Contains("[token]"));
+
+  server.answer_with("HTTP/1.1 400 Bad\r\n\r\n{\"error\": \"Bearer " + read_token + "\"}");
+  std::ofstream(folder / "token") << read_token;
+  CHECK_THAT(ask_at(folder / "s", {"status", "--control-token-file", folder / "token"}).err,
+             Contains("Bearer [token]"));
+  const lifering::ring_client_options url{.members = {"http://" + read_token + "@host:80"}};
+  CHECK_THAT(url.validate().value().text, !Contains("token-"));
 }
 
 TEST_CASE("a client leaves a member that is cut off, and one that is silent", "[long]") {

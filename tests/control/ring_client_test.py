@@ -1,5 +1,7 @@
 """The Python client against servers that misbehave: ring_client_test.py EXAMPLES"""
 import contextlib
+import itertools
+import pathlib
 import socket
 import sys
 import threading
@@ -8,7 +10,10 @@ import unittest
 import zlib
 
 sys.path.insert(0, sys.argv.pop(1))
-from ring_client import RingClient, Table
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "proxies"))
+import table_server
+from proxies import TOKEN, eventually
+from ring_client import RingClient, Table, token_of
 
 HEADER = b"HTTP/1.0 200 OK\r\n\r\n"
 
@@ -42,6 +47,51 @@ class Client(unittest.TestCase):
             client = RingClient([serve(beginning, True), serve(HEADER + table(), False)], heartbeat=0.1, timeout=0.3)
             client.wait_for_table(60)
             client.close()
+
+    def follow(self, server):
+        client = RingClient([server.address], token=TOKEN, timeout=60)
+        self.addCleanup(client.close)
+        return client
+
+    def test_only_changes_are_fetched_also_around_255_members(self):
+        server = table_server.TableServer(next(table_server.series_of_tables([""])))
+        client = self.follow(server)
+        for server.table in table_server.series_of_tables([""]):
+            eventually(lambda: client.table and client.table.tag == server.table.tag)
+            for key in (b"%d" % number for number in range(3000)):
+                self.assertEqual(client.table.owner(key).name, server.table.owners[token_of(key) >> 22])
+        self.assertEqual(server.whole_tables, 1)
+
+    def test_no_answer_ends_the_thread_or_puts_the_token_into_a_message(self):
+        server = table_server.TableServer(table_server.Table({"a": ""}, ["a", "a"]))
+        client = self.follow(server)
+        client.wait_for_table(60)
+        many_services = b"".join(b"\4%d\0\0\xff" % number + bytes(510) for number in range(1000, 3048))
+        more = {"more than 262144 services": HEADER + table_server.sealed(table()[:22] + b"\x08\0" + many_services + bytes(8)),
+                "": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n-" + b"f" * 20 + b"\r\n"}
+        answers = {**table_server.hostile_answers(), **{part: lambda _, answer=answer: answer for part, answer in more.items()}}
+        for part, server.answer in answers.items():
+            before = client.last_error
+            eventually(lambda: client.last_error != before and part in client.last_error, lambda: client.last_error)
+            self.assertNotIn(TOKEN[:8], client.last_error)
+        server.answer = server.answer_as_member
+        eventually(lambda: client.last_error is None)
+        for wrong in ({"members": ["a:1"], "token": TOKEN + "\n"}, {"members": [f"http://{TOKEN}@a:1"]}):
+            with self.assertRaises(ValueError) as raised:
+                RingClient(**wrong)
+            self.assertNotIn(TOKEN[:8], str(raised.exception))
+
+    def test_a_minority_is_believed_only_if_no_larger_side_answers(self):
+        large, medium, small = (table_server.Table(dict.fromkeys(names, ""), ["a", "a"], minority=len(names) < 4)
+                                for names in ("abcd", "abc", "ab"))
+        server, sides = table_server.TableServer(), itertools.cycle([small] * 5 + [large])
+        server.answer = lambda request: server.answer_as_member(request, next(sides))
+        client = self.follow(server)
+        for expected in (large, medium):
+            eventually(lambda: client.table and client.table.tag == expected.tag)
+            enough = server.requests + 40
+            eventually(lambda: self.assertEqual(client.table.tag, expected.tag) or server.requests >= enough)
+            sides = itertools.cycle([small, medium, small])
 
     def test_a_malformed_address_is_refused_at_once(self):
         for address in ("127.0.0.1:79x47", "host", "host:0", "host:65536", "a b:1", "http://host:1", "::1:80"):

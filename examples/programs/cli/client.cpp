@@ -103,6 +103,9 @@ std::string client::send(const char* method, const std::string& target,
   if (!result)
     throw failure(exit_try_again, "nothing listens at " + address_ + "; is the member running?");
   if (result->status == 200) return body;
+  // Whatever answers there may repeat our request, and our message must not show the token.
+  for (std::size_t at = 0; !token_.empty() && (at = body.find(token_, at)) != body.npos; at += 7)
+    body.replace(at, token_.size(), "[token]");
   if (result->status == 401) {
     throw failure(exit_failed, address_ +
                                    (token_.empty() ? " wants a token" : " has another token") +

@@ -1,0 +1,106 @@
+"""Writes ring tables as the guide specifies them, and serves them as a member would, or as none should."""
+import contextlib
+import re
+import socket
+import struct
+import threading
+import time
+import zlib
+
+
+def text(value):
+    return bytes([len(value)]) + value.encode()
+
+
+def sealed(body):
+    return body + struct.pack(">I", zlib.crc32(body))
+
+
+def response(body, status=200):
+    return b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(body)) + body
+
+
+class Table:
+    """`services` are addresses by the members' names, `owners` a name for each segment, and `shared` lists of names."""
+
+    def __init__(self, services, owners, shared={}, minority=False):
+        self.services, self.owners, self.shared, self.minority = services, owners, shared, minority
+        self.numbers = {name: number for number, name in enumerate(sorted(services), 1)}
+        self.tag = "%016x" % zlib.crc32(repr((services, owners, shared, minority)).encode())
+
+    def head(self, flags):
+        parts = [b"LRT1", 2 * bytes.fromhex(self.tag)]
+        parts.append(struct.pack(">BBH", flags + self.minority, len(self.owners).bit_length() - 1, len(self.numbers)))
+        parts += [text(name) + text("") + text(self.services[name]) + b"\0" for name in self.numbers]
+        parts.append(struct.pack(">I", len(self.shared)))
+        parts += [struct.pack(f">IH{len(names)}H", segment, len(names), *map(self.numbers.get, names))
+                  for segment, names in sorted(self.shared.items())]
+        return b"".join(parts)
+
+    def whole(self):
+        kind = "H" if len(self.numbers) > 255 else "B"
+        return sealed(self.head(0) + struct.pack(f">{len(self.owners)}{kind}", *map(self.numbers.get, self.owners)))
+
+    def changes(self, base):
+        moves = [struct.pack(">IH", segment, self.numbers[new])
+                 for segment, (old, new) in enumerate(zip(base.owners, self.owners)) if old != new]
+        return sealed(self.head(2) + bytes.fromhex(base.tag) + struct.pack(">I", len(moves)) + b"".join(moves))
+
+
+def series_of_tables(services):
+    """Tables of which each can follow the one before as changes. They cross 255 members in both directions."""
+    owners = ["1999"] * 1024
+    for size in (3, 254, 256, 300, 255, 4):
+        # New members come first by name, so that all others get new numbers.
+        names = [str(2000 - size + i) for i in range(size)]
+        owners = [old if old in names and segment % 7 != size % 7 else names[segment % size] for segment, old in enumerate(owners)]
+        yield Table({name: services[int(name) % len(services)] for name in names}, owners)
+
+
+def hostile_answers():
+    """Functions that take a request and answer it, by a part of the message that a client should give."""
+    good = Table({"a": "10.0.0.1:80", "b": "10.0.0.2:80"}, ["a", "b"])
+    body = good.whole()[:-4]
+    fixed = {"checksum": response(body[:-1] + b"\1" + good.whole()[-4:]),
+             "does not exist": response(sealed(body[:-1] + b"\3")),
+             "after its end": response(sealed(body + b"\1")),
+             "too early": response(sealed(body[:-1])),
+             "not sorted": response(sealed(body.replace(b"\1a", b"\1c"))),
+             "out of range": response(sealed(body[:21] + b"\37" + body[22:])),
+             "another table": response(good.changes(good)),
+             "larger than 16 MiB": b"HTTP/1.1 200 X\r\nContent-Length: 99999999999\r\n\r\n" + bytes(17 << 20)}
+    return {**{part: lambda request, answer=answer: answer for part, answer in fixed.items()},
+            "not HTTP": lambda request: request[request.index(b"Bearer"):],
+            "Bearer [token]": lambda request: response(request[request.index(b"Bearer"):], 400)}
+
+
+class TableServer:
+    """Answers each request with `answer(request)`. By default that is `table`, after a short wait if the client has it."""
+
+    def __init__(self, table=None, host="127.0.0.1"):
+        self.listener = socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
+        self.address = ("[%s]:%d" if ":" in host else "%s:%d") % self.listener.getsockname()[:2]
+        self.table, self.answer, self.sent_tables = table, self.answer_as_member, {}
+        self.requests = self.whole_tables = 0
+        threading.Thread(target=self.run, daemon=True).start()
+
+    def answer_as_member(self, request, table=None):
+        table, after = table or self.table, re.search(rb"after=(\w*)", request)[1].decode()
+        self.sent_tables[table.tag] = table
+        if after == table.tag:
+            time.sleep(0.02)
+            return b"HTTP/1.1 204 X\r\n\r\n"
+        if b"changes=1" in request and after in self.sent_tables:
+            return response(table.changes(self.sent_tables[after]))
+        self.whole_tables += 1
+        return response(table.whole())
+
+    def run(self):
+        while True:
+            with self.listener.accept()[0] as client, contextlib.suppress(OSError):
+                request = b""
+                while not request.endswith(b"\r\n\r\n") and (more := client.recv(4096)):
+                    request += more
+                if request:
+                    client.sendall(self.answer(request))
+                self.requests += 1
