@@ -17,6 +17,7 @@ test=(catch2 ccache)
 all=(
   chromium clang curl libbenchmark-dev libclang-rt-14-dev prometheus python3 spin
   g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables nginx-light qemu-user
+  libnginx-mod-http-lua wrk
   doxygen doxygen-awesome-css libsqlite3-dev
   libboost-dev libmemcached-tools memcached python3-pymemcache
   libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf

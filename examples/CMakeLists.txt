@@ -6,16 +6,7 @@ if(LIFERING_COMPAT)
   lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat)
 endif()
 
-# Boost.Beast consists of headers only.
-find_package(Boost 1.74 CONFIG QUIET)
-if(Boost_FOUND)
-  lifering_program(tenant_router SOURCES tenant_router.cpp
-    LINKS lifering::balancer $<TARGET_NAME_IF_EXISTS:lifering::control> Boost::headers)
-  # Boost 1.74 doesn't know that clang has standard coroutines.
-  target_compile_definitions(tenant_router PRIVATE BOOST_ASIO_HAS_CO_AWAIT BOOST_ASIO_HAS_STD_COROUTINE)
-else()
-  message(STATUS "tenant_router left out: it needs Boost 1.74 or later")
-endif()
+add_subdirectory(tenant_router)
 
 find_package(nlohmann_json QUIET)
 if(lifering_httplib_FOUND AND nlohmann_json_FOUND)

@@ -3,6 +3,10 @@
 add_subdirectory(common)
 add_subdirectory(agent)
 
+if(LIFERING_INSTALL)
+  install(DIRECTORY ../proxies DESTINATION ${CMAKE_INSTALL_DATADIR}/lifering)
+endif()
+
 if(LIFERING_SHARDS)
   add_subdirectory(cache)
 endif()

@@ -49,6 +49,12 @@ if(TARGET tenant_router AND TARGET PkgConfig::lifering_httplib AND NOT LIFERING_
           $<TARGET_FILE:tenant_router> $<TARGET_FILE:lifering-agent> ${case}
         LABELS process long WAITS)
     endforeach()
+    if(LIFERING_CONTROL AND TARGET lifering-cli)
+      lifering_add_test(tenant_router.balancer_command
+        COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/balancer_command_test.py
+          $<TARGET_FILE:tenant_router> $<TARGET_FILE:lifering-cli> ${PROJECT_SOURCE_DIR}/examples
+        LABELS process long WAITS)
+    endif()
   endif()
 endif()
 

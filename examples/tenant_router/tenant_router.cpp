@@ -10,6 +10,7 @@
 // instances, and shares a tenant that is too large for one among several.
 // Spikes: an instance that is busy and has 1.25 times its share of this router's requests in flight
 // gets no more; they spill over to the next instance in the tenant's preference list.
+// Pins: a pinned tenant never spills over, and gets 502 if its instance is too slow.
 // Failures: if an instance doesn't answer, the cluster is asked to probe it and the request goes to
 // the next. A POST or PATCH that may have arrived is not repeated; it gets 502.
 // Sessions: `X-Session: new` opens one, and the answer has its id in that header. Requests with the
@@ -51,6 +52,7 @@ constexpr const char* usage =
   --timeout MS    router: how long to wait for an instance before trying the next (default 1000)
   --width N       instance: how many instances may share one tenant (default 8)
   --least-load N  instance: requests a second below which it gives no tenant away (default 50)
+  --interval MS   instance: the time between two rounds of the balancer (default 5000)
   --weight W      instance: its capacity relative to the others, such as 0.5 or 2 (default 1)
   --zone NAME     instance: the instances that share a tenant are taken from different zones
   --control ADDR  serve the status page, /metrics and the lifering command at IP:PORT or a path
@@ -69,6 +71,7 @@ struct settings {
   unsigned timeout_ms = 1000;
   unsigned width = 8;
   unsigned least_load = 50;
+  unsigned interval_ms = 5000;
 };
 
 web::tcp::endpoint to_asio(const lifering::endpoint& address) {
@@ -95,9 +98,9 @@ class instance {
  public:
   instance(lifering::cluster& cluster, const settings& given)
       : cluster_(cluster),
-        balancer_(cluster,
-                  {.max_width = given.width, .least_load = static_cast<double>(given.least_load)}) {
-  }
+        balancer_(cluster, {.max_width = given.width,
+                            .least_load = static_cast<double>(given.least_load),
+                            .interval = std::chrono::milliseconds(given.interval_ms)}) {}
 
   awaitable<void> serve(web::client& client, const web::request& request) {
     return client.reply(answer(request));
@@ -233,6 +236,12 @@ class router {
     return targets;
   }
 
+  bool is_pinned(const std::string& tenant) const {
+    const auto ring = cluster_.ring();
+    const lifering::claimed_segment* claim = ring.claim_of(ring.segment(tenant));
+    return claim != nullptr && claim->pinned;
+  }
+
   /// Tries the targets in turn, and passes the first answer on.
   awaitable<void> forward(web::client& client, const web::request& request,
                           std::vector<lifering::member> targets) {
@@ -246,12 +255,15 @@ class router {
       // can't give one tenant's answer to another.
       web::exchange exchange(pool_, target.service + ' ' + std::string(request["X-Tenant"]),
                              timeout_);
+      const auto deadline = steady_clock::now() + timeout_;
       const auto counted = in_flight_.insert(target.name);
       const bool answered = co_await exchange.ask(to_asio(*address), request);
       in_flight_.erase(counted);
       if (answered) co_return co_await exchange.relay_to(client);
       static_cast<void>(lifering::monitor(cluster_).suspect(target.name));  // It may be gone.
       if (exchange.was_sent() && !is_repeatable) break;
+      // A tenant that overloads the instance to which it is pinned must not reach the others.
+      if (steady_clock::now() >= deadline && is_pinned(std::string(request["X-Tenant"]))) break;
     }
     co_await client.reply(text_response(status::bad_gateway, "the instance doesn't answer"));
   }
@@ -312,7 +324,8 @@ void read_option(const std::string& name, const std::string& text, settings& to)
   const std::map<std::string, unsigned*> numbers{{"--busy", &to.busy},
                                                  {"--timeout", &to.timeout_ms},
                                                  {"--width", &to.width},
-                                                 {"--least-load", &to.least_load}};
+                                                 {"--least-load", &to.least_load},
+                                                 {"--interval", &to.interval_ms}};
   if (numbers.contains(name)) {
     unsigned& number = *numbers.at(name);
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);

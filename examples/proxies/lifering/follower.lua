@@ -1,0 +1,209 @@
+-- Keeps a ring table current, by the rules in the guide's page "The ring table". It has all that
+-- does not depend on the proxy. The proxy's own file passes a `host` with these functions:
+--
+--   addresses()                   the control addresses of members, as a list of HOST:PORT
+--   connect(host, port, seconds)  a socket with settimeout(), send(), receive() and close(); or nil
+--                                 and a message
+--   set_timeout(socket, seconds)
+--   download(url, authorization, seconds)
+--                                 optional, for a proxy whose sockets can't read a large body; returns
+--                                 the status and the body
+--   now()                         the time in seconds
+--   crc32(bytes)
+--   use(table)                    is called with each new table
+--   warn(message)
+
+local Table = require("lifering.table")
+
+local HEARTBEAT = 5  -- How long a member may hold a request. All times are in seconds.
+local TIMEOUT = 2  -- For connecting, and for an answer that is due.
+local REQUEST_INTERVAL = 0.02  -- So that a faulty server can't make us spin.
+local ROUND_INTERVAL = 0.5  -- The least time between two rounds through all members.
+local WARNING_INTERVAL = 60
+local MINORITY_ANSWERS = 16  -- After so many, we believe that no larger side can be reached.
+local HEADER_BYTES_MAX, BODY_BYTES_MAX = 4096, 16 * 1024 * 1024
+local SMALL_BODY_BYTES = 8192
+
+local Follower = {}
+Follower.__index = Follower
+
+-- Returns the host and the port of HOST:PORT or [IPV6]:PORT, or else nothing. The brackets stay.
+function Follower.split_address(address)
+  local host, port = address:match("^(%[[%x:.]+%]):(%d+)$")
+  if not host then host, port = address:match("^([%w._-]+):(%d+)$") end
+  if host and tonumber(port) >= 1 and tonumber(port) <= 65535 then return host, tonumber(port) end
+end
+
+-- As split_address(), but only for an IP address. Neither proxy can look a name up for a request.
+function Follower.split_ip_address(address)
+  if address:find("^%[") or address:find("^%d+%.%d+%.%d+%.%d+:") then
+    return Follower.split_address(address)
+  end
+end
+
+-- Makes a text from the network fit for one line of a log.
+function Follower.printable(text)
+  return (text:sub(1, 300):gsub("%s+$", ""):gsub("[^ -~]", "?"))
+end
+
+local function percent_encoded(text)
+  return (text:gsub("%W", function(each) return ("%%%02X"):format(each:byte()) end))
+end
+
+-- `settings` may have `ring`, `cluster` and `token`, which mean what they do for lifering::ring_client.
+-- The fields `table`, `confirmed_at` and `last_error` of the result are for reading.
+function Follower.new(host, settings)
+  local token = (settings.token or os.getenv("LIFERING_READ_TOKEN") or ""):match("^%s*(.-)%s*$")
+  if token:find("[^!-~]") then error("the read token may have only visible ASCII characters", 0) end
+  return setmetatable({
+    host = host,
+    ring = settings.ring ~= "" and settings.ring or nil,
+    token = token,
+    query = "format=1&changes=1&ring=" .. percent_encoded(settings.ring or "") ..
+      "&cluster=" .. percent_encoded(settings.cluster or ""),
+    warned_at = -math.huge,
+  }, Follower)
+end
+
+-- Reads a response, and returns its status, and its body unless that is for host.download().
+-- HAProxy's sockets can't return what has arrived so far, so we ask only for bytes that must come.
+local function read_response(host, socket, deadline)
+  local function read(size)
+    if host.now() >= deadline then error("the answer took too long", 0) end
+    host.set_timeout(socket, deadline - host.now())
+    return socket:receive(size) or error("it is silent or has hung up", 0)
+  end
+
+  local header = read(12)
+  local status = tonumber(header:match("^HTTP/1%.%d (%d%d%d)$") or error("the answer is not HTTP", 0))
+  while header:sub(-4) ~= "\r\n\r\n" do
+    if #header == HEADER_BYTES_MAX then error("the answer's header is too long", 0) end
+    header = header .. read(1)
+  end
+  local left, parts = tonumber(header:lower():match("\ncontent%-length: *(%d+)") or 0), {}
+  if left > BODY_BYTES_MAX then error("the answer is larger than 16 MiB", 0) end
+  if left > SMALL_BODY_BYTES and host.download then return status end
+  while left > 0 do
+    parts[#parts + 1] = read(math.min(left, 4096))
+    left = left - #parts[#parts]
+  end
+  return status, table.concat(parts)
+end
+
+-- Returns the status and the body of the member's answer, which it may hold back for `wait` seconds.
+function Follower:exchange(address, wait)
+  local name, port = Follower.split_address(address)
+  local socket, problem = self.host.connect(name, port, TIMEOUT)
+  if not socket then error(problem, 0) end
+  local target = ("/ring/table?%s&after=%s&timeout_ms="):format(self.query, self.latest and self.latest.tag or "")
+  local authorization = self.token ~= "" and "Bearer " .. self.token or nil
+  -- If sending fails, reading fails too.
+  socket:send(("GET %s%d HTTP/1.0\r\nHost: %s\r\n%s\r\n"):format(
+    target, 1000 * wait, address, authorization and "Authorization: " .. authorization .. "\r\n" or ""))
+  local has_answer, status, body = pcall(read_response, self.host, socket, self.host.now() + wait + TIMEOUT)
+  socket:close()
+  if not has_answer then error(status, 0) end
+  if not body then return self.host.download("http://" .. address .. target .. "0", authorization, TIMEOUT) end
+  return status, body
+end
+
+-- Returns the member's table, or nil after an error; and whether it has answered at all.
+function Follower:ask(address, wait)
+  local has_answer, status, body = pcall(self.exchange, self, address, wait)
+  local is_good, result = false, status
+  if status == 200 then
+    is_good, result = pcall(Table.parse, body, self.ring, self.latest, self.host.crc32)
+  elseif status == 204 and self.latest then
+    is_good, result = true, self.latest
+  elseif has_answer then
+    result = "status " .. status .. " " .. body:sub(1, 4096)
+  end
+  if is_good then
+    self.latest = result
+    return result, true
+  end
+  -- A server may repeat our request in its answer.
+  local message = tostring(result)
+  if self.token ~= "" then message = message:gsub(self.token:gsub("%W", "%%%0"), "[token]") end
+  self.last_error = "no table from " .. address .. ": " .. Follower.printable(message)
+  return nil, has_answer
+end
+
+function Follower:accept(found, time)
+  if not self.table or found.tag ~= self.table.tag then self.host.use(found) end
+  self.table, self.latest, self.confirmed_at, self.last_error = found, found, time, nil
+end
+
+-- Of two sides, the one with more members is the larger, or else the one with the first name.
+local function is_smaller(side, other)
+  if #side.members ~= #other.members or #side.members == 0 then return #side.members < #other.members end
+  return Table.is_before(other.members[1].name, side.members[1].name)
+end
+
+function Follower:end_round(round)
+  if round.best and not round.has_followed then
+    self:accept(round.best, round.best_at)
+  elseif not round.has_followed and self.host.now() >= self.warned_at + WARNING_INTERVAL then
+    self.warned_at = self.host.now()
+    self.host.warn(self.last_error or "no control address of a member is known")
+  end
+  return math.max(REQUEST_INTERVAL, math.min(round.began_at - self.host.now(), 0) + ROUND_INTERVAL)
+end
+
+-- Makes at most one request, and returns the seconds that should pass before the next call. In a
+-- round we go through the members once, and follow each for as long as it answers for the majority.
+function Follower:step()
+  self.round = self.round or { addresses = self.host.addresses(), index = 1, doubts = 0, began_at = self.host.now() }
+  local round = self.round
+  local address = round.addresses[round.index]
+  if not address then
+    self.round = nil
+    return self:end_round(round)
+  end
+
+  local is_current = self.latest == self.table and not round.best
+  local found, has_answered = self:ask(address, is_current and HEARTBEAT or 0)
+  if found and not found.minority then
+    self:accept(found, self.host.now())
+    round.has_followed, round.best, round.doubts = true, nil, 0
+    return REQUEST_INTERVAL
+  end
+  if found and not (round.best and is_smaller(found, round.best)) then
+    round.best, round.best_at = found, self.host.now()
+  end
+  -- One address may lead to many members, so a minority's answer is a reason to ask there again.
+  local is_doubtful = found or (has_answered and round.doubts > 0)
+  round.doubts = round.doubts + 1
+  if not is_doubtful or round.doubts * #round.addresses >= MINORITY_ANSWERS then
+    round.index, round.doubts = round.index + 1, 0
+  end
+  return REQUEST_INTERVAL
+end
+
+-- The operator's view, in Prometheus' text format. `states` has, by the name of each backend, the
+-- fields `table`, `confirmed_at` and `last_error` of its follower, as far as they are known.
+function Follower.metrics(states, now)
+  local lines = {}
+  local function gauge(metric, help, value_of)
+    lines[#lines + 1] = ("# HELP %s %s\n# TYPE %s gauge"):format(metric, help, metric)
+    for name, state in pairs(states) do
+      lines[#lines + 1] = ('%s{backend="%s"} %s'):format(metric, name, value_of(state))
+    end
+  end
+  gauge("lifering_table_age_seconds", "The time since a member last sent or confirmed the table.", function(state)
+    return state.confirmed_at and ("%.1f"):format(math.max(now - state.confirmed_at, 0)) or "+Inf"
+  end)
+  gauge("lifering_table_members", "The members in the table.", function(state)
+    return state.table and #state.table.members or 0
+  end)
+  gauge("lifering_table_minority", "1 if the table is from a member that is alone or in a minority.", function(state)
+    return state.table and state.table.minority and 1 or 0
+  end)
+  for name, state in pairs(states) do
+    if state.table then lines[#lines + 1] = "# " .. name .. ": ring " .. state.table.fingerprint end
+    if state.last_error then lines[#lines + 1] = "# " .. name .. ": " .. state.last_error end
+  end
+  return table.concat(lines, "\n") .. "\n"
+end
+
+return Follower

@@ -1,0 +1,174 @@
+-- Reads a ring table of format 1, which the guide's page "The ring table" specifies.
+--
+-- This runs on HAProxy's Lua 5.3 and on nginx's LuaJIT, so it uses no bitwise operator. Members
+-- are numbered from 1, and segments from 0.
+
+local byte, char, floor = string.byte, string.char, math.floor
+
+local FLAG_MINORITY, FLAG_CHANGES = 1, 2
+local FLAGS_OFFSET = 20
+local SHARERS_MAX = 262144
+
+local Table = {}
+Table.__index = Table
+
+local function expect(holds, otherwise)
+  if not holds then error("the table is refused: " .. otherwise, 0) end
+end
+
+-- Takes fields from the front of a string.
+local Reader = {}
+Reader.__index = Reader
+
+local function reader(bytes)
+  return setmetatable({ bytes = bytes, offset = 0 }, Reader)
+end
+
+function Reader:take(size)
+  expect(self.offset + size <= #self.bytes, "it ends too early")
+  self.offset = self.offset + size
+  return self.bytes:sub(self.offset - size + 1, self.offset)
+end
+
+function Reader:number(size)
+  local bytes, value = self:take(size), 0
+  for i = 1, size do value = 256 * value + byte(bytes, i) end
+  return value
+end
+
+function Reader:text()
+  return self:take(self:number(1))
+end
+
+function Reader:tag()
+  return ("%02x"):rep(8):format(byte(self:take(8), 1, 8))
+end
+
+-- The entry for a member in an array of owners.
+local function owner_bytes(number, size)
+  return size == 1 and char(number) or char(floor(number / 256), number % 256)
+end
+
+-- Compares bytes. Lua's own < would follow the locale.
+function Table.is_before(first, second)
+  for i = 1, math.min(#first, #second) do
+    if byte(first, i) ~= byte(second, i) then return byte(first, i) < byte(second, i) end
+  end
+  return #first < #second
+end
+
+local function read_members(source, ring)
+  local members, previous = {}, ""
+  for number = 1, source:number(2) do
+    local name = source:text()
+    expect(Table.is_before(previous, name), "its members are not sorted by name")
+    source:text()  -- The gossip address.
+    local service = source:text()
+    for _ = 1, source:number(1) do
+      local of, address = source:text(), source:text()
+      if of == ring then service = address end
+    end
+    members[number], previous = { name = name, service = service }, name
+  end
+  return members
+end
+
+local function read_shared(source, new)
+  local shared, total = {}, 0
+  for _ = 1, source:number(4) do
+    local segment, count, sharers = source:number(4), source:number(2), {}
+    total = total + count
+    expect(segment < new.segments, "it names a segment that does not exist")
+    expect(count >= 2 and total <= SHARERS_MAX, "it has too few or too many sharers")
+    for i = 1, count do
+      sharers[i] = source:number(2)
+      expect(new.members[sharers[i]], "a segment is shared by a member that does not exist")
+    end
+    shared[segment] = sharers
+  end
+  return shared
+end
+
+-- The owners of `base`, by the numbers that they have in the new table.
+local function renumbered(base, new)
+  local numbers, replacements, differs = {}, {}, base.owner_size ~= new.owner_size
+  for number, member in ipairs(new.members) do numbers[member.name] = number end
+  for old = 0, #base.members do
+    local now = old > 0 and numbers[base.members[old].name] or 0
+    replacements[owner_bytes(old, base.owner_size)] = owner_bytes(now, new.owner_size)
+    differs = differs or now ~= old
+  end
+  return differs and base.owners:gsub(("."):rep(base.owner_size), replacements) or base.owners
+end
+
+local function read_changes(source, base, new)
+  expect(base and source:tag() == base.tag and base.bits == new.bits,
+    "it holds the changes to another table than ours")
+  local kept, size, parts, next_segment = renumbered(base, new), new.owner_size, {}, 0
+  for i = 1, source:number(4) do
+    local segment, owner = source:number(4), source:number(2)
+    expect(segment >= next_segment and segment < new.segments, "its moves are out of order or range")
+    expect(owner <= #new.members, "a segment is owned by a member that does not exist")
+    parts[i] = kept:sub(next_segment * size + 1, segment * size) .. owner_bytes(owner, size)
+    next_segment = segment + 1
+  end
+  return table.concat(parts) .. kept:sub(next_segment * size + 1)
+end
+
+-- Returns the table that these bytes describe, which lack the checksum. They may be the changes to
+-- the table `base`. Each member's `service` is its address on the ring of that name. Raises an
+-- error if the bytes are malformed.
+function Table.decode(bytes, ring, base)
+  local source, new = reader(bytes), setmetatable({}, Table)
+  expect(source:take(4) == "LRT1", 'it does not begin with "LRT1"')
+  new.tag, new.fingerprint = source:tag(), source:tag()
+  local flags = source:number(1)
+  new.bits = source:number(1)
+  expect(new.tag:find("[^0]") and flags <= FLAG_MINORITY + FLAG_CHANGES and new.bits >= 1 and new.bits <= 22,
+    "its tag, its flags or its number of segments is out of range")
+  new.minority = flags % 2 == FLAG_MINORITY
+  new.segments = floor(2 ^ new.bits)
+  new.members = read_members(source, ring)
+  new.owner_size = #new.members > 255 and 2 or 1
+  new.shared = read_shared(source, new)
+  new.head = bytes:sub(1, FLAGS_OFFSET) .. char(flags % 2) .. bytes:sub(FLAGS_OFFSET + 2, source.offset)
+  if flags >= FLAG_CHANGES then
+    new.owners = read_changes(source, base, new)
+  else
+    new.owners = source:take(new.segments * new.owner_size)
+    local highest = 0
+    for segment = 0, new.segments - 1 do highest = math.max(highest, new:owner(segment)) end
+    expect(highest <= #new.members, "a segment is owned by a member that does not exist")
+  end
+  expect(source.offset == #bytes, "it has bytes after its end")
+  return new
+end
+
+-- As decode(), but for the body of a response, which ends with its checksum.
+function Table.parse(body, ring, base, crc32)
+  local bytes = body:sub(1, -5)
+  expect(#body >= 8 and reader(body:sub(-4)):number(4) == crc32(bytes),
+    "its checksum is wrong, so it is truncated or damaged")
+  return Table.decode(bytes, ring, base)
+end
+
+-- The bytes from which decode() makes this table again, without a base.
+function Table:encode()
+  return self.head .. self.owners
+end
+
+-- The number of the segment's owner, or 0 if it has none.
+function Table:owner(segment)
+  if self.owner_size == 1 then return byte(self.owners, segment + 1) end
+  local high, low = byte(self.owners, 2 * segment + 1, 2 * segment + 2)
+  return 256 * high + low
+end
+
+-- As owner(), but if several members share the segment, it is any one of them.
+function Table:route(segment)
+  local sharers = self.shared[segment]
+  if sharers then return sharers[math.random(#sharers)] end
+  return self:owner(segment)
+end
+
+return Table

@@ -1,0 +1,66 @@
+"""`lifering balancer` and `lifering status` on balanced instances: balancer_command_test.py TENANT_ROUTER LIFERING EXAMPLES"""
+import contextlib
+import http.client
+import os
+import socket
+import subprocess
+import sys
+import time
+
+TENANT_ROUTER, LIFERING, EXAMPLES = sys.argv[1:]
+sys.path.insert(0, EXAMPLES)
+from ring_client import RingClient
+
+# A loopback address of this run alone, so that its fixed ports are free.
+HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
+
+
+def eventually(holds):
+    deadline = time.monotonic() + 120
+    while not holds():
+        assert time.monotonic() < deadline, lifering("status").stdout
+        time.sleep(0.02)
+
+
+def lifering(*words):
+    return subprocess.run([LIFERING, "--at", f"{HOST}:7100", *words], capture_output=True, text=True)
+
+
+def start(number):
+    """Only the first instance has a control address."""
+    instance = stack.enter_context(subprocess.Popen(
+        [TENANT_ROUTER, "instance", f"n{number}", f"{HOST}:{7000 + number}", f"{HOST}:{8000 + number}", f"{HOST}:7000",
+         "--interval", "500", "--least-load", "1", "--width", "1", *["--control", f"{HOST}:7100"] * (number == 0)],
+        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
+    stack.callback(instance.kill)
+    assert instance.stdout.readline() == b"ready\n"
+
+
+def serve_without(blocked):
+    """Sends a request of each of 60 tenants to its owner, unless that is the member whose port is blocked."""
+    for tenant in (f"tenant-{number}" for number in range(60)):
+        if (owner := client.table.owner(tenant.encode())).name != blocked:
+            with contextlib.closing(http.client.HTTPConnection(owner.service)) as connection:
+                connection.request("GET", "/", headers={"X-Tenant": tenant})
+                connection.getresponse().read()
+
+
+with contextlib.ExitStack() as stack:
+    start(0)
+    start(1)
+    assert lifering("balancer", "stop").returncode == 2
+    eventually(lambda: "is paused on all 2 members" in lifering("balancer", "pause").stdout)
+    start(2)
+    eventually(lambda: 'The balancer of "n0", "n1" and "n2" is paused' in lifering("status").stdout)
+    eventually(lambda: "has resumed on all 3 members" in lifering("balancer", "resume").stdout)
+    eventually(lambda: "balancer" not in lifering("status").stdout)
+
+    client = RingClient([f"{HOST}:7100"])
+    client.wait_for_table(120)
+
+    def status_names_the_blocked_member():
+        for _ in range(3):
+            serve_without("n2")
+        return 'The balancer of "n2" takes no tenants for' in lifering("status").stdout
+
+    eventually(status_names_the_blocked_member)

@@ -1,0 +1,17 @@
+# The scripts of examples/proxies in the real HAProxy and nginx. A test prints "SKIPPED: " where its proxy isn't installed.
+
+find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
+if(NOT LIFERING_PYTHON OR NOT LIFERING_CONTROL OR NOT TARGET lifering-agent OR LIFERING_SANITIZE)
+  message(STATUS "Tests of the proxies left out: they need Python, lifering::control, the programs, and no sanitizer")
+  return()
+endif()
+
+set(how LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+foreach(proxy haproxy nginx)
+  lifering_add_test(proxies.${proxy}.following
+    COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/following_test.py ${proxy} $<TARGET_FILE:lifering-agent> ${how})
+  if(TARGET tenant_router)
+    lifering_add_test(proxies.${proxy}.load
+      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/load_test.py ${proxy} $<TARGET_FILE:tenant_router> ${how})
+  endif()
+endforeach()

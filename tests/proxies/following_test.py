@@ -1,0 +1,212 @@
+"""A proxy sends each key where the table says: following_test.py haproxy|nginx LIFERING_AGENT [CASE]"""
+import collections
+import itertools
+import json
+import socket
+import subprocess
+import sys
+import unittest
+
+from proxies import EXAMPLES, HOST, PROXIES, TOKEN, Processes, ask, eventually, skip_without
+from table_server import Table, TableServer, hostile_answers, response, series_of_tables
+
+sys.path.insert(0, str(EXAMPLES))
+import ring_client
+
+Proxy, AGENT = PROXIES[sys.argv.pop(1)], sys.argv.pop(1)
+skip_without(*Proxy.needs)
+SERVICES = [f"{HOST}:{8080 + number}" for number in range(6)]
+KEYS = [f"key-{number}" for number in range(100_000)]
+
+
+def port_of(address):
+    return int(address.rpartition(":")[2])
+
+
+def even_table(services, minority=False):
+    names = [f"m{number}" for number in range(len(services))]
+    return Table(dict(zip(names, services)), [names[segment % len(names)] for segment in range(1024)], minority=minority)
+
+
+def ports_by(table, keys):
+    return [port_of(table.services[table.owners[ring_client.token_of(key.encode()) >> 22]]) for key in keys]
+
+
+class Following(unittest.TestCase):
+    def setUp(self):
+        self.processes = self.enterContext(Processes())
+        self.processes.start_services(SERVICES)
+
+    def start_proxy(self, *arguments, **more):
+        return self.enterContext(Proxy(*arguments, **more))
+
+    def start_agent(self, number, *options):
+        token = self.processes.folder / "token"
+        token.touch(0o600)
+        token.write_text(TOKEN)
+        agent = self.processes.start(
+            [AGENT, "--name", f"m{number}", "--cluster", "shop", "--bind", f"{HOST}:{7000 + number}", "--join", f"{HOST}:7004",
+             "--control", f"{HOST}:{7100 + number}", "--control-token-file", token, "--service", SERVICES[number], "--log", "off",
+             *options], stdout=subprocess.DEVNULL)
+        eventually(lambda: self.control("/ready", number=number)[0] == 200)
+        return agent
+
+    def control(self, target, method="GET", number=4):
+        return ask(f"{HOST}:{7100 + number}", target, method, {"Authorization": "Bearer " + TOKEN})
+
+    def members_table(self, size, query=""):
+        """Waits until the ring has so many members."""
+        def look():
+            status, body = self.control("/ring/table" + query)
+            return status == 200 and len((table := ring_client.Table(body)).members) == size and table
+        return eventually(look)
+
+    def test_no_key_differs_from_the_members_through_a_pin_a_join_and_a_crash(self):
+        agents = {number: self.start_agent(number) for number in (4, 1, 2, 3)}
+        proxy = self.start_proxy([f"{HOST}:7101", f"{HOST}:7102"])
+
+        def agrees(size):
+            table = self.members_table(size)
+            proxy.await_ring(table.fingerprint)
+            ports = proxy.ports_of(KEYS)
+            # On a busy machine a healthy member may be declared failed for a moment.
+            if self.members_table(size).tag != table.tag:
+                return False
+            self.assertEqual(sum(port != port_of(table.owner(key.encode()).service) for key, port in zip(KEYS, ports)), 0)
+            for key, port in zip(KEYS[:20], ports):
+                self.assertEqual(json.loads(self.control("/owner?key=" + key)[1])["owner"], f"m{port - 8080}")
+            return True
+
+        table = self.members_table(4)
+        proxy.await_ring(table.fingerprint)
+        self.control(f"/pin?key={KEYS[0]}&member=" + ("m3" if table.owner(KEYS[0].encode()).name == "m4" else "m4"), "POST")
+        self.assertNotEqual(self.members_table(4).fingerprint, table.fingerprint)
+        eventually(lambda: agrees(4))
+        self.start_agent(0)  # Its name comes first, so every member gets another number.
+        eventually(lambda: agrees(5))
+        agents[1].kill()
+        eventually(lambda: agrees(4))
+        # Now the proxy knows only members that are gone, and one that has come back.
+        agents[2].kill()
+        self.start_agent(1)
+        proxy.await_ring(self.members_table(4).fingerprint)
+
+    def test_a_named_ring_has_its_own_members_and_addresses(self):
+        self.start_agent(4)
+        for number in (0, 1):
+            self.start_agent(number, "--named-service", "history=" + SERVICES[number + 2])
+        table = self.members_table(2, "?ring=history")
+        proxy = self.start_proxy([f"{HOST}:7104"], [Proxy.named_ring])
+        proxy.await_ring(table.fingerprint)
+        self.assertEqual(proxy.ports_of(KEYS[:200]), [port_of(table.owner(key.encode()).services["history"]) for key in KEYS[:200]])
+
+    def test_the_key_may_be_a_cookie_or_a_part_of_the_path(self):
+        server = TableServer(even_table(SERVICES))
+        guide = (EXAMPLES / "guide/proxies.md").read_text()
+        for source, request in [(Proxy.key_of_cookie, "GET / HTTP/1.1\r\nHost: x\r\nCookie: a=b; tenant=%s\r\n\r\n"),
+                                (Proxy.key_of_path, "GET /tenants/%s/orders?a=b HTTP/1.1\r\nHost: x\r\n\r\n")]:
+            self.assertIn(source, guide)
+            with Proxy([server.address], [(Proxy.key_of_header, source)]) as proxy:
+                proxy.await_ring(server.table.tag)
+                self.assertEqual(proxy.ports_of(KEYS[:200], request), ports_by(server.table, KEYS[:200]), source + proxy.log())
+
+    def test_ipv6_works_for_members_and_services(self):
+        try:
+            server, service = TableServer(host="::1"), TableServer(host="::1")
+        except OSError:
+            self.skipTest("this machine has no IPv6")
+        service.answer = lambda request: response(b"<%d>" % port_of(service.address)).replace(b"\r\n", b"\r\nConnection: close\r\n", 1)
+        server.table = even_table([service.address, SERVICES[0]])
+        server.table.services.update({f"without-keys-{number}": "" for number in range(500)})  # A large table.
+        server.table = Table(server.table.services, server.table.owners)
+        proxy = self.start_proxy([server.address])
+        proxy.await_ring(server.table.tag)
+        self.assertEqual([proxy.ports_of([key])[0] for key in KEYS[:20]], ports_by(server.table, KEYS[:20]))
+
+    def test_only_changes_are_fetched_also_around_255_members(self):
+        server = TableServer(next(series_of_tables(SERVICES)))
+        proxy = self.start_proxy([server.address])
+        for server.table in series_of_tables(SERVICES):
+            proxy.await_ring(server.table.tag)
+            self.assertEqual(proxy.ports_of(KEYS[:2000]), ports_by(server.table, KEYS[:2000]))
+        self.assertEqual(server.whole_tables, 1)
+
+    def test_shared_and_keyless_requests_are_spread_but_spare_a_dedicated_member(self):
+        segment = ring_client.token_of(b"hot") >> 22
+        owners = ["a", "b"] * 512
+        owners[segment] = "c"
+        server = TableServer(Table(dict(zip("abcd", SERVICES)), owners, {segment: ["c", "a"]}))
+        proxy = self.start_proxy([server.address])
+        proxy.await_ring(server.table.tag)
+        self.assertEqual(set(proxy.ports_of(["hot"] * 100)), {8080, 8082})
+        ports = collections.Counter(proxy.ports_of([""] * 400, "GET /%s HTTP/1.1\r\nHost: x\r\n\r\n"))
+        self.assertTrue(ports[8080] > 100 and ports[8081] > 100 and ports[8082] < 10 and ports[8083] == 0, ports)
+
+    def test_a_request_goes_to_another_member_if_its_own_refuses_or_hangs_up(self):
+        hangs_up = TableServer()
+        hangs_up.answer = lambda request: b""
+        server = TableServer(even_table([f"{HOST}:1", *SERVICES[:3]]))
+        proxy = self.start_proxy([server.address])
+        post = "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nX-Tenant: %s\r\n\r\n"
+        proxy.await_ring(server.table.tag)
+        self.assertEqual(set(proxy.ports_of(KEYS[:200]) + proxy.ports_of(KEYS[:200], post)), {8080, 8081, 8082})
+
+        server.table = even_table([hangs_up.address, *SERVICES[:3]])
+        proxy.await_ring(server.table.tag)
+        self.assertEqual(set(proxy.ports_of(KEYS[:200])), {8080, 8081, 8082})
+        its_key = KEYS[ports_by(server.table, KEYS[:200]).index(port_of(hangs_up.address))]
+        self.assertEqual(proxy.ports_of([its_key], post), [0])  # It may have had an effect there.
+
+    def test_bad_answers_leave_the_table_alone_and_no_message_has_the_token(self):
+        server = TableServer(even_table(SERVICES))
+        proxy = self.start_proxy([server.address])
+        proxy.await_ring(server.table.tag)
+        for part, server.answer in hostile_answers().items():
+            proxy.await_text(part)
+            self.assertNotIn(TOKEN[:8], proxy.metrics() + proxy.log())
+        self.assertGreater(proxy.gauge("age_seconds"), 2)
+        self.assertEqual(proxy.ports_of(KEYS[:200]), ports_by(server.table, KEYS[:200]))
+        self.assertIn("no table from " + server.address, proxy.log())
+        server.answer = server.answer_as_member
+        eventually(lambda: proxy.gauge("age_seconds") < 2)
+
+    def test_a_silent_member_is_left(self):
+        silent, server = self.enterContext(socket.create_server(("127.0.0.1", 0))), TableServer(even_table(SERVICES))
+        server.answer = lambda request: response(b"", 503)
+        proxy = self.start_proxy(["%s:%d" % silent.getsockname(), server.address])
+        self.enterContext(silent.accept()[0])
+        server.answer = server.answer_as_member
+        proxy.await_ring(server.table.tag)
+
+    def test_a_minority_is_believed_only_if_no_larger_side_answers(self):
+        large, medium, small = even_table(SERVICES), even_table(SERVICES[:3], True), even_table(SERVICES[:2], True)
+        server, sides = TableServer(), itertools.cycle([small] * 5 + [large])
+        server.answer = lambda request: server.answer_as_member(request, next(sides))
+        proxy = self.start_proxy([server.address])
+        proxy.await_ring(large.tag)
+        for expected in (large, medium):
+            proxy.await_ring(expected.tag)
+            enough = server.requests + 40
+            while server.requests < enough:
+                self.assertEqual(proxy.ports_of(KEYS[:20]), ports_by(expected, KEYS[:20]))
+                eventually(lambda seen=server.requests: server.requests > seen)
+            sides = itertools.cycle([small, medium, small])
+        self.assertEqual(proxy.gauge("minority"), 1)
+
+    def test_a_reload_fails_no_request(self):
+        server = TableServer(even_table(SERVICES))
+        proxy = self.start_proxy([server.address])
+        proxy.await_ring(server.table.tag)
+        proxy.reload()
+        # A worker that ends closes its connections between two requests, so each request has its own.
+        self.assertEqual([proxy.ports_of([key])[0] for key in KEYS[:200]], ports_by(server.table, KEYS[:200]))
+
+    def test_a_service_that_is_no_ip_address_is_reported(self):
+        server = TableServer(even_table(["shop.example:80", SERVICES[0]]))
+        proxy = self.start_proxy([server.address])
+        proxy.await_ring(server.table.tag)
+        self.assertEqual(set(proxy.ports_of(KEYS[:20])), {8080})
+        self.assertIn('the service of m0 is "shop.example:80", but must be IP:PORT', proxy.log())
+
+
+unittest.main()

@@ -1,0 +1,86 @@
+"""Very unequal tenants, sent by wrk through a proxy to five balanced instances: load_test.py haproxy|nginx TENANT_ROUTER"""
+import collections
+import contextlib
+import re
+import signal
+import subprocess
+import sys
+import time
+
+from proxies import HOST, PROXIES, Processes, ask, eventually, skip_without
+
+Proxy, TENANT_ROUTER = PROXIES[sys.argv[1]], sys.argv[2]
+skip_without(*Proxy.needs, "wrk")
+NUMBERS = range(5)
+
+# Draws 300 tenants by Zipf's law, and prints who has answered each request. The delay leaves the processors to other tests.
+SCRIPT = """
+local sums, total = {}, 0
+for rank = 1, 300 do total = total + rank ^ -1.3; sums[rank] = total end
+function delay() return 10 end
+function request()
+  local draw, rank = math.random() * total, 1
+  while sums[rank] < draw do rank = rank + 1 end
+  return wrk.format("GET", "/", {["X-Tenant"] = "tenant-" .. rank})
+end
+function response(status, headers)
+  io.write("from ", headers["X-Instance"] or headers["x-instance"] or status, "\\n")
+  io.flush()
+end
+"""
+
+
+def start_instance(number):
+    instance = processes.start(
+        [TENANT_ROUTER, "instance", f"n{number}", f"{HOST}:{7000 + number}", f"{HOST}:{8080 + number}", f"{HOST}:7000",
+         f"{HOST}:7001", "--control", f"{HOST}:{7100 + number}", "--least-load", "10", "--interval", "1500"],
+        stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+    assert instance.stdout.readline() == b"ready\n", f"n{number} did not start"
+    return instance
+
+
+def answers():
+    """The instance, or else the status, of every answer so far."""
+    return re.findall(r"^from (\w+)\n", (processes.folder / "wrk").read_text(), re.M)
+
+
+def next_answers(count):
+    first = len(answers())
+    while len(answers()) < first + count:
+        assert wrk.poll() is None, "wrk has ended"
+        time.sleep(0.2)
+    return collections.Counter(answers()[first:])
+
+
+def busiest(counts):
+    return max(counts.values()) * len(NUMBERS) / counts.total()
+
+
+with contextlib.ExitStack() as stack:
+    processes = stack.enter_context(Processes())
+    instances = [start_instance(number) for number in NUMBERS]
+    proxy = stack.enter_context(Proxy([f"{HOST}:{7100 + number}" for number in NUMBERS]))
+    eventually(lambda: proxy.gauge("members") == 5 and ask(proxy.address, "/")[0] == 200)
+    (processes.folder / "tenants.lua").write_text(SCRIPT)
+    wrk = processes.start(["wrk", "-t1", "-c16", "-d1h", "--timeout", "60s", "-s", "tenants.lua", f"http://{proxy.address}/"],
+                          stdout=stack.enter_context(open(processes.folder / "wrk", "w")))
+
+    peaks = [busiest(next_answers(1000))]
+    assert peaks[0] > 1.4, f"the tenants are too even to show anything: {peaks}"
+    eventually(lambda: peaks.append(busiest(next_answers(4000))) or peaks[-1] <= 1.2, lambda: f"no balance: {peaks}")
+    print("busiest instance / mean:", ", ".join(f"{peak:.2f}" for peak in peaks))
+
+    for number in NUMBERS:
+        instances[number].terminate()
+        instances[number].wait()
+        instances[number] = start_instance(number)
+        eventually(lambda: next_answers(100)[f"n{number}"] > 0)
+    instances[2].kill()
+    eventually(lambda: proxy.gauge("members") == 4)
+    next_answers(500)
+
+    wrk.send_signal(signal.SIGINT)
+    wrk.wait()
+    failures = re.findall(r"Socket errors.*|Non-2xx.*", (processes.folder / "wrk").read_text())
+    print(f"{len(answers())} requests through a rolling restart and a kill; failures: {failures or 'none'}")
+    assert not failures, proxy.log()
