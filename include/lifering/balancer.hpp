@@ -86,8 +86,12 @@ struct balancer_options {
 /// Balances the load of one member on the cluster's main ring. Make at most one for a cluster
 /// object, before or after cluster::start(). The cluster object must outlive it.
 ///
+/// If the members use lifering::ownership, it balances that ring instead. It then moves whole
+/// shards, each with `release` and `acquire`, and shares none. Call count() where you get the
+/// guard.
+///
 /// Every function may be called from any thread. The object has one thread, "lifering-load". It
-/// takes 8 bytes for each segment of the ring, which is 2 MB by default, and under 1 MB besides,
+/// takes 8 bytes for each segment of the ring, but at least 2 MB, and under 1 MB besides,
 /// whatever keys you count. A round briefly takes up to 48 bytes for each segment that had
 /// requests.
 ///

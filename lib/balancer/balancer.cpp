@@ -6,6 +6,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/extension.hpp>
 #include <lifering/messenger.hpp>
+#include <lifering/routing.hpp>
 #include <random>
 #include <thread>
 #include <utility>
@@ -36,6 +37,7 @@ class balancer::shell {
       : cluster_(member),
         name_(member.name()),
         interval_(options.interval),
+        max_width_(options.max_width),
         counter_(member.ring().placement()),
         machine_(name_, options, base::rng(std::random_device{}())) {
     listeners_ = {
@@ -43,10 +45,10 @@ class balancer::shell {
                                    [this](const incoming_query& asked) { answer(asked); }),
         messenger(member).on_query(std::string(balancer_detail::operator_topic),
                                    [this](const incoming_query& asked) { answer_operator(asked); }),
-        member.on_event([this](const ring_event&) {
+        member.on_event([this](const event&) {
           const base::unique_lock lock(mutex_);
           if (!machine_.awaits_ring()) return;
-          machine_.ring_changed(cluster_.ring());
+          machine_.ring_changed(ring());
           publish();
         }),
         extension(member).add_collector([this](auto& metrics) { add_metrics(metrics); })};
@@ -64,7 +66,7 @@ class balancer::shell {
     thread_.join();
     // This fails only if the member has stopped.
     if (published_ != balancer_detail::wanted_claims{})
-      static_cast<void>(extension(cluster_).claim("", {}));
+      static_cast<void>(extension(cluster_).claim(ring_name_, {}));
   }
 
   void count(std::string_view key, std::uint32_t cost) noexcept { counter_.add(key, cost); }
@@ -91,10 +93,11 @@ class balancer::shell {
       const auto now = std::chrono::steady_clock::now();
       const std::chrono::duration<double> elapsed = now - std::exchange(began, now);
       auto counted = counter_.collect(elapsed.count());
+      if (follow_default_ring()) continue;
       note_hottest(counted);
       machine_.set_warming_up(extension(cluster_).warming_up());
       const bool was_barred = machine_.own_trust().barred_rounds() > 0;
-      auto asked = machine_.begin_round(cluster_.ring(), counted.loads);
+      auto asked = machine_.begin_round(ring(), counted.loads);
       // Runbook: did not arrive
       if (!was_barred && machine_.own_trust().barred_rounds() > 0)
         extension(cluster_).log(log_level::warning, "The balancer " + describe_trust());
@@ -103,15 +106,34 @@ class balancer::shell {
         const auto replies =
             messenger(cluster_).query(*std::move(asked), balancer_detail::question_timeout);
         lock.lock();
-        asked = machine_.resume(cluster_.ring(), replies ? replies.value : query_result{});
+        asked = machine_.resume(ring(), replies ? replies.value : query_result{});
       }
     }
+  }
+
+  ring_snapshot ring() const LIFERING_REQUIRES(mutex_) {
+    return routing(cluster_, ring_name_).snapshot();
+  }
+
+  /// Begins anew, and returns true, if the application now places its keys by another ring. That is
+  /// the ring of `ownership`, whose keys can't be shared.
+  bool follow_default_ring() LIFERING_REQUIRES(mutex_) {
+    const std::string name = extension(cluster_).default_ring();
+    const placement_options placement = routing(cluster_, name).snapshot().placement();
+    if (name == ring_name_ && counter_.is_for(placement)) return false;
+    static_cast<void>(extension(cluster_).claim(ring_name_, {}));  // It fails only after stop().
+    published_ = {};
+    hottest_.clear();
+    ring_name_ = name;
+    counter_.change_to(placement);
+    machine_.change_ring(name.empty() ? max_width_ : 1);
+    return true;
   }
 
   void answer(const incoming_query& asked) {
     const base::unique_lock lock(mutex_);
     const std::uint64_t taken_before = machine_.offers_taken();
-    const auto reply = machine_.answer(cluster_.ring(), asked.from, asked.payload);
+    const auto reply = machine_.answer(ring(), asked.from, asked.payload);
     // If our record has no room for the claim, we decline, and the giver keeps the segment. The
     // machine forgets a claim that doesn't appear in the ring.
     if (reply && (machine_.offers_taken() == taken_before || publish())) asked.respond(*reply);
@@ -146,7 +168,7 @@ class balancer::shell {
   bool publish() LIFERING_REQUIRES(mutex_) {
     auto wanted = machine_.claims();
     if (wanted == published_) return true;
-    if (!extension(cluster_).claim("", wanted.segments, wanted.claims_only)) return false;
+    if (!extension(cluster_).claim(ring_name_, wanted.segments, wanted.claims_only)) return false;
     published_ = std::move(wanted);
     return true;
   }
@@ -200,10 +222,12 @@ class balancer::shell {
   cluster& cluster_;
   const std::string name_;
   const std::chrono::milliseconds interval_;
+  const std::uint32_t max_width_;
   balancer_detail::counter counter_;
 
   base::mutex mutex_;
   balancer_detail::machine machine_ LIFERING_GUARDED_BY(mutex_);
+  std::string ring_name_ LIFERING_GUARDED_BY(mutex_);  ///< Empty for the main ring.
   balancer_detail::wanted_claims published_ LIFERING_GUARDED_BY(mutex_);
   std::vector<tenant> hottest_ LIFERING_GUARDED_BY(mutex_);  ///< The hottest comes first.
   bool is_stopping_ LIFERING_GUARDED_BY(mutex_) = false;

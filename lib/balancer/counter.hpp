@@ -18,6 +18,7 @@
 #include <bit>
 #include <cstddef>
 #include <cstdint>
+#include <lifering/hash.hpp>
 #include <lifering/ring.hpp>
 #include <map>
 #include <string>
@@ -34,14 +35,27 @@ class counter {
   static constexpr std::size_t name_max = 100;
 
   explicit counter(const placement_options& placement)
-      : empty_ring_(hash_ring(placement).snapshot()), sums_(std::size_t{1} << placement.segments) {}
+      : empty_ring_(hash_ring(placement).snapshot()),
+        sums_(std::size_t{1} << std::max(placement.segments, named_ring_bits_max)) {}
+
+  /// From now on counts by the segments of another ring of the cluster. That has either the first
+  /// placement, or `slots` with the usual hash. What has been counted so far is dropped.
+  void change_to(const placement_options& placement) {
+    named_bits_ = placement == empty_ring_.placement() ? 0 : placement.segments;
+    collect(1);
+  }
+  bool is_for(const placement_options& placement) const {
+    return named_bits_ == (placement == empty_ring_.placement() ? 0 : placement.segments);
+  }
 
   void add(std::string_view key, std::uint64_t cost) noexcept {
     const std::uint64_t step = step_.load(std::memory_order_relaxed);
     const std::uint64_t random = random_bits();
     if ((random & (step - 1)) >= cost) return;
     cost = std::max(cost, step);
-    const std::uint32_t segment = empty_ring_.segment(key);
+    const unsigned bits = named_bits_.load(std::memory_order_relaxed);
+    const std::uint32_t segment =
+        bits == 0 ? empty_ring_.segment(key) : mix32(crc32(key)) >> (32 - bits);
     sums_[segment].fetch_add(cost, std::memory_order_relaxed);
     remember_name(segment, key);
 
@@ -66,7 +80,8 @@ class counter {
       result.names[each.segment].assign(each.bytes.data(), each.size);
       each.state.store(slot_state::vacant, std::memory_order_release);  // (4)
     }
-    for (std::uint32_t segment = 0; segment < sums_.size(); ++segment) {
+    const unsigned bits = named_bits_ != 0 ? named_bits_.load() : empty_ring_.placement().segments;
+    for (std::uint32_t segment = 0; segment < 1U << bits; ++segment) {
       if (sums_[segment].load(std::memory_order_relaxed) == 0) continue;
       const std::uint64_t cost = sums_[segment].exchange(0, std::memory_order_relaxed);
       result.loads.push_back({segment, static_cast<double>(cost) / seconds});
@@ -112,6 +127,7 @@ class counter {
 
   const ring_snapshot empty_ring_;  ///< Finds a key's segment without the cost of taking a view.
   std::vector<std::atomic<std::uint64_t>> sums_;      ///< By segment.
+  std::atomic<unsigned> named_bits_ = 0;              ///< Of a named ring's segments, or 0.
   std::atomic<std::uint64_t> step_ = 1;               ///< A power of two.
   alignas(64) std::atomic<std::uint64_t> total_ = 0;  ///< Often written, so it lies apart.
   alignas(64) std::array<name, 1024> names_{};

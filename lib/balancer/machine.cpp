@@ -95,6 +95,15 @@ machine::machine(std::string name, const balancer_options& options, base::rng ra
       costly_rounds_max_(first_costly_rounds_max),
       rounds_until_shedding_(rounds_until_first_shedding) {}
 
+void machine::change_ring(std::uint32_t max_width) {
+  options_.max_width = max_width;
+  machine fresh(name_, options_, random_);
+  fresh.is_paused_here_ = is_paused_here_;
+  fresh.order_ = order_;
+  fresh.offers_taken_ = offers_taken_;
+  *this = std::move(fresh);
+}
+
 wanted_claims machine::claims() const {
   wanted_claims result{{}, shed_.has_value()};
   for (const auto& [segment, held] : held_) {

@@ -65,6 +65,9 @@ class machine {
   void ring_changed(const ring_table& ring);
   bool awaits_ring() const { return !handed_over_.empty(); }
 
+  /// Forgets all but the pauses, because the segments of another ring mean other keys.
+  void change_ring(std::uint32_t max_width);
+
   /// Pauses this member alone.
   void set_paused(bool is_paused) { is_paused_here_ = is_paused; }
   /// Obeys the operator, and passes the order on to all peers that have an older one.

@@ -3,6 +3,7 @@
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/extension.hpp>
+#include <lifering/lifering.hpp>
 #include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/testing.hpp>
@@ -123,5 +124,42 @@ TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]
   CHECK_THROWS_WITH(balancer(other),
                     "a balancer needs the placement slots, but the cluster has classic");
 }
+
+#if defined(LIFERING_OWNERSHIP)
+TEST_CASE("with ownership, the balancer moves held tenants and shares none", "[balancer][long]") {
+  testing::network network;
+  const auto store = std::make_shared<testing::memory_lease_store>();
+  struct instance {
+    instance(const options& given, const std::shared_ptr<lease_store>& store)
+        : member(given),
+          loads(member, {.max_width = 2, .interval = 200ms}),
+          keys((member.start(), member), store, {.pause = [](const tenure&) {}}) {}
+    cluster member;
+    balancer loads;
+    ownership keys;
+  };
+  instance a(network.options("a"), store), b(network.options("b"), store);
+  REQUIRE(testing::eventually([&] { return a.member.ring("ownership").size() == 2; }, 120s));
+  std::vector<std::string> tenants;  // The hash gives all of them to a.
+  for (int i = 0; tenants.size() < 6; ++i) {
+    if (a.member.ring("ownership").owns("a", std::to_string(i)))
+      tenants.push_back(std::to_string(i));
+  }
+  CHECK(testing::eventually(
+      [&] {
+        int moved = 0;
+        for (const std::string& tenant : tenants) {
+          if (a.keys.enter(tenant).value.guard) a.loads.count(tenant, 1000);
+          if (!b.keys.enter(tenant).value.guard) continue;
+          b.loads.count(tenant, 1000);
+          ++moved;
+        }
+        return moved >= 2 && a.keys.status().released > 0 &&
+               !b.member.self().claims_on("ownership").segments.empty();
+      },
+      120s));
+  CHECK(b.member.self().claims_on().segments.empty());
+}
+#endif
 
 }  // namespace balancer_test
