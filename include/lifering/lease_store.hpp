@@ -42,13 +42,16 @@ struct lease_record {
 ///
 /// Groups. Every call names a group, which has the same characters and length as a key. Records of
 /// different groups have nothing to do with each other. A group exists as soon as it is named. It
-/// has one record for each member, and one more.
+/// has one record for each member, and one called "head", which stays when all members have left.
+/// That may then be deleted. The name of a group is made from the cluster's id,
+/// `ownership_options::name` and a checksum.
 ///
 /// Consistency. Each call must take effect at one moment between its start and its return, as seen
 /// by all clients: it must be *linearizable*. So don't read from a cache or from a replica that may
 /// lag, and don't acknowledge a write that a restart or a failover of the store could undo.
 ///
-/// Errors. If the store can't be reached or doesn't answer, return any error code, with a message
+/// Errors. Write `return {{}, value};` for a success, and `return {{code, message}, {}};` for an
+/// error. If the store can't be reached or doesn't answer, return any error code, with a message
 /// that says what is closed and where. It is logged, so keep passwords out of it. An exception
 /// counts as such an error. A write or erase that has failed may still take effect, at any later
 /// time, provided that its condition holds at that time. Don't repeat it; lifering does that.

@@ -36,11 +36,12 @@
 //   - A member whose lease runs out stops by its own clock, before another takes over: its tenures
 //     become invalid, and `lose` is called, or `pause` if you have given that handler.
 //   - A new member waits for the longest lease in the group before it takes shards, and GET /ready
-//     fails until then.
+//     fails until then. So restarting the only member leaves a gap that long.
 //   - A member that for 15 s reaches fewer than half of the group by gossip hands its keys to
-//     better-connected members, if there are any. A member that has crashed twice in a quarter of
-//     an hour gets no keys until it has run twice as long as before, for 10 minutes at most, unless
-//     most of the group is in that state.
+//     better-connected members, if there are any, and is not ready meanwhile. A member whose lease
+//     was revoked twice, after crashes or pauses, in a quarter of an hour gets no keys until it has
+//     run twice as long as before, for 10 minutes at most, unless most of the group is in that
+//     state.
 //
 // Limits:
 //   - While the store is down, every key waits. An outage of more than half a lease can end all
@@ -349,6 +350,8 @@ LIFERING_API std::shared_ptr<lease_store> file_lease_store(const std::string& pa
 ///
 /// Functions that take a key throw std::system_error with errc::empty_key if it is empty, and with
 /// errc::message_too_large if it has more than 65535 bytes. <lifering/asio.hpp> has async_enter().
+///
+/// After fork(), the child may only destroy the object. Its copies of tenures give it no right.
 class LIFERING_API ownership {
  public:
   /// How long enter() waits unless you give it a timeout. With the default lease, that outlasts the
@@ -373,8 +376,9 @@ class LIFERING_API ownership {
   /// It doesn't wait for a handler that is stuck. That goes on running, and no `lose` follows it.
   /// So if a handler can hang, let it share the ownership of what it uses, or end the process.
   ///
-  /// After cluster::leave() or cluster::stop() the object leaves its group for good. To take part
-  /// again after another join, construct a new one.
+  /// After cluster::leave(), cluster::stop() or the event `superseded`, the object releases its
+  /// keys and leaves its group for good. To take part again after another join, construct a new
+  /// one.
   ~ownership();
 
   ownership(const ownership&) = delete;
@@ -383,8 +387,9 @@ class LIFERING_API ownership {
   /// Returns a guard for the key, or the member that holds it. For a key that is active here or
   /// held elsewhere, that takes about 60 ns, allocates nothing, and locks only the key's shard.
   /// Otherwise it waits while the key is being acquired, released or moved, and while its holder is
-  /// unreachable. A member without a lease names one that has a lease. After cluster::leave() it
-  /// still names the members that took over, so that late requests succeed.
+  /// unreachable. A member without a lease names one that has a lease, which knows the holder.
+  /// After cluster::leave() it still names the members that took over, so that late requests
+  /// succeed.
   ///
   /// A request that has a guard may enter other keys, here or on other members. A shard whose
   /// guards don't end promptly lets requests in again from time to time, so such calls don't block

@@ -1,6 +1,7 @@
 #include "ownership/keeper.hpp"
 
 #include <algorithm>
+#include <bit>
 #include <tuple>
 
 #include "base/check.hpp"
@@ -337,6 +338,8 @@ keeper::key_state& keeper::find_or_add(std::string_view key) {
   auto& [name, state] = *home.keys.try_emplace(std::string(key)).first;
   state.name = &name;
   state.shard = id;
+  if (home.recent.size() < 4 * home.keys.size())
+    home.recent.assign(std::bit_ceil(4 * home.keys.size()), nullptr);
   return state;
 }
 
@@ -359,7 +362,9 @@ void keeper::step(key_state& key, time_point now) {
   } else if (!key.tenure && !key.is_kept && key.requests.empty() &&
              key.is_queued == decltype(key.is_queued){}) {
     const base::unique_lock lock(home.mutex);
+    home.recent[token_of(*key.name) & (home.recent.size() - 1)] = nullptr;
     home.keys.erase(home.keys.find(*key.name));
+    if (home.keys.empty()) home.recent = std::vector<key_state*>();
   }
 }
 

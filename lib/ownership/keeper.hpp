@@ -164,10 +164,13 @@ class keeper {
   /// until all of them have been released.
   enum class shard_phase : std::uint8_t { away, open, draining, closing };
   struct shard {
-    /// Held to change the next three and the guarded fields of the keys. Only try_enter() needs it
+    /// Held to change the next four and the guarded fields of the keys. Only try_enter() needs it
     /// for reading, since all else is serialized, so Clang's annotations can't express this.
     base::mutex mutex;
     std::map<std::string, key_state, std::less<>> keys;
+    /// Spares try_enter() most searches of `keys`, which is a tree so that no choice of keys makes
+    /// it slow. It is indexed by the low bits of the token, and its size is 0 or a power of two.
+    std::vector<key_state*> recent;
     std::shared_ptr<const member> holder;  ///< Set if requests can be forwarded at once.
     bool is_shut = true;                   ///< No new guards are admitted.
 
@@ -252,12 +255,17 @@ class keeper {
 
 template <class Clock>
 admission keeper::try_enter(std::string_view key, Clock now) {
-  shard& home = shards_[shard_of(key, settings_.shard_bits)];
+  const std::uint32_t token = token_of(key);
+  shard& home = shards_[token >> (32 - settings_.shard_bits)];
   const base::unique_lock lock(home.mutex);
-  if (home.is_shut || home.holder) return {.holder = home.holder};
-  const auto found = home.keys.find(key);
-  if (found == home.keys.end()) return {};
-  key_state& state = found->second;
+  if (home.is_shut || home.holder || home.keys.empty()) return {.holder = home.holder};
+  key_state*& recent = home.recent[token & (home.recent.size() - 1)];
+  if (recent == nullptr || *recent->name != key) {
+    const auto found = home.keys.find(key);
+    if (found == home.keys.end()) return {};
+    recent = &found->second;
+  }
+  key_state& state = *recent;
   if (!state.open || !state.open->is_valid(now())) return {};
   state.was_used = true;
   ++state.open->guards;

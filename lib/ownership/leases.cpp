@@ -303,7 +303,9 @@ void leases::renewed(const std::string& version, time_point now) {
   if (must_tell_ || !added.empty()) want_list(urgency::at_once);
   if (!dropped.empty()) ++revision_;
 
-  const bool was_eligible = is_eligible();
+  const auto steps_back = [](const offer& made) { return made.is_cut_off || made.is_on_probation; };
+  const bool begins_to_step_back =
+      steps_back(sending_.offered) && !steps_back(acknowledged_.offered);
   acknowledged_ = sending_;
   version_ = version;
   is_sure_ = true;
@@ -311,7 +313,7 @@ void leases::renewed(const std::string& version, time_point now) {
   written_at_ = now;
   lease_end_ = sent_at_ + lease();
   renew_at_ = std::max(sent_at_ + lease() / 3, now + lease() / 24);  // Even a slow store is read.
-  if (was_eligible && !is_eligible())
+  if (begins_to_step_back)
     out_.notices.push_back({notice::kind::steps_back, "Note that " + trouble(now) + '.'});
 }
 
@@ -519,6 +521,8 @@ announcement leases::announced(time_point now) const {
 }
 
 bool leases::is_eligible() const {
+  // If others have leases, they have revoked ours. If none has, the ring outlasts the outage.
+  if (may_be_revoked_ && standing_.any_peer(0) != nullptr) return false;
   return is_ripe_ && !acknowledged_.offered.is_cut_off && !acknowledged_.offered.is_on_probation;
 }
 
@@ -544,7 +548,13 @@ std::string leases::trouble(time_point now) const {
     return "this member reaches fewer than half of its group, and leaves the keys to the others";
   if (acknowledged_.offered.is_on_probation)
     return "this member has lost its lease repeatedly, and leaves the keys to the others for now";
-  if (is_leaving() || may_take(now)) return {};
+  if (is_leaving()) return has_left() ? "this member has left its group" : "";
+  for (const auto& [key, other] : roster_.sessions()) {
+    if (key == key_ || other.record.age < other.record.lease || standing_.peer_of(other)) continue;
+    return base::quoted(other.record.member) +
+           " has a lease in the store, but gossip doesn't reach it";
+  }
+  if (may_take(now)) return {};
   return now < lease_end_ ? "this member waits for one lease before it takes shards"
                           : "the lease store has not answered yet";
 }

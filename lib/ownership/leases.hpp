@@ -153,6 +153,7 @@ class leases {
   /// Whether we are in the ring of the store's sessions whenever our phase is `serving`.
   bool is_eligible() const;
   bool may_take(time_point now) const { return is_ripe_ && now < lease_end_; }
+  bool is_cut_off(time_point now) const { return standing_.is_cut_off(now); }
   bool is_balanced(time_point now) const;
   bool is_leaving() const { return gives_all_at_ != base::never; }
   bool has_left() const { return is_leaving() && version_.empty() && step_ == step::none; }

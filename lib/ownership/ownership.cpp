@@ -102,7 +102,8 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
 }
 
 ownership::~ownership() {
-  shell_->stop();
+  // In a forked child the threads are gone, but not their references, so nothing is destroyed.
+  if (!shell_->is_in_forked_child()) shell_->stop();
 }
 
 result<entry> ownership::enter(std::string_view key, std::chrono::milliseconds timeout) {

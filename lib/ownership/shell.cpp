@@ -163,7 +163,9 @@ void shell::start() {
   published_ = std::move(entries);
 
   try {
-    host.set_segment_bits(settings_.name, settings_.shard_bits).or_throw();
+    // A peer can stop the cluster at any moment, as for a name in use. We then leave at once.
+    const result<> claimed = host.set_segment_bits(settings_.name, settings_.shard_bits);
+    if (claimed.error == errc::too_many_claims) claimed.or_throw();
     const auto leave = [this](service_command given) {
       if (given != service_command::leave) return;
       turn([this](time_point now) LIFERING_REQUIRES(mutex_) {
@@ -500,7 +502,7 @@ void shell::publish(service_map entries) {
 void shell::report(time_point now) {
   const ownership_status state = describe(now);
   is_ready_ = is_ready_ || state.serving;
-  service_report made{.available = is_ready_ || leases_.is_leaving(),
+  service_report made{.available = (is_ready_ && !leases_.is_cut_off(now)) || leases_.is_leaving(),
                       .waiting_for = state.waiting_for,
                       .summary = std::to_string(state.active_keys) + " active keys, " +
                                  std::to_string(state.shards_moving) + " shards moving"};

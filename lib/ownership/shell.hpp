@@ -2,6 +2,8 @@
 // application's handlers. It decides nothing.
 #pragma once
 
+#include <unistd.h>
+
 #include <chrono>
 #include <condition_variable>
 #include <lifering/extension.hpp>
@@ -53,6 +55,9 @@ class shell : public std::enable_shared_from_this<shell> {
   /// Leaves the group, and ends the threads.
   void stop();
 
+  /// Whether this process was forked from the one that has our threads.
+  bool is_in_forked_child() const { return ::getpid() != process_; }
+
   const cluster& members() const { return cluster_; }
 
   /// Fills `into` and returns true if the request needs no waiting.
@@ -90,6 +95,7 @@ class shell : public std::enable_shared_from_this<shell> {
   ownership_status describe(time_point now) const LIFERING_REQUIRES(mutex_);
   void collect(std::vector<metric>& all);
 
+  const pid_t process_ = ::getpid();
   cluster& cluster_;
   const std::shared_ptr<lease_store> store_;
   const ownership_handlers handlers_;

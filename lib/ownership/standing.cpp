@@ -115,6 +115,9 @@ void standing::count_reach(const roster& sessions, time_point now) {
   }
   if (2 * reach_ >= others.size() + 1) {
     minority_since_.reset();
+  } else if (!announced_.is_established) {
+    minority_since_ =
+        now - cut_off_after;  // A newcomer has no keys that waiting would spare a move.
   } else if (!minority_since_) {
     minority_since_ = now;
   }
@@ -124,12 +127,15 @@ void standing::count_reach(const roster& sessions, time_point now) {
   });
 }
 
+bool standing::is_cut_off(time_point now) const {
+  return minority_since_ && now >= *minority_since_ + cut_off_after && knows_better_connected_;
+}
+
 offer standing::offered(duration age, time_point now, wall_time wall) const {
   if (view_.weight.owns_nothing()) return {};
   offer result{view_.weight, view_.claims};
   result.claims.segment_bits = 0;
-  result.is_cut_off =
-      minority_since_ && now >= *minority_since_ + cut_off_after && knows_better_connected_;
+  result.is_cut_off = is_cut_off(now);
   result.is_on_probation = crashes_ && is_recent(*crashes_, wall) &&
                            age < std::min(2 * crashes_->longest_life, probation_max);
   return result;

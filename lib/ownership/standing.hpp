@@ -60,6 +60,9 @@ class standing {
   /// What we ask of the ring, if we may take shards at all. `age` is that of our session.
   offer offered(duration age, time_point now, wall_time wall) const;
 
+  /// Whether we have long reached only a minority, while others are better connected.
+  bool is_cut_off(time_point now) const;
+
   /// Why we must not take part in this group, for the operator. Empty if we may.
   const std::string& conflict() const { return conflict_; }
   /// The value for session_record::reach.

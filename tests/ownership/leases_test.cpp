@@ -211,6 +211,7 @@ TEST_CASE("with pause and resume, an outage of the store loses no key") {
     world.start_group(5, {.can_pause = true});
     world.stores[0].is_down = true;
     world.run_for(2s + duration(world.random.below(20'000'000'000)));
+    CHECK(world.running().front()->shards.is_eligible());
     world.stores[0].is_down = false;
     CHECK(world.settle() < 1s);
     world.run_for(20s);
@@ -240,6 +241,7 @@ TEST_CASE("a member that alone can't reach the store forwards its requests, and 
     world.request(alone, job);
   world.run_for(100ms);
   CHECK(world.clients.served == world.jobs.size());
+  CHECK(!alone.shards.is_eligible());  // So pins and `lifering owner` don't name it.
   CHECK(world.calls(handler_kind::lose) == 0);
   alone.reaches_store = true;
   world.run_for(3s);
@@ -295,6 +297,18 @@ TEST_CASE("a minority of gossip hands its keys over after 15 s, if anybody is be
   world.run_for(2s);
   CHECK(std::ranges::none_of(group, [](process* each) { return each->shards.held().empty(); }));
   CHECK(world.calls(handler_kind::lose) == 0);
+}
+
+TEST_CASE("a newcomer that gossip doesn't reach takes nothing, and the others name it") {
+  simulator world(1);
+  process& old = *world.start_group(2).front();
+  process& newcomer = world.start("newcomer");
+  newcomer.side = 1;
+  world.run_for(20s);
+  CHECK(newcomer.keys.count().acquired == 0);
+  CHECK(newcomer.shards.is_cut_off(world.clock_of(newcomer)));
+  CHECK_THAT(old.shards.trouble(world.clock_of(old)),
+             Catch::Matchers::ContainsSubstring("\"newcomer\" has a lease"));
 }
 
 TEST_CASE("a member that crashes again and again gets no keys, until it has run for longer") {

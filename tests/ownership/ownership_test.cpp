@@ -3,6 +3,9 @@
 //
 // A busy machine can stall a member for longer than its lease. So all members have `pause` and
 // `resume`, and a lease that outlasts any likely stall where another member could take over.
+#include <sys/wait.h>
+#include <unistd.h>
+
 #include <asio/bind_cancellation_slot.hpp>
 #include <asio/cancellation_signal.hpp>
 #include <future>
@@ -15,6 +18,7 @@
 
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
+#include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering_test::tenants {
@@ -221,6 +225,31 @@ TEST_CASE("thousands of keys are acquired from several threads at once", "[long]
   enter_all();
   other.get();
   CHECK(a.keys->status().acquired == 3000);
+}
+
+TEST_CASE("on a cluster that has stopped, the object has left at once") {
+  world here;
+  lifering::cluster member(here.network.options("a"));
+  member.start();
+  member.stop();
+  lifering::ownership keys(member, here.store, {});
+  CHECK(keys.enter("key", patience).error == errc::stopped);
+}
+
+TEST_CASE("a forked child can destroy the object") {
+  if (is_sanitized) return;  // The sanitizers' own locks don't survive a fork with threads.
+  world here;
+  instance a(here, "a", {});
+  REQUIRE(a.keys->enter("key", patience));
+  const pid_t child = ::fork();
+  if (child == 0) {
+    ::alarm(60);
+    a.keys.reset();
+    ::_exit(0);
+  }
+  int status = -1;
+  ::waitpid(child, &status, 0);
+  CHECK(status == 0);
 }
 
 TEST_CASE("wrong arguments are thrown, and leave nothing behind") {

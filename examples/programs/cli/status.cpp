@@ -64,7 +64,9 @@ int run_status(const invocation& call) {
     if (status.contains(list) && !status.at(list).empty()) suspect = status.at(list).front();
   for (const auto& sentence : status.value("balancer", json::array()))
     explanation += ' ' + sentence.get<std::string>();
-  if (!well) explanation += " Try: " + why_command(suspect);
+  // If only services are at fault, the table below says why.
+  const bool has_suspect = suspect != status.value("self", "") || status.at("unsettled").empty();
+  if (!well && has_suspect) explanation += " Try: " + why_command(suspect);
   print(call, status, explanation);
   if (!call.as_json && !status.value("services", json::array()).empty()) {
     std::vector<std::vector<std::string>> rows{{"NAME", "SERVICES"}};

@@ -7,6 +7,7 @@
 #include <functional>
 #include <lifering/postgres.hpp>
 #include <memory>
+#include <utility>
 
 #include "base/mutex.hpp"
 #include "base/text.hpp"
@@ -130,15 +131,29 @@ class postgres_store final : public lease_store {
     return std::move(got.rows);
   }
 
-  // This blocks, since only then libpq gives each of several hosts a timeout of its own.
-  void connect() LIFERING_REQUIRES(mutex_) {
-    // What the connection string says overrides the values before it.
-    const char* const names[] = {"connect_timeout", "target_session_attrs",
-                                 "fallback_application_name", "dbname", nullptr};
-    const char* const values[] = {"2", "read-write", "lifering", address_.c_str(), nullptr};
+  /// With a host and a port, tries only that server. It blocks, since only then libpq gives each of
+  /// several hosts a timeout of its own.
+  bool try_to_connect(const std::string& host, const std::string& port) LIFERING_REQUIRES(mutex_) {
+    // A later value overrides an earlier one, unless it is empty.
+    const char* const names[] = {"connect_timeout",
+                                 "target_session_attrs",
+                                 "fallback_application_name",
+                                 "dbname",
+                                 "host",
+                                 "port",
+                                 nullptr};
+    const char* const values[] = {"2",          "read-write", "lifering", address_.c_str(),
+                                  host.c_str(), port.c_str(), nullptr};
     link_.reset(PQconnectdbParams(names, values, 1));
-    if (PQstatus(link_.get()) != CONNECTION_OK || PQsetnonblocking(link_.get(), 1) != 0)
-      fail_link();
+    return PQstatus(link_.get()) == CONNECTION_OK && PQsetnonblocking(link_.get(), 1) == 0;
+  }
+
+  // Dead hosts early in the list could take longer than the lease, so a server that has merely
+  // closed our connection is tried first.
+  void connect() LIFERING_REQUIRES(mutex_) {
+    const auto [host, port] = std::exchange(last_server_, {});
+    if ((host.empty() || !try_to_connect(host, port)) && !try_to_connect("", "")) fail_link();
+    last_server_ = {PQhost(link_.get()), PQport(link_.get())};
     PQsetNoticeProcessor(
         link_.get(), [](void*, const char*) {}, nullptr);
   }
@@ -195,6 +210,7 @@ class postgres_store final : public lease_store {
     const char* const port = PQport(link_.get());
     store_error error{code, "PostgreSQL at " + std::string(host != nullptr ? host : "") + " port " +
                                 (port != nullptr ? port : "") + ": " + reason};
+    if (code == errc::timed_out) last_server_ = {};
     link_.reset();
     throw error;
   }
@@ -202,6 +218,7 @@ class postgres_store final : public lease_store {
   const std::string address_;
   const std::string table_;
   base::mutex mutex_;
+  std::pair<std::string, std::string> last_server_ LIFERING_GUARDED_BY(mutex_);  ///< Host and port.
   std::unique_ptr<PGconn, decltype(&PQfinish)> link_ LIFERING_GUARDED_BY(mutex_){nullptr, PQfinish};
 };
 
