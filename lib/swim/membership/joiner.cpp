@@ -81,6 +81,7 @@ void joiner::on_resolved(const seed_resolved& answer) {
                           : addresses.empty() && !ourselves ? " has no address"
                                                             : "";
   report(answer.seed, why.empty() ? why : "seed" + why);
+  const bool is_awaited = lookups_pending_.erase(answer.seed) > 0;
   if (joining_) {
     join_attempt& at = *joining_;
     // This answer is for a lookup that began before the join did.
@@ -95,8 +96,7 @@ void joiner::on_resolved(const seed_resolved& answer) {
     }
     return try_more();
   }
-  if (lookups_pending_ == 0) return;
-  --lookups_pending_;
+  if (!is_awaited) return;
   if (addresses.empty()) {
     if (ourselves) gather_evidence();
     return;
@@ -324,6 +324,7 @@ void joiner::finish(std::error_code error, std::uint32_t contacted) {
     shared_.out->push(
         completed{*ended.id, error, contacted, std::move(ended.answers), std::move(ended.lookups)});
   }
+  if (error) lookups_pending_.insert(ended.resolving.begin(), ended.resolving.end());
   if (!error && contacted > 0) local_.on_answer(true);
   backoff_ = 0;
   next_reconnect_ = shared_.now + pause();
@@ -337,6 +338,7 @@ void joiner::stop(std::error_code error, const std::string& detail) {
   if (joining_ && !detail.empty()) joining_->answers = detail;
   if (joining_) finish(error, 0);
   seeds_.clear();
+  lookups_pending_.clear();
   bootstrapped_ = false;
 }
 
@@ -439,9 +441,12 @@ void joiner::reconnect() {
   // We try one seed, or several at once while we hear from no peer at all.
   const bool hears_peers =
       !is_alone && shared_.now - shared_.heard_any < 2 * shared_.probe_interval();
-  lookups_pending_ = std::min(seeds_.size(), hears_peers ? 1 : seeds_per_reconnect_max);
-  for (std::size_t i = 0; i < lookups_pending_; ++i)
-    shared_.out->push(resolve_seed{seeds_[next_seed_++ % seeds_.size()]});
+  const std::size_t count = std::min(seeds_.size(), hears_peers ? 1 : seeds_per_reconnect_max);
+  for (std::size_t i = 0; i < count; ++i) {
+    const std::string& seed = seeds_[next_seed_++ % seeds_.size()];
+    lookups_pending_.insert(seed);
+    shared_.out->push(resolve_seed{seed});
+  }
 }
 
 /// Asks whoever listens at this address to admit us. We introduce ourselves by datagram as well,

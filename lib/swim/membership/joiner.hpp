@@ -23,6 +23,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <set>
 #include <string>
 #include <system_error>
 #include <vector>
@@ -151,7 +152,9 @@ class joiner {
   /// A failed member whose successor was alone when we asked. The next reconnect asks it again.
   record_ptr seen_alone_;
   std::vector<seed_report> reports_;
-  std::size_t lookups_pending_ = 0;  ///< How many seeds reconnect() has asked the shell to resolve.
+  /// The seeds whose addresses we contact when they become known. A lookup may take longer than a
+  /// whole join, and than the pause between reconnects.
+  std::set<std::string> lookups_pending_;
 
   /// Addresses that a join tries at once. They are many, so that dead addresses in a seed list do
   /// not delay the join.
