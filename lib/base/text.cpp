@@ -1,6 +1,7 @@
 #include "base/text.hpp"
 
 #include <algorithm>
+#include <lifering/keyring.hpp>
 
 namespace lifering::base {
 namespace {
@@ -39,6 +40,10 @@ std::string quoted(std::string_view text) {
   auto result = quoted_start(text);
   if (text.size() > shown_max) result += " (" + std::to_string(text.size()) + " bytes)";
   return result;
+}
+
+std::string quoted_path(std::string_view path) {
+  return base::quoted(without_keys(std::string(path)));
 }
 
 std::string in_one_line(std::string_view text) {

@@ -15,6 +15,9 @@ std::string escaped(std::string_view text, std::string_view also);
 /// length follows in parentheses.
 std::string quoted(std::string_view text);
 
+/// As quoted(), for the name of a file. A key that was given in its place is not shown.
+std::string quoted_path(std::string_view path);
+
 /// As quoted(), but without the length after a text that was cut.
 std::string quoted_start(std::string_view text);
 

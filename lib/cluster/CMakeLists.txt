@@ -3,7 +3,8 @@
 lifering_layer(cluster
   SOURCES
     cluster.cpp engine.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp metrics.cpp monitor.cpp options.cpp
-    routing.cpp status_log.cpp to_string.cpp validation.cpp files/peers_file.cpp files/pins_file.cpp
+    status_log.cpp to_string.cpp validation.cpp files/peers_file.cpp
+    routing/pins.cpp routing/pins_file.cpp routing/routing.cpp
     events/dispatcher.cpp events/event_queue.cpp events/named_rings.cpp events/published_ring.cpp
     events/publisher.cpp events/roster.cpp
   USES base swim ring wire net

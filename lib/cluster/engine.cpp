@@ -4,6 +4,7 @@
 #include <asio/io_context.hpp>
 #include <asio/post.hpp>
 #include <asio/thread_pool.hpp>
+#include <lifering/keyring.hpp>
 #include <random>
 #include <utility>
 
@@ -75,6 +76,13 @@ std::string describe(const placement_options& placement) {
   if (placement.label != placement_options().label) text += ", label " + placement.label;
   if (placement.hash != nullptr) text += ", hash " + std::to_string(placement.hash_id);
   return text;
+}
+
+/// The queries of lifering's own that have a lasting effect. The second is that of
+/// lifering::control for a drain. Its changes of keys need no entry, since it refuses them without
+/// encryption.
+bool changes_member(std::string_view topic) {
+  return topic == pin_topic || topic == "lifering.phase";
 }
 
 problem to_problem(errc code) {
@@ -180,6 +188,9 @@ net::driver_options engine::driver_options(std::string_view towards) const {
     return events->takes_messages() ? swim::refusal_reason::busy
                                     : swim::refusal_reason::not_listening;
   };
+  result.protocol.needs_stream = [keys = options_.keys](std::string_view topic) {
+    return changes_member(topic) && !(keys && keys->mode() == encryption_mode::require);
+  };
   result.self = swim::fields_of(*state_.self);
   result.seed = random_seed();
   result.log = log_;
@@ -224,11 +235,7 @@ void engine::end_start() {
 std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
   std::shared_ptr<void> control_server;  // Opened first, so that it misses no event.
   if (auto found = options_.control.open(owner, control_server)) return found;
-  swim::record_ptr first_record = state_.self;
-  if (!options_.pins_file.empty()) {
-    pins_file_ = std::make_unique<pins_file>(options_, log_);
-    first_record = pins_file_->restore(first_record);
-  }
+  const swim::record_ptr first_record = pins_.restore(state_.self);
   {  // Our first record has the first step of a slow start already.
     warm_up_.advance(role_.phase == member_phase::serving, steady_now());
     role_ = effective_role();
@@ -737,50 +744,11 @@ void engine::advance_health() {
     schedule(timers_->health, deadline, [](engine& e) { e.advance_health(); });
 }
 
-// --- Our pins ---
-
-/// The answer is sent after our rings have changed, so it carries their new fingerprint. The asker
-/// can then call agreed() without a race. It also waits for the pins file, so that no crash undoes
-/// a change that we have confirmed.
-void engine::on_pin_request(const swim::query_received& query) {
-  const auto reply = std::make_shared<responder>(weak_from_this(), query.ticket);
-  const auto change = read_pin_request(query.payload);
-  if (!change) return;
-  post([reply, change = *change, from = query.from](engine& e) {
-    e.log_(log_level::info, "Changing our pins at the request of " + base::quoted(from) + '.');
-    e.change_claims(change, [reply, &e](const outcome& done) {
-      if (!done.reason.empty())
-        return reply->send(done.reason.substr(0, e.state_.query_payload_max));
-      const auto& self = *e.driver_->protocol().self();
-      const auto confirm = [reply, answer = std::to_string(self.incarnation)] {
-        reply->send(answer);
-      };
-      e.pins_file_ ? e.pins_file_->save(self, confirm) : confirm();
-    });
-  });
-}
-
-void engine::drop_replaced_pins() {
-  const auto members = state_.members;
-  for (const auto& [ring, claims] : swim::to_member(*state_.self).claims) {
-    for (const auto& pin : claims.pins) {
-      const std::string& key = pin.first;
-      if (std::ranges::count(with_replaced_pin(*members, ring, key), options_.name) == 0) continue;
-      log_(log_level::info,
-           "Dropping our pin of " + base::quoted(key) + ", since another member has a later one.");
-      change_claims({ring, [key](ring_claims& own) { own.pins.erase(key); }},
-                    [this](const outcome&) {
-                      if (pins_file_) pins_file_->save(*driver_->protocol().self(), [] {});
-                    });
-    }
-  }
-}
-
 // --- Queries and inspections ---
 
 void engine::on_query(const swim::query_received& query) {
-  if (query.topic == pin_topic) return on_pin_request(query);
-  if (!dispatcher_->takes_queries())
+  const bool is_for_pins = query.topic == pin_topic;
+  if (!is_for_pins && !dispatcher_->takes_queries())
     return pass_on(swim::answer_command{query.ticket, std::nullopt});
   const auto max = state_.query_payload_max;
   const auto respond = [to = std::make_shared<responder>(weak_from_this(), query.ticket),
@@ -789,8 +757,9 @@ void engine::on_query(const swim::query_received& query) {
       throw_if(too_long(errc::message_too_large, "answer", payload.size(), max));
     to->send(std::move(payload));
   };
-  dispatcher_->push(
-      incoming_query{query.from, query.topic, query.payload, max, respond, query.source});
+  incoming_query asked{query.from, query.topic, query.payload, max, respond, query.source};
+  if (is_for_pins) return post([asked](engine& e) { e.pins_.on_request(asked); });
+  dispatcher_->push(std::move(asked));
 }
 
 void engine::inspect(const endpoint& address, inspection_handler done) {
@@ -878,7 +847,7 @@ void engine::commit() {
   next.services_digest = roster_.services_digest();
   if (next.members == state_.members && next.can_wait()) return;
   if (next.members != state_.members && !state_.self->text(swim::text_field::claims).empty())
-    post([](engine& e) { e.drop_replaced_pins(); });
+    post([](engine& e) { e.pins_.drop_replaced(); });
   {
     const std::lock_guard lock(mutex_);
     state_.members = next.members;

@@ -22,12 +22,10 @@
 #include <vector>
 
 #include "base/log.hpp"
-#include "cluster/claim_change.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/publisher.hpp"
 #include "cluster/events/roster.hpp"
 #include "cluster/files/peers_file.hpp"
-#include "cluster/files/pins_file.hpp"
 #include "cluster/forked.hpp"
 #include "cluster/function_table.hpp"
 #include "cluster/health.hpp"
@@ -35,6 +33,7 @@
 #include "cluster/loop_thread.hpp"
 #include "cluster/measurements.hpp"
 #include "cluster/outcome.hpp"
+#include "cluster/routing/pins.hpp"
 #include "cluster/status_log.hpp"
 #include "cluster/warm_up.hpp"
 #include "net/driver.hpp"
@@ -140,6 +139,9 @@ class engine : public std::enable_shared_from_this<engine> {
   void pass_on(swim::any_input given) { driver_->command(std::move(given)); }
   void inspect(const endpoint& address, inspection_handler done);
 
+  /// Our record as the protocol has it, which may be ahead of state().
+  const swim::record& gossiped_record() const { return *driver_->protocol().self(); }
+
   /// Changes our own record, unless the result breaks a limit.
   void update(swim::command_id id, const member_update& change);
   /// Likewise for our claims. Calls `done` when our rings show the change, or with the error.
@@ -218,10 +220,6 @@ class engine : public std::enable_shared_from_this<engine> {
   void refresh_tombstones();
   void tick();
 
-  // Our pins.
-  void on_pin_request(const swim::query_received& query);
-  void drop_replaced_pins();
-
   // Queries and inspections.
   void on_query(const swim::query_received& query);
   void on_inspection_ended(const swim::inspection_ended& ended);
@@ -278,7 +276,7 @@ class engine : public std::enable_shared_from_this<engine> {
   };
   std::optional<timers> timers_;
   std::unique_ptr<peers_file> peers_file_;
-  std::unique_ptr<pins_file> pins_file_;
+  pin_keeper pins_{*this};
   roster roster_;
   batch batch_;
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;

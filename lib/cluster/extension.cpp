@@ -3,8 +3,8 @@
 #include <lifering/extension.hpp>
 #include <map>
 
-#include "cluster/claim_change.hpp"
 #include "cluster/request.hpp"
+#include "cluster/routing/pins.hpp"
 #include "cluster/validation.hpp"
 #include "ring/claims.hpp"
 

@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "cluster/claim_change.hpp"
+#include "cluster/routing/pins.hpp"
 #include "swim/values/record.hpp"
 
 namespace lifering::cluster_detail {

@@ -27,7 +27,8 @@ peer_service::~peer_service() {
 
 void peer_service::log_change(const incoming_query& query, const std::string& what) const {
   extension(cluster_).log(log_level::warning, "Control request from the member " +
-                                                  base::quoted(query.from) + ": " + what);
+                                                  base::quoted(query.from) + " at " +
+                                                  query.source.to_string() + ": " + what);
 }
 
 std::chrono::milliseconds query_timeout(const cluster& asker) {

@@ -14,6 +14,10 @@ std::size_t querier::payload_max() const {
   return budget - std::min(budget, used);
 }
 
+bool querier::needs_stream(const query_request& request) const {
+  return shared_.settings.needs_stream && shared_.settings.needs_stream(request.topic);
+}
+
 // Asking.
 
 template <class Predicate>
@@ -76,7 +80,11 @@ void querier::send_request(const pending_query& query, row_id to, addressee& sta
   state.next_try = shared_.now + (++state.tries < quick_tries ? shared_.probe_timeout() / 2
                                                               : shared_.probe_interval());
   if (to == shared_.self_row) return on_request(to, target.address, request);
-  shared_.datagram(target).body = request;
+  if (!needs_stream(request)) {
+    shared_.datagram(target).body = request;
+  } else if (state.tries == 1) {
+    state.stream_after = 0;
+  }
   if (state.tries <= state.stream_after || open_streams_ == streams_max) return;
   const auto done = [this](const stream_outcome& how) {
     --open_streams_;
@@ -131,6 +139,10 @@ void querier::on_request(row_id by, const endpoint& source, const query_request&
                          std::optional<stream_id> stream) {
   if (request.target != hash_bytes(shared_.self->name())) {
     ++shared_.counters.dropped_not_for_us;
+    return;
+  }
+  if (!stream && by != shared_.self_row && needs_stream(request)) {
+    ++shared_.counters.dropped_bad_sender;  // If a member has sent it, that will try TCP next.
     return;
   }
   const record_ptr& asker = shared_.table.at(by).subject;

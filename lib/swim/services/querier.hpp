@@ -4,6 +4,9 @@
 // look silent. Since every member has to send its answer to the asker anyway, we ask each one
 // directly and repeat the question until it has answered. A member that stays silent is asked over
 // TCP as well.
+//
+// A question that changes its receiver goes only over TCP unless a key authenticates it, so that no
+// forged datagram has a lasting effect; see config::needs_stream.
 #pragma once
 
 #include <cstdint>
@@ -71,6 +74,7 @@ class querier {
     std::optional<query_reply> reply{};
   };
 
+  bool needs_stream(const query_request& request) const;
   void send_round(pending_query& query);
   void send_request(const pending_query& query, row_id to, addressee& state);
   void send_reply(received_query& query);

@@ -1,4 +1,4 @@
-#include "cluster/files/pins_file.hpp"
+#include "cluster/routing/pins_file.hpp"
 
 #include <asio/post.hpp>
 #include <cerrno>
@@ -20,8 +20,8 @@ std::string pins_file::content_for(std::string_view encoded_claims) const {
 
 swim::record_ptr pins_file::restore(swim::record_ptr self) {
   const auto ignore = [&](const std::string& reason) {
-    log_(log_level::warning,
-         "Starting without the pins in " + base::quoted(options_.pins_file) + ": " + reason + '.');
+    log_(log_level::warning, "Starting without the pins in " +
+                                 base::quoted_path(options_.pins_file) + ": " + reason + '.');
     return self;
   };
   constexpr std::size_t size_max = 4096;  // The longest file that we write is shorter.
@@ -60,7 +60,7 @@ void pins_file::save(const swim::record& self, std::function<void()> done) {
   // The task has copies of all it needs, because `done` may release the last owner of this object.
   asio::post(writer_.executor(), [text, path = options_.pins_file, log = log_, done] {
     if (const auto error = base::replace_file(path, text)) {
-      log(log_level::warning, "Can't keep our pins in " + base::quoted(path) + ": " +
+      log(log_level::warning, "Can't keep our pins in " + base::quoted_path(path) + ": " +
                                   error.message() + ". A restart will undo changes to them.");
     }
     done();

@@ -1,91 +1,16 @@
 // The functions of lifering::routing. Only a member itself writes its record, so the functions for
-// pins send a query to that member, whose engine answers it.
+// pins send a query to that member, whose pin_keeper answers it. pins.hpp has the rules.
 #include <algorithm>
 #include <lifering/messenger.hpp>
 #include <lifering/routing.hpp>
 
-#include "cluster/claim_change.hpp"
 #include "cluster/request.hpp"
+#include "cluster/routing/pins.hpp"
 #include "cluster/validation.hpp"
 #include "ring/claims.hpp"
 
 namespace lifering {
 namespace cluster_detail {
-
-namespace {
-
-std::optional<std::uint64_t> generation_of_pin(const member& at, std::string_view ring,
-                                               std::string_view key) {
-  const auto pins = at.claims_on(ring).pins;
-  const auto found = pins.find(key);
-  return found == pins.end() ? std::nullopt : std::optional(found->second);
-}
-
-struct held_pin {
-  std::string member;
-  std::uint64_t generation;
-  bool is_in_effect;  ///< Its member takes keys on this ring.
-};
-
-/// The pins of one key in the order in which a ring ranks them, the latest first.
-std::vector<held_pin> pins_of(const record_list& members, std::string_view ring,
-                              std::string_view key) {
-  std::vector<held_pin> pins;
-  for (const auto& record : members) {
-    // This spares us the decoding of nearly all records.
-    if (record->text(swim::text_field::claims).find(key) == std::string_view::npos) continue;
-    const member each = swim::to_member(*record);
-    if (const auto generation = generation_of_pin(each, ring, key))
-      pins.push_back({each.name, *generation, each.takes_keys(ring)});
-  }
-  std::ranges::stable_sort(pins, std::greater{}, &held_pin::generation);
-  return pins;
-}
-
-}  // namespace
-
-std::vector<std::string> with_replaced_pin(const record_list& members, std::string_view ring,
-                                           std::string_view key) {
-  std::vector<std::string> names;
-  bool is_replaced = false;
-  for (const held_pin& each : pins_of(members, ring, key)) {
-    if (is_replaced) names.push_back(each.member);
-    if (each.is_in_effect && each.generation != 0) is_replaced = true;
-  }
-  return names;
-}
-
-std::string pin_request(pin_verb verb, std::string_view ring, std::string_view key,
-                        std::uint64_t generation) {
-  return std::string{static_cast<char>(verb), static_cast<char>(ring.size())} + std::string(ring) +
-         std::to_string(generation) + ' ' + std::string(key);
-}
-
-std::optional<claim_change> read_pin_request(std::string_view request) {
-  if (request.size() < 2) return std::nullopt;
-  const auto verb = static_cast<pin_verb>(request[0]);
-  const std::size_t ring_end = std::size_t{2} + static_cast<unsigned char>(request[1]);
-  const std::size_t space = request.find(' ', ring_end);
-  std::uint64_t generation = 0;
-  if (space == request.npos ||
-      !base::parse_number(request.substr(ring_end, space - ring_end), generation))
-    return std::nullopt;
-  const std::string ring(request.substr(2, ring_end - 2));
-  const std::string key(request.substr(space + 1));
-  switch (verb) {
-    case pin_verb::pin:
-      return claim_change{ring, [=](ring_claims& claims) {
-                            claims.pins[key] = std::max(claims.pins[key], generation);
-                          }};
-    case pin_verb::unpin:
-      return claim_change{ring, [key](ring_claims& claims) { claims.pins.erase(key); }};
-    case pin_verb::dedicate:
-    case pin_verb::undedicate:
-      return claim_change{
-          {}, [verb](ring_claims& claims) { claims.dedicated = verb == pin_verb::dedicate; }};
-  }
-  return std::nullopt;
-}
 
 namespace {
 
@@ -124,19 +49,6 @@ result<> ask_member(cluster& asker, const std::string& name, const std::string& 
   };
   if (engine::of(asker).publisher().wait_until(shows_change, time_left(deadline))) return {};
   return {errc::timed_out, base::quoted(name) + " has made the change, but our ring lacks it yet"};
-}
-
-/// A generation above that of every pin of the key that we see, or remember from a member that has
-/// gone. It is also at least the time in milliseconds, which orders it after the pins that we can't
-/// know of, such as one in the file of a member that is down. A wrong clock loses only that.
-std::uint64_t next_generation(const engine& on, std::string_view ring, std::string_view key) {
-  const std::int64_t now = std::chrono::system_clock::now().time_since_epoch() / milliseconds(1);
-  auto highest = static_cast<std::uint64_t>(std::max<std::int64_t>(now, 0));
-  for (const held_pin& each : pins_of(*on.state().members, ring, key))
-    highest = std::max(highest, each.generation);
-  for (const member& gone : on.tombstones())
-    highest = std::max(highest, generation_of_pin(gone, ring, key).value_or(0));
-  return std::min(highest + 1, pin_generation_max);
 }
 
 }  // namespace
@@ -205,7 +117,8 @@ result<> routing::pin(std::string_view key, std::string_view member, millisecond
                                     base::quoted(other.key) + ", which is pinned to " +
                                     base::quoted(other.member) + "; unpin that key first"};
   }
-  const auto generation = cluster_detail::next_generation(on, service_, key);
+  const auto generation =
+      cluster_detail::next_generation(*on.state().members, on.tombstones(), service_, key);
   const auto request = cluster_detail::pin_request(pin_verb::pin, service_, key, generation);
   if (auto done = cluster_detail::ask_member(*cluster_, name, request, deadline); !done)
     return done;

@@ -1,0 +1,89 @@
+// The rules for pins: which of two pins of a key wins, how one member asks another for a change,
+// and how a member keeps its own pins. ring/claims.hpp applies the pins to a ring.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <lifering/claims.hpp>
+#include <lifering/message.hpp>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "cluster/events/roster.hpp"
+#include "cluster/routing/pins_file.hpp"
+
+namespace lifering::cluster_detail {
+
+class engine;
+
+/// Edits the claims that this member has on one ring.
+struct claim_change {
+  std::string ring;
+  std::function<void(ring_claims&)> edit;
+};
+
+/// The topic of the query with which one member asks another to change its pins. The answer is
+/// the member's incarnation after the change, in decimal digits, or else the error message.
+inline constexpr std::string_view pin_topic = "lifering.pin";
+
+/// The first byte of such a query. The length of the ring's name follows in one byte, then that
+/// name, a pin's generation in decimal digits, a space, and the key.
+enum class pin_verb : char { pin = 'p', unpin = 'u', dedicate = 'd', undedicate = 'n' };
+
+std::string pin_request(pin_verb verb, std::string_view ring, std::string_view key,
+                        std::uint64_t generation = 0);
+
+/// Returns nothing if the request is malformed.
+std::optional<claim_change> read_pin_request(std::string_view request);
+
+/// The generation of that member's pin of the key, if it has one. The greater generation wins.
+std::optional<std::uint64_t> generation_of_pin(const member& at, std::string_view ring,
+                                               std::string_view key);
+
+/// A generation above that of every pin of the key that we see, or remember from a member that has
+/// gone. It is also at least the time in milliseconds, which orders it after the pins that we can't
+/// know of, such as one in the file of a member that is down. A wrong clock loses only that.
+std::uint64_t next_generation(const record_list& members, const std::vector<member>& gone,
+                              std::string_view ring, std::string_view key);
+
+struct held_pin {
+  std::string member;
+  std::uint64_t generation;
+  bool is_in_effect;  ///< Its member takes keys on this ring.
+};
+
+/// The pins of one key in the order in which a ring ranks them, the latest first.
+std::vector<held_pin> pins_of(const record_list& members, std::string_view ring,
+                              std::string_view key);
+
+/// The members that have to drop their pin of this key, because a later pin of it is in effect.
+/// Pins from the options never replace each other: the member that wins may be about to leave.
+std::vector<std::string> with_replaced_pin(const record_list& members, std::string_view ring,
+                                           std::string_view key);
+
+/// Keeps this member's own pins. Apart from restore(), its functions are tasks of the engine's
+/// strand.
+class pin_keeper {
+ public:
+  explicit pin_keeper(engine& owner) noexcept : engine_(owner) {}
+
+  /// Returns our first record, with the pins of `options::pins_file` added.
+  swim::record_ptr restore(swim::record_ptr first);
+
+  /// Carries out a query with the topic `pin_topic`, and answers it.
+  void on_request(const incoming_query& query);
+
+  /// Drops those of our pins that a later one has replaced. Call it when the members have changed.
+  void drop_replaced();
+
+ private:
+  void save(std::function<void()> done);
+
+  engine& engine_;
+  std::unique_ptr<pins_file> file_;
+};
+
+}  // namespace lifering::cluster_detail
