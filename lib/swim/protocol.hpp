@@ -180,8 +180,7 @@ class protocol {
   /// A call that comes later than this after its deadline means that our process was not running.
   base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
   void notice_lateness();
-  base::duration mass_start_margin() const noexcept { return 6 * shared_.probe_interval(); }
-  void continue_mass_start();
+  void shed_load();
   void restart_detection(base::duration paused_for);
 
   shared_state shared_;

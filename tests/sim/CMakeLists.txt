@@ -158,6 +158,7 @@ set(scenarios
   two-cut-long
   two-regions
   vanish
+  vanish-after-mass-start
   vanish-far
   vanish-lossy
   vanish-quick
@@ -165,11 +166,12 @@ set(scenarios
   zone-restarts)
 if(LIFERING_SANITIZE)
   # These check measurements; other scenarios cover the same code.
-  list(REMOVE_ITEM scenarios crash-10-of-1000 flip-flop idle-1000 join-overloaded join-stalled lossy-senders one-change-1000)
+  list(REMOVE_ITEM scenarios crash-10-of-1000 flip-flop idle-1000 join-overloaded join-stalled lossy-senders one-change-1000
+    vanish-after-mass-start)
 endif()
 set(long_scenarios
   blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled lossy-receiver lossy-senders loss-20 one-change-1000
-  partition-half partition-three troubled)
+  partition-half partition-three troubled vanish-after-mass-start)
 
 # The scenarios are sorted into folders by topic, and their names are unique.
 file(GLOB_RECURSE scenario_files scenarios/*.scenario)

@@ -47,14 +47,13 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed >= gossip;
   if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
   if (shared_.now < next_compare_) return;
-  // In a mass start the peers' views are still growing, so only a much larger one is fetched at
-  // once.
-  if (is_far_behind && shared_.is_in_mass_start() && 2 * their_members > 3 * our_members)
-    return catch_up_with(peer);
+  // While many members join, the peers' views are still growing, so only a much larger one is
+  // fetched at once.
+  if (is_far_behind && 2 * their_members > 3 * our_members) return catch_up_with(peer);
   // An overloaded member or network should not add to the load by comparing views. But under a CPU
   // quota the overload never ends, so it waits only for so long.
   differs_since_ = std::min(differs_since_, shared_.now);
-  if ((shared_.now < shared_.overloaded_until || shared_.is_congested()) &&
+  if ((shared_.is_late() || shared_.is_congested()) &&
       shared_.now - differs_since_ < 10 * shared_.probe_interval())
     return;
   differs_since_ = base::never;
@@ -90,8 +89,7 @@ void anti_entropy::catch_up_with(row_id peer) {
 stream_sessions::completion anti_entropy::introduce_if_blocked(const endpoint& address,
                                                                std::uint32_t process) {
   return [this, address, process](const stream_outcome& how) {
-    const bool is_dropped =
-        how.error == errc::timed_out && !how.connected && !shared_.is_in_mass_start();
+    const bool is_dropped = how.error == errc::timed_out && !how.connected && !shared_.is_late();
     if (how.error == errc::unreachable || is_dropped) introduce_to(address, process);
   };
 }
@@ -151,7 +149,6 @@ void anti_entropy::compare_with_random_peer() {
 }
 
 void anti_entropy::after_stall(bool may_be_failed) {
-  if (shared_.is_in_mass_start()) return;  // The next call will be late too.
   if (!may_be_failed) return compare_with_random_peer();
   if (shared_.others() > 0) exchange_whole_views(shared_.random_peer());
 }

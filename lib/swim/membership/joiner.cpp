@@ -244,7 +244,7 @@ void joiner::introduce() {
   const base::duration pause =
       shared_.probe_timeout() / 2 + shared_.jitter(shared_.settings.timing.probe_timeout);
   at.introduce_at = shared_.now + pause * std::clamp(at.slow_introductions / 2, 1, 16);
-  if (shared_.now < shared_.overloaded_until || shared_.is_in_mass_start()) return;
+  if (shared_.is_late()) return;
   for (const endpoint& address : at.trying)
     anti_entropy_.introduce_to(address);
   for (const endpoint& address : at.busy)  // A seed without free streams can still admit us.

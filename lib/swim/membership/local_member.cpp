@@ -140,7 +140,7 @@ void local_member::extend_hold_down() {
 void local_member::after_stall(bool may_be_failed) {
   on_trouble();
   if (shared_.held_down) extend_hold_down();
-  if (!may_be_failed || shared_.is_in_mass_start()) return;
+  if (!may_be_failed) return;
   const base::duration memory = failure_memory(1, shared_.settings.timing.hold_down);
   const bool is_repeated = last_stall_ != base::never && shared_.now - last_stall_ < memory;
   last_stall_ = shared_.now;
@@ -161,7 +161,7 @@ void local_member::on_answer(bool is_member) noexcept {
     shared_.epoch_confirmed = admitted_ = true;
     denials_ = 0;
     counted_at_ = shared_.now;
-  } else if (!shared_.is_in_mass_start()) {  // In a mass start, most peers don't know us yet.
+  } else {
     if (denials_++ == 0) denied_since_ = shared_.now;
     last_denial_ = shared_.now;
   }

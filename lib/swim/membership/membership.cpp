@@ -60,8 +60,8 @@ void membership::insert(const record_ptr& theirs) {
   if (arrivals.size() == arrivals_max) arrivals.erase(arrivals.begin());
   arrivals.push_back(shared_.now);
   shared_.notify(event_kind::joined, id);
-  if (!shared_.is_in_mass_start())
-    shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
+  shared_.overload.on_joins(shared_.now, 1);
+  shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
   on_record_(id, true);
 }
 

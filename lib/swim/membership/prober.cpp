@@ -119,7 +119,7 @@ void prober::retry(probe& pending) {
   const bool is_frugal = shared_.is_congested();
   if (pending.next_round <= shared_.now) {
     pending.next_round = base::never;
-    if (!pending.tcp_answered && !pending.udp_refused && !shared_.is_in_mass_start()) {
+    if (!pending.tcp_answered && !pending.udp_refused) {
       const unsigned helpers = shared_.settings.timing.indirect_probes;
       try_other_paths(pending, is_frugal ? std::min(helpers, 1u) : helpers);
       if (pending.rounds < indirect_rounds && !is_frugal) {
@@ -134,9 +134,7 @@ void prober::retry(probe& pending) {
   // The pings are spread over the whole probe, so that a burst of loss does not hit all of them.
   const base::duration pause =
       std::max(timeout, shared_.health.scale(shared_.probe_interval()) / direct_tries_max);
-  pending.next_try = pending.tries < direct_tries_max && !shared_.is_in_mass_start()
-                         ? shared_.now + pause
-                         : base::never;
+  pending.next_try = pending.tries < direct_tries_max ? shared_.now + pause : base::never;
 }
 
 /// Asks that many helpers for an indirect probe, and pings the target over TCP.
@@ -232,7 +230,7 @@ void prober::note_path(const probe& pending, row_id by) {
 
 void prober::on_answered(const probe& pending, bool not_a_member) {
   shared_.health.better();
-  local_.on_answer(!not_a_member);
+  if (!not_a_member || !pending.is_inconclusive) local_.on_answer(!not_a_member);
   if (is_current(pending)) admission_.on_probe_ended(pending.target, true);
 }
 
@@ -318,7 +316,7 @@ void prober::conclude(probe& pending) {
   }
   // A member that is being replaced by its next instance needs no suspicion.
   if (admission_.on_probe_ended(ended.target, false)) return;
-  if (shared_.is_in_mass_start() && !ended.udp_refused) return;
+  if (ended.is_inconclusive && !ended.udp_refused) return;
   const bool has_refuted =
       shared_.table.at(ended.target).incarnation != ended.target_was.incarnation;
   const bool unreachable = ended.rounds > 0 && !ended.udp_refused && !ended.host_may_exist &&
@@ -459,6 +457,13 @@ base::time_point prober::next_deadline() const noexcept {
   for (std::size_t i = 0; i < relays_used_; ++i)
     next = std::min({next, relays_[i].retry_at, relays_[i].nack_at, relays_[i].expires});
   return next;
+}
+
+void prober::expect_no_answers() noexcept {
+  for (probe& each : probes_) {
+    each.is_inconclusive = true;
+    each.next_try = each.next_round = base::never;
+  }
 }
 
 void prober::abandon() {

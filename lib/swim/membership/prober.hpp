@@ -56,6 +56,10 @@ class prober {
   /// Gives pending probes that much more time: we were called late.
   void postpone(base::duration by) noexcept;
 
+  /// The pending probes send nothing further, and neither silence nor an ack that doesn't know us
+  /// will count as evidence. A closed port still does.
+  void expect_no_answers() noexcept;
+
  private:
   struct probe {
     row_id target = no_row;
@@ -82,6 +86,7 @@ class prober {
     /// The target's host has reacted to our TCP connection, or we could not test that. The
     /// accusation then does not claim that the host is unreachable.
     bool host_may_exist = false;
+    bool is_inconclusive = false;  ///< See expect_no_answers().
 
     bool refused_on_all_paths() const noexcept {
       return udp_refused && tcp_refused && nacks == helpers;

@@ -124,8 +124,8 @@ void agreement_tracker::advance() {
   // Idle rounds set no timer of their own; they run when the prober wakes us anyway. They begin one
   // probe interval after the last change, when the peers have had time to learn of it.
   const base::duration interval = shared_.probe_interval();
-  const bool is_quiet = shared_.now - std::max(ring_changed_, shared_.view_changed) >= interval &&
-                        shared_.now >= shared_.overloaded_until;
+  const bool is_quiet =
+      shared_.now - std::max(ring_changed_, shared_.view_changed) >= interval && !shared_.is_late();
   if (pings_left_ == 0 || !is_quiet || shared_.now - last_round_ < interval * 3 / 4) return;
   const std::size_t sent = ping_unconfirmed(std::min(pings_left_, pings_per_idle_round));
   pings_left_ = sent == 0 ? 0 : pings_left_ - sent;

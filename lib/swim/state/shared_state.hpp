@@ -15,16 +15,13 @@
 #include "swim/state/gossip_queue.hpp"
 #include "swim/state/local_health.hpp"
 #include "swim/state/member_table.hpp"
+#include "swim/state/overload.hpp"
 #include "swim/state/round_trip.hpp"
 #include "swim/values/config.hpp"
 #include "swim/values/effect.hpp"
 #include "swim/values/stats.hpp"
 
 namespace lifering::swim {
-
-/// When more members than this join at the same time, their traffic can overload a cluster, or a
-/// machine that runs many members. The protocol then prefers less work to quick repetition.
-inline constexpr std::size_t mass_join_size = 100;
 
 enum class run_state : std::uint8_t {
   running,
@@ -74,10 +71,7 @@ struct shared_state {
   /// Until this time, the packets that we read may have waited throughout a stall and be out of
   /// date.
   base::time_point stale_until = now;
-  /// A timer fired late, so this process is overloaded. Optional work waits until this time.
-  base::time_point overloaded_until = now;
-  /// See is_in_mass_start().
-  base::time_point mass_start_until = now;
+  swim::overload overload{now, settings.timing.probe_interval};
 
   bool running() const noexcept { return state == run_state::running; }
   bool active() const noexcept { return running() || state == run_state::leaving; }
@@ -85,12 +79,7 @@ struct shared_state {
   bool is_large() const noexcept {
     return std::max(table.present(), peer_view_size) > mass_join_size;
   }
-  /// Whether we are one of many members that are starting, and that overload their machine with it.
-  /// Probes then fail for lack of processor time, and the gossip about the false suspicions and
-  /// about the joins would keep the machine overloaded. So we probe less often, take no silence for
-  /// a failure, and learn the members from whole views. This ends two minutes after our start at
-  /// the latest (see protocol::continue_mass_start()).
-  bool is_in_mass_start() const noexcept { return now < mass_start_until; }
+  bool is_late() const noexcept { return overload.is_late(now); }
   bool is_congested() const noexcept { return congestion.round_trip(now).count() > 0; }
   bool is_refused() const noexcept { return connectivity == connectivity::refused; }
   bool out_of_ring() const noexcept { return held_down || is_refused(); }
@@ -132,7 +121,7 @@ struct shared_state {
   /// The pause between two rounds of regular work. On a congested network, rounds that follow each
   /// other faster than their packets travel would only fill the queues further.
   base::duration paced(base::duration pause) const noexcept {
-    return std::max(is_in_mass_start() ? 4 * pause : pause, 2 * congestion.round_trip(now));
+    return std::max(overload.factor(now) * pause, 2 * congestion.round_trip(now));
   }
   /// A random duration in [0, limit).
   base::duration jitter(base::duration limit) noexcept;
