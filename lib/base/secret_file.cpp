@@ -20,7 +20,7 @@ namespace lifering::base {
 namespace {
 
 problem wrong(const std::string& path, const std::string& what) {
-  return {errc::invalid_option, "the file " + quoted(path) + " " + what};
+  return {errc::invalid_option, "the file " + quoted_path(path) + " " + what};
 }
 
 bool is_our_group(gid_t group) {

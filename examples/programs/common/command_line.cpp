@@ -10,6 +10,7 @@
 #include <fstream>
 #include <iostream>
 #include <lifering/config.hpp>
+#include <lifering/keyring.hpp>
 #include <map>
 #include <sstream>
 #include <utility>
@@ -250,6 +251,9 @@ std::string help_entry(const std::string& usage, std::string_view help) {
 }
 
 }  // namespace
+
+usage_error::usage_error(const std::string& message)
+    : std::runtime_error(lifering::without_keys(message)) {}
 
 void flag_value::reject(std::string_view expected) const {
   throw usage_error(source + " takes " + std::string(expected) + ", not " + in_quotes(text));

@@ -24,7 +24,8 @@ namespace programs {
 /// A mistake in the flags. The program prints what() as one line, and exits with `exit_usage`.
 class usage_error : public std::runtime_error {
  public:
-  using std::runtime_error::runtime_error;
+  /// What looks like a key is left out of the message, since it may have been given by mistake.
+  explicit usage_error(const std::string& message);
 };
 
 /// One value of a flag, not yet checked.

@@ -51,7 +51,7 @@ bool note_if_missing(const std::string& path, member_settings& to) {
   std::error_code error;
   const auto size = std::filesystem::file_size(path, error);
   if (path.empty() || (size != 0 && error != std::errc::no_such_file_or_directory)) return false;
-  to.missing_secret = path;
+  to.missing_secret = lifering::without_keys(path);
   return true;
 }
 

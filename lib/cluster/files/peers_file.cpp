@@ -50,7 +50,7 @@ std::vector<endpoint> peers_file::read() const {
   } else if (line != last_line) {
     what += "; its end is missing";
   }
-  log_(log_level::info, "The file " + base::quoted(path_) + " has " + what + '.');
+  log_(log_level::info, "The file " + base::quoted_path(path_) + " has " + what + '.');
   return found;
 }
 
@@ -58,7 +58,7 @@ void peers_file::save(std::vector<endpoint> peers) {
   if (const int error = error_.exchange(0); error != 0) {
     written_.clear();  // Makes the next call write again.
     if (!std::exchange(has_logged_error_, true)) {
-      log_(log_level::warning, "Can't keep the addresses of peers in " + base::quoted(path_) +
+      log_(log_level::warning, "Can't keep the addresses of peers in " + base::quoted_path(path_) +
                                    ": " + std::generic_category().message(error) +
                                    ". After a restart only the seeds are known.");
     }

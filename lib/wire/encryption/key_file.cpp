@@ -17,7 +17,7 @@ std::string_view trimmed(std::string_view line) {
 }
 
 result<std::vector<key_ptr>> wrong(const std::string& path, const std::string& what) {
-  return {{errc::invalid_option, "the key file " + base::quoted(path) + " " + what}};
+  return {{errc::invalid_option, "the key file " + base::quoted_path(path) + " " + what}};
 }
 
 }  // namespace
