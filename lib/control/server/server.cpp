@@ -1,11 +1,11 @@
 // The HTTP server behind `options::control`.
 //
-// One thread runs the event loop of libmicrohttpd, and answers GET /ready, /metrics and /ring/table
-// itself. Every other request runs on a worker thread of its own. A connection that waits for its
-// worker, for the next event of /events or for the next table is suspended, and does not occupy the
-// event loop. So /ready is answered however many clients are idle, slow or streaming.
+// One thread runs the event loop of libmicrohttpd, and answers GET /ready and /ring/table itself.
+// All requests for /metrics share one worker thread, and every other request has one of its own. A
+// connection that waits for a worker, for the next event of /events or for the next table is
+// suspended, and does not occupy the event loop. So /ready is answered however many clients are
+// idle, slow or streaming, and however long the application's collectors of metrics take.
 #include <poll.h>
-#include <pthread.h>
 #include <sys/eventfd.h>
 #include <sys/resource.h>
 
@@ -24,8 +24,8 @@
 
 #include "base/check.hpp"
 #include "base/descriptor.hpp"
-#include "base/signals_blocked.hpp"
 #include "base/text.hpp"
+#include "base/thread.hpp"
 #include "control/exchange.hpp"
 #include "control/json.hpp"
 #include "control/routes.hpp"
@@ -37,9 +37,9 @@ namespace lifering::control {
 namespace {
 
 /// When this many connections are open, and as many more as there may be followers, each new one
-/// evicts the one that has been idle for longest.
+/// closes the one that has been idle for longest.
 constexpr std::size_t base_connections = 384;
-/// Extra room for evicted connections, which stay open until the next turn of the event loop.
+/// Extra room for such connections, which stay open until the next turn of the event loop.
 constexpr std::size_t closing_max = 64;
 /// The most requests that run on worker threads, and the most open streams of /events. Requests
 /// beyond these limits get status 503.
@@ -80,11 +80,12 @@ struct connection {
     delayed,
     receiving,
     working,
+    scraping,  ///< Waits for the answer to /metrics.
     sending,
     streaming,
     following,    ///< Waits for a table.
     downloading,  ///< Is being sent `edition`.
-    evicted,
+    closing,
   };
 
   explicit connection(MHD_Connection* of) : handle(of) {}
@@ -96,8 +97,8 @@ struct connection {
   void resume() {
     if (std::exchange(suspended, false)) MHD_resume_connection(handle);
   }
-  void evict() {
-    at = stage::evicted;
+  void close() {
+    at = stage::closing;
     resume();
     ::shutdown(socket(), SHUT_RDWR);
   }
@@ -115,6 +116,7 @@ struct connection {
   response answer;
   table_request wanted;
   std::shared_ptr<const table_edition> edition;
+  std::shared_ptr<const response> metrics;
   std::atomic<bool> answered = false;
   std::jthread worker;
 };
@@ -137,11 +139,13 @@ class server {
   void wake() const { ::eventfd_write(wakeup_.get(), 1); }
 
   void on_connection(MHD_Connection* handle, void*& slot, bool opened);
-  void evict_one();
+  void close_idlest();
   MHD_Result on_headers(connection& client, const char* method, const char* path);
   MHD_Result apply_decision(connection& client);
   MHD_Result on_request(connection& client);
-  response answer_probe(const request& asked);
+  MHD_Result await_metrics(connection& client);
+  MHD_Result send_metrics(connection& client);
+  void finish_scrape();
   MHD_Result on_answer(connection& client);
   MHD_Result follow(connection& client);
   void release_departed_followers();
@@ -164,9 +168,12 @@ class server {
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
   std::list<connection*> waiting_followers_;  ///< Suspended; in the order of their requests.
-  std::optional<response> metrics_;  ///< The answer to /metrics in this turn of the event loop.
+  /// The answer to /metrics. The thread writes it and then sets `has_metrics_`.
+  response metrics_;
+  std::atomic<bool> has_metrics_ = false;
+  std::jthread metrics_thread_;
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
-  std::thread thread_;
+  std::jthread thread_;
 };
 
 base::time_point to_base_time(std::chrono::steady_clock::time_point time) {
@@ -201,8 +208,7 @@ server::server(cluster& member)
       wake_on_event_(member, [this](const event&) { wake(); }),
       daemon_(start_daemon(), MHD_stop_daemon) {
   if (!daemon_) throw std::runtime_error("libmicrohttpd did not start");
-  const base::signals_blocked blocked;
-  thread_ = std::thread([this] { run(); });
+  thread_ = base::start_thread("lifering-http", [this] { run(); });
 }
 
 server::~server() {
@@ -229,8 +235,9 @@ MHD_Daemon* server::start_daemon() {
   const MHD_RequestCompletedCallback completed = [](void*, MHD_Connection* handle, void**,
                                                     MHD_RequestTerminationCode) {
     auto& client = connection_of(handle);
-    if (client.at != stage::evicted) client.at = stage::idle;
+    if (client.at != stage::closing) client.at = stage::idle;
     client.edition.reset();
+    client.metrics.reset();
   };
   const MHD_NotifyConnectionCallback changed = [](void* self, MHD_Connection* handle, void** slot,
                                                   MHD_ConnectionNotificationCode code) {
@@ -252,11 +259,9 @@ MHD_Daemon* server::start_daemon() {
 // --- The event loop ---
 
 void server::run() {
-  pthread_setname_np(pthread_self(), "lifering-http");
   while (!stopping_) {
     const bool accepting = accept_waiting();
     resume_ready();
-    metrics_.reset();
     MHD_run(daemon_.get());
     wait_for_work(accepting, resume_followers());
   }
@@ -269,7 +274,7 @@ void server::run() {
 bool server::accept_waiting() {
   // The loop counts what it adds, because newer versions of libmicrohttpd report a new connection
   // to on_connection() only in the next turn.
-  const auto live = connections_.size() - count(stage::evicted);
+  const auto live = connections_.size() - count(stage::closing);
   const auto room = std::min(closing_max, connections_max_ + closing_max - connections_.size());
   for (std::size_t added = 0; added < room; ++added) {
     sockaddr_storage storage{};
@@ -277,7 +282,7 @@ bool server::accept_waiting() {
     socklen_t size = sizeof storage;
     const int socket = ::accept4(listener_.socket(), peer, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (socket < 0) return errno == EAGAIN;
-    if (live + added >= connections_max_) evict_one();
+    if (live + added >= connections_max_) close_idlest();
     if (MHD_add_connection(daemon_.get(), socket, peer, size) != MHD_YES) return false;
   }
   return true;
@@ -286,9 +291,9 @@ bool server::accept_waiting() {
 void server::wait_for_work(bool accepting, std::chrono::milliseconds longest) {
   constexpr std::chrono::milliseconds short_wait{50};
   // A delayed request is resumed by the first turn after its time.
-  const bool is_patient = accepting && count(stage::delayed) == 0;
+  const bool may_sleep = accepting && count(stage::delayed) == 0;
   auto timeout = static_cast<MHD_UNSIGNED_LONG_LONG>(
-      std::min(longest, is_patient ? heartbeat_interval : short_wait).count());
+      std::min(longest, may_sleep ? heartbeat_interval : short_wait).count());
   if (auto due = timeout; MHD_get_timeout(daemon_.get(), &due) == MHD_YES)
     timeout = std::min(timeout, due);
   const int sockets = MHD_get_daemon_info(daemon_.get(), MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
@@ -302,12 +307,13 @@ void server::wait_for_work(bool accepting, std::chrono::milliseconds longest) {
 }
 
 void server::resume_ready() {
+  if (has_metrics_) finish_scrape();
   const auto now = std::chrono::steady_clock::now();
   for (auto& client : connections_) {
     if (client.at == stage::working && client.answered) client.resume();
     if (client.at == stage::delayed && to_base_time(now) >= client.access.not_before)
       client.resume();
-    if (client.at == stage::downloading && now - client.used > download_time_max) client.evict();
+    if (client.at == stage::downloading && now - client.used > download_time_max) client.close();
     if (client.at != stage::streaming || !client.suspended) continue;
     auto& pending = client.answer.body;
     pending = client.answer.more({});
@@ -349,6 +355,7 @@ std::chrono::milliseconds server::resume_followers() {
 /// without blocking; the response to the POST /leave that ends the process is one of them. It also
 /// resumes every connection, because MHD_stop_daemon() requires that none is suspended.
 void server::finish_requests() {
+  if (metrics_thread_.joinable()) finish_scrape();
   for (auto& client : connections_) {
     if (client.worker.joinable()) client.worker.join();
     if (const auto more = std::exchange(client.answer.more, nullptr))
@@ -371,17 +378,17 @@ void server::on_connection(MHD_Connection* handle, void*& slot, bool opened) {
   }
 }
 
-void server::evict_one() {
+void server::close_idlest() {
   const auto rank = [](const connection& each) {
     const bool exempt = each.at == stage::working || each.at == stage::streaming ||
-                        each.at == stage::evicted || each.is_follower();
-    // Otherwise a flood of connections would evict a right token before its delay is over.
+                        each.at == stage::closing || each.is_follower();
+    // Otherwise a flood of connections would push out a right token before its delay is over.
     const bool has_right_token = each.at == stage::delayed && !each.access.refusal;
     return std::tuple(exempt, has_right_token, each.used);
   };
   auto& oldest = *std::ranges::min_element(connections_, {}, rank);
   LIFERING_CHECK(!std::get<0>(rank(oldest)));
-  oldest.evict();
+  oldest.close();
 }
 
 MHD_Result server::on_headers(connection& client, const char* method, const char* path) {
@@ -406,6 +413,7 @@ MHD_Result server::apply_decision(connection& client) {
 MHD_Result server::advance(connection& client, std::string_view body) {
   if (client.at == stage::delayed) return apply_decision(client);
   if (client.at == stage::working) return on_answer(client);
+  if (client.at == stage::scraping) return send_metrics(client);
   if (client.at == stage::following) return send_table(client);
   if (client.at != stage::receiving) return MHD_NO;
   if (body.empty()) return on_request(client);
@@ -420,13 +428,15 @@ MHD_Result server::on_request(connection& client) {
   };
   if (client.asked.body.size() > body_bytes_max)
     return refuse(413, "a body may have at most " + std::to_string(body_bytes_max) + " bytes");
-  if (is_probe(client.asked)) return send_response(client.handle, answer_probe(client.asked));
+  if (is_probe(client.asked) && client.asked.path != "/metrics")
+    return send_response(client.handle, handler_(client.asked));
   if (stopping_) return refuse(503, "this member is stopping");
+  if (is_probe(client.asked)) return await_metrics(client);
   if (client.asked.path == "/ring/table" && is_read(client.asked)) return follow(client);
   if (count(stage::working) >= workers_max)
     return refuse(503, std::to_string(workers_max) + " requests are under way; try again");
   client.answered = false;
-  client.worker = std::jthread([this, &client] {
+  client.worker = base::start_thread("lifering-http", [this, &client] {
     client.answer = handler_(client.asked);
     client.answered = true;
     wake();
@@ -436,19 +446,43 @@ MHD_Result server::on_request(connection& client) {
   return MHD_YES;
 }
 
-/// All requests for /metrics in one turn share one answer. So however many clients ask for it, a
-/// request for /ready waits for one computation in each turn, and not for hundreds.
-response server::answer_probe(const request& asked) {
-  if (asked.path != "/metrics") return handler_(asked);
-  if (!metrics_) {
-    metrics_ = handler_(asked);
-    metrics_->body +=
-        "# HELP lifering_control_wrong_tokens_total Control requests with a wrong token.\n"
-        "# TYPE lifering_control_wrong_tokens_total counter\n"
-        "lifering_control_wrong_tokens_total " +
-        std::to_string(access_.wrong_tokens()) + '\n';
+/// Collectors are the application's code, and may be slow. All clients that ask meanwhile share one
+/// answer, so that a flood of them, which needs no token, costs one thread.
+MHD_Result server::await_metrics(connection& client) {
+  if (!metrics_thread_.joinable()) {
+    const metric wrong_tokens{"control_wrong_tokens",
+                              "Control requests with a wrong token.",
+                              {},
+                              true,
+                              static_cast<double>(access_.wrong_tokens())};
+    metrics_thread_ = base::start_thread("lifering-http", [this, wrong_tokens] {
+      metrics_ = handler_({"GET", "/metrics"});
+      if (metrics_.status == 200) metrics_.body += to_prometheus({&wrong_tokens, 1});
+      has_metrics_ = true;
+      wake();
+    });
   }
-  return *metrics_;
+  client.at = stage::scraping;
+  client.suspend();
+  return MHD_YES;
+}
+
+void server::finish_scrape() {
+  metrics_thread_.join();
+  has_metrics_ = false;
+  const auto answer = std::make_shared<const response>(std::move(metrics_));
+  for (auto& client : connections_) {
+    if (client.at != stage::scraping) continue;
+    client.metrics = answer;
+    client.resume();
+  }
+}
+
+MHD_Result server::send_metrics(connection& client) {
+  LIFERING_CHECK(client.metrics);
+  client.at = stage::sending;
+  client.used = std::chrono::steady_clock::now();
+  return send_in_place(client.handle, *client.metrics);
 }
 
 MHD_Result server::on_answer(connection& client) {
