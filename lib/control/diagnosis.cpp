@@ -5,6 +5,7 @@
 
 #include "base/text.hpp"
 #include "control/peer_service.hpp"
+#include "control/status.hpp"
 
 namespace lifering::control {
 namespace {
@@ -186,6 +187,12 @@ std::optional<finding> check_membership(const case_file& evidence) {
   const auto& found = evidence.found;
   const auto who = subject_of(evidence);
   const bool is_self = found.name == evidence.self.name;
+  if (evidence.hold_down) {
+    return finding{"held_down", is_self ? "here" : "there",
+                   who + " runs, but is " + describe_hold_down(*evidence.hold_down) +
+                       ": it then returns by itself, or at once if you restart it; look for pauses "
+                       "or packet loss on that host."};
+  }
   if (is_self ? evidence.is_joined : evidence.name_holder.has_value()) return std::nullopt;
   const auto* side = is_self ? "here" : "there";
   // A shell would take the brackets of an IPv6 address for a pattern.
@@ -198,7 +205,7 @@ std::optional<finding> check_membership(const case_file& evidence) {
                        "): check its seeds, or run " + remedy + '.'};
   return finding{
       "not_joined", side,
-      who + " runs, but has not joined this cluster, or is held out for flapping: " +
+      who + " runs, but has not joined this cluster: " +
           (is_self ? "run lifering join with a member's address." : "run " + remedy + '.')};
 }
 

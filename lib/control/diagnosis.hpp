@@ -51,6 +51,8 @@ struct case_file {
   reach_by_member witnesses_to_us{};  ///< Whether each witness can reach us.
   std::size_t other_failures = 0;     ///< How many other members have failed.
   bool ignores_queries = false;
+  /// For how much longer the process stays out of the ring, if it is held down.
+  std::optional<std::chrono::milliseconds> hold_down{};
   std::size_t bootstrap_expect = 0;  ///< Our own option, which all members should share.
   std::size_t weighted_members = 0;  ///< How many present members count towards it.
   bool is_founded = false;           ///< Whether any of them is past the phase `joining`.

@@ -12,6 +12,9 @@
 //              under the old key time to arrive.
 //   retire     Each member removes all other keys.
 //
+// `install` carries the new key encrypted under one that is derived from the old key. So the many
+// buffers through which a query passes never hold a key, and a core dump shows none.
+//
 // A member writes each change to its key file before it answers, and members that are one step
 // apart can read each other's packets. So a member may restart at any time without being locked
 // out.
@@ -19,11 +22,15 @@
 // A member that joins after `install` lacks the new key, and makes the next step fail. The others
 // then return to a key that it has: by `discard` if the new key was not yet in use, otherwise by
 // `revert`.
+#include <sodium.h>
+
 #include <algorithm>
 #include <array>
+#include <cstring>
 #include <lifering/keyring.hpp>
 #include <map>
 #include <set>
+#include <utility>
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
@@ -38,10 +45,71 @@ std::string id_of(std::string_view key) {
   return scratch.ids().front();
 }
 
+/// The text of a key, which is wiped at the end.
+struct key_text {
+  ~key_text() { wipe(text); }
+  std::string_view view() const { return {text.data(), text.size()}; }
+  std::uint8_t* bytes() { return reinterpret_cast<std::uint8_t*>(text.data()); }
+  std::array<char, key_text_size> text{};
+};
+
+/// The key that encrypts a new key on its way, derived from the key with that id.
+struct wrapping_key {
+  wrapping_key(const keyring& keys, std::string_view id) {
+    keys.derive(id, "rotation", bytes).or_throw();
+  }
+  ~wrapping_key() { sodium_memzero(bytes.data(), bytes.size()); }
+  std::array<std::uint8_t, crypto_secretbox_KEYBYTES> bytes{};
+};
+
+/// Wipes the part of this thread's stack in which finished calls may have left pieces of a key.
+struct stack_wiper {
+  ~stack_wiper() { wipe_below(); }
+  [[gnu::noinline]] static void wipe_below() noexcept {
+    std::array<char, 32 << 10> stack;
+    wipe(stack);
+  }
+};
+
+constexpr std::size_t nonce_size = crypto_secretbox_NONCEBYTES;
+using wrapped_key =
+    std::array<std::uint8_t, nonce_size + crypto_secretbox_MACBYTES + key_text_size>;
+
+/// Makes a key. Returns its id, and the argument of `install`: the id of our primary key, a space,
+/// and a wrapped_key.
+std::pair<std::string, std::string> make_new_key(const keyring& keys) {
+  const stack_wiper at_the_end;
+  key_text key;
+  generate_key(key.text);
+  const std::string old_id = keys.ids().front();
+  wrapped_key wrapped{};
+  randombytes_buf(wrapped.data(), nonce_size);
+  crypto_secretbox_easy(&wrapped[nonce_size], key.bytes(), key_text_size, wrapped.data(),
+                        wrapping_key(keys, old_id).bytes.data());
+  return {id_of(key.view()), old_id + ' ' + std::string(wrapped.begin(), wrapped.end())};
+}
+
+/// Adds the key in the argument of `install` to the keyring, and returns its id.
+std::string install(keyring& keys, std::string_view argument) {
+  const auto space = argument.find(' ');
+  wrapped_key wrapped{};
+  if (space == argument.npos || argument.size() - space - 1 != wrapped.size())
+    throw std::runtime_error("can't read the new key; all members need the same version");
+  std::memcpy(wrapped.data(), &argument[space + 1], wrapped.size());
+  key_text key;
+  if (crypto_secretbox_open_easy(key.bytes(), &wrapped[nonce_size], wrapped.size() - nonce_size,
+                                 wrapped.data(),
+                                 wrapping_key(keys, argument.substr(0, space)).bytes.data()) != 0)
+    throw std::runtime_error("can't decrypt the new key");
+  keys.add(key.view());
+  return id_of(key.view());
+}
+
 /// Carries out one step of a rotation on this member. `argument` is the new key for `install`, and
 /// its id for the later steps. Throws std::runtime_error with the reason if the step fails.
 void take_step(keyring& keys, std::string_view step, std::string_view argument,
                std::string& rotating_to) {
+  const stack_wiper at_the_end;
   // In the other encryption modes anybody could have forged the request, and the new key would
   // cross the network unencrypted.
   if (keys.mode() != encryption_mode::require)
@@ -54,8 +122,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
     return keys.check_save().or_throw();
   }
   if (step == "install") {
-    keys.add(argument);
-    rotating_to = id_of(argument);
+    rotating_to = install(keys, argument);
   } else if (step == "discard") {
     keys.remove(argument);
   } else if (argument != rotating_to) {
@@ -106,7 +173,7 @@ key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds
     all[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
     all[name].problem = "no answer";
-  for (const auto& each : monitor(asker).missing())
+  for (const auto& each : monitor(asker).unreplaced())
     if (each.state == member_state::failed) all[each.name].problem = "failed";
   return all;
 }
@@ -135,24 +202,32 @@ void require_no_problem(const key_reports& all, int status, const std::string& c
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
-cluster_status require_whole_cluster(cluster& asker) {
-  auto found = survey(asker);
+/// A member that misses a rotation is locked out for good. So no member may be absent that could
+/// come back, however long ago it failed: it may be running on the other side of a partition.
+void require_whole_cluster(cluster& asker, bool without_left) {
+  auto found = survey(asker, absence::any);
   found.has_owners = true;  // A rotation is safe even if all members are drained.
+  if (without_left) found.expected = 0;
   std::string explanation;
   for (const auto& problem : found.problems())
     explanation += problem + "; ";
-  if (explanation.empty()) return found;
-  explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
-  if (!found.failed.empty()) explanation += " (lifering forget NAME gives one up)";
-  throw http_error(503, explanation);
+  if (!explanation.empty()) {
+    explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
+    if (!found.failed.empty()) {
+      explanation += "; wait for it, or give it up with: lifering forget " +
+                     base::escaped(found.failed.front(), " ");
+    } else if (std::exchange(found.expected, 0) > 0 && found.problems().empty()) {
+      explanation += "; if the cluster has shrunk on purpose, rotate --without-left";
+    }
+    throw http_error(503, explanation);
+  }
+  // A member that has left may come back, for example after a reboot, and would have only the old
+  // key.
+  if (!found.left.empty() && !without_left)
+    throw http_error(503, base::name_list(found.left) +
+                              ": left, and could not return with the old key; nothing was changed; "
+                              "wait, or rotate --without-left");
 }
-
-struct new_key {
-  new_key() { generate_key(text); }
-  ~new_key() { wipe(text); }
-  std::string_view view() const { return {text.data(), text.size()}; }
-  std::array<char, key_text_size> text{};
-};
 
 }  // namespace
 
@@ -191,13 +266,7 @@ response post_rotate(context& on, const request& asked) {
   accept_only(asked, {"without_left"});
   // Longer than usual, because each member writes its key file before it answers.
   const auto timeout = 3 * query_timeout(on.cluster);
-  const auto found = require_whole_cluster(on.cluster);
-  // A member that has left may come back, for example after a reboot, and would have only the old
-  // key.
-  if (!found.left.empty() && !flag_of(asked, "without_left"))
-    throw http_error(503, base::name_list(found.left) +
-                              ": left, and could not return with the old key; nothing was changed; "
-                              "wait, or rotate --without-left");
+  require_whole_cluster(on.cluster, flag_of(asked, "without_left"));
   auto before = ask_step(on.cluster, "check", timeout);
   note_lacking_keys(before);
   require_no_problem(before, 409, "nothing was changed");
@@ -208,10 +277,9 @@ response post_rotate(context& on, const request& asked) {
       reports.try_emplace(name, key_report{.problem = "left during the rotation"});
     require_no_problem(reports, 503, otherwise + "; rotate again when all members are well");
   };
-  const new_key key;
-  const auto id = id_of(key.view());
+  const auto [id, new_key] = make_new_key(*monitor(on.cluster).settings().keys);
   try {
-    everywhere("install " + std::string(key.view()), "the new key was never used");
+    everywhere("install " + new_key, "the new key was never used");
     everywhere("verify " + id, "the new key was never used");
   } catch (const http_error&) {
     ask_step(on.cluster, "discard " + id, query_timeout(on.cluster));

@@ -24,13 +24,28 @@ std::string missing_mark(const member& gone) {
   return ' ' + std::to_string(crc32(gone.name)) + ';';
 }
 
+/// The payload of a query for views that asks for absence::any.
+constexpr std::string_view any_absence = "any";
+
+/// The failed and left members that this member misses, the failed ones first.
+std::vector<member> absent_members(const cluster& of, absence counted) {
+  auto absent = monitor(of).missing();
+  if (counted == absence::any) {
+    std::erase_if(absent, [](const member& each) { return each.state == member_state::failed; });
+    for (member& each : monitor(of).unreplaced())
+      if (each.state == member_state::failed) absent.push_back(std::move(each));
+  }
+  std::ranges::stable_sort(absent, {}, &member::state);
+  return absent;
+}
+
 /// Adds the members that we or any peer miss, and cuts those marks off the peers' answers. No
 /// single member can tell alone: it may have started after the failure, or may not have heard from
 /// the failed member for so long that it takes an earlier newcomer for the replacement.
-void collect_missing(cluster& asker, std::map<std::string, std::string>& answers,
+void collect_missing(cluster& asker, absence counted, std::map<std::string, std::string>& answers,
                      cluster_status& found) {
   std::string marks;
-  for (const auto& each : monitor(asker).missing())
+  for (const auto& each : absent_members(asker, counted))
     marks += missing_mark(each);
   for (auto& [name, answer] : answers) {
     const auto first = std::min(answer.find(' '), answer.size());
@@ -77,8 +92,9 @@ std::string view_checksum(const member_list& members) {
   return std::to_string(crc32(all));
 }
 
-cluster_status survey_once(cluster& asker) {
-  auto replies = messenger(asker).query({topic::view}, query_timeout(asker)).or_throw();
+cluster_status survey_once(cluster& asker, absence counted) {
+  const question asked{topic::view, std::string(counted == absence::any ? any_absence : "")};
+  auto replies = messenger(asker).query(asked, query_timeout(asker)).or_throw();
   // Every packet carries the fingerprint of its sender's ring, so the replies have just refreshed
   // what we know of all rings. That includes members that decline the query because they do not
   // link lifering::control.
@@ -88,7 +104,9 @@ cluster_status survey_once(cluster& asker) {
   found.members = asker.members();
   found.fingerprint = rings.fingerprint;
   found.has_owners = asker.ring().size() > 0;
-  collect_missing(asker, replies.answers, found);
+  found.held_down = monitor(asker).hold_downs();
+  found.expected = monitor(asker).settings().bootstrap_expect;
+  collect_missing(asker, counted, replies.answers, found);
   for (const auto& name : replies.silent) {
     const member* silent = found.members.find(name);
     if (silent && !silent->weight.owns_nothing() && !std::ranges::binary_search(found.failed, name))
@@ -148,23 +166,29 @@ bool services_are_settled(const cluster& member) {
 void peer_service::answer_view(const incoming_query& query) {
   auto answer = view_checksum(cluster_.members());
   if (!services_are_settled(cluster_)) answer += unsettled_mark;
-  auto missing = monitor(cluster_).missing();
-  std::ranges::stable_sort(missing, {}, &member::state);  // The failed ones matter most.
+  const auto missing =
+      absent_members(cluster_, query.payload == any_absence ? absence::any : absence::recent);
   for (std::size_t i = 0; i < std::min(missing.size(), missing_told_max); ++i)
     answer += missing_mark(missing[i]);
   query.respond(std::move(answer));
 }
 
-cluster_status survey(cluster& asker) {
+cluster_status survey(cluster& asker, absence counted) {
   using std::chrono::steady_clock;
   const auto& settings = monitor(asker).settings();
-  auto found = survey_once(asker);
+  auto found = survey_once(asker, counted);
   const auto deadline = steady_clock::now() + query_timeout(asker) + settings.ring_gather;
   while (!found.differing.empty() && steady_clock::now() < deadline) {
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
-    found = survey_once(asker);
+    found = survey_once(asker, counted);
   }
   return found;
+}
+
+std::string describe_hold_down(std::chrono::milliseconds remaining) {
+  return "held down for another " +
+         std::to_string(std::chrono::ceil<std::chrono::seconds>(remaining).count()) +
+         " s, because it has failed repeatedly";
 }
 
 std::vector<std::string> cluster_status::problems() const {
@@ -180,7 +204,15 @@ std::vector<std::string> cluster_status::problems() const {
   } else if (members.size() < 2) {
     all.emplace_back("this member is alone");
   }
+  const auto weighted = static_cast<std::size_t>(std::ranges::count_if(
+      members, [](const member& each) { return !each.weight.owns_nothing(); }));
+  if (weighted < expected) {
+    all.push_back("only " + std::to_string(weighted) + " of the " + std::to_string(expected) +
+                  " members that bootstrap_expect names are present");
+  }
   add(failed, " has failed", " have failed");
+  for (const auto& [name, remaining] : held_down)
+    all.push_back(base::quoted(name) + " is " + describe_hold_down(remaining));
   add(silent, " does not answer", " do not answer");
   add(differing, " has another view than this member", " have other views than this member");
   add(unsettled, " is moving data or can't serve it", " are moving data or can't serve it");
@@ -204,6 +236,9 @@ response get_status(context& on, const request& asked) {
     if (each.takes_keys() && std::ranges::count(found.silent, each.name) == 0)
       answering.push_back(each.name);
   }
+  auto held_down = json::array();
+  for (const auto& [name, remaining] : found.held_down)
+    held_down.push_back(name);
   return reply({{"well", problems.empty()},
                 {"problems", problems},
                 {"cluster", monitor(on.cluster).settings().cluster},
@@ -211,6 +246,7 @@ response get_status(context& on, const request& asked) {
                 {"connectivity", to_string(found.connectivity)},
                 {"fingerprint", fingerprint_text(found.fingerprint)},
                 {"failed", found.failed},
+                {"held_down", std::move(held_down)},
                 {"silent", found.silent},
                 {"differing", found.differing},
                 {"unsettled", found.unsettled},

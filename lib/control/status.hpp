@@ -1,12 +1,20 @@
 // The state of the whole cluster, as its members report it when they are asked.
 #pragma once
 
+#include <chrono>
 #include <lifering/cluster.hpp>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
 namespace lifering::control {
+
+/// Which failed members a survey counts.
+enum class absence {
+  recent,  ///< Those of monitor::missing().
+  any,     ///< Those of monitor::unreplaced(). This is for steps that can't be undone.
+};
 
 struct cluster_status {
   lifering::connectivity connectivity{};
@@ -15,9 +23,11 @@ struct cluster_status {
   bool has_owners = false;
   std::vector<std::string> silent;     ///< Members with a weight that did not answer.
   std::vector<std::string> differing;  ///< Members whose ring or member list differs from ours.
-  /// The members that any member misses (see monitor::missing()), by their state.
+  /// The members that any member misses (see `absence`), by their state.
   std::vector<std::string> failed;
   std::vector<std::string> left;
+  std::map<std::string, std::chrono::milliseconds> held_down;  ///< See monitor::hold_downs().
+  std::size_t expected = 0;                                    ///< `options::bootstrap_expect`.
   std::vector<std::string> unsettled;  ///< Members for which services_are_settled() is false.
 
   /// A path on which a member that answers queries cannot be reached by UDP or by TCP.
@@ -32,12 +42,15 @@ struct cluster_status {
   std::vector<std::string> problems() const;
 };
 
+/// Such as "held down for another 40 s, because it has failed repeatedly".
+std::string describe_hold_down(std::chrono::milliseconds remaining);
+
 /// Whether every service of this member, such as a shards node, can serve requests and has finished
 /// moving its data after the latest drain or return to serving.
 bool services_are_settled(const cluster& member);
 
 /// Asks all members for their view. Views differ for a moment after every change, so the question
 /// is repeated until they agree or a change has had enough time to spread.
-cluster_status survey(cluster& asker);
+cluster_status survey(cluster& asker, absence counted = absence::recent);
 
 }  // namespace lifering::control

@@ -181,6 +181,11 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
   }
   const auto& found = evidence.found = await(std::move(pending));
   if (!evidence.has_answered()) return evidence;
+  // A restarted process of that name is not held down, and has another epoch.
+  const auto hold_downs = monitor(cluster_).hold_downs();
+  const auto known = find_known(cluster_, &member::name, found.name);
+  if (hold_downs.contains(found.name) && known && known->epoch == found.epoch)
+    evidence.hold_down = hold_downs.at(found.name);
   const auto members = cluster_.members();
   evidence.bootstrap_expect = monitor(cluster_).settings().bootstrap_expect;
   for (const auto& each : members) {

@@ -60,7 +60,7 @@ int run_status(const invocation& call) {
       idle.push_back(each.value("name", "") + " (" + each.value("phase", "") + ')');
   if (!idle.empty()) explanation += " Not serving: " + joined(idle) + '.';
   std::string suspect = status.at("members").size() < 2 ? "SEED:PORT" : status.value("self", "");
-  for (const char* list : {"blocked", "differing", "silent", "failed"})
+  for (const char* list : {"blocked", "differing", "silent", "failed", "held_down"})
     if (status.contains(list) && !status.at(list).empty()) suspect = status.at(list).front();
   for (const auto& sentence : status.value("balancer", json::array()))
     explanation += ' ' + sentence.get<std::string>();
