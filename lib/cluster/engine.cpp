@@ -204,7 +204,7 @@ std::optional<problem> engine::start(cluster& owner, std::string_view towards) {
                    "another one here"};
   }
   {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     if (lifecycle_ >= lifecycle::stopping) return to_problem(errc::stopped);
     if (lifecycle_ != lifecycle::created) return to_problem(errc::already_started);
     lifecycle_ = lifecycle::starting;
@@ -225,7 +225,7 @@ std::optional<problem> engine::start(cluster& owner, std::string_view towards) {
 }
 
 void engine::end_start() {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (lifecycle_ == lifecycle::starting)
     lifecycle_ = lifecycle::created;  // start() may be retried.
   starting_thread_ = {};
@@ -239,7 +239,7 @@ std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
   {  // Our first record has the first step of a slow start already.
     warm_up_.advance(role_.phase == member_phase::serving, steady_now());
     role_ = effective_role();
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     state_.self = with_own_role(first_record);
   }
   auto settings = driver_options(towards);
@@ -260,14 +260,14 @@ std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
         if (const auto self = weak.lock()) self->on_effects(effects);
       });
   if (auto found = driver->open()) return found;
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (lifecycle_ != lifecycle::starting) return to_problem(errc::stopped);
   control_server_ = std::move(control_server);
   run(std::move(driver));
   return std::nullopt;
 }
 
-/// Publishes the first view and starts the strand's work. The caller holds the mutex.
+/// Publishes the first view and starts the strand's work.
 void engine::run(std::shared_ptr<net::driver> driver) {
   LIFERING_CHECK(!driver_);
   driver_ = std::move(driver);
@@ -324,7 +324,7 @@ void engine::run(std::shared_ptr<net::driver> driver) {
 std::error_code engine::unavailable() const {
   // In a forked child, the mutex may be held by a thread that doesn't exist there.
   if (process_.is_forked_child()) return errc::stopped;
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (lifecycle_ == lifecycle::running) return {};
   return lifecycle_ < lifecycle::running ? errc::not_started : errc::stopped;
 }
@@ -387,13 +387,13 @@ void engine::abandon() {
 /// Stops the HTTP server. Call it after the engine has begun to stop: the server waits for its
 /// requests, and those may be waiting for operations that only the stop cancels.
 void engine::close_control() {
-  std::unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   const auto server = std::move(control_server_);
   lock.unlock();  // The server's destructor waits for threads that take the mutex.
 }
 
 void engine::begin_stop() {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (lifecycle_ < lifecycle::running) lifecycle_ = lifecycle::stopped;
   if (lifecycle_ != lifecycle::running) return;
   lifecycle_ = lifecycle::stopping;
@@ -406,13 +406,14 @@ void engine::begin_stop() {
 void engine::await_stopped() {
   constexpr std::chrono::milliseconds poll_interval{100};
   constexpr int idle_polls_max = 20;
-  std::unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   // A start() on another thread closes its sockets when it finds the engine stopped.
-  lifecycle_changed_.wait(lock, [this] {
+  lifecycle_changed_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) {
     return starting_thread_ == std::thread::id() || starting_thread_ == std::this_thread::get_id();
   });
   const auto idle_polls = std::make_shared<std::atomic<int>>(0);
-  const auto stopped = [this] { return lifecycle_ == lifecycle::stopped; };
+  const auto stopped = [this]()
+                           LIFERING_REQUIRES(mutex_) { return lifecycle_ == lifecycle::stopped; };
   while (!lifecycle_changed_.wait_for(lock, poll_interval, stopped)) {
     if (has_own_threads()) continue;
     if (++*idle_polls >= idle_polls_max || is_stopped(*given_executor_)) return;
@@ -434,7 +435,7 @@ void engine::close() {
   asio::post(driver_->get_strand(), [self = shared_from_this()] {
     for (const auto& [id, done] : std::exchange(self->operations_, {}))
       done->complete({errc::canceled, "the cluster object was stopped"});
-    const std::lock_guard lock(self->mutex_);
+    const base::unique_lock lock(self->mutex_);
     LIFERING_CHECK(self->lifecycle_ == lifecycle::stopping);
     self->lifecycle_ = lifecycle::stopped;
     self->lifecycle_changed_.notify_all();
@@ -695,7 +696,7 @@ void engine::announce(role value) {
 // --- For libraries that are built on a cluster ---
 
 void engine::report_service(const std::string& name, std::optional<service_report> report) {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (report) {
     service_reports_[name] = *report;
   } else {
@@ -704,7 +705,7 @@ void engine::report_service(const std::string& name, std::optional<service_repor
 }
 
 std::map<std::string, service_report> engine::service_reports() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return service_reports_;
 }
 
@@ -774,7 +775,7 @@ void engine::on_inspection_ended(const swim::inspection_ended& ended) {
 }
 
 std::vector<rejection> engine::rejections() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return rejections_;
 }
 
@@ -849,7 +850,7 @@ void engine::commit() {
   if (next.members != state_.members && !state_.self->text(swim::text_field::claims).empty())
     post([](engine& e) { e.pins_.drop_replaced(); });
   {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     state_.members = next.members;
   }
   publisher_->submit(std::move(next));
@@ -896,7 +897,7 @@ void engine::collect_own_record() {
     status_log_.member_updated(*before, *self);
     batch_.changes.push_back({event_kind::updated, system_clock::now(), before, self});
   }
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   state_.self = self;
 }
 
@@ -914,8 +915,10 @@ void engine::tick() {
                              now);
     status_log_.blocked_paths(protocol.blocked_paths(), state_.self->address, now);
   }
-  if (peers_file_)
+  if (peers_file_) {
+    const base::unique_lock lock(mutex_);
     peers_file_->save(peers_file::choose(*state_.members, options_.name, tombstones_));
+  }
   // Once a second, on a multiple of 100 ms, so that members on one machine wake it together.
   tick_due_ = base::round_up(now + 950ms, 100ms);
   schedule(timers_->tick, tick_due_, [](engine& e) { e.tick(); });
@@ -928,11 +931,15 @@ std::chrono::milliseconds engine::protocol_lag() const noexcept {
 
 void engine::refresh_measurements() {
   const auto& protocol = driver_->protocol();
+  base::unique_lock lock(mutex_);
   // Any newcomer may replace a missing member.
   const bool may_be_replaced =
       !unreplaced_.empty() && measurements_.view_digest != protocol.view_digest();
-  if (tombstones_.size() != protocol.tombstones() || may_be_replaced) refresh_tombstones();
-  const std::lock_guard lock(mutex_);
+  if (tombstones_.size() != protocol.tombstones() || may_be_replaced) {
+    lock.unlock();
+    refresh_tombstones();
+    lock.lock();
+  }
   measurements_.protocol = protocol.stats();
   measurements_.protocol_gauges = protocol.gauges();
   measurements_.transport = driver_->count();
@@ -954,7 +961,7 @@ void engine::refresh_tombstones() {
   if (protocol.tombstones() > 0) protocol.for_each_member(collect);
   auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
   auto hold_down_ends = protocol.hold_down_ends();
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   hold_down_ends_ = std::move(hold_down_ends);
   tombstones_ = std::move(rows);
   unreplaced_ = std::move(unreplaced);
@@ -966,7 +973,7 @@ void engine::refresh_peers() {
       !peers.empty() && std::all_of(peers.begin(), peers.end(), [](const auto& peer) {
         return peer.agreement == swim::peer_agreement::agrees;
       });
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (!all_agree || peers_compared_with_ != announced_rings_) agreed_since_ = base::never;
   if (all_agree) agreed_since_ = std::min(agreed_since_, steady_now());
   peers_ = std::move(peers);
@@ -974,26 +981,26 @@ void engine::refresh_peers() {
 }
 
 engine::published_state engine::state() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return state_;
 }
 
 std::vector<member> engine::tombstones() const {
-  std::unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   const auto rows = tombstones_;
   lock.unlock();
   return sorted_members(rows);
 }
 
 std::vector<member> engine::unreplaced() const {
-  std::unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   const auto rows = unreplaced_;
   lock.unlock();
   return sorted_members(rows);
 }
 
 std::vector<member> engine::missing() const {
-  std::unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   auto rows = unreplaced_;
   lock.unlock();
   std::erase_if(rows, [this](const swim::view_row& each) {
@@ -1006,7 +1013,7 @@ std::vector<member> engine::missing() const {
 std::map<std::string, std::chrono::milliseconds> engine::hold_downs() const {
   std::map<std::string, std::chrono::milliseconds> remaining;
   const auto now = steady_now();
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   for (const auto& [name, end] : hold_down_ends_)
     if (now < end) remaining[name] = std::chrono::ceil<std::chrono::milliseconds>(end - now);
   return remaining;
@@ -1021,7 +1028,7 @@ ring_agreement engine::agreement() const {
   for (const auto& each : *members) {
     if (each->name() != options_.name) result.peers.push_back({std::string(each->name())});
   }
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   const auto now = steady_now();
   for (const auto& report : peers_) {
     const auto name = report.record->name();
@@ -1045,7 +1052,7 @@ ring_agreement engine::agreement() const {
 }
 
 measurements engine::measure() const {
-  std::unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   measurements result = measurements_;
   for (const auto& row : tombstones_)
     ++(row.state == member_state::left ? result.left : result.failed);

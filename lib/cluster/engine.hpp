@@ -14,7 +14,6 @@
 #include <lifering/monitor.hpp>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <span>
 #include <string>
@@ -22,6 +21,7 @@
 #include <vector>
 
 #include "base/log.hpp"
+#include "base/mutex.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/publisher.hpp"
 #include "cluster/events/roster.hpp"
@@ -183,7 +183,7 @@ class engine : public std::enable_shared_from_this<engine> {
   // Starting and stopping.
   net::driver_options driver_options(std::string_view towards) const;
   std::optional<problem> open(cluster& owner, std::string_view towards);
-  void run(std::shared_ptr<net::driver> driver);
+  void run(std::shared_ptr<net::driver> driver) LIFERING_REQUIRES(mutex_);
   void end_start();
   void begin_stop();
   void await_stopped();
@@ -249,21 +249,23 @@ class engine : public std::enable_shared_from_this<engine> {
   function_table<key_listing&> key_listers_;
   function_table<service_command> command_listeners_;
 
-  mutable std::mutex mutex_;  ///< Held to write this group, and to read it off the strand.
+  mutable base::mutex mutex_;
   std::condition_variable lifecycle_changed_;
-  lifecycle lifecycle_ = lifecycle::created;
-  std::thread::id starting_thread_;
-  std::shared_ptr<void> control_server_;
+  lifecycle lifecycle_ LIFERING_GUARDED_BY(mutex_) = lifecycle::created;
+  std::thread::id starting_thread_ LIFERING_GUARDED_BY(mutex_);
+  std::shared_ptr<void> control_server_ LIFERING_GUARDED_BY(mutex_);
+  /// Only the strand writes it, with the mutex. So the strand alone may read it without the mutex.
   published_state state_;
-  measurements measurements_;
-  std::map<std::string, service_report> service_reports_;
-  std::vector<swim::view_row> tombstones_;
-  std::vector<swim::view_row> unreplaced_;  ///< Those in whose place no new member has joined.
-  std::map<std::string, base::time_point> hold_down_ends_;
-  std::vector<swim::peer_observation> peers_;
-  std::vector<rejection> rejections_;
-  ring_state peers_compared_with_;
-  base::time_point agreed_since_ = base::never;
+  measurements measurements_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::string, service_report> service_reports_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<swim::view_row> tombstones_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<swim::view_row> unreplaced_
+      LIFERING_GUARDED_BY(mutex_);  ///< Those in whose place no new member has joined.
+  std::map<std::string, base::time_point> hold_down_ends_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);
+  ring_state peers_compared_with_ LIFERING_GUARDED_BY(mutex_);
+  base::time_point agreed_since_ LIFERING_GUARDED_BY(mutex_) = base::never;
 
   // Set up by start(), and used on the strand only from then on.
   const base::logger log_;

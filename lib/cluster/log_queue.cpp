@@ -1,18 +1,16 @@
 #include "cluster/log_queue.hpp"
 
-#include <pthread.h>
-
 #include <atomic>
 #include <condition_variable>
 #include <list>
 #include <mutex>
 #include <optional>
 #include <system_error>
-#include <thread>
 #include <utility>
 
 #include "base/log.hpp"
-#include "base/signals_blocked.hpp"
+#include "base/mutex.hpp"
+#include "base/thread.hpp"
 #include "cluster/forked.hpp"
 
 namespace lifering::cluster_detail {
@@ -30,27 +28,28 @@ struct log_queue::state : std::enable_shared_from_this<state> {
 
   void add(line next);
   void run();
-  void deliver(unique_lock& lock, const line& first);
-  bool await_idle(unique_lock& lock);
+  void deliver(unique_lock& lock, const line& first) LIFERING_REQUIRES(mutex);
+  bool await_idle(unique_lock& lock) LIFERING_REQUIRES(mutex);
 
   const fork_detector process{};
   log_sink sink;
   std::string name;
   std::atomic<std::uint64_t> dropped = 0;
 
-  std::mutex mutex;  ///< Guards all that follows. Never held while the sink runs.
+  base::mutex mutex;  ///< Never held while the sink runs.
   std::condition_variable changed;
-  std::list<line> lines;
-  std::size_t bytes = 0;
-  std::uint64_t dropped_and_reported = 0;
-  std::optional<std::chrono::steady_clock::time_point> call_began;  ///< Set while the sink runs.
-  bool has_thread = false;
-  bool closed = false;
+  std::list<line> lines LIFERING_GUARDED_BY(mutex);
+  std::size_t bytes LIFERING_GUARDED_BY(mutex) = 0;
+  std::uint64_t dropped_and_reported LIFERING_GUARDED_BY(mutex) = 0;
+  std::optional<std::chrono::steady_clock::time_point> call_began
+      LIFERING_GUARDED_BY(mutex);  ///< Set while the sink runs.
+  bool has_thread LIFERING_GUARDED_BY(mutex) = false;
+  bool closed LIFERING_GUARDED_BY(mutex) = false;
 };
 
 void log_queue::state::add(line next) {
   if (process.is_forked_child()) return;
-  const std::lock_guard lock(mutex);
+  const base::unique_lock lock(mutex);
   if (closed) return;
   if (bytes + next.bytes() > bytes_max) {
     ++dropped;
@@ -60,8 +59,7 @@ void log_queue::state::add(line next) {
   lines.push_back(std::move(next));
   if (has_thread) return changed.notify_all();
   try {
-    const base::signals_blocked blocked;
-    std::thread([self = shared_from_this()] { self->run(); }).detach();
+    base::start_thread("lifering-log", [self = shared_from_this()] { self->run(); }).detach();
     has_thread = true;
   } catch (const std::system_error&) {
     // No thread can be started now. The line stays in the queue, and the next one tries again.
@@ -70,9 +68,10 @@ void log_queue::state::add(line next) {
 
 void log_queue::state::run() {
   constexpr std::chrono::seconds idle_max{1};  // Saves starting a thread for each line of a burst.
-  pthread_setname_np(pthread_self(), "lifering-log");
-  unique_lock lock(mutex);
-  while (changed.wait_for(lock, idle_max, [this] { return closed || !lines.empty(); }) && !closed) {
+  base::unique_lock lock(mutex);
+  while (changed.wait_for(lock, idle_max, [this]() LIFERING_REQUIRES(mutex) {
+    return closed || !lines.empty();
+  }) && !closed) {
     const line first = std::move(lines.front());
     lines.pop_front();
     bytes -= first.bytes();
@@ -104,7 +103,8 @@ void log_queue::state::deliver(unique_lock& lock, const line& first) {
 /// that the current call of the sink has already taken counts towards `patience`.
 bool log_queue::state::await_idle(unique_lock& lock) {
   const auto deadline = call_began.value_or(std::chrono::steady_clock::now()) + patience;
-  return changed.wait_until(lock, deadline, [this] { return lines.empty() && !call_began; });
+  return changed.wait_until(
+      lock, deadline, [this]() LIFERING_REQUIRES(mutex) { return lines.empty() && !call_began; });
 }
 
 log_queue::log_queue(log_sink sink, const std::string& name) : state_(std::make_shared<state>()) {
@@ -124,14 +124,14 @@ log_sink log_queue::input() const {
 
 void log_queue::flush() const {
   if (state_->process.is_forked_child()) return;
-  std::unique_lock lock(state_->mutex);
+  base::unique_lock lock(state_->mutex);
   state_->await_idle(lock);
 }
 
 void log_queue::close() {
   if (state_->process.is_forked_child()) return leak_on_purpose(state_);
   log_sink released;  // Destroying it runs code of the application, so not under the lock.
-  std::unique_lock lock(state_->mutex);
+  base::unique_lock lock(state_->mutex);
   state_->await_idle(lock);
   state_->closed = true;
   state_->lines.clear();

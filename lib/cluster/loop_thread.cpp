@@ -1,12 +1,10 @@
 #include "cluster/loop_thread.hpp"
 
-#include <pthread.h>
-
 #include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
 #include <utility>
 
-#include "base/signals_blocked.hpp"
+#include "base/thread.hpp"
 
 namespace lifering::cluster_detail {
 namespace {
@@ -20,14 +18,12 @@ thread_local const void* loop_of_this_thread = nullptr;
 /// The state that the thread uses. The thread shares its ownership, because a handler may destroy
 /// the loop_thread while the thread is still running.
 struct loop_thread::loop {
-  std::string name;
   std::function<void(std::exception_ptr)> on_throw;
   asio::io_context context{1};
   asio::executor_work_guard<asio::io_context::executor_type> work{context.get_executor()};
 
   void run() {
     loop_of_this_thread = this;
-    pthread_setname_np(pthread_self(), name.substr(0, 15).c_str());
     guarded([this] { context.run(); });
     // After stop(), run the handlers that are ready, but wait for no timer or socket.
     context.restart();
@@ -47,12 +43,10 @@ struct loop_thread::loop {
   }
 };
 
-loop_thread::loop_thread(std::string name, std::function<void(std::exception_ptr)> on_throw)
+loop_thread::loop_thread(std::string_view name, std::function<void(std::exception_ptr)> on_throw)
     : loop_(std::make_shared<loop>()) {
-  loop_->name = std::move(name);
   loop_->on_throw = std::move(on_throw);
-  const base::signals_blocked guard;
-  thread_ = std::thread([loop = loop_] { loop->run(); });
+  thread_ = base::start_thread(name, [loop = loop_] { loop->run(); });
 }
 
 loop_thread::~loop_thread() {
@@ -71,7 +65,7 @@ void loop_thread::finish() {
   if (!thread_.joinable()) return;
   if (process_.is_forked_child()) {
     leak_on_purpose(loop_);
-    return leak_on_purpose(std::make_shared<std::thread>(std::move(thread_)));
+    return leak_on_purpose(std::make_shared<std::jthread>(std::move(thread_)));
   }
   loop_->context.stop();
   if (is_this_thread()) {

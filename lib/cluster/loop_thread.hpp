@@ -4,7 +4,7 @@
 #include <asio/any_io_executor.hpp>
 #include <functional>
 #include <memory>
-#include <string>
+#include <string_view>
 #include <thread>
 
 #include "cluster/forked.hpp"
@@ -18,7 +18,8 @@ class loop_thread {
   /// Starts the thread. Linux keeps only the first 15 bytes of its name. If a handler throws, the
   /// exception is passed to `on_throw` and the loop continues; without `on_throw` the program
   /// terminates.
-  explicit loop_thread(std::string name, std::function<void(std::exception_ptr)> on_throw = {});
+  explicit loop_thread(std::string_view name,
+                       std::function<void(std::exception_ptr)> on_throw = {});
 
   /// Calls finish().
   ~loop_thread();
@@ -35,7 +36,7 @@ class loop_thread {
   struct loop;
   std::shared_ptr<loop> loop_;
   fork_detector process_;
-  std::thread thread_;
+  std::jthread thread_;
 };
 
 }  // namespace lifering::cluster_detail

@@ -13,7 +13,7 @@ history::history(cluster& member)
 void history::record(const event& change) {
   entry next{std::visit([](const auto& each) { return each.number; }, change),
              "data: " + to_json(change) + "\n\n"};
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   events_.push_back(std::move(next));
   if (events_.size() > events_max) events_.pop_front();
   const auto* about = std::get_if<member_event>(&change);
@@ -25,16 +25,18 @@ void history::record(const event& change) {
 }
 
 std::uint64_t history::newest() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return events_.empty() ? 0 : events_.back().number;
 }
 
 std::string history::read(std::uint64_t& position, std::chrono::milliseconds wait) const {
-  const auto unread = [&] {
+  const auto unread = [&]() LIFERING_REQUIRES(mutex_) {
     return std::ranges::upper_bound(events_, position, {}, &entry::number);
   };
-  std::unique_lock lock(mutex_);
-  if (wait.count() > 0) recorded_.wait_for(lock, wait, [&] { return unread() != events_.end(); });
+  base::unique_lock lock(mutex_);
+  if (wait.count() > 0)
+    recorded_.wait_for(lock, wait,
+                       [&]() LIFERING_REQUIRES(mutex_) { return unread() != events_.end(); });
   std::string text;
   for (auto each = unread(); each != events_.end(); ++each) {
     text += each->text;
@@ -44,7 +46,7 @@ std::string history::read(std::uint64_t& position, std::chrono::milliseconds wai
 }
 
 std::optional<history::time_point> history::since(const std::string& name) const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   const auto found = since_.find(name);
   return found == since_.end() ? std::nullopt : std::optional(found->second);
 }

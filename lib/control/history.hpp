@@ -7,10 +7,10 @@
 #include <deque>
 #include <lifering/control.hpp>
 #include <map>
-#include <mutex>
 #include <optional>
 #include <string>
 
+#include "base/mutex.hpp"
 #include "control/subscription.hpp"
 
 namespace lifering::control {
@@ -49,10 +49,10 @@ class history {
 
   const time_point started_ = std::chrono::system_clock::now();
   const std::size_t names_max_;
-  mutable std::mutex mutex_;
+  mutable base::mutex mutex_;
   mutable std::condition_variable recorded_;
-  std::deque<entry> events_;
-  std::map<std::string, time_point> since_;
+  std::deque<entry> events_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::string, time_point> since_ LIFERING_GUARDED_BY(mutex_);
   /// Declared last, so that its listener runs only while the other fields exist.
   const subscription subscription_;
 };

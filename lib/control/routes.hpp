@@ -6,11 +6,11 @@
 #include <initializer_list>
 #include <lifering/cluster.hpp>
 #include <lifering/control.hpp>
-#include <mutex>
 #include <stdexcept>
 #include <string>
 #include <vector>
 
+#include "base/mutex.hpp"
 #include "control/history.hpp"
 #include "control/json.hpp"
 #include "control/peer_service.hpp"
@@ -30,10 +30,10 @@ struct context {
   /// Answering /ring may require building a ring, so the latest answer is cached, together with the
   /// inputs that it was computed from.
   struct {
-    std::mutex mutex;
-    std::uint64_t fingerprint = 0;
-    std::vector<ring_node> nodes;
-    response answer;
+    base::mutex mutex;
+    std::uint64_t fingerprint LIFERING_GUARDED_BY(mutex) = 0;
+    std::vector<ring_node> nodes LIFERING_GUARDED_BY(mutex);
+    response answer LIFERING_GUARDED_BY(mutex);
   } ring_cache;
 };
 

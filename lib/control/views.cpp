@@ -125,7 +125,7 @@ response get_members(context& on, const request& asked) {
 response get_ring(context& on, const request& asked) {
   const auto name = ring_name_of(on, asked);
   auto& cache = on.ring_cache;
-  const std::lock_guard lock(cache.mutex);
+  const base::unique_lock lock(cache.mutex);
   const auto ring = routing(on.cluster, name).snapshot();
   std::vector<ring_node> nodes;
   for (const auto& each : listed_members(on, false)) {

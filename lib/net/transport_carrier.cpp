@@ -5,12 +5,12 @@
 #include <asio/error.hpp>
 #include <atomic>
 #include <deque>
-#include <mutex>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "base/check.hpp"
+#include "base/mutex.hpp"
 #include "net/address.hpp"
 #include "net/carrier.hpp"
 
@@ -50,7 +50,7 @@ class transport_inbox final : public transport::listener,
 
   /// Runs `work` on the strand, unless the inbox is closed by then.
   void post(std::function<void()> work) {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     if (!executor_) return;
     io::post(*executor_, [self = shared_from_this(), work = std::move(work)] {
       // This needs no lock, because only the strand changes `executor_`.
@@ -61,7 +61,7 @@ class transport_inbox final : public transport::listener,
   void wake() { post(drain_); }
 
   std::optional<arrival> take(counters& count) {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     count.dropped_no_room += std::exchange(overflow_, 0);
     needs_wake_ = waiting_.empty();
     if (needs_wake_) return std::nullopt;
@@ -73,19 +73,21 @@ class transport_inbox final : public transport::listener,
 
   /// Ignores all later calls, and returns what was still waiting.
   std::deque<arrival> close() {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     executor_.reset();
     return std::exchange(waiting_, {});
   }
 
  private:
-  std::size_t& usage_of(const arrival& item) { return item.stream ? streams_ : bytes_; }
+  std::size_t& usage_of(const arrival& item) LIFERING_REQUIRES(mutex_) {
+    return item.stream ? streams_ : bytes_;
+  }
   static std::size_t cost_of(const arrival& item) {
     return item.stream ? 1 : sizeof item + item.bytes.size();
   }
 
   void put(arrival item) {
-    std::unique_lock lock(mutex_);
+    base::unique_lock lock(mutex_);
     if (!executor_) return;
     if (usage_of(item) + cost_of(item) > (item.stream ? inbox_streams_max : inbox_bytes_max)) {
       ++overflow_;
@@ -99,13 +101,13 @@ class transport_inbox final : public transport::listener,
   }
 
   const std::function<void()> drain_;
-  std::mutex mutex_;
-  std::optional<io::executor> executor_;  // Empty once closed.
-  std::deque<arrival> waiting_;
-  std::size_t bytes_ = 0;
-  std::size_t streams_ = 0;
-  std::size_t overflow_ = 0;
-  bool needs_wake_ = false;
+  base::mutex mutex_;
+  std::optional<io::executor> executor_;  // Empty once closed. Changed under the mutex.
+  std::deque<arrival> waiting_ LIFERING_GUARDED_BY(mutex_);
+  std::size_t bytes_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::size_t streams_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::size_t overflow_ LIFERING_GUARDED_BY(mutex_) = 0;
+  bool needs_wake_ LIFERING_GUARDED_BY(mutex_) = false;
 };
 
 /// The buffer of one read or write. The completion function owns it, so it stays valid even if the

@@ -7,6 +7,7 @@
 #include <random>
 #include <thread>
 
+#include "base/mutex.hpp"
 #include "base/text.hpp"
 
 namespace lifering::testing {
@@ -15,14 +16,14 @@ namespace lifering::testing {
 class pipe {
  public:
   void read(std::span<std::uint8_t> into, transport_stream::completion done) {
-    std::unique_lock lock(mutex_);
+    base::unique_lock lock(mutex_);
     into_ = into;
     reader_ = std::move(done);
     complete_read(lock);
   }
 
   void write(std::span<const std::uint8_t> bytes) {
-    std::unique_lock lock(mutex_);
+    base::unique_lock lock(mutex_);
     buffered_.insert(buffered_.end(), bytes.begin(), bytes.end());
     complete_read(lock);
   }
@@ -30,13 +31,13 @@ class pipe {
   /// After the buffered bytes, the reader gets this error, or an orderly end if it is empty. Only
   /// the first call counts.
   void end(std::error_code error) {
-    std::unique_lock lock(mutex_);
+    base::unique_lock lock(mutex_);
     if (!ending_) ending_ = error;
     complete_read(lock);
   }
 
  private:
-  void complete_read(std::unique_lock<std::mutex>& lock) {
+  void complete_read(std::unique_lock<std::mutex>& lock) LIFERING_REQUIRES(mutex_) {
     if (!reader_ || (buffered_.empty() && !ending_)) return;
     const auto size = std::min(buffered_.size(), into_.size());
     const auto taken = buffered_.begin() + static_cast<std::ptrdiff_t>(size);
@@ -48,11 +49,11 @@ class pipe {
     done(error, size);
   }
 
-  std::mutex mutex_;
-  std::vector<std::uint8_t> buffered_;
-  std::optional<std::error_code> ending_;
-  std::span<std::uint8_t> into_;
-  transport_stream::completion reader_;
+  base::mutex mutex_;
+  std::vector<std::uint8_t> buffered_ LIFERING_GUARDED_BY(mutex_);
+  std::optional<std::error_code> ending_ LIFERING_GUARDED_BY(mutex_);
+  std::span<std::uint8_t> into_ LIFERING_GUARDED_BY(mutex_);
+  transport_stream::completion reader_ LIFERING_GUARDED_BY(mutex_);
 };
 
 struct network::state {
@@ -62,30 +63,31 @@ struct network::state {
     std::optional<endpoint> member;  ///< The address of the member that this port belongs to.
   };
 
-  /// The caller holds the mutex.
-  bool is_cut(const endpoint& from, const endpoint& to) {
-    const auto part = [&](const endpoint& at) { return hosts[hosts[at].member.value_or(at)].part; };
+  bool is_cut(const endpoint& from, const endpoint& to) LIFERING_REQUIRES(mutex) {
+    const auto part = [&](const endpoint& at) LIFERING_REQUIRES(mutex) {
+      return hosts[hosts[at].member.value_or(at)].part;
+    };
     return part(from) != part(to);
   }
 
   /// Where a packet ends up: nothing if it is cut off, and null if no member listens there.
   std::optional<std::shared_ptr<transport::listener>> route(const endpoint& from,
                                                             const endpoint& to) {
-    const std::lock_guard lock(mutex);
+    const base::unique_lock lock(mutex);
     if (is_cut(from, to)) return std::nullopt;
     return hosts[to].listener;
   }
 
   /// Whether bytes get from one host into `out` at the other. If not, that connection is broken.
   bool carries(const endpoint& from, const endpoint& to, const std::shared_ptr<pipe>& out) {
-    const std::lock_guard lock(mutex);
+    const base::unique_lock lock(mutex);
     if (!is_cut(from, to)) return true;
     broken.push_back(out);
     return false;
   }
 
   /// Tells the readers of all broken connections, as a reset by TCP would.
-  void reset_broken(std::unique_lock<std::mutex> lock) {
+  void reset_broken(std::unique_lock<std::mutex>& lock) LIFERING_REQUIRES(mutex) {
     const auto pipes = std::exchange(broken, {});
     lock.unlock();
     for (const auto& each : pipes) {
@@ -94,8 +96,8 @@ struct network::state {
     }
   }
 
-  /// The first of 10.0.0.1, 10.0.0.2, ... that no name has. The caller holds the mutex.
-  endpoint unused_address() const {
+  /// The first of 10.0.0.1, 10.0.0.2, ... that no name has.
+  endpoint unused_address() const LIFERING_REQUIRES(mutex) {
     for (unsigned number = 1;; ++number) {
       const auto next = endpoint::v4(
           {10, 0, static_cast<std::uint8_t>(number >> 8), static_cast<std::uint8_t>(number)}, 7946);
@@ -104,22 +106,24 @@ struct network::state {
     }
   }
 
-  /// Counts through the ports from 49152 on, as a system does. The caller holds the mutex.
-  std::uint16_t unused_port() { return static_cast<std::uint16_t>(49152 + ports_used++ % 16384); }
+  /// Counts through the ports from 49152 on, as a system does.
+  std::uint16_t unused_port() LIFERING_REQUIRES(mutex) {
+    return static_cast<std::uint16_t>(49152 + ports_used++ % 16384);
+  }
 
   bool loses_datagram() {
-    const std::lock_guard lock(mutex);
+    const base::unique_lock lock(mutex);
     return std::bernoulli_distribution(loss)(random);
   }
 
-  std::mutex mutex;  ///< Guards all that follows. It is never held while a member is called.
-  std::map<std::string, endpoint> addresses;  ///< By the member's name.
-  std::map<endpoint, host> hosts;
-  std::vector<std::weak_ptr<pipe>> broken;
-  std::size_t last_part = 0;
-  unsigned ports_used = 0;
-  double loss = 0;
-  std::minstd_rand random;
+  base::mutex mutex;  ///< It is never held while a member is called.
+  std::map<std::string, endpoint> addresses LIFERING_GUARDED_BY(mutex);  ///< By the member's name.
+  std::map<endpoint, host> hosts LIFERING_GUARDED_BY(mutex);
+  std::vector<std::weak_ptr<pipe>> broken LIFERING_GUARDED_BY(mutex);
+  std::size_t last_part LIFERING_GUARDED_BY(mutex) = 0;
+  unsigned ports_used LIFERING_GUARDED_BY(mutex) = 0;
+  double loss LIFERING_GUARDED_BY(mutex) = 0;
+  std::minstd_rand random LIFERING_GUARDED_BY(mutex);
 };
 
 namespace {
@@ -171,7 +175,7 @@ class memory_transport final : public transport {
   }
 
   result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> ours) override {
-    const std::lock_guard lock(network_->mutex);
+    const base::unique_lock lock(network_->mutex);
     if (is_further_port_) address_.port = bind.port != 0 ? bind.port : network_->unused_port();
     auto& host = network_->hosts[address_];
     if (host.listener) return {{errc::address_in_use, address_.to_string() + " is taken"}};
@@ -203,7 +207,7 @@ class memory_transport final : public transport {
   }
 
   void close() override {
-    const std::lock_guard lock(network_->mutex);
+    const base::unique_lock lock(network_->mutex);
     network_->hosts[address_].listener = nullptr;
   }
 
@@ -228,7 +232,7 @@ options network::options(std::string name) {
 }
 
 options network::attach(lifering::options given) {
-  const std::lock_guard lock(state_->mutex);
+  const base::unique_lock lock(state_->mutex);
   auto& address = state_->addresses.try_emplace(given.name, state_->unused_address()).first->second;
   const auto bind = endpoint::parse(given.bind);
   if (bind && !bind->is_unspecified() && bind->port != 0) address = *bind;
@@ -241,7 +245,7 @@ options network::attach(lifering::options given) {
 }
 
 void network::partition(const std::vector<std::string>& names) {
-  std::unique_lock lock(state_->mutex);
+  base::unique_lock lock(state_->mutex);
   for (const auto& name : names) {
     if (state_->addresses.contains(name)) continue;
     throw_if(problem{errc::unknown_member,
@@ -250,14 +254,14 @@ void network::partition(const std::vector<std::string>& names) {
   ++state_->last_part;
   for (const auto& name : names)
     state_->hosts[state_->addresses.at(name)].part = state_->last_part;
-  state_->reset_broken(std::move(lock));  // The new part may join hosts that were apart.
+  state_->reset_broken(lock);  // The new part may join hosts that were apart.
 }
 
 void network::heal() {
-  std::unique_lock lock(state_->mutex);
+  base::unique_lock lock(state_->mutex);
   for (auto& [address, host] : state_->hosts)
     host.part = 0;
-  state_->reset_broken(std::move(lock));
+  state_->reset_broken(lock);
 }
 
 void network::lose_packets(double share) {
@@ -265,7 +269,7 @@ void network::lose_packets(double share) {
     throw_if(problem{errc::invalid_option, "the share of lost packets is " + std::to_string(share) +
                                                "; 0 to 1 would be right"});
   }
-  const std::lock_guard lock(state_->mutex);
+  const base::unique_lock lock(state_->mutex);
   state_->loss = share;
 }
 

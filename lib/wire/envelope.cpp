@@ -2,6 +2,7 @@
 
 #include <array>
 
+#include "base/bytes.hpp"
 #include "base/check.hpp"
 #include "swim/values/message.hpp"
 #include "wire/limits.hpp"
@@ -38,10 +39,8 @@ decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept {
   const std::size_t id_size = bytes[id_size_at];
   if (id_size == 0) return decode_error::bad_field;
   if (id_size > swim::cluster_id_max) return decode_error::over_limit;
-  std::size_t payload_size = 0;
-  for (std::size_t i = 0; i < 4; ++i) {
-    payload_size = payload_size << 8 | bytes[payload_size_at + i];
-  }
+  const auto payload_size =
+      static_cast<std::size_t>(base::read_big_endian(bytes.subspan(payload_size_at, 4)));
   if (payload_size > packet_max) return decode_error::over_limit;
   total_size = envelope_prefix_size + id_size + payload_size;
   return decode_error::none;
@@ -78,9 +77,7 @@ void append_header(std::string_view cluster_id, bool encrypted, std::size_t payl
   out.push_back(oldest_reader);
   out.push_back(encrypted ? encrypted_flag : 0);
   out.push_back(static_cast<std::uint8_t>(cluster_id.size()));
-  for (unsigned shift = 32; shift != 0; shift -= 8) {
-    out.push_back(static_cast<std::uint8_t>(payload_size >> (shift - 8)));
-  }
+  base::append_big_endian(out, payload_size, 4);
   out.insert(out.end(), cluster_id.begin(), cluster_id.end());
 }
 

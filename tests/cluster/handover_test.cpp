@@ -162,16 +162,16 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
     REQUIRE(first.agreed(patience));
   }
   second.freeze();
-  auto patient = lifering::async_leave(first, 10min, asio::use_future);
+  auto unhurried = lifering::async_leave(first, 10min, asio::use_future);
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
   auto error = first.leave(100ms).error;
   CHECK(error == errc::timed_out);
   CHECK(first.self().state == lifering::member_state::left);
-  CHECK(patient.wait_for(patience) == std::future_status::ready);
+  CHECK(unhurried.wait_for(patience) == std::future_status::ready);
 }
 
-TEST_CASE("a member that was declared failed learns that it was evicted", "[handover]") {
+TEST_CASE("a member that was declared failed learns of it", "[handover]") {
   event_memory seen;
   cluster first(member_options("a"));
   seen.attach(first);

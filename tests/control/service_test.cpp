@@ -13,6 +13,7 @@
 #include "control/server/listener.hpp"
 #include "support.hpp"
 #include "support/key_file.hpp"
+#include "support/skipped.hpp"
 
 using namespace lifering_test;
 
@@ -145,7 +146,7 @@ TEST_CASE("the watchdog hears nothing from an agent whose protocol is stuck, and
   const pid_t protocol = thread_of(member.own().pid(), "lifering");
   REQUIRE(protocol != 0);
   if (::ptrace(PTRACE_SEIZE, protocol, nullptr, nullptr) != 0) {
-    WARN("skipped: this process may not use ptrace");
+    note_skipped("this process may not use ptrace");
     return;
   }
   ::ptrace(PTRACE_INTERRUPT, protocol, nullptr, nullptr);

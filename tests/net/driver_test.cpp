@@ -17,6 +17,7 @@
 #include "net/sockets/listening.hpp"
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
+#include "support/skipped.hpp"
 #include "wire/codec.hpp"
 
 namespace lifering::net {
@@ -290,7 +291,7 @@ TEST_CASE("A family without a route doesn't wear a member down that is heard ove
   both.driver().protocol().adopt_view(now, std::vector{swim::make_record(far)});
   REQUIRE(both.hears(event_kind::failed, "far"));
   if (both.driver().count().send_errors == 0) {
-    WARN("this host has a route to 2001:db8::/32, so nothing was tried");
+    lifering_test::note_skipped("this host has a route to 2001:db8::/32");
     return;
   }
   const auto& machine = both.driver().protocol();

@@ -10,6 +10,7 @@
 #include "net/encrypted_group.hpp"
 #include "net/sent_datagrams.hpp"
 #include "support/catch.hpp"
+#include "support/skipped.hpp"
 
 namespace lifering::net {
 namespace {
@@ -159,7 +160,7 @@ struct icmp_forger {
 TEST_CASE("Forged ICMP errors are no evidence, and cost no datagram of ours", "[encryption]") {
   const icmp_forger forger;
   if (forger.socket < 0) {
-    WARN("this needs the privilege to open a raw socket, so nothing was tried");
+    lifering_test::note_skipped("this needs the privilege to open a raw socket");
     return;
   }
   asio::io_context context;

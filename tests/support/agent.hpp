@@ -19,8 +19,8 @@ inline constexpr std::chrono::seconds agent_patience{60};
 /// no other test takes an agent's port while it restarts.
 std::string any_port();
 
-/// One agent of cluster "test" on loopback with the local profile; with that for a LAN, which is
-/// more patient, under a sanitizer.
+/// One agent of cluster "test" on loopback with the local profile; with that for a LAN, whose
+/// timeouts are longer, under a sanitizer.
 class agent {
  public:
   using words = std::vector<std::string>;

@@ -3,6 +3,21 @@
 #define CATCH_CONFIG_RUNNER
 #include "support/catch.hpp"
 
+#include "support/skipped.hpp"
+
+namespace {
+
+bool has_skipped = false;
+
+}  // namespace
+
+void lifering_test::note_skipped(const std::string& reason) {
+  WARN("SKIPPED: " << reason);
+  has_skipped = true;
+}
+
 int main(int argc, char* argv[]) {
-  return Catch::Session().run(argc, argv);
+  constexpr int exit_skipped = 77;
+  if (Catch::Session().run(argc, argv) != 0) return 1;
+  return has_skipped ? exit_skipped : 0;
 }

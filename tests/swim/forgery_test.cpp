@@ -97,20 +97,20 @@ TEST_CASE("forged failures hold no healthy member down", "[swim][forgery]") {
 TEST_CASE("no process stops for a forger that claims its name and answers pings",
           "[swim][forgery]") {
   forged_cluster v(any_disguise());
-  record_fields rival = v.victims_record();
-  rival.epoch = make_epoch(generation_of(rival.epoch) + 1, 77);
-  rival.address = v.forger;
+  record_fields namesake = v.victims_record();
+  namesake.epoch = make_epoch(generation_of(namesake.epoch) + 1, 77);
+  namesake.address = v.forger;
   std::vector<std::pair<std::size_t, std::uint64_t>> pings;
   v.outside = [&](std::size_t from, const endpoint&, const packet& sent) {
     if (const auto* asked = std::get_if<ping>(&sent.body))
       pings.emplace_back(from, asked->sequence);
   };
-  v.send_to(GENERATE(1u, 2u), v.forged({claim_alive(rival)}));
+  v.send_to(GENERATE(1u, 2u), v.forged({claim_alive(namesake)}));
   for (int step = 0; step < 500; ++step) {
     for (const auto& [asker, sequence] : std::exchange(pings, {})) {
       packet answer;
-      answer.from.name = rival.name;
-      answer.from.epoch = rival.epoch;
+      answer.from.name = namesake.name;
+      answer.from.epoch = namesake.epoch;
       answer.body = ack{sequence};
       v.inject(asker, v.forger, answer);
     }

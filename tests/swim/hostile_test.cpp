@@ -96,7 +96,7 @@ TEST_CASE("an instance beyond the window of epochs is refused, the last one with
   CHECK(s.count(event_kind::updated, "m9") == 1);
 }
 
-TEST_CASE("the top incarnation about ourselves neither evicts us nor burns our incarnations",
+TEST_CASE("the top incarnation about ourselves neither fails us nor burns our incarnations",
           "[swim][hostile]") {
   fixture s(9, papers());
   const auto before = s.machine.self();

@@ -15,7 +15,7 @@ namespace {
 
 /// Of a later generation than ours, as one that has replaced us, or was there before us in a
 /// cluster that we hadn't met.
-record_fields rival_of(const fixture& s) {
+record_fields namesake_of(const fixture& s) {
   record_fields made = newcomer(std::string(s.machine.self()->name()));
   made.epoch = make_epoch(generation_of(s.machine.self()->epoch) + 3, 9);
   return made;
@@ -43,14 +43,14 @@ std::size_t count_members_seeing(test_cluster& v, const std::string& name, const
 }  // namespace
 
 TEST_CASE("a member stops for a newer instance of its name that answers, once no peer counts it",
-          "[swim][rival]") {
+          "[swim][namesake]") {
   running_fixture s(GENERATE(3s, 600s));
-  const record_fields rival = rival_of(s);
-  s.hear(1, update_of(rival));
-  REQUIRE(pings_for(s, rival).size() == 1);
+  const record_fields namesake = namesake_of(s);
+  s.hear(1, update_of(namesake));
+  REQUIRE(pings_for(s, namesake).size() == 1);
   CHECK(s.count(event_kind::superseded) == 0);
   s.silence();  // The peers have accepted the newer instance.
-  answer_ping(s, rival);
+  answer_ping(s, namesake);
   s.run_for(1s);
   CHECK(s.count(event_kind::superseded) == 0);
   s.run_for(3s);
@@ -59,10 +59,10 @@ TEST_CASE("a member stops for a newer instance of its name that answers, once no
 }
 
 TEST_CASE("a member stops for a newer instance of its name that answers others only",
-          "[swim][rival]") {
+          "[swim][namesake]") {
   running_fixture s(600s);
-  const record_fields rival = rival_of(s);
-  s.hear(1, update_of(rival));
+  const record_fields namesake = namesake_of(s);
+  s.hear(1, update_of(namesake));
   s.silence();
   s.run_for(4s);
   auto requests = s.with<ping_request>();
@@ -72,69 +72,69 @@ TEST_CASE("a member stops for a newer instance of its name that answers others o
   REQUIRE(requests.size() > 1);
   const fixture::sent request = requests.back();
   const auto& asked = std::get<ping_request>(request.content.body);
-  CHECK(asked.target_address == rival.address);
-  CHECK(asked.target_epoch == rival.epoch);
+  CHECK(asked.target_address == namesake.address);
+  CHECK(asked.target_epoch == namesake.epoch);
   const std::size_t helper = s.actor_at(request.to);
   s.hear(helper, s.saying(helper, ack{asked.sequence}));
   CHECK(s.count(event_kind::superseded) == 1);
 }
 
 TEST_CASE("a member raises its epoch above a newer instance of its name that is suspect or gone",
-          "[swim][rival]") {
+          "[swim][namesake]") {
   running_fixture s(GENERATE(3s, 600s));
-  const record_fields rival = rival_of(s);
+  const record_fields namesake = namesake_of(s);
   const bool known = GENERATE(true, false);
   if (known) {
-    s.hear(1, update_of(rival));
+    s.hear(1, update_of(namesake));
     s.run_for(3s);
   }
   update tombstone = GENERATE_REF(s.failed(0, 1, 3), s.left(0), s.suspect(0, 1));
-  tombstone.epoch = rival.epoch;
+  tombstone.epoch = namesake.epoch;
   s.hear(1, tombstone);
   CHECK(s.count(event_kind::superseded) == 0);
-  CHECK(s.machine.self()->epoch > rival.epoch);
+  CHECK(s.machine.self()->epoch > namesake.epoch);
   // An answer that comes after all is that of an instance that counts as older now.
-  if (known) answer_ping(s, rival);
+  if (known) answer_ping(s, namesake);
   CHECK(s.count(event_kind::superseded) == 0);
 }
 
 TEST_CASE("a member raises its epoch above a newer instance of its name that answers no peer",
-          "[swim][rival]") {
+          "[swim][namesake]") {
   running_fixture s(600s);
-  const record_fields rival = rival_of(s);
+  const record_fields namesake = namesake_of(s);
   const base::time_point told = s.now();
-  while (s.machine.self()->epoch < rival.epoch && s.now() < told + 10min) {
-    s.hear(1, update_of(rival));
+  while (s.machine.self()->epoch < namesake.epoch && s.now() < told + 10min) {
+    s.hear(1, update_of(namesake));
     s.run_for(100ms);
   }
   CHECK(s.now() - told >= 10s);
   CHECK(s.now() - told < 11s);
   // Asked once a second, however often it is told of.
-  CHECK(pings_for(s, rival).size() == 10);
+  CHECK(pings_for(s, namesake).size() == 10);
   CHECK(s.count(event_kind::superseded) == 0);
 }
 
 TEST_CASE("forged newer instances of its name don't make a member ping more often",
-          "[swim][rival]") {
+          "[swim][namesake]") {
   running_fixture s(600s);
-  record_fields rival = rival_of(s);
+  record_fields namesake = namesake_of(s);
   for (std::uint64_t i = 0; i < 30; ++i) {
-    rival.epoch = make_epoch(generation_of(s.machine.self()->epoch) + 3 + i, i);
-    s.hear(1, update_of(rival));
+    namesake.epoch = make_epoch(generation_of(s.machine.self()->epoch) + 3 + i, i);
+    s.hear(1, update_of(namesake));
   }
-  CHECK(s.with<ping>().size() == 2);  // One to the rival, and one to a peer.
+  CHECK(s.with<ping>().size() == 2);  // One to the namesake, and one to a peer.
   s.run_for(999ms);
   s.datagrams.clear();
   s.run_for(2ms);
-  CHECK(pings_for(s, rival).size() == 1);  // The newest of all.
+  CHECK(pings_for(s, namesake).size() == 1);  // The newest of all.
 }
 
-TEST_CASE("a newer instance of its name doesn't keep a member from leaving", "[swim][rival]") {
+TEST_CASE("a newer instance of its name doesn't keep a member from leaving", "[swim][namesake]") {
   running_fixture s(600s);
-  const record_fields rival = rival_of(s);
-  s.hear(1, update_of(rival));
+  const record_fields namesake = namesake_of(s);
+  s.hear(1, update_of(namesake));
   s.give(leave_command{command_id{1}, 5s});
-  answer_ping(s, rival);
+  answer_ping(s, namesake);
   s.run_for(6s);
   CHECK(s.count(event_kind::superseded) == 0);
   REQUIRE(s.done.size() == 1);
@@ -142,7 +142,7 @@ TEST_CASE("a newer instance of its name doesn't keep a member from leaving", "[s
 }
 
 TEST_CASE("an instance that woke while its replacement was failed keeps the name that it serves",
-          "[swim][rival]") {
+          "[swim][namesake]") {
   test_cluster v(8, {}, GENERATE(range<std::uint64_t>(1, 21)));
   v.form();
   v.freeze(5);
@@ -161,7 +161,7 @@ TEST_CASE("an instance that woke while its replacement was failed keeps the name
   CHECK(count_members_seeing(v, "m6", v.at(5).address) >= 8);
 }
 
-TEST_CASE("of two with one name, started apart, one stays when they meet", "[swim][rival]") {
+TEST_CASE("of two with one name, started apart, one stays when they meet", "[swim][namesake]") {
   // Each half of the cluster has heard of its own only.
   test_cluster v(6, {}, GENERATE(range<std::uint64_t>(1, 9)));
   const std::size_t one = v.add("twin", "10.0.7.1:7946");
@@ -183,7 +183,7 @@ TEST_CASE("of two with one name, started apart, one stays when they meet", "[swi
 }
 
 TEST_CASE("a copied configuration is refused at each restart, until the name's holder is gone",
-          "[swim][rival]") {
+          "[swim][namesake]") {
   test_cluster v(4, {}, GENERATE(range<std::uint64_t>(1, 5)));
   // The seed may be the holder itself, and TCP may be blocked.
   const auto [seed, tcp_blocked] =

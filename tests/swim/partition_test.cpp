@@ -226,7 +226,7 @@ TEST_CASE("a tombstone that turns from failed to left still ends", "[swim][forge
     CHECK(v.machine(i).tombstones() == 0);
 }
 
-TEST_CASE("when a partition heals, every member learns that the other side had evicted it",
+TEST_CASE("when a partition heals, every member learns that the other side had failed it",
           "[swim]") {
   test_cluster v(10, {}, GENERATE(range<std::uint64_t>(1, 6)));
   v.form();

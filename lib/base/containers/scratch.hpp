@@ -4,9 +4,10 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
-#include <mutex>
 #include <utility>
 #include <vector>
+
+#include "base/mutex.hpp"
 
 namespace lifering::base {
 
@@ -32,8 +33,8 @@ class scratch {
 
   struct pool {
     pool() { idle.reserve(idle_max); }
-    std::mutex mutex;
-    std::vector<std::unique_ptr<T>> idle;
+    base::mutex mutex;
+    std::vector<std::unique_ptr<T>> idle LIFERING_GUARDED_BY(mutex);
   };
 
   /// The pool is never destroyed, because the application may have a static cluster object that
@@ -46,7 +47,7 @@ class scratch {
   static std::unique_ptr<T> take() {
     auto& from = shared_pool();
     {
-      const std::lock_guard lock(from.mutex);
+      const base::unique_lock lock(from.mutex);
       if (!from.idle.empty()) {
         auto found = std::move(from.idle.back());
         from.idle.pop_back();
@@ -59,7 +60,7 @@ class scratch {
   void give_back() noexcept {
     if constexpr (requires(T & object) { object.clear(); }) object_->clear();
     auto& to = shared_pool();
-    const std::lock_guard lock(to.mutex);
+    const base::unique_lock lock(to.mutex);
     if (to.idle.size() < idle_max) to.idle.push_back(std::move(object_));
   }
 

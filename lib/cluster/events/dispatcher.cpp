@@ -20,7 +20,7 @@ dispatcher::dispatcher(asio::any_io_executor executor, const limit_options& limi
 
 template <class Value>
 listener_id dispatcher::add(listeners<Value>& to, std::function<void(const Value&)> listener) {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   const listener_id id{++last_listener_};
   if (listener) to.emplace(id, std::make_shared<decltype(listener)>(std::move(listener)));
   return id;
@@ -43,17 +43,19 @@ listener_id dispatcher::on_query(std::function<void(const incoming_query&)> list
 }
 
 void dispatcher::remove_listener(listener_id id) {
-  unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   const auto removed = std::tuple(event_listeners_.extract(id), ring_listeners_.extract(id),
                                   message_listeners_.extract(id), query_listeners_.extract(id));
-  progressed_.wait(lock, [&] { return called_listener_ != id || !is_calling_elsewhere(); });
+  progressed_.wait(lock, [&]() LIFERING_REQUIRES(mutex_) {
+    return called_listener_ != id || !is_calling_elsewhere();
+  });
   // Destroying the listener runs code of the application, which must not happen under the lock.
   lock.unlock();
 }
 
 void dispatcher::push(std::vector<member_change> members, std::vector<ring_event> rings,
                       std::span<const connectivity_event> connectivity_events) {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (closed_ || (event_listeners_.empty() && ring_listeners_.empty())) return;
   for (auto& change : members) {
     if (change.kind == event_kind::declared_failed) message_is_next_ = false;
@@ -67,7 +69,7 @@ void dispatcher::push(std::vector<member_change> members, std::vector<ring_event
 }
 
 void dispatcher::push(message value) {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (!fits(value.payload.size())) {
     ++counts_.messages_dropped;
     return;
@@ -79,23 +81,23 @@ void dispatcher::push(message value) {
 
 void dispatcher::push(incoming_query query) {
   asio::post(strand_, [self = shared_from_this(), query = std::move(query)] {
-    unique_lock lock(self->mutex_);
+    base::unique_lock lock(self->mutex_);
     self->deliver(lock, self->query_listeners_, query);
   });
 }
 
 bool dispatcher::takes_queries() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return !query_listeners_.empty();
 }
 
 bool dispatcher::takes_messages() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return !message_listeners_.empty();
 }
 
 bool dispatcher::has_room(std::size_t payload) {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   const bool room = fits(payload);
   if (!room) ++counts_.messages_refused;
   return room;
@@ -119,7 +121,7 @@ void dispatcher::schedule() {
 void dispatcher::deliver_some() {
   // After this many calls, other work on the application's executor gets a turn.
   constexpr int deliveries_max = 64;
-  unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   for (int i = 0; i < deliveries_max && !closed_; ++i) {
     const bool prefers_message = std::exchange(message_is_next_, !message_is_next_);
     if (!messages_.empty() && (prefers_message || events_.size() == 0)) {
@@ -175,14 +177,14 @@ void dispatcher::call_unlocked(unique_lock& lock, listener_id id,
 
 void dispatcher::invoke(std::function<void()> function) {
   asio::post(strand_, [self = shared_from_this(), function = std::move(function)] {
-    unique_lock lock(self->mutex_);
+    base::unique_lock lock(self->mutex_);
     self->call_unlocked(lock, {}, function);
   });
 }
 
 void dispatcher::report_exception(std::exception_ptr thrown) {
   {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     ++counts_.thrown;
   }
   try {
@@ -195,20 +197,22 @@ void dispatcher::report_exception(std::exception_ptr thrown) {
 }
 
 void dispatcher::close() {
-  unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   closed_ = true;
   progressed_.notify_all();
-  progressed_.wait(lock, [this] { return !is_calling_elsewhere(); });
+  progressed_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return !is_calling_elsewhere(); });
 }
 
 void dispatcher::await_idle() {
-  unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   LIFERING_CHECK(calling_thread_ != std::this_thread::get_id());
-  progressed_.wait(lock, [this] { return !is_calling_elsewhere() && (closed_ || !scheduled_); });
+  progressed_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) {
+    return !is_calling_elsewhere() && (closed_ || !scheduled_);
+  });
 }
 
 dispatcher::counts dispatcher::count() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   counts result = counts_;
   result.queued = events_.size();
   result.merged = events_.merged();

@@ -20,6 +20,7 @@
 #include <thread>
 #include <vector>
 
+#include "base/mutex.hpp"
 #include "cluster/events/event_queue.hpp"
 
 namespace lifering::cluster_detail {
@@ -100,33 +101,35 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   listener_id add(listeners<Value>& to, std::function<void(const Value&)> listener);
   void deliver_some();
 
-  // The caller of these functions holds the mutex.
   template <class Value>
-  void deliver(unique_lock& lock, const listeners<Value>& to, const Value& value);
-  void call_unlocked(unique_lock& lock, listener_id id, const std::function<void()>& function);
-  void schedule();
-  bool fits(std::size_t payload) const noexcept;
-  bool is_calling_elsewhere() const noexcept;
+  void deliver(unique_lock& lock, const listeners<Value>& to, const Value& value)
+      LIFERING_REQUIRES(mutex_);
+  void call_unlocked(unique_lock& lock, listener_id id, const std::function<void()>& function)
+      LIFERING_REQUIRES(mutex_);
+  void schedule() LIFERING_REQUIRES(mutex_);
+  bool fits(std::size_t payload) const noexcept LIFERING_REQUIRES(mutex_);
+  bool is_calling_elsewhere() const noexcept LIFERING_REQUIRES(mutex_);
 
   const asio::strand<asio::any_io_executor> strand_;
   const std::function<void(const std::string&)> on_exception_;
   const std::size_t message_bytes_max_;
 
-  mutable std::mutex mutex_;  ///< Guards all that follows.
+  mutable base::mutex mutex_;
   std::condition_variable progressed_;
-  listeners<event> event_listeners_;
-  listeners<ring_event> ring_listeners_;
-  listeners<message> message_listeners_;
-  listeners<incoming_query> query_listeners_;
-  std::uint64_t last_listener_ = 0;
-  event_queue events_;
-  std::list<message> messages_;
-  bool message_is_next_ = false;
-  bool scheduled_ = false;  ///< deliver_some() is posted or running.
-  bool closed_ = false;
-  std::thread::id calling_thread_;  ///< The thread that is in the application's code, if any.
-  listener_id called_listener_{};
-  counts counts_;
+  listeners<event> event_listeners_ LIFERING_GUARDED_BY(mutex_);
+  listeners<ring_event> ring_listeners_ LIFERING_GUARDED_BY(mutex_);
+  listeners<message> message_listeners_ LIFERING_GUARDED_BY(mutex_);
+  listeners<incoming_query> query_listeners_ LIFERING_GUARDED_BY(mutex_);
+  std::uint64_t last_listener_ LIFERING_GUARDED_BY(mutex_) = 0;
+  event_queue events_ LIFERING_GUARDED_BY(mutex_);
+  std::list<message> messages_ LIFERING_GUARDED_BY(mutex_);
+  bool message_is_next_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool scheduled_ LIFERING_GUARDED_BY(mutex_) = false;  ///< deliver_some() is posted or running.
+  bool closed_ LIFERING_GUARDED_BY(mutex_) = false;
+  std::thread::id calling_thread_
+      LIFERING_GUARDED_BY(mutex_);  ///< The thread that is in the application's code, if any.
+  listener_id called_listener_ LIFERING_GUARDED_BY(mutex_){};
+  counts counts_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::cluster_detail

@@ -33,14 +33,14 @@ void gather(batch& earlier, batch later) {
 // --- Readers ---
 
 roster::list publisher::records() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return records_;
 }
 
 member_list publisher::members() const {
   roster::list present;
   {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     if (members_) return *members_;
     present = records_;
   }
@@ -49,7 +49,7 @@ member_list publisher::members() const {
   for (const auto& each : *present)
     copies.push_back(swim::to_member(*each));
   member_list result(std::move(copies));
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (records_ == present) members_ = result;
   return result;
 }
@@ -72,13 +72,15 @@ bool publisher::wait_for(std::size_t n, std::chrono::milliseconds timeout) const
 
 bool publisher::wait_until(const std::function<bool(const record_list&)>& condition,
                            std::chrono::milliseconds timeout) const {
-  std::unique_lock lock(mutex_);
-  changed_.wait_for(lock, timeout, [&] { return disconnected_ || condition(*records_); });
+  base::unique_lock lock(mutex_);
+  changed_.wait_for(lock, timeout, [&]() LIFERING_REQUIRES(mutex_) {
+    return disconnected_ || condition(*records_);
+  });
   return condition(*records_);
 }
 
 publisher::counts publisher::count() const {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return counts_;
 }
 
@@ -120,7 +122,7 @@ void publisher::submit(batch next) {
   if (next.ring_changes > 0) last_ring_change_ = now;
   const bool too_soon = next.ring_changes > 0 && next.can_wait() && now < due();
   {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     if (too_soon || handed_over_ || pending_) ++counts_.gathered;
     gather(pending_ ? *pending_ : pending_.emplace(), std::move(next));
   }
@@ -172,7 +174,7 @@ bool publisher::hand_to_builder() try {
 /// execution context that its executors refer to.
 void publisher::build_pending(std::shared_ptr<publisher> self) {
   auto& me = *self;
-  std::unique_lock lock(me.mutex_);
+  base::unique_lock lock(me.mutex_);
   if (me.disconnected_) return;
   LIFERING_CHECK(me.pending_ && !me.builder_running_);
   batch work = *std::exchange(me.pending_, std::nullopt);
@@ -195,7 +197,7 @@ void publisher::publish(batch& next) {
   std::vector<ring_event> rings = publish_rings(next);
   std::optional<member_list> old;  // Freed outside of the lock.
   {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     records_ = next.members;
     old = std::exchange(members_, std::nullopt);
     if (!next.connectivity_events.empty())
@@ -252,10 +254,10 @@ void publisher::close() {
 }
 
 void publisher::disconnect() {
-  std::unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   disconnected_ = true;
   changed_.notify_all();
-  changed_.wait(lock, [this] { return !builder_running_; });
+  changed_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return !builder_running_; });
 }
 
 }  // namespace lifering::cluster_detail

@@ -11,11 +11,11 @@
 #include <functional>
 #include <lifering/options.hpp>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <vector>
 
 #include "base/log.hpp"
+#include "base/mutex.hpp"
 #include "base/time.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/named_rings.hpp"
@@ -131,16 +131,17 @@ class publisher : public std::enable_shared_from_this<publisher> {
   std::optional<environment> environment_;
   std::atomic<lifering::connectivity> connectivity_{connectivity::alone};
 
-  mutable std::mutex mutex_;  ///< Guards the fields from here to the next blank line.
+  mutable base::mutex mutex_;
   mutable std::condition_variable changed_;
-  roster::list records_ = std::make_shared<const record_list>();
-  mutable std::optional<member_list> members_;  ///< `records_` in public form, made on demand.
-  /// The gathered batch. The builder reads it only while `handed_over_` is set; at other times the
-  /// strand may use it without the mutex.
+  roster::list records_ LIFERING_GUARDED_BY(mutex_) = std::make_shared<const record_list>();
+  mutable std::optional<member_list> members_
+      LIFERING_GUARDED_BY(mutex_);  ///< `records_` in public form, made on demand.
+  /// The gathered batch. The mutex guards it only while `handed_over_` is set, since at other
+  /// times the builder does not read it.
   std::optional<batch> pending_;
-  bool builder_running_ = false;
+  bool builder_running_ LIFERING_GUARDED_BY(mutex_) = false;
   std::atomic<bool> disconnected_{false};
-  counts counts_;
+  counts counts_ LIFERING_GUARDED_BY(mutex_);
 
   // Used on the strand only.
   bool handed_over_ = false;              ///< From hand_to_builder() until that build is concluded.

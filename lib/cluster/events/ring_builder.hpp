@@ -4,9 +4,9 @@
 #include <asio/any_io_executor.hpp>
 #include <asio/execution_context.hpp>
 #include <asio/query.hpp>
-#include <mutex>
 #include <optional>
 
+#include "base/mutex.hpp"
 #include "cluster/loop_thread.hpp"
 
 namespace lifering::cluster_detail {
@@ -30,16 +30,17 @@ class ring_builder final : public asio::execution_context::service {
 
   /// The thread's executor. Throws std::system_error if no thread can be started. Thread-safe.
   asio::any_io_executor executor() {
-    const std::lock_guard lock(mutex_);
+    const base::unique_lock lock(mutex_);
     if (!thread_) thread_.emplace("lifering-ring");
     return thread_->executor();
   }
 
-  void shutdown() override { thread_.reset(); }
+  // No lock: the context is being destroyed, so nobody calls executor() any more.
+  void shutdown() override LIFERING_NO_THREAD_SAFETY_ANALYSIS { thread_.reset(); }
 
  private:
-  std::mutex mutex_;
-  std::optional<loop_thread> thread_;
+  base::mutex mutex_;
+  std::optional<loop_thread> thread_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::cluster_detail

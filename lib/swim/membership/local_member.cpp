@@ -50,8 +50,8 @@ void local_member::on_update(const update& item, row_id from) {
 void local_member::on_accusation(const update& item, row_id from) {
   const bool is_failure = item.kind == update_kind::failed;
   const evidence failure{shared_.self->epoch, item.incarnation, member_state::failed};
-  if (is_failure && failure > last_eviction_) {
-    last_eviction_ = failure;
+  if (is_failure && failure > last_failure_) {
+    last_failure_ = failure;
     count_failure();
     if (!shared_.out_of_ring()) shared_.notify(event_kind::declared_failed, shared_.self_row);
   }

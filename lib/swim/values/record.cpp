@@ -3,6 +3,7 @@
 #include <new>
 #include <optional>
 
+#include "base/bytes.hpp"
 #include "base/check.hpp"
 #include "swim/values/encoded_size.hpp"
 
@@ -38,23 +39,12 @@ constexpr std::size_t segment_bytes = 3;
 constexpr std::size_t generation_bytes = 6;
 static_assert(pin_generation_max >> (8 * generation_bytes) == 0);
 
-std::uint64_t from_big_endian(std::string_view bytes) noexcept {
-  std::uint64_t number = 0;
-  for (const char byte : bytes)
-    number = number << 8 | static_cast<unsigned char>(byte);
-  return number;
-}
-
 /// wire/record.proto describes the format.
 std::string to_text(const claim_map& value) {
   std::string text;
   const auto add_byte = [&text](std::size_t byte) {
     LIFERING_CHECK(byte <= 0xff);
     text += static_cast<char>(byte);
-  };
-  const auto add_big_endian = [&text](std::uint64_t number, std::size_t size) {
-    while (size-- > 0)
-      text += static_cast<char>(number >> (8 * size));
   };
   for (const auto& [ring, claims] : value) {
     add_byte(ring.size());
@@ -63,11 +53,11 @@ std::string to_text(const claim_map& value) {
              (claims.claims_only ? claims_only_flag : 0));
     add_byte(claims.segments.size() * segment_bytes);
     for (const std::uint32_t segment : claims.segments)
-      add_big_endian(segment, segment_bytes);
+      base::append_big_endian(text, segment, segment_bytes);
     for (const auto& [key, generation] : claims.pins) {
       add_byte(key.size());
       text += key;
-      add_big_endian(generation, generation_bytes);
+      base::append_big_endian(text, generation, generation_bytes);
     }
     add_byte(0);
   }
@@ -98,7 +88,7 @@ bool take_claims(std::string_view& text, ring_claims& claims) {
   }
   for (std::size_t at = 0; at < segments->size(); at += segment_bytes) {
     const auto segment =
-        static_cast<std::uint32_t>(from_big_endian(segments->substr(at, segment_bytes)));
+        static_cast<std::uint32_t>(base::read_big_endian(segments->substr(at, segment_bytes)));
     if (at > 0 && segment <= claims.segments.back()) return false;
     claims.segments.push_back(segment);
   }
@@ -106,7 +96,7 @@ bool take_claims(std::string_view& text, ring_claims& claims) {
     if (key->empty()) return true;
     const bool is_in_order = claims.pins.empty() || claims.pins.rbegin()->first < *key;
     if (!is_in_order || text.size() < generation_bytes) return false;
-    claims.pins.emplace(*key, from_big_endian(text.substr(0, generation_bytes)));
+    claims.pins.emplace(*key, base::read_big_endian(text.substr(0, generation_bytes)));
     text.remove_prefix(generation_bytes);
   }
   return false;

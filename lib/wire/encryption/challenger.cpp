@@ -1,7 +1,9 @@
 #include "wire/encryption/challenger.hpp"
+#include <span>
 
 #include <sodium.h>
 
+#include "base/bytes.hpp"
 #include "base/check.hpp"
 
 namespace lifering::wire {
@@ -40,9 +42,7 @@ std::uint64_t challenger::number_for(std::string_view name, std::uint64_t epoch,
   crypto_generichash_update(&state, reinterpret_cast<const std::uint8_t*>(name.data()),
                             name.size());
   crypto_generichash_final(&state, hash.data(), hash.size());
-  std::uint64_t number = 0;
-  for (std::size_t i = 0; i < 8; ++i)
-    number = number << 8 | hash[i];
+  std::uint64_t number = base::read_big_endian(std::span(hash).first(8));
   number -= number % 2;
   return number == 0 ? 2 : number;
 }

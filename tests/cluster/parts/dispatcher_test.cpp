@@ -149,14 +149,14 @@ TEST_CASE("listeners are called in order, whatever an earlier one throws or remo
   CHECK(on.calls == std::vector<std::string>{"e1", "once", "last", "m", "m too", "e2", "last"});
 }
 
-TEST_CASE("an eviction overtakes all waiting events and messages", "[dispatcher]") {
+TEST_CASE("the news of our own failure overtakes all waiting events and messages", "[dispatcher]") {
   dispatching on;
   on.made->on_event([&](const lifering::event&) {
-    if (on.calls.size() == 1) on.push_event("evicted", event_kind::declared_failed);
+    if (on.calls.size() == 1) on.push_event("failed", event_kind::declared_failed);
   });
   on.push_event("e1");
   on.push_event("e2");
   on.push_message("m");
   on.run();
-  CHECK(on.calls == std::vector<std::string>{"e1", "evicted", "m", "e2"});
+  CHECK(on.calls == std::vector<std::string>{"e1", "failed", "m", "e2"});
 }

@@ -71,8 +71,8 @@ class network {
   /// Callbacks for delivered and for refused datagrams. Set once, before any send.
   void connect(receiver on_receive, refusal on_refusal);
 
-  /// Sends from this member's present address. The draws of one datagram don't depend on its fate,
-  /// so that a fault can be taken out of a scenario without shifting the rest.
+  /// Sends from this member's present address. The draws of one datagram don't depend on its
+  /// outcome, so that a fault can be taken out of a scenario without shifting the rest.
   void send(node_id from, const endpoint& to, std::span<const std::uint8_t> datagram);
 
   // For the streams, which cross the same network.

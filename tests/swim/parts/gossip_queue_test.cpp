@@ -101,11 +101,11 @@ TEST_CASE("every update is sent to its limit, superseded or removed; none is los
   rng random(seed);
   gossip_queue queue;
   constexpr unsigned limit = 6;
-  struct fate {
+  struct progress {
     std::uint64_t number;
     unsigned sent;
   };
-  std::map<std::string, fate> waiting;  // what must still be in the queue
+  std::map<std::string, progress> waiting;  // what must still be in the queue
   std::uint64_t number = 0;
   std::size_t completed = 0;
   for (int step = 0; step < 20'000; ++step) {
@@ -148,8 +148,8 @@ TEST_CASE("every update is sent to its limit, superseded or removed; none is los
       ++waiting[names({u}).front()].sent;
   }
   CHECK(queue.size() == 0);
-  for (const auto& [name, fate] : waiting)
-    CHECK(fate.sent == limit);
+  for (const auto& [name, item] : waiting)
+    CHECK(item.sent == limit);
 }
 
 TEST_CASE("what was sent least often goes first, the freshest first among equals", "[swim]") {

@@ -1,4 +1,4 @@
-// Which peers have our ring, waiting until all have it, and learning that they had evicted us.
+// Which peers have our ring, waiting until all have it, and learning that they had failed us.
 #include <algorithm>
 #include <lifering/error.hpp>
 
@@ -96,7 +96,7 @@ TEST_CASE("a wait for agreement does not outlast a dead peer, or its cancellatio
   CHECK_FALSE(v.at(0).done.back().error);
 }
 
-TEST_CASE("a member learns of its eviction once, before any peer takes it back", "[swim]") {
+TEST_CASE("a member learns of its failure once, before any peer takes it back", "[swim]") {
   const bool loses_buffer = GENERATE(false, true);
   test_cluster v(5, {}, GENERATE(range<std::uint64_t>(1, 6)));
   v.form();
@@ -111,7 +111,7 @@ TEST_CASE("a member learns of its eviction once, before any peer takes it back",
     CHECK(v.last(4, event_kind::declared_failed) < v.last(peer, event_kind::joined));
 }
 
-TEST_CASE("a suspicion is no eviction, and the application's hint is only a probe", "[swim]") {
+TEST_CASE("a suspicion is no failure, and the application's hint is only a probe", "[swim]") {
   fixture s(5);
   s.hear(1, s.suspect(0, 1));
   for (const char* name : {"m3", "m3", "m0", "unknown"})
