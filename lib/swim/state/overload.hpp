@@ -6,8 +6,8 @@
 // machines overloaded. So all pauses are stretched, and protocol::shed_load() drops that work.
 //
 // A mass start delays the detection of failures, so only joins can keep it going: each is worth a
-// short time. It ends at most six probe intervals after the last, however late we go on being, and
-// two minutes after our own start in any case.
+// short time. It ends at most twelve probe intervals after the last, however late we go on being,
+// and two minutes after our own start in any case.
 #pragma once
 
 #include <algorithm>
@@ -43,7 +43,7 @@ class overload {
     // While views are far apart the work is not over, even if shedding has made us punctual.
     if (count > mass_join_size / 2 && is_mass_start(now)) strained_until_ = now + memory();
     const auto worth = interval_ / 2 * static_cast<std::int64_t>(std::min(count, mass_join_size));
-    joins_until_ = std::min(std::max(joins_until_, now) + worth, now + memory());
+    joins_until_ = std::min(std::max(joins_until_, now) + worth, now + 2 * memory());
     has_seen_joins_ = true;
   }
 
