@@ -205,7 +205,9 @@ std::optional<finding> check_membership(const case_file& evidence) {
                        "): check its seeds, or run " + remedy + '.'};
   return finding{
       "not_joined", side,
-      who + " runs, but has not joined this cluster: " +
+      who +
+          " runs, but has not joined this cluster, or is held down (lifering status there says "
+          "so): " +
           (is_self ? "run lifering join with a member's address." : "run " + remedy + '.')};
 }
 

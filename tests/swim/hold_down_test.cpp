@@ -230,3 +230,27 @@ TEST_CASE("a cut through the middle, again and again, holds nobody down", "[swim
   for (std::size_t i = 0; i < 8; ++i)
     CHECK(v.machine(i).stats().hold_downs == 0);
 }
+
+TEST_CASE("every member knows when a hold-down ends, also after it was extended", "[swim][hold]") {
+  test_cluster v(8);
+  v.form();
+  const auto pause = [&v] {
+    v.freeze(7);
+    v.run_for(15s);
+    v.thaw(7);
+    v.run_for(5s);
+  };
+  pause();
+  CHECK(v.machine(0).hold_down_ends().empty());
+  pause();
+  REQUIRE(v.machine(7).out_of_ring());
+  CHECK(v.machine(0).hold_down_ends().contains("m8"));
+  pause();
+  const base::time_point end = v.machine(7).hold_down_ends().at("m8");
+  CHECK(end > v.now() + 100s);
+  for (std::size_t peer = 0; peer < 7; ++peer)
+    CHECK(std::chrono::abs(v.machine(peer).hold_down_ends().at("m8") - end) < 2s);
+  v.run_to(end + 2s);
+  CHECK(v.all_see(8));
+  CHECK(v.machine(0).hold_down_ends().empty());
+}

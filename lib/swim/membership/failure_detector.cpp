@@ -34,6 +34,11 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
 void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   const row& known = shared_.table.at(id);
   const evidence theirs{known.subject->epoch, item.incarnation, member_state::failed};
+  if (theirs == known.evidence() && known.failures >= 2 && item.failures > known.failures) {
+    // The member has extended its hold-down. That decides nothing here, but operators ask for it.
+    shared_.table.mark_failures(id, item.failures, shared_.now);
+    if (known.failures == item.failures) gossip_failure(id, item.witnesses);
+  }
   if (theirs <= known.evidence() || is_too_high(item.incarnation)) return;
   if (!known.present()) return shared_.set_row(id, nullptr, item.incarnation, known.state);
   const row_id by = shared_.table.find(item.accuser);
@@ -357,6 +362,10 @@ void failure_detector::declare_failed(row_id id, std::uint64_t incarnation, std:
   shared_.set_row(id, nullptr, incarnation, member_state::failed);
   shared_.table.mark_failures(id, failures, shared_.now);
   shared_.notify(event_kind::failed, id);
+  gossip_failure(id, witnesses);
+}
+
+void failure_detector::gossip_failure(row_id id, std::uint32_t witnesses) {
   update item = shared_.update_of(id);
   item.witnesses = witnesses;
   shared_.gossip.put(id, gossip_class::failure, item);
@@ -367,8 +376,8 @@ void failure_detector::declare_failed(row_id id, std::uint64_t incarnation, std:
 std::uint32_t failure_detector::count_failure(row_id id) const {
   const base::duration first = shared_.settings.timing.hold_down;
   if (first.count() == 0) return 0;
-  // Suspects count too, the subject among them. In a partition they are about to fail, and the first
-  // of them would otherwise look like a single failure.
+  // Suspects count too, the subject among them. In a partition they are about to fail, and the
+  // first of them would otherwise look like a single failure.
   std::size_t lately = suspicions_.size();
   for (row_id other = 0; other < shared_.table.id_limit(); ++other) {
     const row& each = shared_.table.at(other);

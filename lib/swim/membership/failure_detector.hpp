@@ -80,6 +80,7 @@ class failure_detector {
   suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& by);
   bool may_be_stale(row_id id) noexcept;
   void gossip_suspicion(row_id id, const accuser& by);
+  void gossip_failure(row_id id, std::uint32_t witnesses);
   void check_for_ourselves(row_id id, std::uint64_t incarnation);
   void correct(row_id peer, row_id about);
   bool is_too_high(std::uint64_t incarnation) noexcept;

@@ -124,6 +124,10 @@ void local_member::begin_hold_down(const update& failure) {
   relapsed_ = false;
   failures_ = std::min(failures_, failure.failures);
   hold_until_ = shared_.now + hold_time(failures_, shared_.settings.timing.hold_down);
+  announce_hold_down();
+}
+
+void local_member::announce_hold_down() {
   shared_.table.mark_failures(shared_.self_row, failures_, shared_.now);
   shared_.gossip.put(shared_.self_row, gossip_class::failure, shared_.update_of(shared_.self_row));
 }
@@ -329,8 +333,8 @@ void local_member::advance() {
   if (!shared_.held_down) return;
   if (shared_.others() > 0 && shared_.now - shared_.heard_any >= detector_.longest_suspicion()) {
     extend_hold_down();
-  } else {
-    relapsed_ = false;
+  } else if (std::exchange(relapsed_, false)) {
+    announce_hold_down();  // Peers would expect us back at the old time.
   }
   if (shared_.now < hold_until_) return;
   shared_.held_down = false;

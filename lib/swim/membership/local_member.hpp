@@ -75,6 +75,7 @@ class local_member {
   void return_to_ring();
   void count_failure() noexcept;
   void begin_hold_down(const update& failure);
+  void announce_hold_down();
   void extend_hold_down();
   void on_newer_instance(const update& item);
   bool has_conflict() const noexcept;
