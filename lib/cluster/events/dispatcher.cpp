@@ -19,27 +19,28 @@ dispatcher::dispatcher(asio::any_io_executor executor, const limit_options& limi
       events_(limits.event_queue, limits.ring_queue) {}
 
 template <class Value>
-listener_id dispatcher::add(listeners<Value>& to, std::function<void(const Value&)> listener) {
+listener_id dispatcher::add(listeners<Value> dispatcher::*to,
+                            std::function<void(const Value&)> listener) {
   const base::unique_lock lock(mutex_);
   const listener_id id{++last_listener_};
-  if (listener) to.emplace(id, std::make_shared<decltype(listener)>(std::move(listener)));
+  if (listener) (this->*to).emplace(id, std::make_shared<decltype(listener)>(std::move(listener)));
   return id;
 }
 
 listener_id dispatcher::on_event(std::function<void(const event&)> listener) {
-  return add(event_listeners_, std::move(listener));
+  return add(&dispatcher::event_listeners_, std::move(listener));
 }
 
 listener_id dispatcher::on_ring(std::function<void(const ring_event&)> listener) {
-  return add(ring_listeners_, std::move(listener));
+  return add(&dispatcher::ring_listeners_, std::move(listener));
 }
 
 listener_id dispatcher::on_message(std::function<void(const message&)> listener) {
-  return add(message_listeners_, std::move(listener));
+  return add(&dispatcher::message_listeners_, std::move(listener));
 }
 
 listener_id dispatcher::on_query(std::function<void(const incoming_query&)> listener) {
-  return add(query_listeners_, std::move(listener));
+  return add(&dispatcher::query_listeners_, std::move(listener));
 }
 
 void dispatcher::remove_listener(listener_id id) {

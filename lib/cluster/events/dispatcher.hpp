@@ -98,7 +98,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   using listeners = std::map<listener_id, std::shared_ptr<std::function<void(const Value&)>>>;
 
   template <class Value>
-  listener_id add(listeners<Value>& to, std::function<void(const Value&)> listener);
+  listener_id add(listeners<Value> dispatcher::*to, std::function<void(const Value&)> listener);
   void deliver_some();
 
   template <class Value>
