@@ -14,14 +14,12 @@ lifering_test(cluster_parts
     parts/status_log_test.cpp parts/warm_up_test.cpp
     ${compat}
   LAYERS ${all_layers})
-# These give names of their own to what the others name too, and are compiled apart.
-set_source_files_properties(parts/foreign_placement_test.cpp parts/publisher_test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 lifering_test(cluster_facade
   SOURCES async_test.cpp callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp
     handover_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp first_use_test.cpp testing_test.cpp
     addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
-    routing_test.cpp
+    extension_test.cpp routing_test.cpp
   LINKS lifering::lifering
   WAITS)
 

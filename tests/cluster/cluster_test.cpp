@@ -3,6 +3,7 @@
 #include <asio/io_context.hpp>
 #include <future>
 #include <lifering/extension.hpp>
+#include <lifering/testing.hpp>
 #include <map>
 #include <thread>
 
@@ -451,4 +452,40 @@ TEST_CASE("readers on other threads see whole views while members come and go", 
   CHECK_FALSE(over.exchange(true));
   for (auto& each : readers)
     each.join();
+}
+
+TEST_CASE("an owner's view keeps its member through changes, and beyond the cluster", "[cluster]") {
+  std::optional<cluster> member(std::in_place, member_options("a"));
+  member->start();
+  const lifering::member_view before = member->owner("key");
+  member->update({.service = "10.0.0.1:80"});
+  lifering::member_view after = member->owner("key");
+  const std::optional<lifering::member> copy = after;
+  member.reset();
+  CHECK(before->service.empty());
+  CHECK(after.value() == copy.value());
+  CHECK(after->service == "10.0.0.1:80");
+  after = {};
+  CHECK_THROWS_AS(after.value(), std::bad_optional_access);
+}
+
+TEST_CASE("a default hash_ring names the owners that a default cluster does", "[cluster]") {
+  const lifering::options defaults;
+  CHECK(lifering::hash_ring().placement() == defaults.placement);
+}
+
+TEST_CASE("a timeout of 0 waits for no peer, and fails only if it would have to", "[cluster]") {
+  lifering::testing::network network;
+  cluster first(network.attach(never_failing_options("a")));
+  first.start();
+  CHECK(first.agreed(0ms));
+  CHECK(monitor(first).wait_for(1, 0ms));
+  CHECK_FALSE(monitor(first).wait_for(2, 0ms));
+  cluster second(network.attach(never_failing_options("b")));
+  second.start();
+  REQUIRE(monitor(first).wait_for(2, patience));
+  network.partition({"b"});
+  first.drain();
+  CHECK(first.agreed(0ms).error == lifering::errc::timed_out);
+  CHECK(messenger(first).query({"topic", "", {"b"}}, 0ms).value.silent.size() == 1);
 }

@@ -73,6 +73,14 @@ TEST_CASE("with bootstrap_expect no key has an owner until that many have met", 
   b.join(seeds_of(a)).or_throw();
   CHECK_FALSE(a.owner("key"));
   CHECK_FALSE(b.owner("key"));
+
+  b.drain();  // That is no sign of a cluster that has been founded.
+  b.agreed(patience).or_throw();
+  a.agreed(patience).or_throw();
+  CHECK(b.self().phase == lifering::member_phase::joining);
+  CHECK_FALSE(a.owner("key"));
+  b.ready();
+
   c.join(seeds_of(a)).or_throw();
   CHECK(eventually([&] { return a.ring().size() == 3 && b.ring().size() == 3; }));
 }

@@ -419,5 +419,24 @@ TEST_CASE("a slow start begins at a tenth of the weight and only raises it", "[c
   CHECK_FALSE(extension(quick).warming_up());
 }
 
+TEST_CASE("without a key a pin needs a stream, and its sender is logged", "[routing]") {
+  lifering_test::log_memory log;
+  site all;
+  cluster& a = all.add(all.options_of("a"));
+  auto logging = all.options_of("b");
+  logging.level = log_level::warning;
+  logging.log = log.sink();
+  cluster& b = all.add(logging);
+  const auto streams = [&a] {
+    const auto rows = monitor(a).stats();
+    return std::ranges::find(rows, "streams_opened", &metric::name)->value;
+  };
+  const double before = streams();
+  REQUIRE(routing(a).pin("key", "b", long_enough));
+  CHECK(eventually([&] { return streams() > before; }));
+  b.stop();
+  CHECK(log.says("at the request of \"a\" from " + a.self().address.to_string()));
+}
+
 }  // namespace
 }  // namespace routing_test

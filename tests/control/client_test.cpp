@@ -582,6 +582,19 @@ TEST_CASE("tables and changes name the ring's owners on both sides of 255 member
   }
 }
 
+TEST_CASE("a client that names no ring follows the one by which the members place their keys") {
+  served_cluster all;
+  auto given = all.options('a');
+  given.control_ring = GENERATE("", "cache");
+  given.services = {{"cache", "10.0.0.1:11211"}};
+  lifering::cluster member(given);
+  member.start();
+  lifering::extension(member).set_segment_bits("cache", 4).or_throw();
+  const lifering::ring_client client({.members = {given.control.text()}, .token = read_token});
+  const auto expected = member.ring(given.control_ring).fingerprint();
+  CHECK(eventually([&] { return client.ring().fingerprint() == expected; }));
+}
+
 TEST_CASE("a client finds a member by a host name, and goes on after a name that is unknown") {
   const std::string unknown = "nowhere.onion:80";  // Resolvers refuse it without asking a server.
   const lifering::ring_client lost({.members = {unknown}});

@@ -3,6 +3,7 @@
 #include <sys/resource.h>
 
 #include <fstream>
+#include <future>
 #include <lifering/asio.hpp>
 #include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
@@ -353,6 +354,29 @@ TEST_CASE("the metrics of services are served until their collector is removed")
                       "lifering_cache_hits_total{cache=\"a\\\"%FF\"} 1234567\n"));
   first.remove();
   CHECK_THAT(handle({"GET", "/metrics"}).body, !Contains("users"));
+}
+
+TEST_CASE("a collector that hangs holds up /metrics, and nothing else") {
+  lifering::cluster member(controlled());
+  std::promise<void> entered, released;
+  const auto may_return = released.get_future().share();
+  std::atomic<int> calls = 0;
+  const auto collector = lifering::extension(member).add_collector([&](auto& metrics) {
+    if (++calls == 1) entered.set_value();
+    may_return.wait();
+    metrics.push_back({"slow", "Slow.", {}, false, 7});
+  });
+  member.start();
+  std::list<http_client> scrapers;
+  for (int i = 0; i < 200; ++i)
+    scrapers.emplace_back(http("GET /metrics"));
+  entered.get_future().wait();
+  CHECK(status_for(http("GET /ready")) == 200);
+  CHECK(status_for(http("GET /members")) == 200);
+  released.set_value();
+  for (http_client& each : scrapers)
+    CHECK(each.receives("lifering_slow 7"));
+  collector.remove();
 }
 
 TEST_CASE("on the application's executor, a change is answered when it is made") {

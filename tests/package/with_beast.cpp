@@ -4,6 +4,7 @@
 #include <boost/beast/core/tcp_stream.hpp>
 #include <boost/beast/http.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/extension.hpp>
 #include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/ownership.hpp>

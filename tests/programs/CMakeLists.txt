@@ -28,8 +28,12 @@ function(runs_programs test)
   endforeach()
 endfunction()
 
+if(LIFERING_CONTROL)
+  set(control_test control_test.cpp)
+endif()
 lifering_test(process
   SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp flags_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
+    ${control_test}
   LINKS lifering_stories
   LABELS process
   WAITS)

@@ -6,6 +6,7 @@
 
 #include "support/agent.hpp"
 #include "support/catch.hpp"
+#include "support/key_file.hpp"
 
 using namespace lifering_test;
 
@@ -134,3 +135,18 @@ TEST_CASE("a member with a control address takes the token that its clients send
              Catch::Matchers::ContainsSubstring("the control token has 5 bytes"));
 }
 #endif
+
+TEST_CASE("a key that is given in the wrong place is never printed", "[flags]") {
+  const std::string key = GENERATE(new_key(), std::string(32, 'f') + std::string(32, '0'));
+  const key_file file(key);
+  const agent::words mistakes{
+      "--key-file=" + key,       "--key-file=" + key.substr(1) + '\n', "--config=" + key,
+      "--config=" + file.path(), "--pins-file=/nonexistent/" + key,    key};
+  for (const std::string& mistake : mistakes) {
+    process running(
+        agent_command({}, {"--name=a", "--bind=127.0.0.1:0", "--cluster=test", mistake}));
+    // The pins file is written on a thread of its own, so its warning may take a moment.
+    CHECK(eventually([&] { return running.errors().find("<secret>") != std::string::npos; }));
+    CHECK_THAT(running.errors(), !Catch::Matchers::ContainsSubstring(key.substr(10, 16)));
+  }
+}

@@ -227,3 +227,22 @@ TEST_CASE("forged broadcast numbers suppress no later broadcast", "[swim][forger
     CHECK(v.at(receiver).messages.back().payload == "real");
   }
 }
+
+TEST_CASE("a query that changes a member counts only on a stream", "[swim][forgery]") {
+  config settings;
+  settings.needs_stream = [](std::string_view topic) { return topic == "change"; };
+  test_cluster v(2, settings);
+  v.form();
+  const auto is_delivered = [&v](const std::string& topic) {
+    packet forged;
+    forged.from = v.machine(1).updates_within(0).from;
+    forged.body = query_request{77, hash_bytes(v.name(0)), topic, ""};
+    effects out;
+    v.machine(0).handle(v.now(), packet_received{v.at(1).address, forged}, out);
+    return std::ranges::any_of(out.list(), [](const effect& each) {
+      return std::holds_alternative<query_received>(each);
+    });
+  };
+  CHECK_FALSE(is_delivered("change"));
+  CHECK(is_delivered("read"));
+}

@@ -145,3 +145,13 @@ TEST_CASE("a seed that is busy is asked later and later during a join", "[swim]"
     found[i].check(full[i] / 4, full[i] * 5 / 4);
   }
 }
+
+TEST_CASE("a seed is contacted however late its lookup ends", "[swim]") {
+  test_cluster v(2);
+  v.resolver = [](const std::string&) { return seed_resolved{"another", {}, {}}; };
+  v.command(1, join_command{command_id{900}, {"slow"}, 10s});
+  v.run_for(GENERATE(10'001ms, 15'000ms, 60'000ms));
+  REQUIRE(v.at(1).done.back().error == errc::no_seed_answered);
+  v.command(1, seed_resolved{"slow", {v.at(0).address}, {}});
+  CHECK(v.run_until([&] { return v.all_see(2); }, 1s));
+}

@@ -5,9 +5,6 @@ lifering_test(wire
     challenger_test.cpp codec_test.cpp frame_reader_test.cpp golden_test.cpp handshake_test.cpp keyring_test.cpp limits_test.cpp
     random_packet.cpp replay_guard_test.cpp encryption_test.cpp vouchers_test.cpp
   LAYERS base swim wire)
-# These give names of their own to what the others name too, and are compiled apart.
-set_source_files_properties(encryption_test.cpp vouchers_test.cpp
-  PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 if(TARGET wire_test)
   target_compile_definitions(wire_test PRIVATE LIFERING_GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")
 endif()

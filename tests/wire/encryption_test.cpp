@@ -15,6 +15,8 @@
 #include "wire/keys.hpp"
 #include "wire/random_packet.hpp"
 
+namespace encryption_test {
+
 using lifering::encryption_mode;
 using lifering::endpoint;
 using lifering::keyring;
@@ -327,3 +329,5 @@ TEST_CASE("No two nonces are alike", "[wire][encryption]") {
   std::sort(nonces.begin(), nonces.end());
   CHECK(std::adjacent_find(nonces.begin(), nonces.end()) == nonces.end());
 }
+
+}  // namespace encryption_test

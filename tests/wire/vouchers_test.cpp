@@ -12,6 +12,8 @@
 #include "wire/encryption/cipher.hpp"
 #include "wire/keys.hpp"
 
+namespace vouchers_test {
+
 using lifering::encryption_mode;
 using lifering::endpoint;
 using lifering::member_state;
@@ -266,3 +268,5 @@ TEST_CASE("Vouchers verify the instances of present records, whatever else they 
   CHECK_FALSE(guard.accept("last", 1, 1));
   CHECK_FALSE(guard.accept("last", 1, largest));
 }
+
+}  // namespace vouchers_test

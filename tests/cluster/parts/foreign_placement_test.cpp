@@ -4,6 +4,8 @@
 
 #include "support/catch.hpp"
 
+namespace foreign_placement_test {
+
 using lifering::errc;
 using lifering::options;
 namespace compat = lifering::compat;
@@ -51,3 +53,5 @@ TEST_CASE("impossible parameters of another system's placement are found before 
   given.placement.vnodes = 40;
   CHECK(given.validate());
 }
+
+}  // namespace foreign_placement_test

@@ -1,9 +1,10 @@
 // The names of what is counted, and Prometheus' text form.
+#include <regex.h>
+
 #include <array>
 #include <bit>
 #include <charconv>
 #include <map>
-#include <regex>
 #include <set>
 #include <sstream>
 
@@ -65,33 +66,47 @@ struct family {
   std::map<std::string, std::string> values;  // By labels.
 };
 
+/// The groups of an extended regular expression that matches the whole text, or none. It uses the C
+/// library, because std::regex takes longer to compile than the rest of this file.
+std::vector<std::string> match(const std::string& text, const std::string& pattern) {
+  regex_t compiled;
+  REQUIRE(::regcomp(&compiled, ('^' + pattern + '$').c_str(), REG_EXTENDED) == 0);
+  std::vector<regmatch_t> places(compiled.re_nsub + 1);
+  if (::regexec(&compiled, text.c_str(), places.size(), places.data(), 0) != 0) places.clear();
+  ::regfree(&compiled);
+  std::vector<std::string> groups;
+  for (const auto [from, to] : places)
+    groups.push_back(from < 0 ? "" : std::string(text.begin() + from, text.begin() + to));
+  return groups;
+}
+
 /// Reads the text as a scraper does, and checks every rule of the format on the way.
 std::map<std::string, family> scrape(const std::string& text) {
   const std::string name = "[a-zA-Z_:][a-zA-Z0-9_:]*";
-  const std::string label = "[a-zA-Z_][a-zA-Z0-9_]*=\"(?:[^\"\\\\\n]|\\\\[\\\\\"n])*\"";
-  const std::regex help_line("# HELP (" + name + ") ((?:[^\\\\]|\\\\[\\\\n])*)");
-  const std::regex type_line("# TYPE (" + name + ") (counter|gauge)");
-  const std::regex value_line("(" + name + ")(?:\\{(" + label + "(?:," + label +
-                              ")*)\\})? ([0-9]+(?:\\.[0-9]+)?)");
+  const std::string label = "[a-zA-Z_][a-zA-Z0-9_]*=\"([^\"\\\\\n]|\\\\[\\\\\"n])*\"";
+  const std::string help_line("# HELP (" + name + ") (([^\\\\]|\\\\[\\\\n])*)");
+  const std::string type_line("# TYPE (" + name + ") (counter|gauge)");
+  const std::string value_line("(" + name + ")(\\{(" + label + "(," + label +
+                               ")*)\\})? ([0-9]+(\\.[0-9]+)?)");
   std::map<std::string, family> all;
   std::string current;
   REQUIRE(text.ends_with('\n'));
   std::istringstream lines(text);
   for (std::string line; std::getline(lines, line);) {
     INFO(line);
-    std::smatch found;
-    if (std::regex_match(line, found, help_line)) {
+    std::vector<std::string> found;
+    if (!(found = match(line, help_line)).empty()) {
       current = found[1];
       REQUIRE(all.emplace(current, family{found[2], {}, {}}).second);  // All of one name together.
-    } else if (std::regex_match(line, found, type_line)) {
+    } else if (!(found = match(line, type_line)).empty()) {
       REQUIRE(found[1] == current);
       REQUIRE((all[current].type.empty() && all[current].values.empty()));
       all[current].type = found[2];
     } else {
-      REQUIRE(std::regex_match(line, found, value_line));
+      REQUIRE(!(found = match(line, value_line)).empty());
       REQUIRE(found[1] == current);
       REQUIRE_FALSE(all[current].type.empty());
-      REQUIRE(all[current].values.emplace(found[2], found[3]).second);
+      REQUIRE(all[current].values.emplace(found[3], found[7]).second);
     }
   }
   return all;

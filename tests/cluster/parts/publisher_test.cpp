@@ -12,6 +12,8 @@
 #include "cluster/events/ring_builder.hpp"
 #include "support/catch.hpp"
 
+namespace publisher_test {
+
 using namespace std::chrono_literals;
 using lifering::event;
 using lifering::event_kind;
@@ -456,3 +458,5 @@ TEST_CASE("waiting for members ends when they are there, when time is up or when
   on.published->disconnect();
   CHECK_FALSE(on.published->wait_for(3, 1h));
 }
+
+}  // namespace publisher_test

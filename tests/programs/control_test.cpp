@@ -1,0 +1,171 @@
+// The basic cases of the control address, on agents. tests/control has all others.
+#include <fcntl.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include <cinttypes>
+#include <cstdio>
+#include <filesystem>
+#include <fstream>
+
+#include "support/agent.hpp"
+#include "support/catch.hpp"
+#include "support/key_file.hpp"
+#include "support/sanitized.hpp"
+#include "support/skipped.hpp"
+
+namespace control_test {
+namespace {
+
+using namespace lifering_test;
+using Catch::Matchers::ContainsSubstring;
+
+/// An agent with a key file and a control socket of its own.
+struct controlled_agent {
+  controlled_agent(const std::string& name, const std::string& key, const agent::words& seeds = {},
+                   const std::string& more = "--missing-time=60000")
+      : file(key),
+        socket(file.path() + ".sock"),
+        member(name, seeds,
+               {"--key-file", file.path(), "--control", socket, "--segments=10", more}) {}
+  ~controlled_agent() { std::filesystem::remove(socket); }
+
+  /// Sends a request such as "GET /ready", and returns the whole response.
+  std::string ask(const std::string& line) const {
+    sockaddr_un address{AF_UNIX, {}};
+    socket.copy(address.sun_path, sizeof address.sun_path - 1);
+    const int connection = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    REQUIRE(::connect(connection, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0);
+    const std::string request = line + " HTTP/1.0\r\nHost: localhost\r\n\r\n";
+    ::send(connection, request.data(), request.size(), MSG_NOSIGNAL);
+    std::string response;
+    char part[4096];
+    for (ssize_t size = 0; (size = ::recv(connection, part, sizeof part, 0)) > 0;)
+      response.append(part, static_cast<std::size_t>(size));
+    ::close(connection);
+    return response;
+  }
+
+  int status_of(const std::string& line) const { return std::stoi(ask(line).substr(9)); }
+
+  bool becomes_well() const {
+    return eventually([this] { return ask("GET /status").find(R"("well":true)") != socket.npos; });
+  }
+
+  std::string key_in_file() const {
+    std::string key;
+    std::ifstream(file.path()) >> key;
+    return key;
+  }
+
+  const key_file file;
+  const std::string socket;
+  agent member;
+};
+
+/// The writable memory of a process that a core dump would have. Empty if we may not read it.
+std::string dumpable_memory(pid_t process) {
+  const std::string folder = "/proc/" + std::to_string(process);
+  const int memory = ::open((folder + "/mem").c_str(), O_RDONLY | O_CLOEXEC);
+  std::ifstream regions(folder + "/smaps");
+  std::string all;
+  std::uint64_t from = 0, to = 0;
+  for (std::string line; memory >= 0 && std::getline(regions, line);) {
+    if (std::uint64_t a = 0, b = 0; std::sscanf(line.c_str(), "%" SCNx64 "-%" SCNx64, &a, &b) == 2)
+      from = a, to = b;
+    if (!line.starts_with("VmFlags:") || line.find(" wr") == line.npos ||
+        line.find(" dd") != line.npos)
+      continue;
+    std::string part(to - from, '\0');
+    if (::pread(memory, part.data(), part.size(), static_cast<off_t>(from)) > 0) all += part;
+  }
+  ::close(memory);
+  return all;
+}
+
+std::string from_base64(const std::string& text) {
+  const std::string digits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+  std::string bytes;
+  std::size_t bits = 0, count = 0;
+  for (const char digit : text.substr(0, text.find('='))) {
+    bits = bits << 6 | digits.find(digit);
+    if ((count += 6) >= 8) bytes += static_cast<char>(bits >> (count -= 8));
+  }
+  return bytes;
+}
+
+TEST_CASE("the control address shows the cluster, and steers any member", "[control]") {
+  const std::string key = new_key();
+  controlled_agent a("a", key);
+  controlled_agent b("b", key, {a.member.address()});
+  REQUIRE(a.becomes_well());
+  CHECK(b.status_of("GET /ready") == 200);
+  CHECK_THAT(a.ask("GET /members"), ContainsSubstring(b.member.address()));
+  CHECK_THAT(a.ask("GET /metrics"), ContainsSubstring("\nlifering_members_alive 2\n"));
+  CHECK(a.status_of("GET /nothing") == 404);
+
+  const std::string other = a.member.owner("acme") == "a" ? "b" : "a";
+  CHECK(a.status_of("POST /pin?key=acme&member=" + other) == 200);
+  CHECK(b.member.owner("acme") == other);
+
+  CHECK(b.status_of("POST /drain?wait") == 200);
+  CHECK(b.status_of("GET /ready") == 503);
+  CHECK(a.member.owner("acme") == "a");
+}
+
+TEST_CASE("a cluster with fewer members than bootstrap_expect is not well", "[control]") {
+  const std::string key = new_key();
+  controlled_agent a("a", key, {}, "--bootstrap-expect=3");
+  controlled_agent b("b", key, {a.member.address()});
+  controlled_agent c("c", key, {a.member.address()});
+  REQUIRE(a.becomes_well());
+  c.member.ask("leave");
+  a.member.wait_for_event("left", "c");
+  CHECK_THAT(a.ask("GET /status"), ContainsSubstring("only 2 of the 3 members"));
+  CHECK(a.status_of("POST /keys/rotate?without_left") == 200);
+}
+
+TEST_CASE("a failed member blocks a rotation, however long ago, until it is given up",
+          "[control]") {
+  const std::string key = new_key();
+  const std::string short_memory = "--missing-time=0";
+  controlled_agent a("a", key, {}, short_memory);
+  controlled_agent b("b", key, {a.member.address()}, short_memory);
+  controlled_agent c("c", key, {a.member.address()}, short_memory);
+  REQUIRE(c.becomes_well());
+  if (GENERATE(false, true)) REQUIRE(c.status_of("POST /drain?wait") == 200);
+  c.member.kill();
+  a.member.wait_for_event("failed", "c");
+  REQUIRE(a.becomes_well());
+  CHECK_THAT(a.ask("POST /keys/rotate?without_left"), ContainsSubstring("lifering forget c"));
+  CHECK(b.key_in_file() == key);
+  REQUIRE(a.status_of("POST /forget?name=c") == 200);
+  CHECK(eventually([&] { return a.status_of("POST /keys/rotate") == 200; }));
+  CHECK(b.key_in_file() != key);
+}
+
+TEST_CASE("after a rotation, a core dump would hold neither key", "[control]") {
+  if (is_sanitized) return;  // A sanitizer maps terabytes, so only the plain build tries this.
+  const std::string old_key = new_key();
+  controlled_agent a("a", old_key);
+  controlled_agent b("b", old_key, {a.member.address()});
+  REQUIRE(a.becomes_well());
+  REQUIRE(a.status_of("POST /keys/rotate") == 200);
+  for (controlled_agent* each : {&a, &b}) {
+    const std::string memory = dumpable_memory(each->member.own().pid());
+    if (memory.empty()) return note_skipped("this process may not read its children's memory");
+    const auto holds = [&memory](const std::string& part) {
+      return memory.find(part) != memory.npos;
+    };
+    CHECK(holds(each->socket));
+    for (const std::string& key : {old_key, each->key_in_file()}) {
+      // The allocator overwrites the first bytes of what is freed, so we look for the last.
+      CHECK_FALSE(holds(key.substr(20)));
+      CHECK_FALSE(holds(from_base64(key).substr(16)));
+    }
+  }
+}
+
+}  // namespace
+}  // namespace control_test
