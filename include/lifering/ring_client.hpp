@@ -98,7 +98,7 @@ struct LIFERING_API ring_client_options {
 
   /// The service whose named ring to follow. Empty: the ring by which the members place their keys.
   /// That is their `options::control_ring` if they have one, as `lifering-cache` does, and
-  /// otherwise the main ring.
+  /// otherwise extension::default_ring(), which is the main ring unless they use `ownership`.
   std::string ring{};
 
   /// If it is not empty, only members with this `options::cluster` are believed. That protects

@@ -145,7 +145,8 @@ class balancer::shell {
       machine_.order_pause(asked.payload == "pause");
       // Runbook: Control request
       extension(cluster_).log(log_level::warning, "Control request from the member " +
-                                                      base::quoted(asked.from) + ": balancer " +
+                                                      base::quoted(asked.from) + " at " +
+                                                      asked.source.to_string() + ": balancer " +
                                                       asked.payload);
     } else if (asked.payload != "status") {
       return;

@@ -78,11 +78,11 @@ std::string describe(const placement_options& placement) {
   return text;
 }
 
-/// The queries of lifering's own that have a lasting effect. The second is that of
-/// lifering::control for a drain. Its changes of keys need no entry, since it refuses them without
-/// encryption.
-bool changes_member(std::string_view topic) {
-  return topic == pin_topic || topic == "lifering.phase";
+/// The queries of lifering's own that have a lasting effect: a pin, a drain, and an operator's
+/// order to a balancer. Changes of keys need no entry, since they are refused without encryption.
+bool changes_member(const swim::query_request& asked) {
+  return asked.topic == pin_topic || asked.topic == "lifering.phase" ||
+         (asked.topic == "lifering.balancer.operator" && asked.payload != "status");
 }
 
 problem to_problem(errc code) {
@@ -188,8 +188,8 @@ net::driver_options engine::driver_options(std::string_view towards) const {
     return events->takes_messages() ? swim::refusal_reason::busy
                                     : swim::refusal_reason::not_listening;
   };
-  result.protocol.needs_stream = [keys = options_.keys](std::string_view topic) {
-    return changes_member(topic) && !(keys && keys->mode() == encryption_mode::require);
+  result.protocol.needs_stream = [keys = options_.keys](const swim::query_request& asked) {
+    return changes_member(asked) && !(keys && keys->mode() == encryption_mode::require);
   };
   result.self = swim::fields_of(*state_.self);
   result.seed = random_seed();

@@ -230,7 +230,7 @@ TEST_CASE("forged broadcast numbers suppress no later broadcast", "[swim][forger
 
 TEST_CASE("a query that changes a member counts only on a stream", "[swim][forgery]") {
   config settings;
-  settings.needs_stream = [](std::string_view topic) { return topic == "change"; };
+  settings.needs_stream = [](const query_request& asked) { return asked.topic == "change"; };
   test_cluster v(2, settings);
   v.form();
   const auto is_delivered = [&v](const std::string& topic) {

@@ -15,7 +15,7 @@ std::size_t querier::payload_max() const {
 }
 
 bool querier::needs_stream(const query_request& request) const {
-  return shared_.settings.needs_stream && shared_.settings.needs_stream(request.topic);
+  return shared_.settings.needs_stream && shared_.settings.needs_stream(request);
 }
 
 // Asking.
@@ -77,10 +77,12 @@ void querier::send_request(const pending_query& query, row_id to, addressee& sta
   const record& target = *shared_.table.at(to).subject;
   query_request request = query.request;
   request.target = hash_bytes(target.name());
+  const bool skips_datagrams = to != shared_.self_row && needs_stream(request);
+  if (skips_datagrams && open_streams_ == streams_max) return;  // The next round tries again.
   state.next_try = shared_.now + (++state.tries < quick_tries ? shared_.probe_timeout() / 2
                                                               : shared_.probe_interval());
   if (to == shared_.self_row) return on_request(to, target.address, request);
-  if (!needs_stream(request)) {
+  if (!skips_datagrams) {
     shared_.datagram(target).body = request;
   } else if (state.tries == 1) {
     state.stream_after = 0;

@@ -7,7 +7,6 @@
 #include <lifering/options.hpp>
 #include <optional>
 #include <string>
-#include <string_view>
 
 #include "swim/values/message.hpp"
 #include "swim/values/record.hpp"
@@ -54,9 +53,9 @@ struct config {
   /// application cannot take it, if there is one. If the function is empty, all are accepted.
   std::function<std::optional<refusal_reason>(std::size_t)> refuses;
 
-  /// Whether a query of this topic may not travel in a datagram, because it changes its receiver
+  /// Whether this query may not travel in a datagram, because it changes its receiver
   /// and anybody could forge it. If the function is empty, all may.
-  std::function<bool(std::string_view topic)> needs_stream;
+  std::function<bool(const query_request&)> needs_stream;
 
   /// Lets the machines of a simulation share equal records. Empty: each keeps its own copies.
   std::function<record_ptr(record_ptr)> intern;
