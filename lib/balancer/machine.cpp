@@ -36,6 +36,9 @@ constexpr unsigned rounds_until_return = 6;
 /// that the balance is still there when the traffic returns from an outage.
 constexpr unsigned rounds_until_withdrawal = 4;
 constexpr unsigned idle_rounds_until_withdrawal = 48;
+/// A shared segment that has cooled down stays shared for so many rounds. If its tenant comes in
+/// bursts, the next one is then spread from its first second.
+constexpr unsigned rounds_until_narrowing = 24;
 
 /// Offered load may be late, since clients learn of a move after us, and a tenant's state may have
 /// to be handed over. We wait for it this long, and for at least two whole rounds.
@@ -327,7 +330,8 @@ bool machine::is_cold(const held_segment& held) const {
 /// cold for long enough. Then only the last holder withdraws, so that they don't all go at once.
 bool machine::is_surplus(const held_segment& held, std::size_t rank) const {
   const bool is_idle = counted_load_ < options_.least_load && usual_ < 2 * options_.least_load;
-  const unsigned wait = is_idle ? idle_rounds_until_withdrawal : rounds_until_withdrawal;
+  const unsigned busy_wait = held.width > 1 ? rounds_until_narrowing : rounds_until_withdrawal;
+  const unsigned wait = is_idle ? idle_rounds_until_withdrawal : busy_wait;
   return rank >= options_.max_width || (rank == held.width - 1 && held.cold_rounds >= wait);
 }
 
@@ -598,7 +602,7 @@ double machine::assumed_cost() const {
 double machine::peak_limit() const {
   const double excess = low_load() / capacity_ - usual_;
   const double worth = excess > usual_ / 2 ? std::min(1 + overloaded_rounds_ / 60.0, 5.0) : 1;
-  return usual_ + worth * excess;
+  return usual_ + std::max(worth * excess, 2 * margin());
 }
 
 /// The best peer that would stay within `limit` with `part` more load, and has not been asked yet.
@@ -632,12 +636,16 @@ machine::peer* machine::choose_taker(const ring_table& ring, const step& next, d
     return each.capacity < capacity_ && !each.is_warming_up &&
            (each.large_load + next_part) / each.capacity > large_limit;
   };
-  const double cold_part = part * assumed_cost();
-  const double cold_limit = std::max(limit, peak_limit() + (next.displaces ? 2 * margin() : 0));
+  // The taker's load is highest just after the move. A recruit may remain the only new holder.
+  const bool is_costly = assumed_cost() > 1;
+  const double first_part = is_costly ? assumed_cost() * (is_move ? part : next_part) : part;
+  const double first_limit = is_costly        ? peak_limit()
+                             : next.displaces ? peak_limit() + 2 * margin()
+                                              : limit;
   peer* best = nullptr;
   for (peer& each : peers_) {
     if (each.last_offered == next.segment || level_after(each) > limit) continue;
-    if ((each.load + cold_part) / each.capacity > cold_limit) continue;
+    if ((each.load + first_part) / each.capacity > first_limit) continue;
     if (holding_of(ring, each.name, next.segment).width != 0) continue;
     if (!is_move && is_too_light(each)) continue;
     if (best == nullptr || preference(each) < preference(*best)) best = &each;
@@ -660,6 +668,9 @@ std::optional<question> machine::offer(const ring_table& ring, const step& next)
   if (next.new_width != 0) held.is_claimed = true;
   // A taker that must make room refuses if it has taken anything else since it told us its load.
   if (next.displaces) limit = (taker->load + part) / taker->capacity + margin();
+  // The taker may have taken other cold segments since it told us its load.
+  if (assumed_cost() > 1)
+    limit = std::min(*limit, peak_limit() - (assumed_cost() - 1) * part / taker->capacity);
   taker->last_offered = next.segment;
   taker->has_taken = false;
   asked_ = static_cast<std::size_t>(taker - peers_.data());

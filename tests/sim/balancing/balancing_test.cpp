@@ -65,6 +65,8 @@ TEST_CASE("a shared tenant that goes quiet leaves no claim and no imagined load"
   CHECK(all.holders(tenant).size() > 3);
   all.jump(tenant, 0);
   all.run(100);
+  CHECK(all.holders(tenant).size() > 3);  // Another burst may follow.
+  all.run(100);
   CHECK(all.ring_of(1).claim_of(all.tenants()[tenant].segment) == nullptr);
   double believed = 0;
   for (node_id at = 1; at <= setup.members; ++at)
