@@ -47,7 +47,7 @@ class Following(unittest.TestCase):
         agent = self.processes.start(
             [AGENT, "--name", f"m{number}", "--cluster", "shop", "--bind", f"{HOST}:{7000 + number}", "--join", f"{HOST}:7004",
              "--control", f"{HOST}:{7100 + number}", "--control-token-file", token, "--service", SERVICES[number], "--log", "off",
-             *options], stdout=subprocess.DEVNULL)
+             "--tolerated-outage", "10000", *options], stdout=subprocess.DEVNULL)
         eventually(lambda: self.control("/ready", number=number)[0] == 200)
         return agent
 
@@ -143,8 +143,8 @@ class Following(unittest.TestCase):
         self.assertTrue(ports[8080] > 100 and ports[8081] > 100 and ports[8082] < 10 and ports[8083] == 0, ports)
 
     def test_a_request_goes_to_another_member_if_its_own_refuses_or_hangs_up(self):
-        hangs_up = TableServer()
-        hangs_up.answer = lambda request: b""
+        hangs_up, seen = TableServer(), []
+        hangs_up.answer = lambda request: seen.append(request) or b""
         server = TableServer(even_table([f"{HOST}:1", *SERVICES[:3]]))
         proxy = self.start_proxy([server.address])
         post = "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nX-Tenant: %s\r\n\r\n"
@@ -155,6 +155,9 @@ class Following(unittest.TestCase):
         proxy.await_ring(server.table.tag)
         self.assertEqual(set(proxy.ports_of(KEYS[:200])), {8080, 8081, 8082})
         its_key = KEYS[ports_by(server.table, KEYS[:200]).index(port_of(hangs_up.address))]
+        seen.clear()
+        self.assertNotEqual(proxy.ports_of([its_key]), [0])
+        self.assertEqual(len(seen), 1)
         self.assertEqual(proxy.ports_of([its_key], post), [0])  # It may have had an effect there.
 
     def test_bad_answers_leave_the_table_alone_and_no_message_has_the_token(self):

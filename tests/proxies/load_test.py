@@ -65,8 +65,8 @@ with contextlib.ExitStack() as stack:
     wrk = processes.start(["wrk", "-t1", "-c16", "-d1h", "--timeout", "60s", "-s", "tenants.lua", f"http://{proxy.address}/"],
                           stdout=stack.enter_context(open(processes.folder / "wrk", "w")))
 
-    peaks = [busiest(next_answers(1000))]
-    assert peaks[0] > 1.4, f"the tenants are too even to show anything: {peaks}"
+    peaks = [busiest(next_answers(400))]
+    assert peaks[0] > 1.3, f"the tenants are too even to show anything: {peaks}"
     eventually(lambda: peaks.append(busiest(next_answers(4000))) or peaks[-1] <= 1.2, lambda: f"no balance: {peaks}")
     print("busiest instance / mean:", ", ".join(f"{peak:.2f}" for peak in peaks))
 

@@ -84,7 +84,9 @@ class Proxy(Processes):
         self.text = (EXAMPLES / "proxies" / self.file).read_text()
         self.text = re.sub(r"(?s)" + self.members_pattern, self.list_of(members), self.text)
         for old, new in [("/usr/local/share/lifering/proxies", str(self.folder)), ("127.0.0.1:8000", self.address),
-                         ("127.0.0.1:8001", self.metrics_address), *edits]:
+                         ("127.0.0.1:8001", self.metrics_address),
+                         ("500ms", "60s"),  # A busy machine must not make a connection seem to fail.
+                         *edits]:
             assert old in self.text, f"{self.file} no longer has {old}"
             self.text = self.text.replace(old, new)
         log = self.enter_context(open(self.folder / "log", "w"))

@@ -106,10 +106,10 @@ local function table_user(backend, warn)
       if host and not used[address] and #free > 0 then
         used[address] = table.remove(free, 1)
         used[address].server:set_addr(without_brackets(host), tostring(port))
+        used[address].server:set_weight("0")
         used[address].server:set_ready()
       end
       if used[address] then
-        used[address].server:set_weight(tostring(weights[address] or 0))
         names[number] = used[address].name
       elseif host then
         problem = "the ring has more members than the backend has servers; enlarge its server-template"
@@ -117,9 +117,12 @@ local function table_user(backend, warn)
         problem = Follower.printable(('the service of %s is "%s", but must be IP:PORT'):format(member.name, address))
       end
     end
+    -- Requests run in between. They stop waiting when a server has a weight, so the route comes first.
     routes[backend.name] = { ring = ring, names = names }
     for address, slot in pairs(used) do
-      if not wanted[address] then
+      if wanted[address] then
+        slot.server:set_weight(tostring(weights[address] or 0))
+      else
         slot.server:set_maint()
         free[#free + 1], used[address] = slot, nil
       end
@@ -179,7 +182,8 @@ end)
 
 -- A reload starts a new process, which has no table for its first milliseconds.
 core.register_action("lifering_wait", { "http-req" }, function(_, backend)
-  while not routes[backend] and now() < started_at + FIRST_TABLE_SECONDS do core.msleep(10) end
+  local follower = followers[backend]
+  while follower and not follower.table and now() < started_at + FIRST_TABLE_SECONDS do core.msleep(10) end
 end, 1)
 
 core.register_service("lifering_metrics", "http", function(applet)

@@ -139,10 +139,10 @@ end
 -- A member that has not been tried yet: another sharer, or else the owner of a later segment. So a
 -- failed member's keys spread over the others by their weights, and each key finds the same one.
 local function substitute(ring, segment)
-  local tried = " " .. (ngx.var.upstream_addr or "") .. ","
+  local tried = " " .. (ngx.var.upstream_addr or ""):gsub(",", " ") .. " "
   local function untried(number)
     local member = ring.members[number]
-    return member and member.host and not tried:find(" " .. member.service .. ",", 1, true) and member
+    return member and member.host and not tried:find(" " .. member.service .. " ", 1, true) and member
   end
   local found
   for _, sharer in ipairs(ring.shared[segment] or {}) do found = found or untried(sharer) end
