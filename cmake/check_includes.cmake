@@ -52,7 +52,6 @@ set(rules
   "lib/ownership                 : std value base ownership"
   "lib/ring                      : std impure system value base ring"
   "lib/shards/shell              : std impure system public base shards asio"
-  "lib/shards/ownership          : std impure value base shards"
   "lib/shards/framing.cpp        : std value base shards sodium"
   "lib/shards/key_hash.cpp       : std base shards sodium"
   "lib/shards/lru_table.hpp      : std impure value shards"

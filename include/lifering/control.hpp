@@ -9,7 +9,6 @@
 //     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready  /status  /why?target=  /keys
 //          /services  /ring/table  /held
 //     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=  /keys/rotate  /phase
-//          /force-quorum
 //
 // examples/guide/http.md describes all routes, their JSON and the server's limits.
 //

@@ -69,7 +69,6 @@ inline constexpr std::string_view default_ring_service = "lifering.default-ring"
 /// What a member asks of the services that are built on it; see extension::on_command().
 enum class service_command : std::uint8_t {
   leave,         ///< cluster::leave() has begun.
-  force_quorum,  ///< Go on without a majority that is lost for good; see ownership::force_quorum().
 };
 
 LIFERING_API std::string to_string(const service_report& report);

@@ -95,19 +95,6 @@ response post_forget(context& on, const request& asked) {
   return reply({{"forgotten", name}});
 }
 
-response post_force_quorum(context& on, const request& asked) {
-  accept_only(asked, {"timeout_ms"});
-  const auto deadline = std::chrono::steady_clock::now() + timeout_of(asked);
-  if (extension(on.cluster).command_services(service_command::force_quorum) == 0)
-    throw http_error(409, "this member has no lifering::ownership, so it needs no majority");
-  while (!services_are_settled(on.cluster)) {
-    if (std::chrono::steady_clock::now() >= deadline || !monitor(on.cluster).running())
-      throw http_error(503, "the command is accepted, but this member doesn't serve yet");
-    std::this_thread::sleep_for(std::chrono::milliseconds(20));
-  }
-  return reply({{"name", monitor(on.cluster).settings().name}});
-}
-
 response post_log(context& on, const request& asked) {
   accept_only(asked, {"level"});
   const auto& text = parameter(asked, "level");

@@ -33,7 +33,6 @@ constexpr route routes[] = {
     {"POST", "/leave", post_leave},
     {"POST", "/join", post_join},
     {"POST", "/forget", post_forget},
-    {"POST", "/force-quorum", post_force_quorum},
     {"POST", "/log", post_log},
     {"GET", "/status", get_status},
     {"GET", "/why", get_why},

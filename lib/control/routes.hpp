@@ -92,7 +92,6 @@ response post_ready(context& on, const request& asked);
 response post_leave(context& on, const request& asked);
 response post_join(context& on, const request& asked);
 response post_forget(context& on, const request& asked);
-response post_force_quorum(context& on, const request& asked);
 response post_log(context& on, const request& asked);
 
 // pins.cpp

@@ -3,7 +3,7 @@
 # All that needs no socket and no thread. The simulator links this alone.
 lifering_layer(shards_machine
   SOURCES codec.cpp framing.cpp group.cpp key_hash.cpp lru_table.cpp machine.cpp memory_store.cpp options.cpp
-    ownership/keeper.cpp replicator.cpp router.cpp server.cpp
+    replicator.cpp router.cpp server.cpp
   LINKS lifering::sodium)
 
 lifering_layer(shards

@@ -134,7 +134,6 @@ struct reader {
     return !m.members.empty() && m.members.size() <= nodes_max && m.round < INT32_MAX &&
            std::ranges::adjacent_find(m.members, unordered) == m.members.end();
   }
-  static bool valid(const tombstone& m) { return m.address.size() <= 255; }
   static bool valid(const report& m) { return m.tombstones.size() <= tombstones_max; }
   static bool valid(const assignment& m) {
     return m.holders.size() <= nodes_max && m.term < INT64_MAX;

@@ -165,10 +165,6 @@ void group::choose_relays() {
 
 void group::refused(const std::string& address, instant dialed) {
   for (auto& [id, other] : peers_) {
-    if (other.address == address && !shared_.trusts_refusals) {
-      watch(id);  // Its silence counts from now, and not from our next ping.
-      continue;
-    }
     if (other.address == address && other.added < dialed && !other.refused_at) {
       other.refused_at = shared_.now;
     }
@@ -261,9 +257,6 @@ bool group::merge(session_id from, const report& theirs) {
   if (ousted_) return false;
 
   rivals_.erase(from);
-  others_promised_until_ =
-      std::max(others_promised_until_,
-               shared_.now + std::min<duration>(duration(theirs.promised), shared_.settings.lease));
   written_ = written_ || theirs.written;
   const view before = view_;
   const std::size_t unfenced_before = unfenced_;
@@ -331,9 +324,6 @@ void group::expel(tombstone gone) {
     stop_relaying_through(gone.id);
     view_.members.erase(position_in(view_.members, gone.id));
     ended_at = member.mapped().refused_at.value_or(ended_at);
-    // A session that has said goodbye may have voted until now, and we take over its promises.
-    const instant last_vote = gone.fenced() ? shared_.now : member.mapped().heard;
-    promised_until_ = std::max(promised_until_, last_vote + shared_.settings.lease);
   }
   if (gone.state == fate::ended && ended_at < unchallenged_until_) {
     ended_during_lease_.insert(gone.id);
@@ -344,7 +334,6 @@ void group::expel(tombstone gone) {
     fence_at_.reset();
   } else if (gone.state > known->second.state) {
     known->second.state = gone.state;
-    known->second.address.clear();
     if (gone.fenced()) --unfenced_;
     announce();
   }
@@ -428,7 +417,7 @@ void group::forgive_stall(duration stall) {
   if (needs_all_votes_until_ > shared_.now - stall) needs_all_votes_until_ += stall;
   // If a majority was frozen for this long, the others may have gone on without it. It must not
   // serve its old values before it has had time to hear of that.
-  if (stall >= shared_.settings.partition_timeout && !shared_.exclusive)
+  if (stall >= shared_.settings.partition_timeout)
     needs_all_votes_until_ = shared_.now + reconnect_time();
 }
 
@@ -442,7 +431,6 @@ bool group::advance() {
     reports_due_.insert(rivals_.begin(), rivals_.end());
   }
   if (has_lease()) lease_wanted_since_.reset();
-  if (forced_ && lease_until_ >= *forced_ + shared_.settings.lease) forced_.reset();
   choose_relays();
   expel_failed();
   secede_if_stuck();
@@ -489,7 +477,7 @@ void group::expel_failed() {
     if (absent && other.refused_at) {
       failed.push_back({id, view_.round, fate::ended});
     } else if (silent_for(other, patience) && may_expel && !cut_off()) {
-      failed.push_back({id, view_.round, fate::silent, other.address});
+      failed.push_back({id, view_.round, fate::silent});
     }
   }
   for (const tombstone& each : failed)
@@ -504,17 +492,13 @@ void group::secede_if_stuck() {
   for (auto& [id, other] : peers_) {
     if (discovered_.contains(other.address)) other.announced = shared_.now;
   }
-  // When we are forced, the leases of whoever else is cut off still have to run out first.
-  if (forced_ ? !stuck_for(shared_.settings.lease)
-              : shared_.exclusive || !stuck_for(shared_.settings.partition_timeout)) {
-    return;
-  }
+  if (!stuck_for(shared_.settings.partition_timeout)) return;
 
   session_list lost;
   for (const auto& [id, other] : peers_) {
     if (!silent_for(other, shared_.settings.lease)) continue;
     // A recent verdict of gossip may only mean that an outage has begun to heal.
-    if (!forced_ && shared_.now < other.announced + reconnect_time()) return;
+    if (shared_.now < other.announced + reconnect_time()) return;
     lost.push_back(id);
   }
   for (const auto& [id, gone] : tombstones_) {
@@ -529,36 +513,17 @@ void group::secede_if_stuck() {
 }
 
 // Once all members have reported this view, none of them grants a lease to an expelled session. If
-// they are a majority, the expelled ones stop serving within one lease. An exclusive group counts
-// that lease from the last vote that any member has given them, which the reports have told us.
+// they are a majority, the expelled ones stop serving within one lease.
 void group::fence() {
   if (all_fenced() || !agreed_) return;
-  const bool majority = has_majority([](const peer&) { return true; });
-  if (!majority && !majority_has_restarted()) return;
+  if (!has_majority([](const peer&) { return true; })) return;
   const duration drift = shared_.settings.lease / 16;
-  if (!fence_at_) {
-    const bool knows_votes = shared_.exclusive && majority;
-    fence_at_ = drift + (knows_votes ? std::max(promised_until_, others_promised_until_)
-                                     : shared_.now + shared_.settings.lease);
-  }
-  if (shared_.now < *fence_at_ && (expelled_may_serve() || !shared_.trusts_refusals)) return;
+  if (!fence_at_) fence_at_ = shared_.now + shared_.settings.lease + drift;
+  if (shared_.now < *fence_at_ && expelled_may_serve()) return;
   for (auto& [id, gone] : tombstones_)
     gone = {id, gone.round, fate::fenced};
   unfenced_ = 0;
   announce();
-}
-
-// An exclusive group never secedes, so it would wait for ever if most of its processes had died.
-// When a member has taken the address of each of them, we could all restart and found a new group.
-// Going on is no more dangerous than that.
-bool group::majority_has_restarted() const {
-  const auto is_replaced = [&](const auto& each) {
-    const tombstone& gone = each.second;
-    return gone.state != fate::silent ||
-           std::ranges::count(view_.members, gone.address, &participant::address) != 0;
-  };
-  return shared_.exclusive && view_.members.size() >= shared_.founders_min && knows_all() &&
-         std::ranges::all_of(tombstones_, is_replaced);
 }
 
 bool group::knows_all() const {
@@ -576,10 +541,10 @@ bool group::knows_all_within(duration patience) const {
 // A discovered node that isn't a member may belong to a group already, and just be slow. So we wait
 // for it as long as for the other side of a partition, and go on without it only as a majority.
 void group::found() {
-  if (view_.origin != 0 || !(may_found_ || forced_) || !agreed_) return;
+  if (view_.origin != 0 || !may_found_ || !agreed_) return;
   const std::size_t founders = view_.members.size();
-  const bool enough = 2 * founders > discovered_.size() + 1 && founders >= shared_.founders_min;
-  if (!(enough || forced_) || !knows_all_within(shared_.settings.partition_timeout)) return;
+  const bool enough = 2 * founders > discovered_.size() + 1;
+  if (!enough || !knows_all_within(shared_.settings.partition_timeout)) return;
   view_.origin = view_.members.front().id;
   electorates_ = {member_ids()};
   view_changed();
@@ -629,8 +594,6 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
               .written = written_,
               .wants_reply = replies_wanted_.erase(to) != 0,
               .rested = has_rested()};
-  if (promised_until_ > shared_.now)
-    ours.promised = static_cast<std::uint32_t>((promised_until_ - shared_.now).count());
   for (const auto& [id, gone] : tombstones_)
     ours.tombstones.push_back(gone);
   const auto found = peers_.find(to);
@@ -661,7 +624,7 @@ duration group::ping_interval() const {
 // Only a node that has a lease goes to rest. So one that is cut off stays awake, and knows that it
 // can't serve. A silent peer wakes us, since we may be the one who is cut off, or have to expel it.
 void group::rest_or_wake() {
-  const bool wanted = is_small() || keeps_lease_ || shared_.now < lease_needed_until_ ||
+  const bool wanted = is_small() || shared_.now < lease_needed_until_ ||
                       std::ranges::any_of(peers_, [&](auto& each) {
                         return silent_for(each.second, shared_.settings.lease);
                       });

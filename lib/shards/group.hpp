@@ -49,13 +49,8 @@ class group {
   void update_claims(const node_claims& claims);
   /// Lets this node found a group if none of the discovered nodes belongs to one.
   void allow_founding(bool allowed = true) { may_found_ = allowed; }
-  /// While this is set, the lease is renewed without a break, even if no request needs it.
-  void keep_lease(bool wanted) { keeps_lease_ = wanted; }
   /// Gets a lease with the next flush(), and renews it for a while.
   void need_lease() { lease_needed_until_ = shared_.now + 2 * shared_.settings.lease; }
-  /// The operator vouches that the missing nodes are gone. Holds until a majority answers again.
-  void force_quorum() { forced_ = shared_.now; }
-  bool is_forced() const { return forced_.has_value(); }
   /// We have dialed one of addresses(), and that session has answered.
   void connected(session_id to);
   void disconnected(session_id to);
@@ -107,9 +102,6 @@ class group {
   bool can_serve() const { return has_lease() || shared_.now < lease_presumed_until_; }
   /// The end of the lease. It is instant::max() in a group of one.
   instant lease_until() const { return lease_until_; }
-  /// Until then, nobody else takes over from this session. Unlike the lease, this doesn't end when
-  /// newcomers have yet to vote.
-  instant unchallenged_until() const { return std::max(lease_until_, unchallenged_until_); }
   /// For a request that needs a lease: true if we have none, and either most peers are silent or
   /// requests have been asking for `peer_timeout`.
   bool lease_is_overdue();
@@ -168,7 +160,6 @@ class group {
   void expel_failed();
   void secede_if_stuck();
   void fence();
-  bool majority_has_restarted() const;
   void found();
   void update_lease();
   bool is_small() const { return view_.members.size() <= shared_.small_group_max; }
@@ -194,8 +185,6 @@ class group {
   std::map<session_id, peer> peers_;  ///< The other members of `view_`.
   std::map<session_id, tombstone> tombstones_;
   std::size_t unfenced_ = 0;
-  instant promised_until_{};  ///< Until then, an expelled session may count on our own votes.
-  instant others_promised_until_{};            ///< The same for the votes of our peers.
   std::map<std::string, instant> discovered_;  ///< Addresses, and since when gossip lists each.
   std::set<session_id> connections_;           ///< Direct or through a relay.
   std::set<session_id> reports_due_;
@@ -228,8 +217,6 @@ class group {
   instant unchallenged_until_{};  ///< Until then, nobody can have fenced us.
   std::set<session_id> ended_during_lease_;
   bool may_found_ = false;
-  std::optional<instant> forced_;  ///< When force_quorum() was called.
-  bool keeps_lease_ = false;
   bool written_ = false;
   bool ousted_ = false;
   bool lost_secession_ = false;

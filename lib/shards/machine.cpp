@@ -95,7 +95,7 @@ status machine::describe() const {
   result.serving = group_.can_serve();
   result.nodes = group_.current().members.size();
   shards_.describe(result);
-  result.balanced = result.balanced && !router_.erasing() && !group_.is_forced();
+  result.balanced = result.balanced && !router_.erasing();
   return result;
 }
 

@@ -77,10 +77,9 @@ struct tombstone {
   session_id id = 0;
   std::uint32_t round = 0;
   fate state = fate::silent;
-  std::string address{};  ///< Where it listened. Known only while the state is `silent`.
 
   bool fenced() const { return state == fate::fenced; }
-  static auto fields(auto& m) { return std::tie(m.id, m.round, m.state, m.address); }
+  static auto fields(auto& m) { return std::tie(m.id, m.round, m.state); }
 };
 
 /// Who holds a shard. Of two assignments, the one with the greater term is valid.
@@ -108,12 +107,10 @@ struct report {
   /// The sender has left out the assignments, because the receiver may still ignore its reports.
   /// Such a report can't settle a view.
   bool preliminary = false;
-  /// For this many microseconds, an expelled session may still count on the sender's votes.
-  std::uint32_t promised = 0;
 
   static auto fields(auto& m) {
     return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply,
-                    m.rested, m.preliminary, m.promised);
+                    m.rested, m.preliminary);
   }
 };
 
@@ -245,8 +242,6 @@ class effects {
   /// Appends to our connection to that session. If that breaks, any suffix may be lost.
   virtual void send(session_id to, const message& what) = 0;
   virtual void complete(call_id id, outcome result, std::string body) = 0;
-  /// Asked in every advance() for as long as nothing else keeps a shard from its next owner.
-  virtual bool may_hand_over(shard_id) { return true; }
   /// The shard's assignment is about to change. No other node has been told yet.
   virtual void reassigned(shard_id) {}
 
@@ -264,11 +259,6 @@ struct context {
   /// In a group of up to this many nodes, all ping each other all the time. The simulator varies
   /// it.
   std::size_t small_group_max = 5;
-  /// For lifering::ownership, where two owners are worse than none. A minority never secedes by
-  /// itself, and a refused connection proves nothing unless `trusts_refusals` is set.
-  bool exclusive = false;
-  bool trusts_refusals = true;
-  std::size_t founders_min = 0;  ///< A group is founded only by at least this many nodes.
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
 };

@@ -202,7 +202,7 @@ void replicator::refresh_backups() {
 bool replicator::step(shard_id id) {
   if (table_[id].owner() != group_.self()) return false;
   shard& state = shards_[id];
-  state.paused = state.held_back = false;
+  state.paused = false;
   commit_writes(id);
   if (check(state.announcement) != progress::ready) return true;
   state.announcement.clear();
@@ -213,8 +213,6 @@ bool replicator::step(shard_id id) {
   if (!next) return true;
   if (*next == table_[id].holders) return !state.writes.empty();
   if (std::ranges::any_of(*next, [&](auto holder) { return group_.silent(holder); })) return true;
-  state.held_back = next->front() != group_.self() && !shared_.out.may_hand_over(id);
-  if (state.held_back) return true;
 
   state.paused = true;
   const auto& job = state.outgoing;
@@ -359,19 +357,13 @@ session_list replicator::survivors(session_list holders) const {
   return holders;
 }
 
-bool replicator::is_arriving(shard_id id) const {
-  const session_list& targets = shards_[id].targets;
-  return table_[id].first_backup() == group_.self() && !targets.empty() &&
-         targets[0] == group_.self();
-}
-
 std::vector<std::string> replicator::waiting_for() const {
   std::set<session_id> ids;
   for (const assignment& each : table_) {
     const shard& state = shards_[each.shard];
     if (state.targets.empty() || each.holders == state.targets) continue;
     if (each.owner() == group_.self()) {
-      ids.insert(state.held_back ? group_.self() : state.targets[0]);
+      ids.insert(state.targets[0]);
     } else if (has(state.targets, group_.self())) {
       ids.insert(each.owner());
     }

@@ -65,8 +65,6 @@ class replicator {
   bool busy() const { return !active_.empty(); }
   /// Fills in the numbers of shards, and `balanced`.
   void describe(status& out) const;
-  /// Whether another node owns the shard, and is about to hand it over to us.
-  bool is_arriving(shard_id id) const;
   /// The sorted names of the nodes that hold up a change of the view, or a move to us or from us.
   std::vector<std::string> waiting_for() const;
 
@@ -90,7 +88,6 @@ class replicator {
     barrier announcement;  ///< Holders, also dropped ones, that must learn of this term.
     std::optional<copy> outgoing;
     bool paused = false;
-    bool held_back = false;  ///< By effects::may_hand_over().
   };
 
   void place();

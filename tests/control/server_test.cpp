@@ -315,25 +315,6 @@ TEST_CASE("why explains that a member waits for bootstrap_expect") {
   }));
 }
 
-TEST_CASE("force-quorum reaches the services, and succeeds only once they serve") {
-  lifering::cluster member(controlled(""));
-  const control::handler handle(member);
-  member.start();
-  const lifering::extension watch(member);
-  CHECK(handle({"POST", "/force-quorum"}).status == 409);
-
-  bool can_serve = false;
-  const auto service = watch.on_command([&](lifering::service_command command) {
-    if (command != lifering::service_command::force_quorum) return;
-    watch.report_service("keys", lifering::service_report{.available = can_serve,
-                                                          .settled_in = member.self().phase});
-  });
-  CHECK(handle({"POST", "/force-quorum", {{"timeout_ms", "1"}}}).status == 503);
-  can_serve = true;
-  CHECK(handle({"POST", "/force-quorum", {{"timeout_ms", "60000"}}}).status == 200);
-  service.remove();
-}
-
 TEST_CASE("the metrics of services are served until their collector is removed") {
   lifering::cluster member(controlled(""));
   const control::handler handle(member);

@@ -412,13 +412,12 @@ TEST_CASE("a resting node notices that it is cut off") {
   CHECK(!world.hosts[0].node->describe().serving);
 }
 
-TEST_CASE("in a large group only the lender pings all, and kept leases outlast its failure") {
+TEST_CASE("in a large group only the lender pings all, and leases in use outlast its failure") {
   const large_group_rules rules;
   auto settings = simulated(2);
   settings.lease = 1s;
   shard_simulator world(GENERATE(1U, 2U), settings, host_count);
-  for (auto& host : world.hosts)
-    host.node->members().keep_lease(true);
+  world.needs_leases = true;
   world.run_for(2s);
   CHECK(count_pings(world)[host_count - 2] <= 10 * (4 + 1));
 

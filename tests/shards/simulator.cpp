@@ -50,14 +50,8 @@ void shard_simulator::host::complete(detail::call_id id, detail::outcome result,
   }
 }
 
-bool shard_simulator::host::may_hand_over(shards::shard_id id) {
-  return !holder || holder->keeper.may_hand_over(id, world->now) ||
-         !world->holders->waits_for_releases;
-}
-
-shard_simulator::shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
-                                 std::optional<holder_rules> rules)
-    : settings(std::move(given)), holders(rules), founders(running), random(seed) {
+shard_simulator::shard_simulator(std::uint64_t seed, shards::options given, std::size_t running)
+    : settings(std::move(given)), random(seed) {
   for (std::size_t i = 0; i < host_count; ++i) {
     hosts[i].world = this;
     hosts[i].index = i;
@@ -73,10 +67,6 @@ void shard_simulator::start(std::size_t index) {
   at.weight = 1000;
   at.discovered.clear();
   new_session(at);
-  if (!holders) return;
-  at.holder.emplace(settings, *holders, random, now);
-  at.holder->keeper.keep_active("job");
-  at.node->members().allow_founding();
 }
 
 void shard_simulator::new_session(host& at) {
@@ -85,15 +75,9 @@ void shard_simulator::new_session(host& at) {
   const std::string name = std::to_string(at.index);
   detail::key_log undone = at.node ? at.node->take_undone_writes() : detail::key_log();
   detail::context shared{settings, at.entries, at, at.counters, now, small_group_max};
-  if (holders) {
-    shared.exclusive = true;
-    shared.trusts_refusals = holders->trusts_refusals;
-    shared.founders_min = founders;
-  }
   at.node.emplace(shared,
                   detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
                   std::move(undone));
-  at.node->members().keep_lease(shared.exclusive);
   at.node->members().discover(at.discovered);
 }
 
@@ -145,7 +129,6 @@ const shard_simulator::call& shard_simulator::submit(std::size_t index, std::str
 void shard_simulator::submit_random() {
   host& at = hosts[random.below(host_count)];
   if (!runs(at) || at.leaving) return;
-  if (at.holder) return at.holder->request(std::to_string(random.below(workload_keys)));
   std::optional<std::string> value;
   if (random.chance(1, 3)) value = random.chance(1, 8) ? "" : std::to_string(calls.size());
   const std::string key = std::to_string(random.below(1 + random.below(workload_keys)));
@@ -244,25 +227,18 @@ void shard_simulator::run_node(host& at) {
     at.node->end();
     ++at.counters.resets;
     new_session(at);
-    if (!at.holder) return;
-  }
-  if (at.holder) {
-    at.holder->work();
-    at.has_input = at.has_input || now >= at.holder->deadline;
+    return;
   }
   for (host& other : hosts) {
     if (&other == &at || !random.chance(1, 3)) continue;
     gossip(at, other);
     dial(at, other);
   }
+  if (needs_leases) at.node->members().need_lease();
   at.node->members().update_self(std::to_string(at.index), at.weight, at.leaving);
   if (!std::exchange(at.has_input, false) && now < at.node->next_deadline()) return;
   at.node->advance();
-  if (at.holder) {
-    const bool closing = at.leaving && at.node->describe().balanced;
-    at.holder->deadline = at.holder->keeper.advance(*at.node, now, closing);
-  }
-  if (at.leaving && at.node->can_end() && (!at.holder || at.holder->keeper.holds_nothing(now))) {
+  if (at.leaving && at.node->can_end()) {
     at.node->end();
     at.node.reset();
   }
@@ -281,18 +257,6 @@ void shard_simulator::check_single_owner() {
   }
 }
 
-// A frozen host counts if its tenure is valid. A running one counts until it has been told.
-void shard_simulator::check_single_holder() {
-  std::set<std::string_view> held;
-  for (host& each : hosts) {
-    if (!each.node) continue;
-    for (const auto& [name, key] : each.holder->keys) {
-      if (key.held->valid(now) || (!each.frozen && key.is_believed(now)))
-        ensure(held.insert(name).second, "two nodes hold one key");
-    }
-  }
-}
-
 void shard_simulator::step() {
   now += step_time;
   for (host& each : hosts) {
@@ -306,7 +270,7 @@ void shard_simulator::step() {
   for (host& each : hosts) {
     if (runs(each)) run_node(each);
   }
-  if (!allow_two_owners) holders ? check_single_holder() : check_single_owner();
+  if (!allow_two_owners) check_single_owner();
 }
 
 void shard_simulator::run_for(detail::duration time) {

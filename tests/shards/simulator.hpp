@@ -17,7 +17,6 @@
 #include "history.hpp"
 #include "register_store.hpp"
 #include "shards/machine.hpp"
-#include "simulated_holder.hpp"
 
 namespace lifering_test {
 
@@ -32,14 +31,12 @@ class shard_simulator {
   struct host final : detail::effects {
     void send(detail::session_id to, const detail::message& what) override;
     void complete(detail::call_id id, detail::outcome result, std::string body) override;
-    bool may_hand_over(shards::shard_id id) override;
 
     shard_simulator* world = nullptr;
     std::size_t index = 0;
     register_store entries{bytes_max};
     shards::status counters;
     std::optional<detail::machine> node;
-    std::optional<simulated_holder> holder;  ///< Only if the simulator has `holders`.
     std::size_t pings_sent = 0;
     std::uint32_t weight = 1000;
     bool leaving = false;
@@ -64,10 +61,7 @@ class shard_simulator {
   static inline std::size_t small_group_max = host_count;
 
   /// Starts that many hosts, and runs until they are balanced.
-  /// With `rules`, they form an exclusive group that holds keys, and `running` is also their
-  /// `bootstrap_expect`. Each keeps the key "job" active, and the workload enters other keys.
-  shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
-                  std::optional<holder_rules> rules = {});
+  shard_simulator(std::uint64_t seed, shards::options given, std::size_t running);
 
   void start(std::size_t index);
   void crash(std::size_t index);
@@ -90,14 +84,13 @@ class shard_simulator {
   void verify(loss rule);
 
   const shards::options settings;
-  std::optional<holder_rules> holders;
-  const std::size_t founders;
   lifering::base::rng random;
   std::array<host, host_count> hosts;
   std::deque<call> calls;
   detail::instant now = std::chrono::seconds{1};
   bool workload = false;         ///< Random requests through random hosts.
   detail::instant idle_until{};  ///< The workload pauses until then.
+  bool needs_leases = false;     ///< Every node acts as if requests needed its lease all the time.
   bool gossip_works = true;
   bool cuts_reject = false;  ///< A connection across a cut is refused, as by some firewalls.
   /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
@@ -132,7 +125,6 @@ class shard_simulator {
   void run_node(host& at);
   void submit_random();
   void check_single_owner();
-  void check_single_holder();
   bool balanced();
   static detail::session_id session_of(host& at) { return at.node ? at.node->members().self() : 0; }
 

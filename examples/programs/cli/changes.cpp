@@ -90,11 +90,6 @@ int run_join(const invocation& call) {
   return print(call, answer, "Joined a cluster of " + answer.at("members").dump() + " members.");
 }
 
-int run_force_quorum(const invocation& call) {
-  return print(call, call.member.post("/force-quorum", {}),
-               "This member serves, without those that don't answer.");
-}
-
 int run_forget(const invocation& call) {
   const auto& name = call.words[0];
   return print(call, call.member.post("/forget", {{"name", name}}), name + " now counts as left.");

@@ -112,7 +112,6 @@ int run_ready(const invocation& call);
 int run_leave(const invocation& call);
 int run_join(const invocation& call);
 int run_forget(const invocation& call);
-int run_force_quorum(const invocation& call);
 int run_log(const invocation& call);
 
 }  // namespace cli

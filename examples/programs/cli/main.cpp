@@ -52,7 +52,6 @@ constexpr command commands[] = {
     {"leave", "", 0, 0, run_leave, "drain, then leave the cluster", 25},
     {"join", "HOST[:PORT]...", 1, 32, run_join, "join through these seeds"},
     {"forget", "NAME", 1, 1, run_forget, "stop waiting for a failed member"},
-    {"force-quorum", "", 0, 0, run_force_quorum, "hold keys without a majority that has died"},
     {"log", "LEVEL", 1, 1, run_log, "debug, info, warning, error or off"},
 };
 

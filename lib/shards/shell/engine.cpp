@@ -20,8 +20,6 @@ constexpr duration fault_log_interval = 10s;
 /// How long a founder waits for members that have not published a node, and may be about to.
 constexpr duration founding_delay = 2s;
 constexpr int default_port_offset = 1000;
-/// Up to this size all nodes of an exclusive group ping each other, which finds failures soonest.
-constexpr std::size_t small_exclusive_group_max = 16;
 
 endpoint bind_address(const cluster& members, const options& settings) {
   throw_if(settings.validate());
@@ -64,11 +62,9 @@ session_id new_session_id() {
 
 }  // namespace
 
-engine::engine(cluster& members, store& entries, options given, keeper* keys, bool trusts_refusals)
+engine::engine(cluster& members, store& entries, options given)
     : cluster_(members),
       store_(entries),
-      keeper_(keys),
-      trusts_refusals_(trusts_refusals),
       ours_{monitor(members).settings().cluster, std::move(given),
             monitor(members).settings().keys},
       bound_(bind_address(members, ours_.settings)),
@@ -86,12 +82,9 @@ engine::engine(cluster& members, store& entries, options given, keeper* keys, bo
     cluster_changed_ = true;
     schedule_turn(std::move(lock));
   });
-  if (keeper_ != nullptr)
-    commands_ = extension(cluster_).on_command([this](service_command asked) { obey(asked); });
 }
 
 engine::~engine() {
-  commands_.remove();
   listener_.remove();
   stop();
 }
@@ -105,17 +98,6 @@ void engine::stop() {
     thread_.join();
     extension(cluster_).report_service(settings().name, std::nullopt);
     publish_address("");
-  });
-}
-
-void engine::obey(service_command command) {
-  with_machine([&](machine* node) {
-    if (node == nullptr) return false;
-    if (command == service_command::force_quorum) node->members().force_quorum();
-    if (command == service_command::leave) leaving_ = true;
-    // At once, so that whoever waits for the command doesn't go by a report from before.
-    extension(cluster_).report_service(settings().name, service_report{});
-    return true;
   });
 }
 
@@ -139,7 +121,7 @@ void engine::start_session() {
   if (machine_) {
     // The group that ousted us exists, even if gossip lists none of its nodes at the moment. So we
     // must not found another.
-    no_founding_until_ = keeper_ ? instant::max() : clock_now() + settings().partition_timeout;
+    no_founding_until_ = clock_now() + settings().partition_timeout;
     machine_->end();
     undone = machine_->take_undone_writes();
     network_.close_connections();
@@ -150,15 +132,8 @@ void engine::start_session() {
   ours_.session = new_session_id();
   const auto& member = monitor(cluster_).settings();
   context shared{settings(), store_, *this, counters_, clock_now()};
-  shared.trusts_refusals = trusts_refusals_;
-  if (keeper_ != nullptr) {
-    shared.exclusive = true;
-    shared.founders_min = member.bootstrap_expect;
-    shared.small_group_max = small_exclusive_group_max;
-  }
   machine_.emplace(shared, participant{ours_.session, member.name, member.zone, address_},
                    std::move(undone));
-  machine_->members().keep_lease(shared.exclusive);
   machine_->members().discover(discovered_);
   next_maintenance_ = {};
 }
@@ -260,10 +235,6 @@ void engine::complete(call_id id, outcome result, std::string body) {
   completions_.push_back({std::move(pending.mapped()), error_of(result), std::move(body)});
 }
 
-bool engine::may_hand_over(shard_id id) {
-  return keeper_ == nullptr || keeper_->may_hand_over(id, clock_now());
-}
-
 void engine::feed(auto input) {
   std::unique_lock lock(mutex_);
   if (!machine_) return;
@@ -334,7 +305,7 @@ void engine::turn() {
   check_waiters(now);
 
   std::optional<std::set<std::string>> addresses;
-  const bool stops = stopping_ && !holds_keys(now);
+  const bool stops = stopping_;
   if (stops) {
     shut_down();
   } else {
@@ -345,10 +316,8 @@ void engine::turn() {
           now + std::max<duration>(maintenance_interval,
                                    maintenance_interval_per_node * std::ssize(*addresses));
       report_to_cluster();
-      if (keeper_ != nullptr) report_silent_peers(now);
     }
     instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);
-    next = std::min(next, keeper_deadline_);
     for (const waiter& each : waiters_)
       next = std::min(next, each.deadline);
     set_timer(next);
@@ -384,14 +353,9 @@ void engine::observe_cluster() {
   if (moved) publish_address(address_);
 
   discovered_.clear();
-  all_advertise_ = alone_ = true;
+  all_advertise_ = true;
   for (const member& each : cluster_.members()) {
     if (each.name == self.name) continue;
-    alone_ = false;
-    // A member that has been silent for a lease has lost its keys, so waiting for gossip's verdict
-    // would only leave them without a holder. A suspicion shows that it isn't just our link.
-    if (keeper_ && each.state == member_state::suspect && machine_->members().current().origin != 0)
-      continue;
     const auto service = each.services.find(settings().name);
     if (service == each.services.end()) {
       all_advertise_ = false;
@@ -412,24 +376,9 @@ void engine::report_to_cluster() {
   if (!first_used_ && machine_->members().current().origin == 0) return;
   service_report report{.available = state.serving};
   if (!state.balanced) report.waiting_for = machine_->shards().waiting_for();
-  if (state.balanced && !(keeper_ && leaving_)) report.settled_in = phase_;
-  if (keeper_ != nullptr) {
-    report.available = clock_now() < machine_->members().unchallenged_until();
-    report.summary = std::to_string(keeper_->count().active) + " active keys, ";
-  }
-  report.summary += std::to_string(state.shards_moving) + " shards moving";
+  if (state.balanced) report.settled_in = phase_;
+  report.summary = std::to_string(state.shards_moving) + " shards moving";
   extension(cluster_).report_service(settings().name, std::move(report));
-}
-
-// Has gossip probe them now instead of in their turn, since their keys wait for its opinion.
-void engine::report_silent_peers(instant now) {
-  if (now < next_silence_report_) return;
-  const group& members = machine_->members();
-  for (const participant& each : members.current().members) {
-    if (!members.silent(each.id) || !discovered_.contains(each.address)) continue;
-    static_cast<void>(monitor(cluster_).suspect(each.name));  // It may have gone just now.
-    next_silence_report_ = now + settings().peer_timeout;
-  }
 }
 
 bool engine::may_found(instant now) const {
@@ -437,11 +386,6 @@ bool engine::may_found(instant now) const {
   // A join returns when its first seed has answered, which may be as new as we are. A slower seed
   // may belong to a group that has entries.
   if (awaits_seed_ && now < *first_used_ + settings().partition_timeout) return false;
-  if (keeper_ != nullptr) {
-    if (phase_ == member_phase::joining) return false;
-    const bool has_seeds = !monitor(cluster_).settings().seeds.empty();
-    if (alone_ && has_seeds) return now >= *first_used_ + founding_delay;
-  }
   return all_advertise_ || now >= *first_used_ + founding_delay;
 }
 
@@ -462,7 +406,6 @@ void engine::advance_machine(instant now) {
       members.watch(each.id);
   }
   machine_->advance();
-  if (keeper_ != nullptr) keeper_deadline_ = keeper_->advance(*machine_, now, closed_ || stopping_);
 }
 
 void engine::check_waiters(instant now) {
@@ -491,10 +434,6 @@ void engine::check_waiters(instant now) {
 // The network stops next, and then we have no more work on the context.
 void engine::shut_down() {
   closed_ = true;
-  if (keeper_ != nullptr) {
-    keeper_->end(*machine_);
-    extension(cluster_).report_service(settings().name, service_report{.available = false});
-  }
   machine_->end();
   machine_.reset();
   timer_.cancel();

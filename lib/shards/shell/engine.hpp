@@ -14,7 +14,6 @@
 #include <vector>
 
 #include "shards/machine.hpp"
-#include "shards/ownership/keeper.hpp"
 #include "shards/read_gate.hpp"
 #include "shards/shell/network.hpp"
 
@@ -24,9 +23,7 @@ class engine final : effects, network::listener {
  public:
   enum class goal : std::uint8_t { balanced, left };
 
-  /// With a keeper the node is exclusive (see `context`), and stops only when it holds no key.
-  engine(cluster& members, store& entries, options given, keeper* keys = nullptr,
-         bool trusts_refusals = true);
+  engine(cluster& members, store& entries, options given);
   ~engine();
 
   // These functions are safe from any thread. Callbacks run without the lock, on our thread or
@@ -40,16 +37,6 @@ class engine final : effects, network::listener {
   bool owns(std::string_view key);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void stop();
-  void obey(service_command command);
-  /// Calls `work` under the lock, with the machine, or with null once we have stopped. It must
-  /// cause no effects. If it returns true, the node counts as used, and runs a turn.
-  void with_machine(auto work) {
-    std::unique_lock lock(mutex_);
-    if (machine_) machine_->set_time(clock_now());
-    if (!work(machine_ ? &*machine_ : nullptr) || !machine_) return;
-    note_use();
-    schedule_turn(std::move(lock));
-  }
   std::optional<std::string> owner(std::string_view key);
   status stats();
   asio::io_context& io() { return io_; }
@@ -70,7 +57,6 @@ class engine final : effects, network::listener {
 
   void send(session_id to, const message& what) override { network_.send(to, what); }
   void complete(call_id id, outcome result, std::string body) override;
-  bool may_hand_over(shard_id id) override;
   void reassigned(shard_id shard) override;
   void limit_readers();
   void on_connected(session_id to) override;
@@ -85,10 +71,8 @@ class engine final : effects, network::listener {
   void turn();
   void observe_cluster();
   void report_to_cluster();
-  void report_silent_peers(instant now);
   bool may_found(instant now) const;
   void advance_machine(instant now);
-  bool holds_keys(instant now) const { return keeper_ != nullptr && !keeper_->holds_nothing(now); }
   void check_waiters(instant now);
   void start_session();
   void shut_down();
@@ -99,12 +83,9 @@ class engine final : effects, network::listener {
 
   cluster& cluster_;
   store& store_;
-  keeper* const keeper_;  ///< Guarded by the lock, like the store.
-  const bool trusts_refusals_;
   credentials ours_;
   endpoint bound_;
   lifering::listener listener_;
-  lifering::listener commands_;
 
   // Used on our thread only.
   asio::io_context io_{1};
@@ -120,16 +101,13 @@ class engine final : effects, network::listener {
   std::set<std::string> discovered_;
   member_phase phase_ = member_phase::joining;
   std::uint32_t weight_ = 0;
-  bool alone_ = true;
   node_claims claims_;
   bool all_advertise_ = false;  ///< Every member of the cluster has published a node.
   bool awaits_seed_ = false;    ///< A seed is there, but hasn't answered yet.
   instant no_founding_until_{};
-  instant keeper_deadline_ = instant::max();
   instant next_maintenance_{};
   std::uint32_t maintained_round_ = 0;
   instant next_fault_log_{};
-  instant next_silence_report_{};
   std::unordered_map<call_id, callback> callbacks_;
   call_id last_call_ = 0;
   std::vector<completion> completions_;
