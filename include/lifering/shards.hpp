@@ -88,7 +88,7 @@ class cache;
 
 namespace detail {
 
-class engine;
+class node_shell;
 class cache_engine;
 struct cache_host;
 struct load_state;
@@ -261,7 +261,7 @@ class LIFERING_API node {
   void start_clear(detail::callback done);
 
   asio::any_io_executor executor_;
-  std::unique_ptr<detail::engine> engine_;
+  std::unique_ptr<detail::node_shell> engine_;
   listener metrics_;
 };
 

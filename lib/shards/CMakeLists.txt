@@ -2,12 +2,13 @@
 
 # All that needs no socket and no thread. The simulator links this alone.
 lifering_layer(shards_machine
-  SOURCES codec.cpp framing.cpp group.cpp key_hash.cpp lru_table.cpp machine.cpp memory_store.cpp options.cpp
-    replicator.cpp router.cpp server.cpp
+  SOURCES codec.cpp framing.cpp machine.cpp options.cpp replicator.cpp router.cpp server.cpp
+    group/failure_detector.cpp group/founding.cpp group/group.cpp group/lease.cpp group/roster.cpp group/routes.cpp
+    group/split_brain.cpp store/key_hash.cpp store/lru_table.cpp store/memory_store.cpp
   LINKS lifering::sodium)
 
 lifering_layer(shards
-  SOURCES shell/cache.cpp shell/cache_store.cpp shell/engine.cpp shell/network.cpp shell/node.cpp
+  SOURCES shell/cache.cpp shell/cache_store.cpp shell/network.cpp shell/node.cpp shell/node_shell.cpp
     shell/streams.cpp
   LINKS lifering)
 

@@ -12,7 +12,7 @@ machine::machine(context shared, participant self, key_log undone)
 }
 
 void machine::receive(session_id from, message incoming) {
-  if (group_.ousted()) return;
+  if (group_.must_rejoin()) return;
   const auto* envelope = std::get_if<relayed>(&incoming.body);
   if (envelope == nullptr || incoming.sequence != 0) return handle(from, std::move(incoming));
   if (!group_.on_relayed(from, *envelope)) return;
@@ -45,11 +45,11 @@ void machine::handle(session_id from, message incoming) {
 
 std::optional<response> machine::try_read(shard_id shard, std::string_view key,
                                           std::string_view body) {
-  return group_.ousted() ? std::nullopt : server_.try_read(shard, key, body);
+  return group_.must_rejoin() ? std::nullopt : server_.try_read(shard, key, body);
 }
 
 void machine::advance() {
-  if (group_.ousted()) return;
+  if (group_.must_rejoin()) return;
   if (shared_.now > deadline_ + tick) group_.forgive_stall(shared_.now - deadline_);
   if (group_.advance()) shards_.on_settled();
   shards_.advance();
@@ -81,12 +81,12 @@ bool machine::can_end() const {
 
 void machine::end() {
   router_.abort();
-  if (!group_.ousted()) group_.announce_leave(shards_.table());
+  if (!group_.must_rejoin()) group_.announce_leave(shards_.table());
 }
 
 key_log machine::take_undone_writes() {
   key_log undone = std::move(router_.erasures());
-  if (group_.lost_secession()) undone.merge(server_.writes_since_secession());
+  if (group_.lost_as_minority()) undone.merge(server_.writes_without_quorum());
   return undone;
 }
 

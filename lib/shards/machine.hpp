@@ -1,11 +1,12 @@
 // One session of a node as a pure machine: it knows no socket, clock or thread.
 //
 // The caller sets the time, feeds any number of inputs, and then calls advance(); it also calls
-// advance() at next_deadline(). Once members().ousted(), it calls end() and makes a new machine.
+// advance() at next_deadline(). Once members().must_rejoin(), it calls end() and makes a new
+// machine.
 #pragma once
 
-#include "shards/key_hash.hpp"
 #include "shards/router.hpp"
+#include "shards/store/key_hash.hpp"
 
 namespace lifering::shards::detail {
 
@@ -34,7 +35,7 @@ class machine {
 
   /// Whether ending now would cost no request and, if our weight is 0, no entry.
   bool can_end() const;
-  /// Fails all requests, and says goodbye unless we were ousted. No input may follow.
+  /// Fails all requests, and says goodbye unless we must rejoin. No input may follow.
   void end();
 
   /// After end(): the keys that we wrote in a minority which has now lost. The winners hold values

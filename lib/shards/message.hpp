@@ -1,6 +1,7 @@
 // The messages between nodes. `fields` lists the members of each in their order on the wire.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <lifering/claims.hpp>
@@ -19,7 +20,7 @@ namespace lifering::shards::detail {
 using duration = std::chrono::microseconds;
 using instant = duration;  ///< Since an arbitrary origin, on this host's monotonic clock.
 
-/// Identifies a node from the moment it starts empty until it stops or is expelled. Never 0, and
+/// Identifies a node from the moment it starts empty until it stops or is removed. Never 0, and
 /// never reused. Older sessions tend to have smaller ids, which only breaks ties.
 using session_id = std::uint64_t;
 using session_list = std::vector<session_id>;
@@ -54,19 +55,24 @@ struct participant {
 /// Who takes part, as one node sees it.
 struct view {
   std::uint64_t origin = 0;  ///< Tells apart groups that were founded separately; 0 before that.
-  /// Raised when a minority secedes, that is, carries on by itself. The upper half counts the
-  /// secessions, and the lower half tells apart minorities that secede at the same time.
+  /// Raised when a minority proceeds without a quorum. The upper half counts how often that has
+  /// happened, and the lower half tells apart minorities that do so at the same time.
   std::uint64_t branch = 0;
   std::uint32_t round = 0;  ///< A Lamport clock, which grows with every change of the view.
   std::vector<participant> members{};  ///< Sorted by id.
 
-  std::uint64_t secessions() const { return branch >> 32; }
+  /// The member with this id, or null.
+  const participant* find(session_id id) const {
+    const auto found = std::ranges::lower_bound(members, id, {}, &participant::id);
+    return found != members.end() && found->id == id ? &*found : nullptr;
+  }
+  std::uint64_t branchings() const { return branch >> 32; }
   static auto fields(auto& m) { return std::tie(m.origin, m.branch, m.round, m.members); }
   friend bool operator==(const view&, const view&) = default;
 };
 
-/// What is known about an expelled session. It only moves down this list.
-enum class fate : std::uint8_t {
+/// What is known about a removed session. It only moves down this list.
+enum class removal_state : std::uint8_t {
   silent,  ///< It may still run, and serve until its lease ends.
   ended,   ///< Its process is gone.
   fenced,  ///< It has said goodbye, or a majority has decided to go on without it.
@@ -76,9 +82,9 @@ enum class fate : std::uint8_t {
 struct tombstone {
   session_id id = 0;
   std::uint32_t round = 0;
-  fate state = fate::silent;
+  removal_state state = removal_state::silent;
 
-  bool fenced() const { return state == fate::fenced; }
+  bool fenced() const { return state == removal_state::fenced; }
   static auto fields(auto& m) { return std::tie(m.id, m.round, m.state); }
 };
 
@@ -108,6 +114,9 @@ struct report {
   /// Such a report can't settle a view.
   bool preliminary = false;
 
+  bool removes(session_id id) const {
+    return std::ranges::count(tombstones, id, &tombstone::id) != 0;
+  }
   static auto fields(auto& m) {
     return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply,
                     m.rested, m.preliminary);
@@ -182,11 +191,12 @@ struct request {
   std::string key{};
   std::string body{};
   /// Waits until its deadline for a silent node or a lease. Otherwise it fails at `peer_timeout`.
-  bool patient = false;
+  bool waits_for_deadline = false;
 
   std::size_t size() const { return key.size() + body.size(); }
   static auto fields(auto& m) {
-    return std::tie(m.id, m.kind, m.shard, m.term, m.timeout_ms, m.key, m.body, m.patient);
+    return std::tie(m.id, m.kind, m.shard, m.term, m.timeout_ms, m.key, m.body,
+                    m.waits_for_deadline);
   }
 };
 
@@ -261,6 +271,11 @@ struct context {
   std::size_t small_group_max = 5;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
+  duration ping_interval() const { return duration(settings.lease) / 4; }
+  /// How long connections and gossip may need to recover after an outage.
+  duration reconnect_time() const {
+    return std::min<duration>(5 * settings.lease, settings.partition_timeout);
+  }
 };
 
 }  // namespace lifering::shards::detail

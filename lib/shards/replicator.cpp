@@ -145,7 +145,7 @@ void replicator::place() {
 }
 
 // In a settled view, all nodes have the same assignment for a shard without a live owner, so they
-// name the same heir. Its term exceeds any that the expelled owner may have made.
+// name the same heir. Its term exceeds any that the removed owner may have made.
 void replicator::on_settled() {
   place();
   std::set<session_id> senders;
@@ -334,7 +334,7 @@ const barrier* replicator::unreplicated(shard_id id, std::string_view key) const
   return latest == writes.rend() ? nullptr : &latest->marks;
 }
 
-// An expelled backup never acknowledges, but it may answer reads until it is fenced. So we treat
+// A removed backup never acknowledges, but it may answer reads until it is fenced. So we treat
 // its acknowledgement as missing until the view has settled.
 progress replicator::check(const mark& sent) {
   const channel* link = group_.channel_to(sent.peer);

@@ -3,7 +3,7 @@
 // Only a shard's owner changes its assignment, one step at a time: it adds a backup after copying,
 // swaps places with a backup, or drops backups. Writes pause from before the step until all holders
 // have acknowledged it, so all holders have equal entries whenever their roles change. If the owner
-// is expelled, the first surviving backup succeeds it once the view has settled.
+// is removed, the first surviving backup succeeds it once the view has settled.
 #pragma once
 
 #include <lifering/ring.hpp>
@@ -13,7 +13,7 @@
 #include <string_view>
 #include <vector>
 
-#include "shards/group.hpp"
+#include "shards/group/group.hpp"
 
 namespace lifering::shards::detail {
 
@@ -45,7 +45,7 @@ class replicator {
   void learn(const assignment& announced);
   void on_begin_copy(const begin_copy& begin);
   void on_update(const update& change);
-  /// Computes where the shards belong, and takes over those whose owner was expelled.
+  /// Computes where the shards belong, and takes over those whose owner was removed.
   void on_settled();
   void advance();
 

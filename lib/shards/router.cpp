@@ -21,7 +21,7 @@ void router::start_erasures() {
          .shard = shard,
          .timeout_ms = static_cast<std::uint32_t>(shared_.settings.lease.count()),
          .key = std::move(key),
-         .patient = true});
+         .waits_for_deadline = true});
   }
 }
 
@@ -66,7 +66,7 @@ session_id router::destination(const request& asked) const {
 void router::dispatch(call& next) {
   const assignment& current = shards_.table()[next.asked.shard];
   const session_id to = destination(next.asked);
-  const bool gives_up = to == 0 && !next.asked.patient &&
+  const bool gives_up = to == 0 && !next.asked.waits_for_deadline &&
                         (group_.silent(current.owner()) || group_.lease_is_overdue());
   if (next.hops == hops_max || shared_.now >= next.deadline || gives_up) {
     return finish(next, outcome::unavailable);
@@ -116,7 +116,8 @@ void router::supervise(call& pending) {
   if (shared_.now >= pending.deadline) return finish(pending, outcome_if_dropped(pending));
   if (at == 0 || at == group_.self()) return;
   group_.watch(at);
-  const bool given_up = !group_.contains(at) || (!pending.asked.patient && group_.silent(at));
+  const bool given_up =
+      !group_.contains(at) || (!pending.asked.waits_for_deadline && group_.silent(at));
   if (pending.asked.kind != operation::read) {
     if (given_up) finish(pending, outcome::unknown);
   } else if (given_up || (!group_.channel_to(at)->is_open() && destination(pending.asked) != 0)) {

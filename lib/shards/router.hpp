@@ -8,8 +8,8 @@
 #include <unordered_map>
 #include <vector>
 
-#include "shards/key_hash.hpp"
 #include "shards/server.hpp"
+#include "shards/store/key_hash.hpp"
 
 namespace lifering::shards::detail {
 

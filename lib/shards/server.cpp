@@ -64,20 +64,20 @@ bool server::serve(const queued_request& next) {
   }
   group_.need_lease();
   if (!group_.has_lease())
-    return !asked.patient && group_.lease_is_overdue() && refuse(outcome::unavailable);
+    return !asked.waits_for_deadline && group_.lease_is_overdue() && refuse(outcome::unavailable);
   if (!owns && shards_.unreplicated(asked.shard, asked.key)) {
     group_.watch(current.owner());
     return group_.silent(current.owner()) && refuse(outcome::unavailable);
   }
   const progress state = reads ? progress::ready : shards_.writable(asked.shard);
-  if (state == progress::stalled && !asked.patient) return refuse(outcome::unavailable);
+  if (state == progress::stalled && !asked.waits_for_deadline) return refuse(outcome::unavailable);
   if (state != progress::ready || group_.congested(next.from)) return false;
   if (!reads && replicated_bytes_[next.from] >= replication_window) return false;
 
   ++executed_;
   held_response held{next.from,
                      next.deadline,
-                     asked.patient,
+                     asked.waits_for_deadline,
                      {},
                      execute(asked.kind, asked.shard, asked.key, asked.body)};
   held.answer.id = asked.id;
@@ -105,7 +105,8 @@ void server::log_write(const request& asked) {
 
 void server::release_or_hold(held_response held) {
   if (const progress state = shards_.check(held.marks); state != progress::ready) {
-    const bool gives_up = held.patient ? shared_.now > held.deadline : state == progress::stalled;
+    const bool gives_up =
+        held.waits_for_deadline ? shared_.now > held.deadline : state == progress::stalled;
     if (!gives_up) {
       // What waits for a silent backup must not keep the node's writes from healthy ones.
       if (state == progress::waiting) replicated_bytes_[held.to] += held.replicated_bytes;

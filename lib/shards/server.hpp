@@ -33,8 +33,8 @@ class server {
 
   /// The responses to this node's own requests since the last call.
   std::vector<response> take_own_responses() { return std::exchange(own_responses_, {}); }
-  /// The keys that this node has written since its group seceded.
-  key_log& writes_since_secession() { return written_; }
+  /// The keys that this node has written since its group proceeded without a quorum.
+  key_log& writes_without_quorum() { return written_; }
   bool busy() const { return !queue_.empty() || !held_.empty(); }
 
  private:
@@ -50,7 +50,7 @@ class server {
   struct held_response {
     session_id to;
     instant deadline;
-    bool patient;
+    bool waits_for_deadline;
     barrier marks;
     response answer;
     std::size_t replicated_bytes = 0;

@@ -47,7 +47,8 @@ void run(bytes_view input) {
   node.advance();
   LIFERING_CHECK(node.describe().serving);
 
-  for (std::string_view rest = as_text(input); !rest.empty() && !members.ousted(); node.advance()) {
+  for (std::string_view rest = as_text(input); !rest.empty() && !members.must_rejoin();
+       node.advance()) {
     const auto step = static_cast<std::uint8_t>(rest.front());
     rest.remove_prefix(1);
     const unsigned number = step & 3U;

@@ -34,8 +34,8 @@ struct two_caches {
   std::atomic<bool> held = false;
   joined_member first{"a", nullptr};
   joined_member second{"b", &first};
-  shards::cache_node node_a{first, {.node = patient()}};
-  shards::cache_node node_b{second, {.node = patient()}};
+  shards::cache_node node_a{first, {.node = generous()}};
+  shards::cache_node node_b{second, {.node = generous()}};
   std::optional<shards::cache> a;
   std::optional<shards::cache> b;
 };
@@ -102,7 +102,7 @@ TEST_CASE("caches that share a node keep their values apart, and need different 
   CHECK_THROWS_WITH(shards::cache(both.node_a, "", echo),
                     "the length of the cache's name is 0; it must be 1 to 64");
   CHECK_THROWS_WITH(
-      shards::cache_node(both.first, {.node = patient()}),
+      shards::cache_node(both.first, {.node = generous()}),
       Catch::Matchers::StartsWith("this member has a service named 'shards' already"));
   both.a.reset();
   CHECK(shards::cache(both.node_a, "numbers", echo).get("key 1").or_throw() == "1");

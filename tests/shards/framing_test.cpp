@@ -127,7 +127,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
   const participant self{1, "a", "", "a", 1000};
   const view both{1, 0, 3, {self, {2, "b", "", "b", 1000}}};
   const std::vector<message> dialogue{
-      {0, report{both, {{3, 1, fate::fenced}}, {{0, 1, {1, 2}}, {1, 1, {2, 1, 3}}}}},
+      {0, report{both, {{3, 1, removal_state::fenced}}, {{0, 1, {1, 2}}, {1, 1, {2, 1, 3}}}}},
       {0, pong{1}},
       {0, ack{9}},
       {1, request{1, operation::write, 0, 1, 100, "k", "v"}},

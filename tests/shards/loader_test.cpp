@@ -83,7 +83,7 @@ struct caching_member {
 struct cache_world {
   cache_world(std::size_t count, auto load,
               shards::cache_options settings = {.near_time = {}, .load_timeout = 2 * patience},
-              const shards::cache_node_options& shared = {.node = patient()}) {
+              const shards::cache_node_options& shared = {.node = generous()}) {
     while (members.size() < count) {
       auto options = network.options(std::to_string(members.size()));
       options.protocol.tolerated_outage = std::chrono::seconds{3};  // For a busy machine.
@@ -275,7 +275,7 @@ TEST_CASE("set replaces near copies, and wins against a load that is under way")
 
 TEST_CASE("a lease that arrives after a remove() is returned, and not filled with an older value") {
   load_desk desk;
-  auto settings = patient();
+  auto settings = generous();
   settings.peer_timeout = std::chrono::seconds{1};
   cache_world world(3, desk.loader(), {.near_time = {}, .load_timeout = 2 * patience},
                     {.node = settings});
@@ -359,7 +359,7 @@ TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
 TEST_CASE("hits without a lock never show a replaced value while their shard moves") {
   const unsigned replicas = GENERATE(1U, 2U);
   cache_world world(2, [](const std::string&) { return "0"; },
-                    {.near_time = {}, .load_timeout = patience}, {.node = patient(replicas)});
+                    {.near_time = {}, .load_timeout = patience}, {.node = generous(replicas)});
   const std::string key = world.key_of(0);
   std::atomic<int> newest = 0;  // That anybody has stored or seen.
   std::atomic<int> old_values = 0;
@@ -393,7 +393,7 @@ TEST_CASE("hits without a lock never show a replaced value while their shard mov
 }
 
 TEST_CASE("hits without a lock end with the lease") {
-  auto settings = patient();
+  auto settings = generous();
   settings.lease = milliseconds{500};
   settings.peer_timeout = milliseconds{500};
   cache_world world(3, [](const std::string&) { return "loaded"; },
@@ -407,7 +407,7 @@ TEST_CASE("hits without a lock end with the lease") {
 
 TEST_CASE("hits without a lock keep their entry from eviction") {
   const auto load = [](const std::string&) { return std::string(1000, 'v'); };
-  auto settings = patient();
+  auto settings = generous();
   settings.shard_bits = 12;  // Few hot keys share a shard with a cold one, whose load closes it.
   cache_world world(1, load, {.near_time = {}, .load_timeout = patience},
                     {.memory = 64 << 10, .node = settings});

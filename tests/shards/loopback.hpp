@@ -9,7 +9,7 @@ namespace lifering_test {
 namespace shards = lifering::shards;
 inline constexpr std::chrono::seconds patience{60};
 
-inline shards::options patient(unsigned replicas = 1) {
+inline shards::options generous(unsigned replicas = 1) {
   return {.replicas = replicas,
           .shard_bits = 5,
           .request_timeout = patience,

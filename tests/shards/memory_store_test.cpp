@@ -4,7 +4,7 @@
 #include <set>
 #include "register_store.hpp"
 #include "shards/codec.hpp"
-#include "shards/lru_table.hpp"
+#include "shards/store/lru_table.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {

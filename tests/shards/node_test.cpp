@@ -25,7 +25,7 @@ namespace {
 using lifering::errc;
 
 struct service {
-  service(std::string name, const service* seed, shards::options settings = patient(),
+  service(std::string name, const service* seed, shards::options settings = generous(),
           std::shared_ptr<lifering::keyring> keys = {})
       : member(std::move(name), seed != nullptr ? &seed->member : nullptr, std::move(keys)),
         node(member, entries, std::move(settings)) {
@@ -63,7 +63,7 @@ struct recorder {
 };
 
 TEST_CASE("requests are linearizable while members join, drain, leave and rotate their key") {
-  const auto settings = patient(GENERATE(1U, 2U));
+  const auto settings = generous(GENERATE(1U, 2U));
   const auto keys = std::make_shared<lifering::keyring>();
   keys->add(std::string(64, 'a'));
   keys->add(std::string(64, 'b'));
@@ -92,8 +92,8 @@ TEST_CASE("requests are linearizable while members join, drain, leave and rotate
 }
 
 TEST_CASE("a backup takes over from a member that stops, even the largest entry") {
-  service a("a", nullptr, patient(2));
-  service b("b", &a, patient(2));
+  service a("a", nullptr, generous(2));
+  service b("b", &a, generous(2));
   std::string key = "k";
   while (b.node.owner(key) != "b")
     key += 'k';
@@ -109,7 +109,7 @@ TEST_CASE("a backup takes over from a member that stops, even the largest entry"
 }
 
 TEST_CASE("with as many shards as segments, the cluster's ring names the same owners") {
-  auto settings = patient();
+  auto settings = generous();
   settings.shard_bits = 10;
   service a("a", nullptr, settings);
   service b("b", &a, settings);
@@ -118,7 +118,7 @@ TEST_CASE("with as many shards as segments, the cluster's ring names the same ow
 }
 
 TEST_CASE("the service's named ring names the nodes' owners, and a pin on it moves a shard") {
-  auto settings = patient();
+  auto settings = generous();
   settings.shard_bits = GENERATE(3U, 11U);
   service a("a", nullptr, settings);
   service b("b", &a, settings);
@@ -165,7 +165,7 @@ TEST_CASE("no group is founded while a seed is there but slow") {
     });
   }));
   register_store entries;
-  shards::node node(member, entries, patient());
+  shards::node node(member, entries, generous());
   CHECK(node.wait_balanced(std::chrono::milliseconds{300}).error == errc::timed_out);
 
   slow_seed.close();
@@ -213,7 +213,7 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
                             .level = lifering::log_level::off});
   member.start();
   register_store entries;
-  auto settings = patient();
+  auto settings = generous();
   settings.bind = "[::]:0";
   const shards::node node(member, entries, settings);
   const auto answered_by = [](std::uint16_t port, const std::string& request) {

@@ -250,7 +250,7 @@ void closed_port(std::uint64_t seed) {
   closed.firewalled = true;
   world.run_for(20 * world.settings.lease);
   const std::size_t healthy = (closed.index + 1) % 5;
-  require(world.hosts[healthy].node->describe().nodes == 4, "the node is not expelled");
+  require(world.hosts[healthy].node->describe().nodes == 4, "the node is not removed");
   const auto& write = world.submit(healthy, "key", "value");
   world.run_for(500ms);
   require(write.result == outcome::done, "the others don't serve");
@@ -343,7 +343,7 @@ TEST_CASE("a third node bridges a broken link") {
   sweep(0, 4, {broken_link});
 }
 
-TEST_CASE("a node whose port a firewall closes is expelled, although its messages still arrive") {
+TEST_CASE("a node whose port a firewall closes is removed, although its messages still arrive") {
   sweep(0, 5, {closed_port});
 }
 
@@ -431,7 +431,7 @@ TEST_CASE("in a large group only the lender pings all, and leases in use outlast
   }
 }
 
-TEST_CASE("a node that gossip reaches but its peers don't is expelled after ten lease periods") {
+TEST_CASE("a node that gossip reaches but its peers don't is removed after ten lease periods") {
   shard_simulator world(1, simulated(2), 4);
   world.run_for(2s);
   world.gossip_works = false;
@@ -467,12 +467,13 @@ TEST_CASE("a node that gossip hasn't announced is not listened to") {
   const detail::view before = world.hosts[0].node->members().current();
 
   detail::report forged{.current = before, .serving = true};
-  SECTION("as a rival group") {
+  SECTION("as another group") {
     forged.current.origin = 1;
     forged.current.members.push_back({.id = 1'000'000, .name = "intruder"});
   }
   SECTION("as a part of ours") {
-    forged.tombstones.push_back({before.members[0].id, before.round, detail::fate::fenced});
+    forged.tombstones.push_back(
+        {before.members[0].id, before.round, detail::removal_state::fenced});
   }
   for (std::size_t i = 0; i < 4; ++i)
     world.hosts[i].node->receive(1'000'000, {0, forged});
@@ -615,7 +616,7 @@ TEST_CASE("a frozen owner costs one peer timeout, and its backup answers reads")
   CHECK(second.seen.saw == "value");
   CHECK(!write.result);
 
-  world.gossip_works = true;  // The owner is expelled, and its heir executes the write.
+  world.gossip_works = true;  // The owner is removed, and its heir executes the write.
   world.run_for(1s);
   CHECK(write.seen.saw == "value");
 }

@@ -223,7 +223,7 @@ void shard_simulator::dial(host& from, host& to) {
 }
 
 void shard_simulator::run_node(host& at) {
-  if (at.node->members().ousted()) {
+  if (at.node->members().must_rejoin()) {
     at.node->end();
     ++at.counters.resets;
     new_session(at);

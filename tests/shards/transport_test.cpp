@@ -39,7 +39,7 @@ struct three_in_memory {
   }
 
   static shards::options with(std::chrono::milliseconds lease) {
-    auto made = patient(3);
+    auto made = generous(3);
     made.lease = lease;
     return made;
   }
@@ -93,14 +93,14 @@ TEST_CASE("nodes in memory hand over when they leave, and are replaced when they
       patience));
 }
 
-TEST_CASE("a node that is expelled while it leaves doesn't report a hand-over") {
+TEST_CASE("a node that is removed while it leaves doesn't report a hand-over") {
   three_in_memory world(std::chrono::milliseconds{500});
   const std::string key = world.key_of("c");
   world.network.partition({"c"});
   auto left = std::async([&] { return world.c.node->leave(2 * patience); });
   REQUIRE(lifering::testing::eventually([&] { return !world.c.node->stats().balanced; }, patience));
   REQUIRE(write_eventually(*world.a.node, key, "without c"));
-  // On a machine that stalls, it may have been expelled even before it began to leave.
+  // On a machine that stalls, it may have been removed even before it began to leave.
   const bool was_expelled_before = world.c.node->stats().resets != 0;
   world.network.heal();
   CHECK((left.get().error == lifering::errc::unreachable || was_expelled_before));

@@ -26,11 +26,11 @@
 #include <unordered_map>
 
 #include "base/option_checks.hpp"
-#include "shards/key_hash.hpp"
 #include "shards/shell/cache_store.hpp"
-#include "shards/shell/engine.hpp"
+#include "shards/shell/node_shell.hpp"
 #include "shards/shell/thread_pool.hpp"
 #include "shards/shell/threads.hpp"
+#include "shards/store/key_hash.hpp"
 
 namespace lifering::shards {
 namespace detail {

@@ -5,8 +5,8 @@
 #include <string>
 #include <string_view>
 
-#include "shards/key_hash.hpp"
-#include "shards/read_gate.hpp"
+#include "shards/store/key_hash.hpp"
+#include "shards/store/read_gate.hpp"
 
 namespace lifering::shards::detail {
 

@@ -2,7 +2,7 @@
 #include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>
 
-#include "shards/shell/engine.hpp"
+#include "shards/shell/node_shell.hpp"
 #include "shards/shell/threads.hpp"
 
 namespace lifering::shards {
@@ -15,7 +15,7 @@ using detail::callback;
 struct clearing {
   static constexpr std::size_t chains_max = 32;
 
-  clearing(detail::engine& on, callback then) : engine(on), done(std::move(then)) {}
+  clearing(detail::node_shell& on, callback then) : engine(on), done(std::move(then)) {}
   ~clearing() { done(error, {}); }
 
   static void proceed(const std::shared_ptr<clearing>& self, std::error_code last) {
@@ -24,11 +24,12 @@ struct clearing {
     if (self->error || self->next >> self->engine.settings().shard_bits != 0) return;
     const shard_id shard = self->next++;
     lock.unlock();
-    self->engine.submit({.kind = detail::operation::clear, .shard = shard, .patient = true}, {},
-                        [self](std::error_code result, auto) { proceed(self, result); });
+    self->engine.submit(
+        {.kind = detail::operation::clear, .shard = shard, .waits_for_deadline = true}, {},
+        [self](std::error_code result, auto) { proceed(self, result); });
   }
 
-  detail::engine& engine;
+  detail::node_shell& engine;
   callback done;
   std::mutex mutex;
   shard_id next = 0;
@@ -45,7 +46,8 @@ const char* explanation_of(std::error_code error) {
   return "the node has stopped";
 }
 
-void collect_node_metrics(detail::engine& from, const store& entries, std::vector<metric>& all) {
+void collect_node_metrics(detail::node_shell& from, const store& entries,
+                          std::vector<metric>& all) {
   const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
     all.push_back(
         {name, help, {{"service", from.settings().name}}, counter, static_cast<double>(value)});
@@ -83,7 +85,7 @@ result<std::string> detail::result_of(std::error_code error, std::string bytes) 
 
 node::node(cluster& members, store& entries, options settings)
     : executor_(get_executor(members)),
-      engine_(std::make_unique<detail::engine>(members, entries, std::move(settings))),
+      engine_(std::make_unique<detail::node_shell>(members, entries, std::move(settings))),
       metrics_(extension(members).add_collector(
           [this, &entries](auto& all) { collect_node_metrics(*engine_, entries, all); })) {}
 
@@ -101,7 +103,7 @@ void node::start_write(std::string key, std::string request, milliseconds timeou
   engine_->submit({.kind = detail::operation::write,
                    .key = std::move(key),
                    .body = std::move(request),
-                   .patient = true},
+                   .waits_for_deadline = true},
                   timeout, std::move(done));
 }
 
@@ -134,11 +136,11 @@ std::optional<std::string> node::try_read(std::string_view key, std::string_view
 }
 
 result<> node::wait_balanced(milliseconds timeout) {
-  return engine_->wait_until(detail::engine::goal::balanced, timeout);
+  return engine_->wait_until(detail::node_shell::goal::balanced, timeout);
 }
 
 result<> node::leave(milliseconds timeout) {
-  auto handed_over = engine_->wait_until(detail::engine::goal::left, timeout);
+  auto handed_over = engine_->wait_until(detail::node_shell::goal::left, timeout);
   engine_->stop();
   return handed_over;
 }

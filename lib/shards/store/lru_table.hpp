@@ -17,7 +17,7 @@
 #include <string_view>
 #include <vector>
 
-#include "shards/key_hash.hpp"
+#include "shards/store/key_hash.hpp"
 
 namespace lifering::shards::detail {
 

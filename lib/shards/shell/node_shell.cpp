@@ -1,4 +1,4 @@
-#include "shards/shell/engine.hpp"
+#include "shards/shell/node_shell.hpp"
 
 #include <algorithm>
 #include <asio/post.hpp>
@@ -62,7 +62,7 @@ session_id new_session_id() {
 
 }  // namespace
 
-engine::engine(cluster& members, store& entries, options given)
+node_shell::node_shell(cluster& members, store& entries, options given)
     : cluster_(members),
       store_(entries),
       ours_{monitor(members).settings().cluster, std::move(given),
@@ -84,12 +84,12 @@ engine::engine(cluster& members, store& entries, options given)
   });
 }
 
-engine::~engine() {
+node_shell::~node_shell() {
   listener_.remove();
   stop();
 }
 
-void engine::stop() {
+void node_shell::stop() {
   std::call_once(stopped_, [this] {
     std::unique_lock lock(mutex_);
     stopping_ = true;
@@ -102,13 +102,13 @@ void engine::stop() {
 }
 
 /// For callers that must not throw. An address that is too long for our record is only logged.
-void engine::publish_address(const std::string& address) const try {
+void node_shell::publish_address(const std::string& address) const try {
   cluster_.update({.services = {{settings().name, address}}});
 } catch (const std::system_error& error) {
   warn(error.what());
 }
 
-std::string engine::own_address() const {
+std::string node_shell::own_address() const {
   if (!settings().advertise.empty()) return endpoint::parse(settings().advertise)->to_string();
   endpoint at = bound_.is_unspecified() ? cluster_.self().address : bound_;
   at.port = bound_.port;
@@ -116,10 +116,10 @@ std::string engine::own_address() const {
 }
 
 // Requires the lock once the thread runs.
-void engine::start_session() {
+void node_shell::start_session() {
   key_log undone;
   if (machine_) {
-    // The group that ousted us exists, even if gossip lists none of its nodes at the moment. So we
+    // The group that removed us exists, even if gossip lists none of its nodes at the moment. So we
     // must not found another.
     no_founding_until_ = clock_now() + settings().partition_timeout;
     machine_->end();
@@ -138,13 +138,13 @@ void engine::start_session() {
   next_maintenance_ = {};
 }
 
-void engine::note_use() {
+void node_shell::note_use() {
   if (first_used_) return;
   first_used_ = clock_now();
   cluster_changed_ = true;  // Founding must not overlook a join that has just returned.
 }
 
-void engine::submit(request asked, std::chrono::milliseconds timeout, callback done) {
+void node_shell::submit(request asked, std::chrono::milliseconds timeout, callback done) {
   if (asked.kind != operation::clear) asked.shard = shard_of(asked.key, settings());
   if (timeout == 0ms) timeout = settings().request_timeout;
   asked.timeout_ms = static_cast<std::uint32_t>(std::clamp(timeout, 1ms, 3'600'000ms).count());
@@ -161,7 +161,7 @@ void engine::submit(request asked, std::chrono::milliseconds timeout, callback d
   schedule_turn(std::move(lock));
 }
 
-std::optional<std::string> engine::try_read(std::string_view key, std::string_view body) {
+std::optional<std::string> node_shell::try_read(std::string_view key, std::string_view body) {
   if (key.empty() || key.size() > key_size_max || body.size() > value_size_max) return std::nullopt;
   const shard_id shard = shard_of(key, settings());
   const std::lock_guard lock(mutex_);
@@ -178,29 +178,29 @@ std::optional<std::string> engine::try_read(std::string_view key, std::string_vi
   return std::move(answer->body);
 }
 
-void engine::admit_readers(read_gate& gate) {
+void node_shell::admit_readers(read_gate& gate) {
   const std::lock_guard lock(mutex_);
   gate_ = &gate;
 }
 
-void engine::reassigned(shard_id shard) {
+void node_shell::reassigned(shard_id shard) {
   if (gate_ != nullptr) gate_->close(shard);
 }
 
 // A change of the view can shorten the lease. Requires the lock.
-void engine::limit_readers() {
+void node_shell::limit_readers() {
   if (gate_ == nullptr) return;
-  const bool serves = !closed_ && !machine_->members().ousted();
+  const bool serves = !closed_ && !machine_->members().must_rejoin();
   gate_->limit(serves ? machine_->members().lease_until() : instant{});
 }
 
-bool engine::owns(std::string_view key) {
+bool node_shell::owns(std::string_view key) {
   const std::lock_guard lock(mutex_);
   return machine_ &&
          machine_->table()[shard_of(key, settings())].owner() == machine_->members().self();
 }
 
-result<> engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
+result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   constexpr std::chrono::milliseconds forever = std::chrono::years{100};
   return wait_for_callback([&](callback done) {
     std::unique_lock lock(mutex_);
@@ -214,7 +214,7 @@ result<> engine::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   });
 }
 
-std::optional<std::string> engine::owner(std::string_view key) {
+std::optional<std::string> node_shell::owner(std::string_view key) {
   const std::lock_guard lock(mutex_);
   if (!machine_ || key.empty()) return std::nullopt;
   const session_id id = machine_->table()[shard_of(key, settings())].owner();
@@ -224,18 +224,18 @@ std::optional<std::string> engine::owner(std::string_view key) {
   return std::nullopt;
 }
 
-status engine::stats() {
+status node_shell::stats() {
   const std::lock_guard lock(mutex_);
   return machine_ ? machine_->describe() : counters_;
 }
 
-void engine::complete(call_id id, outcome result, std::string body) {
+void node_shell::complete(call_id id, outcome result, std::string body) {
   if (result != outcome::done) ++counters_.failed;
   auto pending = callbacks_.extract(id);
   completions_.push_back({std::move(pending.mapped()), error_of(result), std::move(body)});
 }
 
-void engine::feed(auto input) {
+void node_shell::feed(auto input) {
   std::unique_lock lock(mutex_);
   if (!machine_) return;
   machine_->set_time(clock_now());
@@ -244,39 +244,39 @@ void engine::feed(auto input) {
   schedule_turn(std::move(lock));
 }
 
-void engine::on_connected(session_id to) {
+void node_shell::on_connected(session_id to) {
   feed([&] { machine_->members().connected(to); });
 }
 
-void engine::on_disconnected(session_id to) {
+void node_shell::on_disconnected(session_id to) {
   feed([&] { machine_->members().disconnected(to); });
 }
 
-void engine::on_refused(const std::string& address, instant dialed) {
+void node_shell::on_refused(const std::string& address, instant dialed) {
   feed([&] { machine_->members().refused(address, dialed); });
 }
 
-void engine::on_messages(session_id from, std::vector<message>& messages) {
+void node_shell::on_messages(session_id from, std::vector<message>& messages) {
   feed([&] {
     for (message& each : messages)
       machine_->receive(from, std::move(each));
   });
 }
 
-void engine::on_fault(const std::string& explanation) {
+void node_shell::on_fault(const std::string& explanation) {
   if (clock_now() < next_fault_log_) return;
   next_fault_log_ = clock_now() + fault_log_interval;
   warn(explanation);
 }
 
-void engine::warn(const std::string& explanation) const {
+void node_shell::warn(const std::string& explanation) const {
   // Runbook: closed a connection with, behind a firewall, other nodes have served without us
   extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
 // A turn runs the machine once and writes what it sends. Inputs that arrive before a scheduled turn
 // has run are handled together, so their messages share packets.
-void engine::schedule_turn(std::unique_lock<std::mutex> lock) {
+void node_shell::schedule_turn(std::unique_lock<std::mutex> lock) {
   if (std::exchange(turn_scheduled_, true)) return;
   const bool gathers = !inbox_.empty() && io_.get_executor().running_in_this_thread();
   lock.unlock();
@@ -286,7 +286,7 @@ void engine::schedule_turn(std::unique_lock<std::mutex> lock) {
   asio::post(io_, [this] { asio::post(io_, [this] { turn(); }); });
 }
 
-void engine::turn() {
+void node_shell::turn() {
   std::unique_lock lock(mutex_);
   if (!machine_) return;
   bool maintain = clock_now() >= next_maintenance_;
@@ -298,8 +298,8 @@ void engine::turn() {
     lock.lock();
   }
   turn_scheduled_ = false;
-  const bool ousted = machine_->members().ousted();
-  if (ousted) start_session();
+  const bool must_rejoin = machine_->members().must_rejoin();
+  if (must_rejoin) start_session();
   const instant now = clock_now();
   advance_machine(now);
   check_waiters(now);
@@ -328,13 +328,14 @@ void engine::turn() {
   network_.flush();
   if (addresses) network_.maintain(std::move(*addresses));
   if (stops) network_.stop();
-  if (ousted) warn("other nodes have served without us, so we dropped our entries and join anew");
+  if (must_rejoin)
+    warn("other nodes have served without us, so we dropped our entries and join anew");
   for (auto& [done, error, body] : completions_)
     done(error, std::move(body));
   completions_.clear();
 }
 
-void engine::observe_cluster() {
+void node_shell::observe_cluster() {
   // This comes first: once a seed's answer no longer counts as awaited, members() shows it.
   awaits_seed_ = machine_->members().current().origin == 0 &&
                  std::ranges::any_of(monitor(cluster_).stats(), [](const metric& each) {
@@ -369,7 +370,7 @@ void engine::observe_cluster() {
   stopping_ = stopping_ || !running;
 }
 
-void engine::report_to_cluster() {
+void node_shell::report_to_cluster() {
   const status state = machine_->describe();
   // The group is founded by the first request. If we reported ourselves unavailable until then, a
   // load balancer would never send that request.
@@ -381,7 +382,7 @@ void engine::report_to_cluster() {
   extension(cluster_).report_service(settings().name, std::move(report));
 }
 
-bool engine::may_found(instant now) const {
+bool node_shell::may_found(instant now) const {
   if (!first_used_ || now < no_founding_until_) return false;
   // A join returns when its first seed has answered, which may be as new as we are. A slower seed
   // may belong to a group that has entries.
@@ -389,7 +390,7 @@ bool engine::may_found(instant now) const {
   return all_advertise_ || now >= *first_used_ + founding_delay;
 }
 
-void engine::advance_machine(instant now) {
+void node_shell::advance_machine(instant now) {
   machine_->set_time(now);
   group& members = machine_->members();
   members.update_self(address_, weight_, leaving_);
@@ -408,7 +409,7 @@ void engine::advance_machine(instant now) {
   machine_->advance();
 }
 
-void engine::check_waiters(instant now) {
+void node_shell::check_waiters(instant now) {
   if (waiters_.empty() && !leaving_) return;
   const status state = machine_->describe();
   closed_ = closed_ || (leaving_ && state.balanced);
@@ -420,7 +421,7 @@ void engine::check_waiters(instant now) {
     if (!reached && now < each.deadline && !stopping_) return false;
     if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
       completions_.push_back({each.done, errc::unreachable,
-                              "the node was expelled before it could hand its entries over"});
+                              "the node was removed before it could hand its entries over"});
     } else if (reached || stopping_) {
       completions_.push_back({each.done, reached ? std::error_code() : errc::stopped, {}});
     } else {
@@ -432,7 +433,7 @@ void engine::check_waiters(instant now) {
 }
 
 // The network stops next, and then we have no more work on the context.
-void engine::shut_down() {
+void node_shell::shut_down() {
   closed_ = true;
   machine_->end();
   machine_.reset();
@@ -440,7 +441,7 @@ void engine::shut_down() {
   work_.reset();
 }
 
-void engine::set_timer(instant at) {
+void node_shell::set_timer(instant at) {
   if (timer_at_ && *timer_at_ <= at) return;
   timer_at_ = at;
   timer_.expires_after(at - clock_now());

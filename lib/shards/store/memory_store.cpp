@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "shards/codec.hpp"
-#include "shards/lru_table.hpp"
-#include "shards/read_gate.hpp"
+#include "shards/store/lru_table.hpp"
+#include "shards/store/read_gate.hpp"
 
 namespace lifering::shards {
 

@@ -14,17 +14,17 @@
 #include <vector>
 
 #include "shards/machine.hpp"
-#include "shards/read_gate.hpp"
 #include "shards/shell/network.hpp"
+#include "shards/store/read_gate.hpp"
 
 namespace lifering::shards::detail {
 
-class engine final : effects, network::listener {
+class node_shell final : effects, network::listener {
  public:
   enum class goal : std::uint8_t { balanced, left };
 
-  engine(cluster& members, store& entries, options given);
-  ~engine();
+  node_shell(cluster& members, store& entries, options given);
+  ~node_shell();
 
   // These functions are safe from any thread. Callbacks run without the lock, on our thread or
   // within the call.

@@ -1,4 +1,4 @@
-#include "shards/key_hash.hpp"
+#include "shards/store/key_hash.hpp"
 
 #include <sodium.h>
 

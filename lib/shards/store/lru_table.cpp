@@ -1,4 +1,4 @@
-#include "shards/lru_table.hpp"
+#include "shards/store/lru_table.hpp"
 
 #include <algorithm>
 #include <new>
