@@ -68,7 +68,7 @@ inline constexpr std::string_view default_ring_service = "lifering.default-ring"
 
 /// What a member asks of the services that are built on it; see extension::on_command().
 enum class service_command : std::uint8_t {
-  leave,         ///< cluster::leave() has begun.
+  leave,  ///< cluster::leave() has begun.
 };
 
 LIFERING_API std::string to_string(const service_report& report);
@@ -89,8 +89,9 @@ class LIFERING_API extension {
 
   /// Whether a service that finds no running instance of itself among members() may conclude that
   /// it is the first. That is so when `options::serve_alone` and `options::bootstrap_expect` allow
-  /// us to own keys, and no seed is left to wait for: each has answered or refused, or the join has
-  /// ended, and none has accepted a connection without answering.
+  /// us to own keys, and no seed is left to wait for: the join has ended, each of its seeds has
+  /// answered or refused or has had `protocol.stream_timeout`, and none has accepted a connection
+  /// without answering.
   ///
   /// Ask this first, and read members() afterwards, which then shows what the seeds have said. It
   /// is false before start() and after stop(), and again during a later join. No event reports a

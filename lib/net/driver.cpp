@@ -439,7 +439,8 @@ void driver::stream_accepted(swim::stream_id id, const endpoint& from) {
 }
 
 void driver::stream_ended(swim::stream_id id, std::error_code error) {
-  apply(swim::stream_ended{id, error});
+  const bool had_no_route = error == std::errc::host_unreachable;
+  apply(swim::stream_ended{id, had_no_route ? errc::unreachable : error, {}, had_no_route});
 }
 
 bool driver::has_member_at(const endpoint& source) {

@@ -14,10 +14,13 @@ namespace {
 std::error_code translate(std::error_code error) {
   error = io::to_standard(error);
   if (error == std::errc::timed_out) return errc::timed_out;
+  if (error == std::errc::host_unreachable || error == std::errc::network_unreachable ||
+      error == std::errc::network_down) {
+    return std::make_error_code(std::errc::host_unreachable);
+  }
   // Linux reports EINVAL when a socket bound to loopback connects to another host.
   if (error == std::errc::invalid_argument || error == std::errc::connection_refused ||
-      error == std::errc::host_unreachable || error == std::errc::network_unreachable ||
-      error == std::errc::network_down || error == std::errc::address_family_not_supported) {
+      error == std::errc::address_family_not_supported) {
     return errc::unreachable;
   }
   return error;

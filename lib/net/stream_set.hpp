@@ -31,6 +31,8 @@ class stream_handler {
   virtual void frame_received(stream& on, wire::bytes_view frame) = 0;
   /// The peer has sent bytes that are not a valid frame. The handler must close or drop the stream.
   virtual void frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) = 0;
+  /// A refused connection is errc::unreachable, and one without a route
+  /// std::errc::host_unreachable.
   virtual void stream_ended(swim::stream_id id, std::error_code error) = 0;
   /// Whether any member runs on this host, which is given as the result of source_of(). The set
   /// asks only when it is nearly full.

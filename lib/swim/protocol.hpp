@@ -123,10 +123,11 @@ class protocol {
   /// certain: another member may be dead, or may extend its hold-down. O(members).
   std::map<std::string, base::time_point> hold_down_ends() const;
 
-  /// Whether a seed may yet tell us of a running cluster: a join is under way, or an address has
+  /// Whether a seed may yet tell us of a running cluster: a join is under way, one of its seeds is
+  /// silent, or an address has
   /// accepted our connection and not sent its view.
   bool awaits_seed() const noexcept {
-    return joiner_.is_joining() || streams_.exchanges_awaited() > 0;
+    return joiner_.is_joining() || joiner_.has_silent_seed() || streams_.exchanges_awaited() > 0;
   }
 
   /// The seeds whose last attempt failed, each with the reason.

@@ -148,13 +148,18 @@ TEST_CASE("A port that nobody listens on is unreachable") {
   CHECK(client.count.streams_failed == 1);
 }
 
+/// Which of the two it is depends on the host's routes.
+bool is_unreachable(std::error_code error) {
+  return error == errc::unreachable || error == std::errc::host_unreachable;
+}
+
 TEST_CASE("An address of the other family is unreachable, told from a later turn") {
   asio::io_context context;
   node client(context);
   client.streams->open(first, *endpoint::parse("[::1]:9"), 20s);
   CHECK(client.ended.empty());
   REQUIRE(run_until(context, [&] { return client.ended.size() == 1; }));
-  CHECK(client.ended[0].second == errc::unreachable);
+  CHECK(is_unreachable(client.ended[0].second));
 }
 
 TEST_CASE("An address that loopback has no route to is unreachable, not an invalid argument") {
@@ -162,7 +167,8 @@ TEST_CASE("An address that loopback has no route to is unreachable, not an inval
   node client(context);
   client.streams->open(first, *endpoint::parse("203.0.113.1:7946"), 20s);
   REQUIRE(run_until(context, [&] { return client.ended.size() == 1; }));
-  CHECK(client.ended[0] == std::pair{first, std::error_code(errc::unreachable)});
+  CHECK(client.ended[0].first == first);
+  CHECK(is_unreachable(client.ended[0].second));
 }
 
 TEST_CASE("A peer that doesn't answer loses its stream at the deadline") {

@@ -196,6 +196,20 @@ TEST_CASE("a join without a seed that answers fails at its deadline, with a reas
   CHECK(s.done.front().detail == "10.0.0.9:7946: no answer in time");
 }
 
+TEST_CASE("a seed that has neither answered nor refused is awaited beyond its join", "[swim]") {
+  fixture s(0);
+  const auto start = s.now();
+  const stream_id to_seed = join_through_seed(s);
+  const bool had_no_route = GENERATE(false, true);
+  s.give(stream_ended{to_seed, errc::unreachable, {}, had_no_route});
+  s.give(peer_refused{endpoint::v4({10, 0, 0, 9}, 7946)});
+  s.run_to(start + 5s);
+  REQUIRE(s.done.size() == 1);
+  CHECK(s.machine.awaits_seed() == had_no_route);
+  s.run_to(start + 11s);
+  CHECK_FALSE(s.machine.awaits_seed());
+}
+
 TEST_CASE("a join whose seeds are still being looked up at its deadline says so", "[swim]") {
   fixture s(0);
   s.give(join_command{command_id{1}, {"slow.example.com"}, 4s});

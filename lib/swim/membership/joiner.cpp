@@ -46,7 +46,16 @@ void joiner::join(const join_command& asked) {
   for (const std::string& seed : asked.seeds) {
     if (std::find(seeds_.begin(), seeds_.end(), seed) == seeds_.end()) seeds_.push_back(seed);
   }
+  silent_seeds_.clear();
+  silent_seeds_until_ = shared_.now + shared_.settings.timing.stream_timeout;
   begin_join(asked.id, asked.seeds, asked.deadline);
+}
+
+bool joiner::has_silent_seed() const noexcept {
+  return shared_.now < silent_seeds_until_ &&
+         std::ranges::any_of(silent_seeds_, [this](const endpoint& address) {
+           return shared_.table.find_address(address) == no_row;
+         });
 }
 
 void joiner::begin_join(std::optional<command_id> id, std::vector<std::string> seeds,
@@ -88,6 +97,8 @@ void joiner::on_resolved(const seed_resolved& answer) {
     if (std::erase(at.resolving, answer.seed) == 0) return;
     at.first_lookup = std::min(at.first_lookup, shared_.now);
     if (!answer.is_remembered) at.given.insert(at.given.end(), addresses.begin(), addresses.end());
+    if (at.id && !answer.is_remembered)
+      silent_seeds_.insert(silent_seeds_.end(), addresses.begin(), addresses.end());
     if (!why.empty()) append(at.lookups, "seed " + answer.seed + why);
     for (const endpoint& address : addresses) {
       if (!contains(at.untried, address)) {
@@ -166,6 +177,9 @@ void joiner::try_address(const endpoint& address) {
   joining_->trying.push_back(address);
   joining_->introduce_at = shared_.now + shared_.probe_timeout();
   const auto done = [this, number = joining_->number, address](const stream_outcome& how) {
+    const bool is_silent =
+        how.error == errc::timed_out || how.error == errc::busy || how.had_no_route;
+    if (!is_silent) std::erase(silent_seeds_, address);
     if (joining_ && joining_->number == number) on_tried(address, how);
   };
   if (!streams_.exchange(address, 0, done)) {

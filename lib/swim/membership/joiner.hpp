@@ -87,6 +87,10 @@ class joiner {
   /// Whether a join that the application asked for is under way.
   bool is_joining() const noexcept { return joining_ && joining_->id; }
 
+  /// Whether a seed of the application's latest join has neither answered nor refused, and the join
+  /// began less than `stream_timeout` ago. The join itself may have ended.
+  bool has_silent_seed() const noexcept;
+
   /// The seeds whose last attempt failed.
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
 
@@ -143,6 +147,8 @@ class joiner {
   std::vector<std::string> seeds_;
   std::optional<join_attempt> joining_;
   std::uint64_t joins_ = 0;
+  std::vector<endpoint> silent_seeds_;
+  base::time_point silent_seeds_until_{};
   bool bootstrapped_ = false;
   std::size_t next_seed_ = 0;
   unsigned backoff_ = 0;  ///< How often the pause between reconnects has doubled.

@@ -339,7 +339,9 @@ void stream_sessions::on_ended(const stream_ended& input) {
     }
   }
   // A peer that closes without an answer had no room for the stream.
-  erase(*at, {error ? error : std::error_code(errc::busy), input.detail});
+  erase(*at, {.error = error ? error : std::error_code(errc::busy),
+              .detail = input.detail,
+              .had_no_route = input.had_no_route});
 }
 
 void stream_sessions::close(session& at, const stream_outcome& how) {

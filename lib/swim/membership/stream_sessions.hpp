@@ -29,6 +29,7 @@ struct stream_outcome {
   bool not_a_member = false;
   const packet* reply = nullptr;  ///< For a request: the reply, valid only during the completion.
   bool connected = false;
+  bool had_no_route = false;
 
   std::string why() const { return detail.empty() ? error.message() : detail; }
 };

@@ -70,7 +70,8 @@ struct stream_received {
 struct stream_ended {
   stream_id stream;
   std::error_code error;
-  std::string detail{};  ///< A message for people, if the shell knows more than the code says.
+  std::string detail{};       ///< A message for people, if the shell knows more than the code says.
+  bool had_no_route = false;  ///< With errc::unreachable: no host has refused, for none was found.
 };
 
 /// The host at that address answered that nobody listens there (ICMP port unreachable).
