@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net client cluster control shards balancer ownership    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control shards cache balancer ownership    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
@@ -21,6 +21,7 @@ cmake_minimum_required(VERSION 3.25)
 
 set(rules
   "include/lifering/asio.hpp     : std public asio"
+  "include/lifering/cache.hpp    : std public"
   "include/lifering/cluster.hpp  : std value"
   "include/lifering/config.hpp   : std asio"
   "include/lifering/extension.hpp : std public"
@@ -39,6 +40,10 @@ set(rules
   "lib/balancer/counter.hpp      : std impure value base balancer"
   "lib/balancer                  : std value base balancer"
   "lib/base                      : std impure system value base spdlog"
+  "lib/cache/cache.cpp           : std impure public base shards cache"
+  "lib/cache/cache_shell.cpp     : std impure system public base shards cache asio"
+  "lib/cache/cache_shell.hpp     : std impure public base shards cache asio"
+  "lib/cache                     : std public shards cache"
   "lib/client                    : std impure system public base ring net client"
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
@@ -86,6 +91,7 @@ set(rules
   "tests/net                     : std impure system value base swim wire net local support catch asio"
   "tests/chaos                   : std impure system public local"
   "tests/ownership               : std impure system public base ownership local support catch asio"
+  "tests/cache                   : std impure system public base shards cache local support catch asio"
   "tests/shards                  : std impure system public base shards local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
@@ -132,7 +138,7 @@ function(kind_of include own_folder out)
     set(kind "catch")
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(balancer|base|ring|compat|swim|wire|net|client|cluster|control|ownership|shards|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|shards|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")

@@ -48,6 +48,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -61,7 +62,7 @@
 static_assert(ASIO_VERSION == LIFERING_ASIO_VERSION,
               "lifering was built with Asio " LIFERING_TEXT(LIFERING_ASIO_VERSION)
               ", and this file sees Asio " LIFERING_TEXT(ASIO_VERSION) " (102201 is 1.22.1). With "
-              "two versions, don't include <lifering/asio.hpp> or <lifering/shards.hpp>.");
+              "two versions, don't include <lifering/asio.hpp>.");
 #undef LIFERING_TEXT
 #undef LIFERING_TEXT_OF
 
@@ -276,3 +277,138 @@ auto async_enter(ownership& keys, std::string key, Token&& token) {
 }
 
 }  // namespace lifering
+
+// The cache and shards. To use these, also include <lifering/cache.hpp> or <lifering/shards.hpp>,
+// and link lifering::shards. Their operations can't be canceled, and end with errc::stopped when
+// the cache or the node is destroyed. Without a timeout they have the blocking function's default.
+
+namespace lifering {
+class cache;
+struct loaded;
+namespace shards {
+class node;
+}  // namespace shards
+}  // namespace lifering
+
+namespace lifering::cache_detail {
+
+LIFERING_API async_detail::request<result<std::string>> get_request(
+    cache& from, std::string_view key, std::optional<std::chrono::milliseconds> timeout);
+LIFERING_API async_detail::request<std::vector<result<std::string>>> get_many_request(
+    cache& from, std::vector<std::string> keys, std::optional<std::chrono::milliseconds> timeout);
+/// Without a value, it removes the key.
+LIFERING_API async_detail::request<result<>> change_request(cache& in, std::string_view key,
+                                                            const loaded* value);
+LIFERING_API const cluster& cluster_of(const cache& any) noexcept;
+
+}  // namespace lifering::cache_detail
+
+namespace lifering::shards::detail {
+
+LIFERING_API async_detail::request<result<std::string>> read_request(
+    node& through, std::string key, std::string request,
+    std::optional<std::chrono::milliseconds> timeout);
+LIFERING_API async_detail::request<result<std::string>> write_request(
+    node& through, std::string key, std::string request,
+    std::optional<std::chrono::milliseconds> timeout);
+LIFERING_API async_detail::request<result<>> clear_request(node& through);
+LIFERING_API const cluster& cluster_of(const node& any) noexcept;
+
+}  // namespace lifering::shards::detail
+
+namespace lifering {
+
+/// Asynchronous cache::get(). Completes with `result<std::string>`.
+template <class Token>
+auto async_get(cache& from, std::string_view key, std::optional<std::chrono::milliseconds> timeout,
+               Token&& token) {
+  return async_detail::initiate(cache_detail::cluster_of(from),
+                                cache_detail::get_request(from, key, timeout),
+                                std::forward<Token>(token));
+}
+template <class Token>
+auto async_get(cache& from, std::string_view key, Token&& token) {
+  return async_get(from, key, std::nullopt, std::forward<Token>(token));
+}
+
+/// Asynchronous cache::get_many(). Completes with `cache::results`.
+template <class Token>
+auto async_get_many(cache& from, std::vector<std::string> keys,
+                    std::optional<std::chrono::milliseconds> timeout, Token&& token) {
+  return async_detail::initiate(cache_detail::cluster_of(from),
+                                cache_detail::get_many_request(from, std::move(keys), timeout),
+                                std::forward<Token>(token));
+}
+template <class Token>
+auto async_get_many(cache& from, std::vector<std::string> keys, Token&& token) {
+  return async_get_many(from, std::move(keys), std::nullopt, std::forward<Token>(token));
+}
+
+/// Asynchronous cache::set(). Completes with `result<>`.
+template <class Token>
+auto async_set(cache& in, std::string_view key, const loaded& value, Token&& token) {
+  return async_detail::initiate(cache_detail::cluster_of(in),
+                                cache_detail::change_request(in, key, &value),
+                                std::forward<Token>(token));
+}
+
+/// Asynchronous cache::remove(). Completes with `result<>`.
+template <class Token>
+auto async_remove(cache& from, std::string_view key, Token&& token) {
+  return async_detail::initiate(cache_detail::cluster_of(from),
+                                cache_detail::change_request(from, key, nullptr),
+                                std::forward<Token>(token));
+}
+
+}  // namespace lifering
+
+namespace lifering::shards {
+
+/// The context that the node's thread runs. A server can put its clients' sockets there, and bind
+/// its completion handlers to it. A request that goes to another node then never changes threads,
+/// which saves about a fifth of its processor time.
+///
+/// Handlers on this context delay the node's own work, so they must be short and must not throw.
+/// They must not call the functions that wait, which would deadlock: use node::try_read() and the
+/// `async_` functions. node::leave() and the destructor wait until no operation of yours is pending
+/// here. Destroy your sockets and timers before the node.
+LIFERING_API asio::io_context& get_context(const node& of) noexcept;
+
+/// Asynchronous node::read(). Completes with `result<std::string>`.
+template <class Token>
+auto async_read(node& through, std::string key, std::string request,
+                std::optional<std::chrono::milliseconds> timeout, Token&& token) {
+  return async_detail::initiate(
+      detail::cluster_of(through),
+      detail::read_request(through, std::move(key), std::move(request), timeout),
+      std::forward<Token>(token));
+}
+template <class Token>
+auto async_read(node& through, std::string key, std::string request, Token&& token) {
+  return shards::async_read(through, std::move(key), std::move(request), std::nullopt,
+                            std::forward<Token>(token));
+}
+
+/// Asynchronous node::write(). Completes with `result<std::string>`.
+template <class Token>
+auto async_write(node& through, std::string key, std::string request,
+                 std::optional<std::chrono::milliseconds> timeout, Token&& token) {
+  return async_detail::initiate(
+      detail::cluster_of(through),
+      detail::write_request(through, std::move(key), std::move(request), timeout),
+      std::forward<Token>(token));
+}
+template <class Token>
+auto async_write(node& through, std::string key, std::string request, Token&& token) {
+  return shards::async_write(through, std::move(key), std::move(request), std::nullopt,
+                             std::forward<Token>(token));
+}
+
+/// Asynchronous node::clear(). Completes with `result<>`.
+template <class Token>
+auto async_clear(node& through, Token&& token) {
+  return async_detail::initiate(detail::cluster_of(through), detail::clear_request(through),
+                                std::forward<Token>(token));
+}
+
+}  // namespace lifering::shards

@@ -53,7 +53,8 @@
 #include <lifering/postgres.hpp>
 #endif
 
-// Likewise for lifering::shards, which includes Asio.
+// Likewise for lifering::shards.
 #if defined(LIFERING_SHARDS)
+#include <lifering/cache.hpp>
 #include <lifering/shards.hpp>
 #endif

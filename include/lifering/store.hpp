@@ -18,9 +18,7 @@
 namespace lifering::shards {
 
 namespace detail {
-class cache_store;
-struct hashed_key;
-class read_gate;
+class gated_store;
 }  // namespace detail
 
 /// The number of a shard. Keys are hashed into 2^`options::shard_bits` shards, and all keys of a
@@ -76,7 +74,7 @@ class LIFERING_API store {
 
   /// Only for stores that evict entries by their use. Backups see no reads, so they would evict
   /// entries that are read often but seldom written. Returns such keys, with their shards, and the
-  /// node copies their entries to the backups again. If `options::replicas` is above 1, it is
+  /// node copies their entries to the backups again. If the group keeps backups, it is
   /// called often, and at least four times in each `options::lease`.
   virtual std::vector<std::pair<shard_id, std::string>> keys_to_refresh() { return {}; }
 };
@@ -142,20 +140,13 @@ class LIFERING_API memory_store : public store {
   std::vector<std::pair<shard_id, std::string>> keys_to_refresh() override;
 
  private:
-  friend class detail::cache_store;
-  /// From now on, each change closes its shard at the gate first.
-  void admit_readers(detail::read_gate& gate);
-  /// Like find(), for a thread that has passed the gate. Empty if find() has to be asked.
-  std::string_view find_as_reader(shard_id shard, const detail::hashed_key& key,
-                                  clock::time_point now);
-
+  friend class detail::gated_store;
   struct table;
   std::unique_ptr<table> table_;
 };
 
-/// The options of a node. All nodes of a service must have the same `name`, `shard_bits`,
-/// `replicas` and `lease`. Nodes that differ in one of them refuse each other's connections, and
-/// log a warning.
+/// The options of a node. All nodes of a service must have the same `name` and `shard_bits`. The
+/// other options may differ between nodes, so a rolling restart can change them.
 struct LIFERING_API options {
   /// The name of the service, 1 to 64 bytes. The node publishes its address under this name in
   /// member::services, which is how the nodes find each other. Several services with different
@@ -176,10 +167,12 @@ struct LIFERING_API options {
   std::string advertise{};
 
   /// How many members hold each entry, the owner included; 1 to 8. A write waits for all of them.
+  /// While nodes differ in this option, the greatest value applies.
   unsigned replicas = 1;
 
   /// The base-2 logarithm of the number of shards, 1 to 16. Allow at least 50 shards for each
-  /// member.
+  /// member. A node that differs from the running ones stays outside until they are gone: its
+  /// requests fail, and its log and `lifering status` say why.
   unsigned shard_bits = 10;
 
   /// The timeout of requests that don't specify their own. 1 ms to 1 h.
@@ -191,7 +184,7 @@ struct LIFERING_API options {
   std::chrono::milliseconds peer_timeout{500};
 
   /// A node may serve requests for this long after a majority of the nodes last answered its pings.
-  /// The others wait equally long before they take over from a node that may still be running, so
+  /// The others wait equally long before they take over from it while it may still be running, so
   /// that a shard never has two owners. A lease is renewed four times in this period; with more
   /// than five nodes, only while it is needed. 100 ms to 1 min, and at least four round-trip times.
   std::chrono::milliseconds lease{1000};

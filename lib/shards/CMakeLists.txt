@@ -8,8 +8,7 @@ lifering_layer(shards_machine
   LINKS lifering::sodium)
 
 lifering_layer(shards
-  SOURCES shell/cache.cpp shell/cache_store.cpp shell/network.cpp shell/node.cpp shell/node_shell.cpp
-    shell/streams.cpp
+  SOURCES shell/network.cpp shell/node.cpp shell/node_shell.cpp shell/streams.cpp
   LINKS lifering)
 
 lifering_companion(shards LINKS lifering::sodium)

@@ -127,7 +127,8 @@ struct reader {
   }
   static bool valid(const participant& m) {
     return m.id != 0 && !m.name.empty() && m.name.size() <= 255 && m.zone.size() <= 64 &&
-           m.address.size() <= 255 && weight::from_thousandths(m.weight);
+           m.address.size() <= 255 && m.replicas >= 1 && m.replicas <= 8 &&
+           m.later_fields.size() <= 1024 && weight::from_thousandths(m.weight);
   }
   static bool valid(const view& m) {
     const auto unordered = [](auto& left, auto& right) { return left.id >= right.id; };
@@ -149,13 +150,16 @@ struct reader {
 }  // namespace
 
 void encode(const message& what, std::string& out) {
-  writer{out}.put(what);
+  writer sink{out};
+  sink.put(what);
+  sink.put(std::string_view());  // The fields of later versions.
 }
 
 std::optional<message> decode(std::string_view& bytes, const options& settings) {
   reader source{bytes, settings.shard_bits};
   message result;
   source.get(result);
+  source.get_bytes(bytes.size());  // The fields of later versions.
   if (!source.good) return std::nullopt;
   return result;
 }

@@ -1,5 +1,6 @@
 // Messages as bytes. Integers are LEB128; strings and lists have their length in front, optional
-// values a flag, and a payload the index of its type.
+// values a flag, and a payload the index of its type. Each message ends with a string that holds
+// the fields of later versions, and which this version skips.
 #pragma once
 
 #include <optional>

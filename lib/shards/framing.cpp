@@ -5,13 +5,16 @@
 #include <algorithm>
 
 #include "base/check.hpp"
+#include "base/text.hpp"
 #include "shards/codec.hpp"
 
 namespace lifering::shards::detail {
 namespace {
 
-constexpr std::string_view protocol_name = "lifering shards 3";
+constexpr std::string_view protocol_name = "lifering-shards";
+constexpr std::size_t versions_size = 2;
 constexpr std::size_t nonce_size = 16;
+constexpr std::size_t greeting_size = protocol_name.size() + versions_size + nonce_size;
 constexpr std::size_t length_size = 8;
 constexpr std::size_t tag_size = crypto_aead_chacha20poly1305_ietf_ABYTES;
 constexpr std::size_t handshake_frame_max = 512;
@@ -25,6 +28,17 @@ std::uint64_t random_number() {
   std::uint64_t value = 0;
   randombytes_buf(&value, sizeof value);
   return value;
+}
+
+std::uint64_t fingerprint_of(std::uint64_t secret) {
+  LIFERING_CHECK(sodium_init() >= 0);
+  std::string bytes;
+  append_number(bytes, secret);
+  std::array<char, crypto_generichash_BYTES_MIN> digest{};
+  crypto_generichash(reinterpret_cast<std::uint8_t*>(digest.data()), digest.size(),
+                     reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size(), nullptr, 0);
+  std::string_view first(digest.data(), digest.size());
+  return take_number(first);
 }
 
 std::array<std::uint8_t, 12> framing::direction::next_nonce() {
@@ -59,30 +73,33 @@ bool framing::key_is_current() const {
   return std::ranges::count(ours_.keys->ids(), key_id_) != 0;
 }
 
-std::string framing::compatibility() const {
-  const options& set = ours_.settings;
-  return ours_.cluster + "/" + set.name + " with shard_bits " + std::to_string(set.shard_bits) +
-         ", replicas " + std::to_string(set.replicas) + ", lease " +
-         std::to_string(set.lease.count()) + " ms";
-}
-
 void framing::send_greeting() {
   greeting_ = protocol_name;
-  while (greeting_.size() < protocol_name.size() + nonce_size)
+  greeting_ += {static_cast<char>(protocol_version), static_cast<char>(oldest_reader)};
+  while (greeting_.size() < greeting_size)
     append_number(greeting_, random_number());
   greeting_ += key_id_;
   send_frame(greeting_);
 }
 
 void framing::on_greeting(std::string_view theirs) {
-  if (!theirs.starts_with(protocol_name) || theirs.size() < protocol_name.size() + nonce_size) {
+  if (!theirs.starts_with(protocol_name) || theirs.size() < greeting_size) {
     fault_ = "it speaks another protocol";
     return;
   }
   greeted_ = true;
   if (!dials_) {
-    key_id_ = theirs.substr(protocol_name.size() + nonce_size);
+    key_id_ = theirs.substr(greeting_size);
     send_greeting();
+  }
+  const auto version = static_cast<std::uint8_t>(theirs[protocol_name.size()]);
+  const auto needed = static_cast<std::uint8_t>(theirs[protocol_name.size() + 1]);
+  if (version < oldest_version || needed > protocol_version) {
+    fault_ = "it speaks version " + std::to_string(version) +
+             " of the nodes' protocol, and we speak version " + std::to_string(protocol_version) +
+             "; upgrade through each release in between";
+    met_incompatible_group_ = true;
+    return;
   }
   const auto derive = [&](std::string_view sender, std::string_view receiver, bool from_dialer,
                           direction& into) {
@@ -96,9 +113,38 @@ void framing::on_greeting(std::string_view theirs) {
                         : "it doesn't encrypt, as we require";
     return;
   }
+  send_hello();
+}
+
+// A later version may append fields.
+void framing::send_hello() {
   std::string hello;
   append_number(hello, ours_.session);
-  send_frame(hello + compatibility());
+  append_number(hello, dials_ ? ours_.secret : fingerprint_of(ours_.secret));
+  append_number(hello, ours_.has_group ? 1 : 0);
+  append_number(hello, ours_.settings.shard_bits);
+  append_number(hello, service().size());
+  send_frame(hello + service());
+}
+
+void framing::on_hello(std::string_view theirs) {
+  const session_id id = take_number(theirs);
+  const std::uint64_t proof = take_number(theirs);
+  const bool has_group = take_number(theirs) != 0;
+  const std::uint64_t shard_bits = take_number(theirs);
+  const auto name_size = static_cast<std::size_t>(take_number(theirs));
+  if (const std::string_view name = theirs.substr(0, name_size); name != service()) {
+    fault_ = "it runs " + base::quoted(name) + ", but we run " + base::quoted(service());
+  } else if (shard_bits != ours_.settings.shard_bits) {
+    fault_ = "its shard_bits is " + std::to_string(shard_bits) + ", and ours is " +
+             std::to_string(ours_.settings.shard_bits) + "; give all nodes the same";
+    met_incompatible_group_ = has_group;
+  } else if (id == 0 || id == ours_.session) {
+    fault_ = "it is this very node";
+  } else {
+    peer_ = id;
+    fingerprint_ = dials_ ? proof : fingerprint_of(proof);
+  }
 }
 
 void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
@@ -114,17 +160,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
     }
     body.remove_suffix(tag_size);
   }
-  if (peer_ == 0) {
-    const session_id id = take_number(body);
-    if (body != compatibility()) {
-      fault_ = "it runs " + std::string(body) + ", but we run " + compatibility();
-    } else if (id == 0 || id == ours_.session) {
-      fault_ = "it is this very node";
-    } else {
-      peer_ = id;
-    }
-    return;
-  }
+  if (peer_ == 0) return on_hello(body);
   for (const std::size_t size = body.size(); !body.empty();) {
     const bool overlong = size - body.size() >= frame_target;  // Bounds the messages of a frame.
     auto next = decode(body, ours_.settings);
@@ -138,7 +174,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
 
 std::size_t framing::consume(std::span<char> input, std::vector<message>& messages) {
   std::size_t used = 0;
-  while (fault_.empty() && input.size() - used >= length_size) {
+  while (fault_.empty() && (peer_ == 0 || is_believed()) && input.size() - used >= length_size) {
     std::string_view rest(input.data() + used, input.size() - used);
     const std::uint64_t length = take_number(rest);
     if (length > (peer_ == 0 ? handshake_frame_max : frame_max)) {

@@ -1,4 +1,5 @@
 // The messages between nodes. `fields` lists the members of each in their order on the wire.
+// README.md says how a later version may add fields.
 #pragma once
 
 #include <algorithm>
@@ -45,9 +46,17 @@ struct participant {
   std::uint64_t version = 0;  ///< Raised by the participant with each change.
   bool leaving = false;
   node_claims claims{};
+  /// It has had a weight. Until then it holds no shard, and its death must not cost the majority.
+  bool votes = false;
+  std::uint8_t replicas =
+      1;  ///< Its `options::replicas`. The group keeps the most that any asks for.
+  std::uint16_t lease_ms = 0;     ///< Its `options::lease`.
+  std::uint64_t fingerprint = 0;  ///< Of the secret by which it proves its id; see framing.hpp.
+  std::string later_fields{};     ///< Those of later versions, which are kept and passed on.
 
   static auto fields(auto& m) {
-    return std::tie(m.id, m.name, m.zone, m.address, m.weight, m.version, m.leaving, m.claims);
+    return std::tie(m.id, m.name, m.zone, m.address, m.weight, m.version, m.leaving, m.claims,
+                    m.votes, m.replicas, m.lease_ms, m.fingerprint, m.later_fields);
   }
   friend bool operator==(const participant&, const participant&) = default;
 };
@@ -81,11 +90,12 @@ enum class removal_state : std::uint8_t {
 
 struct tombstone {
   session_id id = 0;
-  std::uint32_t round = 0;
+  std::uint32_t round = 0;  ///< Of the last view that had it.
   removal_state state = removal_state::silent;
+  std::uint16_t lease_ms = 0;  ///< For how long a silent session may still serve.
 
   bool fenced() const { return state == removal_state::fenced; }
-  static auto fields(auto& m) { return std::tie(m.id, m.round, m.state); }
+  static auto fields(auto& m) { return std::tie(m.id, m.round, m.state, m.lease_ms); }
 };
 
 /// Who holds a shard. Of two assignments, the one with the greater term is valid.
@@ -113,13 +123,15 @@ struct report {
   /// The sender has left out the assignments, because the receiver may still ignore its reports.
   /// Such a report can't settle a view.
   bool preliminary = false;
+  /// The sender has no group, and wants to enter the receiver's.
+  bool asks_admission = false;
 
   bool removes(session_id id) const {
     return std::ranges::count(tombstones, id, &tombstone::id) != 0;
   }
   static auto fields(auto& m) {
     return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply,
-                    m.rested, m.preliminary);
+                    m.rested, m.preliminary, m.asks_admission);
   }
 };
 
@@ -179,8 +191,13 @@ struct update {
   }
 };
 
-/// `clear` erases the request's key, or for an empty key the whole shard.
-enum class operation : std::uint8_t { read, write, clear, last = clear };
+enum class operation : std::uint8_t {
+  read,
+  write,
+  clear,  ///< Erases the request's key, or for an empty key the whole shard.
+  fill,   ///< A write that is no change: it only caches what is stored elsewhere.
+  last = fill
+};
 
 struct request {
   call_id id = 0;
@@ -259,6 +276,24 @@ class effects {
   ~effects() = default;
 };
 
+/// What a node does when it can't keep the guarantees of <lifering/shards.hpp>.
+enum class entry_source : std::uint8_t {
+  clients,  ///< The entries exist only here. The node waits, and its member is not ready.
+  loader    ///< They can be loaded again. The member stays ready, and a lone node starts afresh.
+};
+
+/// What gossip says at the moment, about the other nodes and about this one.
+struct gossip_view {
+  std::set<std::string> addresses{};  ///< Of the other nodes that it takes for present.
+  bool all_advertise = true;          ///< Every present member has published a node.
+  bool may_found = false;             ///< See extension::may_found().
+  bool isolated = false;              ///< No member answers, so it declares none failed.
+
+  std::string own_address{};
+  std::uint32_t weight = 0;  ///< In thousandths, and 0 unless the member's phase is `serving`.
+  node_claims claims{};
+};
+
 /// What all parts of one machine share.
 struct context {
   const options& settings;
@@ -269,6 +304,7 @@ struct context {
   /// In a group of up to this many nodes, all ping each other all the time. The simulator varies
   /// it.
   std::size_t small_group_max = 5;
+  entry_source source = entry_source::clients;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
   duration ping_interval() const { return duration(settings.lease) / 4; }

@@ -135,11 +135,12 @@ void replicator::place() {
     nodes.push_back(std::move(node));
   ring_.assign(std::move(nodes));
 
+  replicas_ = std::ranges::max_element(members, {}, &participant::replicas)->replicas;
   const ring_snapshot ring = ring_.snapshot();
   for (shard_id id = 0; id < shards_.size(); ++id) {
     shards_[id].targets.clear();
     const std::uint32_t start = id << (32 - shared_.settings.shard_bits);
-    for (const ring_node* holder : ring.owners_at(start, shared_.settings.replicas))
+    for (const ring_node* holder : ring.owners_at(start, replicas_))
       shards_[id].targets.push_back(holder->epoch);
   }
 }
@@ -178,7 +179,7 @@ void replicator::advance() {
   bytes_.refill(elapsed, shared_.settings.move_bytes_per_second, senders_);
   for (auto each = active_.begin(); each != active_.end();)
     each = step(*each) ? std::next(each) : active_.erase(each);
-  if (shared_.settings.replicas > 1) refresh_backups();
+  if (replicas_ > 1) refresh_backups();
 }
 
 // Backups see no reads, so a full one would evict the very entries that are read most. Nothing

@@ -112,6 +112,7 @@ class replicator {
   std::vector<assignment> table_;
   std::vector<shard> shards_;
   std::set<shard_id> active_;  ///< Owned shards with a move or a write under way.
+  unsigned replicas_ = 1;      ///< The most that any member of the last settled view asks for.
   std::size_t copies_ = 0;
   std::size_t senders_ = 1;  ///< Nodes that have shards to copy; they share the rate limits.
   rate_limit keys_;

@@ -66,6 +66,8 @@ session_id router::destination(const request& asked) const {
 void router::dispatch(call& next) {
   const assignment& current = shards_.table()[next.asked.shard];
   const session_id to = destination(next.asked);
+  if (const std::string_view reason = group_.founder().incompatibility(); !reason.empty())
+    return finish(next, outcome::unavailable, std::string(reason));
   const bool gives_up = to == 0 && !next.asked.waits_for_deadline &&
                         (group_.silent(current.owner()) || group_.lease_is_overdue());
   if (next.hops == hops_max || shared_.now >= next.deadline || gives_up) {

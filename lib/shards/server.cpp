@@ -5,9 +5,6 @@
 namespace lifering::shards::detail {
 namespace {
 
-/// Beyond this size, the log of writes names whole shards instead of keys.
-constexpr std::size_t key_log_bytes_max = std::size_t{4} << 20;
-constexpr std::size_t key_log_overhead = 96;
 /// The writes of one node wait while this much of them is on its way to the backups. That leaves
 /// room in the channels for the writes of other nodes.
 constexpr std::size_t replication_window = channel::backlog_max / 4;
@@ -82,7 +79,8 @@ bool server::serve(const queued_request& next) {
                      execute(asked.kind, asked.shard, asked.key, asked.body)};
   held.answer.id = asked.id;
   if (!reads) {
-    log_write(asked);
+    group_.note_write();
+    if (asked.kind != operation::fill) changes_.add(group_.current().round, asked.shard, asked.key);
     const channel* backup = group_.channel_to(current.first_backup());
     const std::size_t backlog = backup != nullptr ? backup->backlog() : 0;
     held.marks = shards_.replicate(asked.shard, asked.key);
@@ -93,14 +91,6 @@ bool server::serve(const queued_request& next) {
   if (!owns) ++shared_.counters.backup_reads;
   release_or_hold(std::move(held));
   return true;
-}
-
-void server::log_write(const request& asked) {
-  group_.note_write();
-  if (group_.current().branch == 0) return;
-  std::pair entry(asked.shard, asked.key);
-  if (written_bytes_ > key_log_bytes_max && !written_.contains(entry)) entry.second.clear();
-  if (written_.insert(entry).second) written_bytes_ += entry.second.size() + key_log_overhead;
 }
 
 void server::release_or_hold(held_response held) {

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "shards/change_log.hpp"
 #include "shards/replicator.hpp"
 
 namespace lifering::shards::detail {
@@ -33,8 +34,7 @@ class server {
 
   /// The responses to this node's own requests since the last call.
   std::vector<response> take_own_responses() { return std::exchange(own_responses_, {}); }
-  /// The keys that this node has written since its group proceeded without a quorum.
-  key_log& writes_without_quorum() { return written_; }
+  const change_log& changes() const { return changes_; }
   bool busy() const { return !queue_.empty() || !held_.empty(); }
 
  private:
@@ -59,7 +59,6 @@ class server {
   bool serve(const queued_request& next);
   void release_or_hold(held_response held);
   response execute(operation kind, shard_id shard, std::string_view key, std::string_view body);
-  void log_write(const request& asked);
   void respond(session_id to, response answer);
 
   context& shared_;
@@ -71,8 +70,7 @@ class server {
   std::map<session_id, std::size_t> replicated_bytes_;  ///< Of `held_`, by the requesting node.
   std::size_t executed_ = 0;
   std::vector<response> own_responses_;
-  key_log written_;
-  std::size_t written_bytes_ = 0;
+  change_log changes_{shared_.shard_count()};
 };
 
 }  // namespace lifering::shards::detail

@@ -1,4 +1,4 @@
-// One member of a shards::cache with values of 100 bytes, for bench_loader.py.
+// One member of a lifering::cache with values of 100 bytes, for bench_loader.py.
 //
 //     bench_loader INDEX MEMBERS MEBIBYTES REPLICAS
 //
@@ -26,7 +26,7 @@ std::string address(unsigned long index) {
 }
 
 // The threads divide each pass between them, and take another part in each, so all use all keys.
-double get(shards::cache& cache, std::span<const std::string> keys, std::size_t passes,
+double get(lifering::cache& cache, std::span<const std::string> keys, std::size_t passes,
            std::size_t threads) {
   const auto began = std::chrono::steady_clock::now();
   std::vector<std::jthread> running;
@@ -59,10 +59,10 @@ int main(int argc, char** argv) {
                              .bind = address(argument(1)),
                              .level = lifering::log_level::error});
   cluster.start();
-  shards::cache_node caches(
+  lifering::cache_node caches(
       cluster, {.memory = argument(3) << 20,
                 .node = {.name = "cache", .replicas = static_cast<unsigned>(argument(4))}});
-  shards::cache cache(caches, "bench", [](const std::string&) { return std::string(100, 'x'); });
+  lifering::cache cache(caches, "bench", [](const std::string&) { return std::string(100, 'x'); });
   std::cout << 0 << std::endl;
 
   std::vector<std::string> keys;

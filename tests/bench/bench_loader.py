@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""shards::cache beside groupcache, and then lifering-cache beside memcached, in about two minutes.
+"""lifering::cache beside groupcache, and then lifering-cache beside memcached, in about two minutes.
 
     tests/bench/bench_loader.py [BUILD TREE [local|remote|restart|memcached]...]
 

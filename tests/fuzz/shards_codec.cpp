@@ -26,7 +26,8 @@ void run(bytes_view input) {
     deliver(std::exchange(dialer.output(), {}), acceptor);
     deliver(std::exchange(acceptor.output(), {}), dialer);
   }
-  LIFERING_CHECK(acceptor.peer() == 1);
+  acceptor.confirm(fingerprint_of(first.secret));
+  LIFERING_CHECK(acceptor.is_believed());
   std::string frame;
   append_number(frame, input.size());
   deliver(frame.append(as_text(input)), acceptor);

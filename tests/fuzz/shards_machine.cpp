@@ -30,8 +30,12 @@ struct checked_effects final : effects {
 void run(bytes_view input) {
   using namespace std::chrono_literals;
   const shards::options settings{.replicas = 2, .shard_bits = 2, .partition_timeout = 3s};
-  const view all{
-      1, 0, 9, {{1, "a", "", "a", 1000}, {2, "b", "", "b", 1000}, {3, "c", "", "c", 1000}}};
+  view all{1, 0, 9, {{1, "a", "", "a", 1000}, {2, "b", "", "b", 1000}, {3, "c", "", "c", 1000}}};
+  for (participant& each : all.members) {
+    each.votes = true;
+    each.replicas = 2;
+    each.lease_ms = 1000;
+  }
   lifering_test::register_store entries;
   shards::status counters;
   checked_effects out;
@@ -66,7 +70,10 @@ void run(bytes_view input) {
         members.disconnected(peer);
         break;
       case 3:
-        members.discover(number < 2 ? std::set<std::string>{"b", "c"} : std::set<std::string>{});
+        node.observe(
+            {.addresses = number < 2 ? std::set<std::string>{"b", "c"} : std::set<std::string>{},
+             .own_address = "a",
+             .weight = 1000});
         if (number % 2 == 0) members.refused("b", now);
         break;
       case 4:

@@ -10,6 +10,10 @@
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 
+#if defined(LIFERING_SHARDS)
+#include <lifering/cache.hpp>
+#endif
+
 #if defined(ASIO_VERSION)
 #error "These headers of lifering must not include standalone Asio."
 #endif
@@ -23,5 +27,10 @@ int main() {
   http::request<http::empty_body> request(http::verb::get, "/", 11);
   boost::asio::post(context, [&] { request.set("Owner", member.owner("key").value().name); });
   context.run();
+#if defined(LIFERING_SHARDS)
+  lifering::cache_node caches(member);
+  lifering::cache echo(caches, "echo", [](const std::string& key) { return key; });
+  if (echo.get("key", std::chrono::minutes{1}).value != "key") return 1;
+#endif
   return request["Owner"] == "a" ? 0 : 1;
 }

@@ -1,4 +1,4 @@
-# lifering::shards: its machine in a simulator, nodes on loopback, and lifering-cache with real clients.
+# lifering::shards: its machine in a simulator, and nodes on loopback.
 
 if(NOT LIFERING_SHARDS)
   return()
@@ -7,29 +7,9 @@ endif()
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(shards_machine
     SOURCES framing_test.cpp memory_store_test.cpp simulation_test.cpp simulator.cpp
-    LAYERS base ring swim wire shards_machine)
+      ../cache/flights_test.cpp # It shares the simulator, which is compiled only once.
+    LAYERS base ring swim wire shards_machine cache_machine)
 endif()
 
-lifering_test(shards SOURCES cache_test.cpp loader_test.cpp node_test.cpp transport_test.cpp
+lifering_test(shards SOURCES node_test.cpp transport_test.cpp
   LINKS lifering::shards LABELS long WAITS)
-
-# Debian's python3-pymemcache is installed for /usr/bin/python3.
-find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
-if(LIFERING_PYTHON AND TARGET lifering-cache)
-  set(cases binary_protocol bootstrap_expect greedy_client protocol rolling_restart statistics
-    values_are_never_commands web_requests)
-  if(NOT LIFERING_SANITIZE)
-    list(APPEND cases descriptors failures fragmentation memcaslap memccapable memory meta_commands pinned_pages
-      pymemcache slow_clients translated_addresses waiting_for_memory)
-  endif()
-  if(LIFERING_CONTROL)
-    list(APPEND cases drain metrics pins)
-  endif()
-  foreach(case IN LISTS cases)
-    lifering_add_test(cache.${case}
-      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache> ${case}
-      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
-  endforeach()
-else()
-  message(STATUS "The tests of lifering-cache are left out: they need LIFERING_BUILD_PROGRAMS and python3")
-endif()

@@ -19,12 +19,14 @@ std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryptio
 
 struct two_ends {
   two_ends(std::shared_ptr<keyring> dialing, std::shared_ptr<keyring> accepting, options other = {})
-      : first{"shop", {}, std::move(dialing), 1}, second{"shop", other, std::move(accepting), 2} {
+      : first{"shop", {}, std::move(dialing), 1, 11}, second{"shop", other, std::move(accepting),
+                                                             2,      22,    true} {
     for (int round = 0; round < 2; ++round) {
       transcript += dialer.output();
       deliver(std::exchange(dialer.output(), {}), acceptor);
       deliver(std::exchange(acceptor.output(), {}), dialer);
     }
+    acceptor.confirm(fingerprint_of(first.secret));
   }
 
   static std::vector<message> deliver(std::string bytes, framing& to) {
@@ -74,8 +76,31 @@ TEST_CASE("a connection needs matching keys and settings") {
   CHECK(two_ends(nullptr, keyring_of('a')).acceptor.fault() == "it doesn't encrypt, as we require");
   CHECK(two_ends(keyring_of('a'), nullptr).dialer.peer() == 0);
   CHECK(two_ends(keyring_of('a'), keyring_of('b')).acceptor.peer() == 0);
-  CHECK_THAT(two_ends(nullptr, nullptr, {.replicas = 2}).dialer.fault(),
-             Catch::Matchers::ContainsSubstring("replicas 2, lease 1000 ms, but we run"));
+  CHECK(
+      two_ends(nullptr, nullptr, {.replicas = 2, .lease = std::chrono::seconds{3}}).dialer.peer() ==
+      2);
+  const two_ends other_bits(nullptr, nullptr, {.shard_bits = 12});
+  CHECK(other_bits.dialer.fault() ==
+        "its shard_bits is 12, and ours is 10; give all nodes the same");
+  CHECK(other_bits.dialer.met_incompatible_group());
+  CHECK(!other_bits.acceptor.met_incompatible_group());
+}
+
+TEST_CASE("an accepted connection is read only if it proves the secret of its session") {
+  two_ends genuine(nullptr, nullptr);
+  // All that a stranger can learn by dialing the session is its id and its fingerprint.
+  const credentials stolen{"shop", {}, nullptr, 1, GENERATE(fingerprint_of(11), std::uint64_t{11})};
+  framing dialer(stolen, true);
+  framing acceptor(genuine.second, false);
+  two_ends::deliver(std::exchange(dialer.output(), {}), acceptor);
+  two_ends::deliver(std::exchange(acceptor.output(), {}), dialer);
+  two_ends::deliver(std::exchange(dialer.output(), {}), acceptor);
+  REQUIRE(acceptor.peer() == 1);
+  CHECK(dialer.fingerprint() == fingerprint_of(22));
+  dialer.send({0, ping{}});
+  CHECK(two_ends::deliver(dialer.output(), acceptor).empty());
+  acceptor.confirm(fingerprint_of(11));
+  CHECK(two_ends::deliver(dialer.output(), acceptor).size() == (stolen.secret == 11 ? 1 : 0));
 }
 
 TEST_CASE("a connection doesn't outlive its key") {
@@ -90,10 +115,94 @@ TEST_CASE("a connection doesn't outlive its key") {
   CHECK(!ends.acceptor.key_is_current());
 }
 
-TEST_CASE("the encoding is stable") {
+std::string from_hex(std::string_view digits) {
   std::string bytes;
-  encode({300, request{1, operation::write, 2, 3, 4, "k", "vv", true}}, bytes);
-  CHECK(bytes == "\xac\x02\x07\x01\x01\x02\x03\x04\x01k\x02vv\x01");
+  for (std::size_t i = 0; i < digits.size(); i += 2)
+    bytes += static_cast<char>(std::stoi(std::string(digits.substr(i, 2)), nullptr, 16));
+  return bytes;
+}
+
+std::string framed(std::string_view body) {
+  std::string bytes;
+  append_number(bytes, body.size());
+  return bytes.append(body);
+}
+
+/// One message of each kind, in which no field has its default.
+std::vector<message> every_message() {
+  participant member{7, "a", "zone", "10.0.0.1:8946", 1000, 2, true};
+  member.claims.pins = {{"tenant", 3}};
+  member.votes = true;
+  member.replicas = 2;
+  member.lease_ms = 1500;
+  member.fingerprint = 99;
+  member.later_fields = "later";
+  const assignment held{5, 6, {7, 8}};
+  return {{0, report{{7, 1, 4, {member}},
+                     {{9, 3, removal_state::ended, 1000}},
+                     {held},
+                     true, true, true, true, true, true}},
+          {0, ping{1, true}},
+          {0, pong{1, 2}},
+          {0, ack{300}},
+          {1, held},
+          {2, begin_copy{held}},
+          {3, update{5, 6, true, {"\1k\1\1v"}, 1, true}},
+          {4, request{1, operation::fill, 2, 3, 4, "k", "vv", true}},
+          {5, response{1, outcome::moved, "body"}},
+          {0, relayed{7, 8, "bytes"}}};
+}
+
+// What a dialer of version 4 sent. Recorded frames are never changed; a new version adds its own.
+constexpr std::string_view recorded_greeting =
+    "6c69666572696e672d736861726473"
+    "0404"
+    "000102030405060708090a0b0c0d0e0f";
+constexpr std::string_view recorded_hello =
+    "0700000000000000"
+    "0b00000000000000"
+    "0100000000000000"
+    "0a00000000000000"
+    "0b00000000000000"
+    "73686f702f736861726473";
+constexpr std::string_view recorded_messages =
+"000007010401070161047a6f6e650d31302e302e302e313a38393436e8070201010674656e616e740300000001"
+"02dc0b63056c6174657201090301e80701050602070801010101010100000101010000020102000003ac020001"
+"040506020708000205050602070800030605060105016b01017601010004070103020304016b02767601000508"
+"010104626f6479000009070805627974657300";
+
+TEST_CASE("recorded frames keep their meaning, also with the fields of a later version") {
+  std::string greeting = from_hex(recorded_greeting);
+  std::string hello = from_hex(recorded_hello);
+  std::string messages = from_hex(recorded_messages);
+  std::string ours;
+  for (const message& each : every_message())
+    encode(each, ours);
+  CHECK(ours == messages);
+  const credentials own{"shop", {}, nullptr, 2};
+  framing acceptor(own, false);
+
+  SECTION("as they were sent") {}
+  SECTION("from a later version that we can read") {
+    greeting[15] = 5;
+    hello += "more";
+    messages.replace(messages.size() - 1, 1, "\4more");
+  }
+  SECTION("from one that we can't") {
+    greeting[15] = greeting[16] = 6;
+    two_ends::deliver(framed(greeting), acceptor);
+    CHECK_THAT(acceptor.fault(), Catch::Matchers::StartsWith("it speaks version 6 of"));
+    CHECK(acceptor.met_incompatible_group());
+    CHECK(!acceptor.output().empty());  // It learns our version too.
+    return;
+  }
+  two_ends::deliver(framed(greeting) + framed(hello), acceptor);
+  CHECK(acceptor.peer() == 7);
+  acceptor.confirm(0xdaff4b8ff487795fU);
+  std::string again;
+  for (const message& each : two_ends::deliver(framed(messages), acceptor))
+    encode(each, again);
+  CHECK(again == ours);
 }
 
 TEST_CASE("a batch tells erased entries from empty ones, and yields no entry that is cut short") {

@@ -3,8 +3,11 @@
 
 #include <algorithm>
 #include <asio/ip/tcp.hpp>
+#include <asio/read.hpp>
 #include <asio/use_future.hpp>
+#include <asio/write.hpp>
 #include <atomic>
+#include <lifering/asio.hpp>
 #include <lifering/keyring.hpp>
 #include <lifering/routing.hpp>
 #include <map>
@@ -98,11 +101,11 @@ TEST_CASE("a backup takes over from a member that stops, even the largest entry"
   while (b.node.owner(key) != "b")
     key += 'k';
   const std::string value(is_sanitized ? 1 << 20 : shards::value_size_max, 'v');
-  a.node.async_write(key, value, asio::use_future).get().or_throw();
+  shards::async_write(a.node, key, value, asio::use_future).get().or_throw();
 
   b.member.stop();
   REQUIRE(eventually([&] { return a.node.owner(key) == "a"; }));
-  CHECK((a.node.async_read(key, "", asio::use_future).get().or_throw() == value));
+  CHECK((shards::async_read(a.node, key, "", asio::use_future).get().or_throw() == value));
   CHECK(b.node.read(key, "").error == errc::stopped);
   CHECK(a.node.clear());
   CHECK(a.entries.used().entries == 0);
@@ -141,15 +144,18 @@ TEST_CASE("the service's named ring names the nodes' owners, and a pin on it mov
   REQUIRE(eventually([&] { return a.node.stats().shards_owned == 1 && ring_and_nodes_agree(); }));
 }
 
-TEST_CASE("when two groups meet, a single node drops its entries") {
+TEST_CASE("when two groups meet, a single node drops its entries and erases what it has changed") {
   service alone("alone", nullptr);
   service a("a", nullptr);
   service b("b", &a);
   alone.node.write("key", "smaller").or_throw();
   a.node.write("key", "larger").or_throw();
+  a.node.write("other", "larger").or_throw();
   alone.member.join({lifering::monitor(a.member).local_address().to_string()}, patience).or_throw();
   REQUIRE(eventually([&] { return alone.node.stats().resets == 1; }));
-  CHECK(alone.node.read("key", "").or_throw() == "larger");
+  REQUIRE(alone.node.wait_balanced(patience));
+  CHECK(a.node.read("key", "").or_throw().empty());
+  CHECK(alone.node.read("other", "").or_throw() == "larger");
 }
 
 TEST_CASE("no group is founded while a seed is there but slow") {
@@ -185,6 +191,63 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
   register_store entries;
   const shards::node node(member, entries);
   CHECK(member.self().services["shards"] == host + ":12400");
+}
+
+const std::string greeting = "lifering-shards\4\4" + std::string(16, 'n');
+
+std::string number(std::uint64_t value) {
+  std::string bytes;
+  for (int shift = 0; shift < 64; shift += 8)
+    bytes += static_cast<char>(value >> shift);
+  return bytes;
+}
+
+std::string framed(const std::string& body) {
+  return number(body.size()) + body;
+}
+
+/// A program that is no member, and speaks the nodes' protocol.
+struct stranger {
+  /// Dials the node, and reads its hello, which begins with its session id and its fingerprint.
+  explicit stranger(const service& at) {
+    const auto address = lifering::endpoint::parse(at.member.self().services["shards"]).value();
+    socket.connect({asio::ip::address_v4::loopback(), address.port});
+    asio::write(socket, asio::buffer(framed(greeting)));
+    take_frame();
+    hello = take_frame();
+  }
+
+  std::string take_frame() {
+    std::string bytes(8, '\0');
+    asio::read(socket, asio::buffer(bytes));
+    bytes.resize(static_cast<std::uint8_t>(bytes[0]));  // The frames of a handshake are short.
+    asio::read(socket, asio::buffer(bytes));
+    return bytes;
+  }
+
+  asio::io_context io;
+  asio::ip::tcp::socket socket{io};
+  std::string hello;
+};
+
+TEST_CASE("a stranger with a member's session id is neither believed nor buffered") {
+  service a("a", nullptr);
+  service b("b", &a);
+  stranger impostor(a);
+  asio::write(impostor.socket, asio::buffer(framed(stranger(b).hello)));
+
+  // A node that read this would close the connection for the malformed frame, or take all 16 MiB.
+  const std::string junk =
+      framed("\xff") + number(shards::value_size_max) + std::string(shards::value_size_max, 'x');
+  impostor.socket.non_blocking(true);
+  std::size_t taken = 0;
+  for (int turn = 0; turn < 200; ++turn) {
+    std::error_code error;
+    taken += impostor.socket.write_some(asio::buffer(junk) + taken, error);
+    REQUIRE((!error || error == asio::error::would_block));
+    a.node.write(std::to_string(turn), "value").or_throw();  // So the node's thread has had a turn.
+  }
+  CHECK(taken < shards::value_size_max / 2);
 }
 
 /// Connects from a loopback address, sends the request, and returns whether any byte comes back.
@@ -224,11 +287,9 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
   };
   // Gossip answers a frame that it can't decrypt by saying that it lacks the key.
   const std::string frame = "lr\1\1\1\1" + std::string(4, '\0') + "c";
-  const std::string greeting =
-      '\x21' + std::string(7, '\0') + "lifering shards 3" + std::string(16, 'n');
   const auto shards_at = lifering::endpoint::parse(member.self().services["shards"]).value();
   CHECK(answered_by(member.self().address.port, frame) == allowed);
-  CHECK(answered_by(shards_at.port, greeting) == allowed);
+  CHECK(answered_by(shards_at.port, framed(greeting)) == allowed);
 }
 
 TEST_CASE("a node reports what is wrong with options and requests") {
@@ -240,7 +301,7 @@ TEST_CASE("a node reports what is wrong with options and requests") {
                     Catch::Matchers::ContainsSubstring("can't listen for other nodes on 127."));
   const auto thrown_for = [&](std::string key, std::string request) -> std::error_code {
     CHECK_THROWS_AS(a.node.read(key, request), std::system_error);
-    CHECK_THROWS_AS(a.node.async_read(key, request, asio::use_future), std::system_error);
+    CHECK_THROWS_AS(shards::async_read(a.node, key, request, asio::use_future), std::system_error);
     try {
       static_cast<void>(a.node.write(key, request));
     } catch (const std::system_error& error) {
@@ -254,6 +315,7 @@ TEST_CASE("a node reports what is wrong with options and requests") {
   const auto failed = a.node.write("key", "throw");
   CHECK(failed.error == std::errc::io_error);
   CHECK(failed.message == "the store threw an exception");
+  CHECK(a.node.read("key", "", std::chrono::milliseconds{0}));  // It needs no peer.
   CHECK(a.node.leave(patience));
   CHECK(a.node.write("key", "").error == errc::stopped);
   CHECK(a.node.wait_balanced(patience).error == errc::stopped);
@@ -262,7 +324,7 @@ TEST_CASE("a node reports what is wrong with options and requests") {
 TEST_CASE("every value type of shards can be printed") {
   std::ostringstream text;
   text << shards::options{.replicas = 2} << '\n'
-       << shards::cache_node_options{.memory = 65536} << '\n'
+       << lifering::cache_node_options{.memory = 65536} << '\n'
        << shards::status{.serving = true, .nodes = 3, .shards_owned = 9, .shards_moving = 4} << '\n'
        << shards::memory_store::usage{2, 170} << '\n'
        << shards::memory_store::entry{"value"};

@@ -62,7 +62,7 @@ void planned_moves(std::uint64_t seed) {
   world.breaks_per_thousand = 0;
   world.verify(loss::forbidden);
   const auto failed = [](const auto& call) {
-    return call.result != outcome::done && (call.writes || call.had_group);
+    return call.result != outcome::done && (call.writes || call.had_joined);
   };
   if (seed % 2 == 0 && std::ranges::any_of(world.calls, failed)) {
     throw std::logic_error("a request failed without a fault");
@@ -123,7 +123,7 @@ void chaos_then_calm(shard_simulator& world) {
   world.breaks_per_thousand = 0;
   world.run_for(1s);
   world.workload = false;
-  world.hosts[0].node->members().allow_founding();  // In case that the whole group has died.
+  world.hosts[0].node->note_use();  // In case that the whole group has died.
   world.run_until_balanced();
 }
 
@@ -142,8 +142,9 @@ void split_brains(std::uint64_t seed) {
   shard_simulator world(seed, settings, 5);
   world.allow_two_owners = true;
   world.indirect_probes = seed % 5 < 3;
+  world.hosts[5].has_seeds = false;
   world.start(5);
-  world.hosts[5].node->members().allow_founding();
+  world.hosts[5].node->note_use();
   chaos_then_calm(world);
   world.allow_two_owners = false;
   world.workload = true;
@@ -192,10 +193,11 @@ void scale_out(std::uint64_t seed) {
   world.allow_two_owners = true;
   for (std::size_t i = 0; i < host_count; ++i) {
     if (i < old) world.hosts[i].frozen = true;
+    world.hosts[i].has_seeds = false;
     if (i >= old) world.start(i);
   }
   world.run_for(500ms);
-  world.hosts[old].node->members().allow_founding();
+  world.hosts[old].node->note_use();
   pause_up_to(world, 3000);
   for (std::size_t i = 0; i < old; ++i) {
     world.hosts[i].frozen = false;
@@ -317,6 +319,218 @@ void frozen_majority(std::uint64_t seed) {
   world.run_for(150ms);
   world.heal();
   world.verify(loss::allowed);
+}
+
+/// Runs until the condition holds, which it must within that time.
+void await(shard_simulator& world, detail::duration limit, auto holds, const char* otherwise) {
+  for (const auto end = world.now + limit; !holds(); world.run_for(5ms))
+    require(world.now < end, otherwise);
+}
+
+/// Whether each shard is served by one of the first hosts.
+bool first_hosts_serve_all(shard_simulator& world, std::size_t count) {
+  std::size_t owned = 0;
+  for (std::size_t i = 0; i < count; ++i) {
+    const shards::status state = world.hosts[i].node->describe();
+    if (state.serving) owned += state.shards_owned;
+  }
+  return owned == std::size_t{1} << world.settings.shard_bits;
+}
+
+/// The host loses power: it doesn't even refuse connections.
+void vanish(shard_simulator& world, std::size_t index) {
+  world.crash(index);
+  for (std::size_t other = 0; other < host_count; ++other)
+    world.cut(index, other);
+}
+
+/// One host is restarted in every lease period, and another one vanishes for good.
+void crash_loop(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(1 + seed % 2), 5);
+  world.workload = true;
+  const detail::session_id dead = world.hosts[3].node->members().self();
+  for (int turn = 0; turn < 14; ++turn) {
+    if (turn == 4) vanish(world, 3);
+    world.crash(4);
+    pause_up_to(world, 100);
+    world.start(4);
+    world.run_for(world.settings.lease);
+  }
+  for (const detail::assignment& each : world.hosts[0].node->table())
+    require(each.owner() != dead, "the dead host's shards have not been taken over");
+  require(world.hosts[0].counters.resets == 0, "a healthy node was removed");
+  world.verify(loss::allowed);
+}
+
+/// A host reaches only one of the five others, and another one vanishes.
+void few_links(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(1 + seed % 2), host_count);
+  world.workload = true;
+  world.indirect_probes = seed % 4 < 2;
+  for (std::size_t other = 1; other < 5; ++other)
+    world.cut(5, other);
+  world.run_for(14 * world.settings.lease);
+  vanish(world, 4);
+  const auto all_served = [&] {
+    return std::ranges::all_of(world.hosts[1].node->table(),
+                               [&](const detail::assignment& each) {
+                                 return world.hosts[1].node->members().contains(each.owner());
+                               }) &&
+           world.hosts[1].node->members().settled() && world.hosts[1].node->describe().nodes < 6;
+  };
+  await(world, 12 * world.settings.lease, all_served, "the others don't serve all shards");
+  world.heal();
+  world.verify(loss::allowed);
+}
+
+/// More newcomers than there are members vanish while they warm up.
+void failed_scale_out(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(1 + seed % 2), 2);
+  fill(world);
+  world.workload = true;
+  for (std::size_t i = 2; i < host_count; ++i) {
+    world.start(i);
+    world.hosts[i].weight = 0;
+  }
+  pause_up_to(world, 2000);
+  for (std::size_t i = 2; i < host_count; ++i)
+    vanish(world, i);
+  for (int i = 0; i < 30; ++i) {
+    world.run_for(100ms);
+    require(first_hosts_serve_all(world, 2), "the members have stopped serving");
+  }
+  world.verify(loss::forbidden);
+}
+
+/// Two newcomers reach each other at once, but the members only later, or only for a moment.
+void late_links(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(1 + seed % 2), 3);
+  world.workload = true;
+  world.start(3);
+  world.start(4);
+  if (seed % 2 == 0) pause_up_to(world, 300);
+  world.partition(0b011000);
+  pause_up_to(world, 8000);
+  world.heal();
+  world.verify(seed % 2 == 0 ? loss::allowed : loss::forbidden);
+}
+
+/// Each host is restarted with other replicas and another lease, while hosts are cut off.
+void rolling_options(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(1 + seed % 2), 4);
+  world.workload = true;
+  const unsigned replicas = seed % 2 == 0 ? 2 : 1;
+  for (std::size_t i = 0; i < 4; ++i) {
+    world.hosts[i].leaving = true;
+    world.run_until_balanced();
+    world.hosts[i].settings.replicas = replicas;
+    world.hosts[i].settings.lease = seed % 4 < 2 ? 1500ms : 150ms;
+    world.start(i);
+    world.run_until_balanced();
+    world.partition(std::uint64_t{1} << world.random.below(4));
+    world.run_for(2500ms);
+    world.heal();
+    world.run_until_balanced();
+  }
+  require(world.hosts[0].node->table()[0].holders.size() == replicas, "replicas has not changed");
+  world.verify(loss::allowed);
+}
+
+/// A separately founded group changes ten keys and fills ten others, and then loses.
+void loser_erases_changes(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(1 + seed % 2), 3);
+  fill(world);
+  world.allow_two_owners = true;
+  world.partition(0b001000);
+  world.hosts[3].has_seeds = false;
+  world.start(3);
+  for (int i = 0; i < 20; ++i) {
+    const auto kind = i < 10 ? detail::operation::write : detail::operation::fill;
+    world.submit_with(3,
+                      {.kind = kind, .timeout_ms = 1000, .key = std::to_string(i), .body = "new"},
+                      [](outcome result, auto) { require(result == outcome::done, "no group"); });
+  }
+  world.run_for(1s);
+  world.heal();
+  world.run_until_balanced();
+  for (int i = 0; i < 20; ++i) {
+    const auto& read = world.submit(0, std::to_string(i));
+    await(
+        world, 1s, [&] { return read.result.has_value(); }, "a read takes too long");
+    require(read.seen.saw.value().empty() == (i < 10), "not exactly the changed keys were erased");
+  }
+}
+
+TEST_CASE("one bad node never stops the others") {
+  sweep(0, 2, {crash_loop, few_links, failed_scale_out});
+}
+
+TEST_CASE("newcomers found no group while they haven't heard from the members") {
+  sweep(0, 2, {late_links});
+}
+
+TEST_CASE("a rollout can change replicas and the lease") {
+  sweep(0, 2, {rolling_options});
+}
+
+TEST_CASE("a separately founded group that loses erases the keys that it changed, and no others") {
+  sweep(0, 2, {loser_erases_changes});
+}
+
+TEST_CASE("bad nodes and rollouts do no harm in five hundred more runs", "[long]") {
+  sweep(2, 50, {crash_loop, few_links, failed_scale_out, late_links, rolling_options});
+}
+
+TEST_CASE("a node that has just started needs only a majority") {
+  auto settings = simulated(2);
+  settings.partition_timeout = 900ms;  // Less than the clock shows when the nodes start.
+  shard_simulator world(1, settings, 3);
+  vanish(world, 2);
+  for (int i = 0; i < 8; ++i) {
+    world.run_for(100ms);
+    CHECK(world.hosts[0].node->members().has_lease());
+  }
+}
+
+TEST_CASE("with a loader the last survivor stays available, and starts afresh at the timeout") {
+  shard_simulator world(1, simulated(3), 3, detail::entry_source::loader);
+  world.take_all_when_isolated = false;
+  fill(world);
+  vanish(world, 0);
+  vanish(world, 1);
+  const detail::machine& survivor = *world.hosts[2].node;
+  world.run_for(world.settings.partition_timeout - 100ms);
+  CHECK(!survivor.describe().serving);
+  CHECK(survivor.report_condition().value().available);
+  CHECK(survivor.report_condition().value().settled);
+  world.run_for(1s);
+  CHECK(survivor.describe().shards_owned == 8);
+  CHECK(survivor.describe().serving);
+  CHECK(world.hosts[2].entries.used().entries == 0);
+}
+
+TEST_CASE("a node founds nothing beside a group that differs in a setting, and says why") {
+  shard_simulator world(1, simulated(1), 0);
+  world.start(0);
+  for (int i = 0; i < 30; ++i) {
+    world.hosts[0].node->members().founder().saw_incompatible_group("shard_bits differs");
+    const auto& write = world.submit(0, "key", "value");
+    world.run_for(500ms);
+    CHECK(write.result == outcome::unavailable);
+    CHECK(world.hosts[0].node->report_condition().value().summary == "shard_bits differs");
+  }
+  world.run_for(5 * world.settings.lease);  // That group has gone.
+  CHECK(world.hosts[0].node->describe().serving);
+}
+
+TEST_CASE("the log of changes names whole shards only for the rounds that it has forgotten") {
+  detail::change_log log(4);
+  for (int i = 0; i < 100'000; ++i)
+    log.add(1, i == 0 ? 2 : 3, std::to_string(i));
+  log.add(2, 3, "late");
+  CHECK(log.after(0) == detail::key_log{{2, ""}, {3, ""}});
+  CHECK(log.after(1) == detail::key_log{{3, "late"}});
+  CHECK(log.after(2).empty());
 }
 
 TEST_CASE("histories stay linearizable under random moves and faults") {
@@ -454,7 +668,7 @@ TEST_CASE("a group that has died doesn't win against its empty successor") {
     world.start(i);
   }
   world.run_for(500ms);
-  world.hosts[0].node->members().allow_founding();
+  world.hosts[0].node->note_use();
   world.run_until_balanced();
   world.heal();
   world.run_for(3s);
@@ -488,7 +702,7 @@ TEST_CASE("a firewalled node keeps no healthy one from starting") {
   world.hosts[3].firewalled = true;
   world.start(3);
   world.run_for(500ms);
-  world.hosts[3].node->members().allow_founding();
+  world.hosts[3].node->note_use();
   auto patience = 2s;
   SECTION("in a running group") {
     world.crash(1);
@@ -500,7 +714,7 @@ TEST_CASE("a firewalled node keeps no healthy one from starting") {
     for (std::size_t i = 0; i < 3; ++i)
       world.start(i);
     world.run_for(1s);
-    world.hosts[0].node->members().allow_founding();
+    world.hosts[0].node->note_use();
     patience = 11s;
   }
   world.run_for(patience);

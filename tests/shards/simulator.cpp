@@ -38,6 +38,7 @@ void shard_simulator::host::send(detail::session_id to, const detail::message& w
 }
 
 void shard_simulator::host::complete(detail::call_id id, detail::outcome result, std::string body) {
+  if (const auto handler = handlers.extract(id)) return handler.mapped()(result, std::move(body));
   call& done = world->calls.at(id);
   ensure(!done.result, "a request was completed twice");
   done.result = result;
@@ -50,14 +51,19 @@ void shard_simulator::host::complete(detail::call_id id, detail::outcome result,
   }
 }
 
-shard_simulator::shard_simulator(std::uint64_t seed, shards::options given, std::size_t running)
-    : settings(std::move(given)), random(seed) {
+shard_simulator::shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
+                                 detail::entry_source kind,
+                                 const std::function<void(host&)>& prepare)
+    : settings(std::move(given)), source(kind), random(seed) {
   for (std::size_t i = 0; i < host_count; ++i) {
     hosts[i].world = this;
     hosts[i].index = i;
+    hosts[i].settings = settings;
+    if (prepare) prepare(hosts[i]);
     if (i < running) start(i);
   }
-  hosts[0].node->members().allow_founding();
+  if (running == 0) return;
+  hosts[0].node->note_use();
   run_until_balanced();
 }
 
@@ -65,25 +71,26 @@ void shard_simulator::start(std::size_t index) {
   host& at = hosts[index];
   at.leaving = at.frozen = false;
   at.weight = 1000;
-  at.discovered.clear();
-  new_session(at);
+  at.gossip = {.own_address = std::to_string(index)};
+  at.started = now;
+  for (shards::shard_id id = 0; id >> settings.shard_bits == 0; ++id)
+    at.store->clear(id);
+  new_session(at, {});
 }
 
-void shard_simulator::new_session(host& at) {
-  for (shards::shard_id id = 0; id >> settings.shard_bits == 0; ++id)
-    at.entries.clear(id);
+void shard_simulator::new_session(host& at, detail::inheritance before) {
   const std::string name = std::to_string(at.index);
-  detail::key_log undone = at.node ? at.node->take_undone_writes() : detail::key_log();
-  detail::context shared{settings, at.entries, at, at.counters, now, small_group_max};
-  at.node.emplace(shared,
-                  detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
-                  std::move(undone));
-  at.node->members().discover(at.discovered);
+  at.has_joined = false;
+  at.node.emplace(
+      detail::context{at.settings, *at.store, at, at.counters, now, small_group_max, source},
+      detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
+      std::move(before));
 }
 
 void shard_simulator::crash(std::size_t index) {
   hosts[index].node.reset();
   hosts[index].pending_writes.clear();
+  hosts[index].handlers.clear();
   for (connection& link : connections_) {
     if (link.from == index) link.in_flight.resize(random.below(link.in_flight.size() + 1));
   }
@@ -110,9 +117,8 @@ const shard_simulator::call& shard_simulator::submit(std::size_t index, std::str
                                                      std::optional<std::string> value) {
   host& at = hosts[index];
   const detail::call_id id = calls.size();
-  const bool has_group = at.node->members().current().origin != 0;
   if (value) ++at.pending_writes[key];
-  calls.push_back({key, value.has_value(), has_group, {.began = ++events_, .wrote = value}});
+  calls.push_back({key, value.has_value(), at.has_joined, {.began = ++events_, .wrote = value}});
   const auto shard = detail::shard_of(key, settings);
   at.node->set_time(now);
   if (auto answer = value ? std::nullopt : at.node->try_read(shard, key, {})) {
@@ -124,6 +130,16 @@ const shard_simulator::call& shard_simulator::submit(std::size_t index, std::str
     at.has_input = true;
   }
   return calls.back();
+}
+
+void shard_simulator::submit_with(std::size_t index, detail::request asked, response_handler done) {
+  host& at = hosts[index];
+  asked.id = next_unrecorded_id_++;
+  asked.shard = detail::shard_of(asked.key, settings);
+  at.handlers.emplace(asked.id, std::move(done));
+  at.node->set_time(now);
+  at.node->submit(std::move(asked));
+  at.has_input = true;
 }
 
 void shard_simulator::submit_random() {
@@ -197,13 +213,30 @@ void shard_simulator::gossip(host& from, host& to) {
   const auto leads_there = [&](const host& third) {
     return neighbour(third) && reaches(third, to);
   };
-  if (!take_all_when_isolated && std::ranges::none_of(hosts, neighbour)) return;
+  from.gossip.isolated = !take_all_when_isolated && !from.gossip.addresses.empty() &&
+                         std::ranges::none_of(hosts, neighbour);
+  if (from.gossip.isolated) return;
   const bool present =
       neighbour(to) || (indirect_probes && std::ranges::any_of(hosts, leads_there));
   const std::string address = std::to_string(to.index);
-  if (present == from.discovered.contains(address)) return;
-  if (from.discovered.erase(address) == 0) from.discovered.insert(address);
-  from.node->members().discover(from.discovered);
+  if (present) {
+    from.gossip.addresses.insert(address);
+  } else {
+    from.gossip.addresses.erase(address);
+  }
+}
+
+void shard_simulator::tell_gossip(host& at) {
+  const auto has_answered_or_refused = [&](const host& seed) {
+    const bool is_cut = at.cut_towards[seed.index] || seed.cut_towards[at.index];
+    return &seed == &at || at.gossip.addresses.contains(std::to_string(seed.index)) ||
+           (!seed.node && !is_cut);
+  };
+  at.gossip.may_found = at.gossip.may_found || !at.has_seeds || now >= at.started + seed_timeout ||
+                        std::ranges::all_of(hosts, has_answered_or_refused);
+  at.gossip.weight = at.weight;
+  if (at.leaving) at.node->leave();
+  at.node->observe(at.gossip);
 }
 
 void shard_simulator::dial(host& from, host& to) {
@@ -224,9 +257,7 @@ void shard_simulator::dial(host& from, host& to) {
 
 void shard_simulator::run_node(host& at) {
   if (at.node->members().must_rejoin()) {
-    at.node->end();
-    ++at.counters.resets;
-    new_session(at);
+    new_session(at, at.node->end());
     return;
   }
   for (host& other : hosts) {
@@ -234,11 +265,13 @@ void shard_simulator::run_node(host& at) {
     gossip(at, other);
     dial(at, other);
   }
+  if (work) work(at);
   if (needs_leases) at.node->members().need_lease();
-  at.node->members().update_self(std::to_string(at.index), at.weight, at.leaving);
+  tell_gossip(at);
   if (!std::exchange(at.has_input, false) && now < at.node->next_deadline()) return;
   at.node->advance();
-  if (at.leaving && at.node->can_end()) {
+  at.has_joined = at.has_joined || at.node->members().has_lease();
+  if (at.node->has_left()) {
     at.node->end();
     at.node.reset();
   }

@@ -2,11 +2,13 @@
 //
 // Connections delay messages, and lose a suffix when they break. Pings and pongs travel apart from
 // the other messages, as they do in shell/network. Gossip is modelled by its result: each host
-// learns of each other's presence after a random delay.
+// learns of each other's presence after a random delay. It allows a host to found a group once it
+// has learned of all its seeds that run, or has waited `seed_timeout`.
 #pragma once
 
 #include <array>
 #include <deque>
+#include <functional>
 #include <list>
 #include <map>
 #include <optional>
@@ -28,6 +30,10 @@ class shard_simulator {
   static constexpr std::size_t host_count = 6;
   static constexpr std::size_t bytes_max = 2 << 20;  ///< Of each host's store.
 
+  static constexpr detail::duration seed_timeout = std::chrono::seconds{10};
+
+  using response_handler = std::function<void(detail::outcome, std::string)>;
+
   struct host final : detail::effects {
     void send(detail::session_id to, const detail::message& what) override;
     void complete(detail::call_id id, detail::outcome result, std::string body) override;
@@ -35,6 +41,8 @@ class shard_simulator {
     shard_simulator* world = nullptr;
     std::size_t index = 0;
     register_store entries{bytes_max};
+    shards::store* store = &entries;  ///< What the next session uses.
+    shards::options settings;         ///< Likewise, so they may change only while it is down.
     shards::status counters;
     std::optional<detail::machine> node;
     std::size_t pings_sent = 0;
@@ -42,16 +50,20 @@ class shard_simulator {
     bool leaving = false;
     bool frozen = false;
     bool has_input = false;
+    bool has_joined = false;  ///< Its session has had a lease.
     bool firewalled = false;  ///< No connection to it works, but it connects and gossips.
     std::array<bool, host_count> cut_towards{};
-    std::set<std::string> discovered;
-    std::map<std::string, int> pending_writes;  ///< By key.
+    detail::gossip_view gossip;
+    bool has_seeds = true;  ///< All other hosts.
+    detail::instant started{};
+    std::map<detail::call_id, response_handler> handlers;  ///< For submit_with().
+    std::map<std::string, int> pending_writes;             ///< By key.
   };
 
   struct call {
     std::string key;
     bool writes;
-    bool had_group;  ///< The node through which it was made had one at the time.
+    bool had_joined;  ///< The node through which it was made had had a lease by then.
     recorded_operation seen;
     std::optional<detail::outcome> result{};
   };
@@ -60,8 +72,11 @@ class shard_simulator {
   /// borrow leases.
   static inline std::size_t small_group_max = host_count;
 
-  /// Starts that many hosts, and runs until they are balanced.
-  shard_simulator(std::uint64_t seed, shards::options given, std::size_t running);
+  /// Starts that many hosts, and runs until they are balanced. `prepare` is called for each host
+  /// before that.
+  shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
+                  detail::entry_source kind = detail::entry_source::clients,
+                  const std::function<void(host&)>& prepare = {});
 
   void start(std::size_t index);
   void crash(std::size_t index);
@@ -73,6 +88,8 @@ class shard_simulator {
   void heal();
   /// A read, or with a value an exchange.
   const call& submit(std::size_t index, std::string key, std::optional<std::string> value = {});
+  /// Any request, which is not recorded. The handler must not call the machine.
+  void submit_with(std::size_t index, detail::request asked, response_handler done);
   std::size_t owner_of(std::string_view key);
 
   // These throw std::logic_error if an invariant is broken.
@@ -84,6 +101,7 @@ class shard_simulator {
   void verify(loss rule);
 
   const shards::options settings;
+  const detail::entry_source source;
   lifering::base::rng random;
   std::array<host, host_count> hosts;
   std::deque<call> calls;
@@ -91,6 +109,7 @@ class shard_simulator {
   bool workload = false;         ///< Random requests through random hosts.
   detail::instant idle_until{};  ///< The workload pauses until then.
   bool needs_leases = false;     ///< Every node acts as if requests needed its lease all the time.
+  std::function<void(host&)> work;  ///< Called in each step for each host that runs.
   bool gossip_works = true;
   bool cuts_reject = false;  ///< A connection across a cut is refused, as by some firewalls.
   /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
@@ -116,7 +135,8 @@ class shard_simulator {
   };
 
   void step();
-  void new_session(host& at);
+  void new_session(host& at, detail::inheritance before);
+  void tell_gossip(host& at);
   void carry(connection& link);
   void deliver(connection& link, std::deque<std::string>& messages);
   bool reaches(const host& from, const host& to) const;
@@ -131,6 +151,7 @@ class shard_simulator {
   std::list<connection> connections_;
   std::uint64_t sessions_ = 0;
   std::uint64_t events_ = 0;
+  detail::call_id next_unrecorded_id_ = detail::call_id{1} << 40;
 };
 
 }  // namespace lifering_test

@@ -1,14 +1,13 @@
 #include <iostream>
-#include <lifering/shards.hpp>
+#include <lifering/cache.hpp>
 #include <lifering/testing.hpp>
 #include <optional>
 #include <string>
 
 using namespace std::chrono_literals;
-namespace shards = lifering::shards;
 
 // Stands for your database. It is called only for keys that no instance has.
-shards::loaded query_user(const std::string& id) {
+lifering::loaded query_user(const std::string& id) {
   std::cout << "  the database is asked for " << id << '\n';
   if (id == "nobody") return {std::nullopt, 5min};  // "Not found" is cached too.
   return "the profile of " + id;
@@ -18,11 +17,11 @@ shards::loaded query_user(const std::string& id) {
 struct instance {
   explicit instance(const lifering::options& options) : cluster(options) {
     cluster.start();
-    const shards::options patient{
+    const lifering::shards::options generous{
         .name = "cache", .request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
-    caches.emplace(cluster, shards::cache_node_options{.node = patient});
+    caches.emplace(cluster, lifering::cache_node_options{.node = generous});
     users.emplace(*caches, "users", query_user,
-                  shards::cache_options{.expiry = 1h, .load_timeout = 1min});
+                  lifering::cache_options{.expiry = 1h, .load_timeout = 1min});
   }
 
   void show(const std::string& id) {
@@ -31,17 +30,16 @@ struct instance {
   }
 
   lifering::cluster cluster;
-  std::optional<shards::cache_node> caches;  // The memory and the port, for any number of caches.
-  std::optional<shards::cache> users;
+  std::optional<lifering::cache_node> caches;  // The memory and the port, for any number of caches.
+  std::optional<lifering::cache> users;
 };
 
 int main() {
   lifering::testing::network network;  // In production, give each instance an address and seeds.
   instance a(network.options("a"));
   instance b(network.options("b"));
-  if (!lifering::testing::eventually([&] { return a.caches->node().stats().nodes == 2; }, 1min))
-    return 1;
-  a.caches->node().wait_balanced(1min).or_throw();
+  if (!lifering::testing::eventually([&] { return a.caches->stats().nodes == 2; }, 1min)) return 1;
+  a.caches->wait_balanced(1min).or_throw();
 
   a.show("ada");
   b.show("ada");

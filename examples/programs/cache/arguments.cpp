@@ -55,7 +55,8 @@ std::vector<programs::flag> cache_flags(arguments& to) {
        [&to](const flag_value& given) {
          to.memory = std::size_t{given.number(1, sizeof(void*) < 8 ? 2048 : 1 << 24)} << 20;
        }},
-      {"replicas", "R", "instances that hold each entry, the same for all (default 1)",
+      {"replicas", "R",
+       "instances that hold each entry; the most that any instance asks for (default 1)",
        [&to](const flag_value& given) { to.node.replicas = given.number(1, 8); }},
       {"peer-timeout", "MS",
        "how long requests wait for a silent instance (default 500; with replicas 120)",

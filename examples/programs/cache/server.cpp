@@ -61,7 +61,7 @@ server::server(const lifering::endpoint& at, unsigned threads, const lifering::c
     throw std::system_error(error, "can't listen for clients on " + at.to_string());
   }
   const std::size_t to_lend = std::max(memory, memory_floor) / 8 / (own_threads_.size() + 1);
-  workers_.emplace_back(node.context(), to_lend);
+  workers_.emplace_back(get_context(node), to_lend);
   for (own_thread& each : own_threads_) {
     workers_.emplace_back(each.io, to_lend);
     each.thread = std::jthread([&each](const std::stop_token& stop) {
@@ -165,10 +165,11 @@ void server::schedule_flush(std::chrono::seconds delay) {
     flush_timer_.async_wait([this](std::error_code canceled) {
       if (canceled) return;
       flush_pending_ = false;
-      node_.async_clear(asio::bind_executor(flush_timer_.get_executor(),
-                                            [this](const lifering::result<>& cleared) {
-                                              if (!cleared) schedule_flush(std::chrono::seconds{1});
-                                            }));
+      async_clear(node_, asio::bind_executor(flush_timer_.get_executor(),
+                                             [this](const lifering::result<>& cleared) {
+                                               if (!cleared)
+                                                 schedule_flush(std::chrono::seconds{1});
+                                             }));
     });
   });
 }

@@ -7,6 +7,7 @@
 #include <asio/steady_timer.hpp>
 #include <atomic>
 #include <deque>
+#include <lifering/asio.hpp>
 #include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
 #include <lifering/shards.hpp>

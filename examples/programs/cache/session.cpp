@@ -176,8 +176,8 @@ void session::administer(operation& next) {
         self->complete_and_proceed(
             next, cleared ? encode(answer{}) : cluster_failure(next.asked, cleared.error));
       };
-      return server_.node().async_clear(
-          asio::bind_executor(socket_.get_executor(), std::move(done)));
+      return lifering::shards::async_clear(
+          server_.node(), asio::bind_executor(socket_.get_executor(), std::move(done)));
     }
   }
   complete(next, encode(answer{.data = text}));
@@ -225,9 +225,11 @@ void session::submit(operation& next, std::string request) {
                                                   : cluster_failure(next.asked, response.error));
       });
   if (only_reads) {
-    server_.node().async_read(next.asked.key, std::move(request), std::move(done));
+    lifering::shards::async_read(server_.node(), next.asked.key, std::move(request),
+                                 std::move(done));
   } else {
-    server_.node().async_write(next.asked.key, std::move(request), std::move(done));
+    lifering::shards::async_write(server_.node(), next.asked.key, std::move(request),
+                                  std::move(done));
   }
 }
 

@@ -15,35 +15,34 @@ group::group(context& shared, participant self)
       routes_(shared, self.id, peers_),
       roster_(shared, std::move(self), peers_, routes_) {}
 
-void group::discover(const std::set<std::string>& addresses) {
-  if (!gossip_.update(addresses, shared_.now)) return;
-  // A peer is removed only for a ping that it doesn't answer.
-  for (auto& [id, other] : peers_) {
-    if (!gossip_.lists(other.address)) other.vote.pinged.reset();
+void group::observe(const gossip_view& told, bool leaving) {
+  // An isolated member takes the fault for its own, and so waits for ever. That protects entries
+  // which exist nowhere else. With a loader it would only keep the last survivor from caching.
+  const bool gives_all_up = told.isolated && shared_.source == entry_source::loader;
+  if (gives_all_up ? gossip_.update({}, shared_.now)
+                   : gossip_.update(told.addresses, shared_.now)) {
+    // A peer is removed only for a ping that it doesn't answer.
+    for (auto& [id, other] : peers_) {
+      if (!gossip_.lists(other.address)) other.vote.pinged.reset();
+    }
   }
-}
+  founding_.observe(told);
 
-void group::update_self(const std::string& address, std::uint32_t weight, bool leaving) {
-  if (leaving) weight = 0;
-  const participant& ours = roster_.own_record();
-  if (std::tie(ours.address, ours.weight, ours.leaving) == std::tie(address, weight, leaving))
-    return;
-  participant next = ours;
-  std::tie(next.address, next.weight, next.leaving) = std::tie(address, weight, leaving);
-  change_self(std::move(next));
-}
-
-void group::update_claims(const node_claims& claims) {
-  if (roster_.own_record().claims == claims) return;
   participant next = roster_.own_record();
-  next.claims = claims;
-  change_self(std::move(next));
-}
-
-void group::change_self(participant next) {
+  next.address = told.own_address;
+  next.weight = leaving ? 0 : told.weight;
+  next.leaving = leaving;
+  next.claims = told.claims;
+  next.votes = next.votes || next.weight != 0;
+  if (next == roster_.own_record()) return;
   ++next.version;
   roster_.admit(next);
   view_changed();
+}
+
+void group::refused(const std::string& address, instant dialed) {
+  failures_.refused(address, dialed);
+  founding_.refused(address);
 }
 
 void group::connected(session_id to) {
@@ -61,10 +60,29 @@ void group::meet_other_group(session_id from, const report& theirs) {
     roster_.remove({id, current().round, removal_state::fenced});
   if (!strays.empty()) view_changed();
   must_rejoin_ = can_decide && split_brain_.yields_to(from, theirs, written_);
-  const view& other = theirs.current;
-  lost_as_minority_ = must_rejoin_ && current().origin == other.origin &&
-                      current().branch != other.branch &&
-                      current().branchings() >= other.branchings();
+  if (must_rejoin_) last_common_round_ = split_brain_.last_common_round(theirs.current);
+}
+
+// Whether a newcomer, which may be we or the sender, has to wait for its admission. Even then it
+// vouches that the earlier sessions at its address have ended, for the group may be waiting for
+// them.
+bool group::keeps_apart(session_id from, const report& theirs) {
+  if (current().origin == 0) {
+    if (theirs.current.origin == 0 || theirs.current.find(self())) return false;
+    admission_.consider(theirs.current);
+    founding_.saw_group_of(from);
+    if (roster_.remove_predecessors(theirs.current)) view_changed();
+    return true;
+  }
+  if (contains(from) || theirs.current.origin != 0 || admission_.admits(from, theirs)) return false;
+  const participant* newcomer = theirs.current.find(from);
+  for (const tombstone& each : theirs.tombstones) {
+    const participant* member = each.id != self() ? current().find(each.id) : nullptr;
+    if (member == nullptr || newcomer == nullptr || member->address != newcomer->address) continue;
+    roster_.remove({each.id, current().round, each.state});
+    view_changed();
+  }
+  return true;
 }
 
 bool group::merge(session_id from, const report& theirs) {
@@ -78,7 +96,7 @@ bool group::merge(session_id from, const report& theirs) {
   }
   if (roster_.was_removed(from)) return false;
   must_rejoin_ = theirs.removes(self());
-  if (must_rejoin_) return false;
+  if (must_rejoin_ || keeps_apart(from, theirs)) return false;
 
   split_brain_.forget(from);
   written_ = written_ || theirs.written;
@@ -145,6 +163,7 @@ bool group::advance() {
   lease_.advance();
   roster_.note_lease(lease_.until());
   split_brain_.advance();
+  admission_.advance();
   routes_.choose_relays(gossip_);
   if (const std::vector<tombstone> failed = failures_.failed(); !failed.empty()) {
     for (const tombstone& each : failed)
@@ -157,7 +176,7 @@ bool group::advance() {
     roster_.branch_off();
     view_changed();
   }
-  if (founding_.is_due()) {
+  if (founding_.advance()) {
     roster_.found();
     view_changed();
   }
@@ -166,6 +185,7 @@ bool group::advance() {
 
   const bool is_first_view = !roster_.has_quorum_sets();
   if (!roster_.settle()) return false;
+  admission_.on_settled();
   if (is_first_view) lease_.expect_loan();
   lease_.count_votes();
   return true;
@@ -218,7 +238,7 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
               .serving = has_lease(),
               .written = written_,
               .wants_reply = std::exchange(routes_.open().at(to).wants_reply, false),
-              .rested = has_rested()};
+              .rested = has_rested(), .asks_admission = admission_.asks()};
   for (const auto& [id, gone] : roster_.tombstones())
     ours.tombstones.push_back(gone);
   const auto found = peers_.find(to);
@@ -275,6 +295,8 @@ bool group::all_acknowledged() const {
 std::set<std::string> group::addresses() const {
   std::set<std::string> all;
   for (const auto& [address, since] : gossip_.all())
+    all.insert(address);
+  for (const auto& [address, until] : founding_.unheard())
     all.insert(address);
   for (const auto& [id, other] : peers_)
     all.insert(other.address);

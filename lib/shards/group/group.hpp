@@ -2,15 +2,18 @@
 // differ between members. The group turns them into failures that are final and agreed by all.
 //
 // This class exchanges the reports by which nodes learn each other's views, and connects the parts
-// that hold the rules: `routes`, `roster`, `lease`, `failure_detector`, `founding`, `split_brain`.
+// that hold the rules: `routes`, `roster`, `lease`, `failure_detector`, `founding`, `admission`
+// and `split_brain`.
 #pragma once
 
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
+#include "shards/group/admission.hpp"
 #include "shards/group/founding.hpp"
 #include "shards/group/split_brain.hpp"
 
@@ -24,19 +27,18 @@ class group {
 
   // Inputs.
 
-  /// The addresses of the other nodes that gossip takes for present.
-  void discover(const std::set<std::string>& addresses);
-  void update_self(const std::string& address, std::uint32_t weight, bool leaving);
-  void update_claims(const node_claims& claims);
-  /// Lets this node found a group if none of the discovered nodes belongs to one.
-  void allow_founding(bool allowed = true) { founding_.allow(allowed); }
+  /// A node that is leaving has no weight, whatever gossip says.
+  void observe(const gossip_view& told, bool leaving);
+  /// Takes the inputs that matter only while we have no group.
+  founding& founder() { return founding_; }
+  const founding& founder() const { return founding_; }
   /// Gets a lease with the next flush(), and renews it for a while.
   void need_lease() { lease_.need(); }
   /// We have dialed one of addresses(), and that session has answered.
   void connected(session_id to);
   void disconnected(session_id to) { routes_.disconnected(to); }
   /// The host refused a connection attempt that began at `dialed`.
-  void refused(const std::string& address, instant dialed) { failures_.refused(address, dialed); }
+  void refused(const std::string& address, instant dialed);
 
   /// Merges a report. False if its sender is not of this group, so that the rest must be ignored.
   bool merge(session_id from, const report& theirs);
@@ -77,8 +79,11 @@ class group {
   bool knows_all() const;
   /// This session was removed, or its group has lost against another. It must start anew.
   bool must_rejoin() const { return must_rejoin_; }
-  /// We had proceeded without a quorum, and have lost against a group that lacks our writes since.
-  bool lost_as_minority() const { return lost_as_minority_; }
+  /// If our group has lost: the winner lacks the changes that we made in later rounds of the view.
+  std::optional<std::uint32_t> last_common_round() const { return last_common_round_; }
+  bool was_removed(session_id id) const { return roster_.was_removed(id); }
+  /// Whether we have wanted a lease for that long, and have had none.
+  bool stuck_for(duration time) const { return failures_.stuck_for(time); }
   bool has_lease() const { return lease_.is_held(); }
   /// We have a lease, or have none only because we have been resting.
   bool can_serve() const { return lease_.can_serve(); }
@@ -94,7 +99,7 @@ class group {
   instant next_deadline() const;
 
  private:
-  void change_self(participant next);
+  bool keeps_apart(session_id from, const report& theirs);
   void meet_other_group(session_id from, const report& theirs);
   void view_changed(std::uint32_t round_min = 0);
   void announce();
@@ -109,13 +114,14 @@ class group {
   roster roster_;
   lease lease_{shared_, peers_, routes_, roster_};
   failure_detector failures_{shared_, peers_, gossip_, roster_, lease_};
-  founding founding_{shared_, gossip_, roster_};
+  founding founding_{shared_, gossip_, routes_, roster_};
+  admission admission_{routes_, roster_};
   split_brain split_brain_{shared_, peers_, routes_, roster_, lease_, failures_};
 
   std::optional<instant> announced_at_;  ///< The last change that not all peers have been told of.
   bool written_ = false;
   bool must_rejoin_ = false;
-  bool lost_as_minority_ = false;
+  std::optional<std::uint32_t> last_common_round_;
 };
 
 }  // namespace lifering::shards::detail

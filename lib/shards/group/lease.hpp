@@ -2,7 +2,8 @@
 //
 // Invariant: the lease ends before anybody can have fenced us. A pong is a vote that counts from
 // when its ping was sent, which is before the voter can have removed us. The lease lasts as long as
-// the votes of a majority do, and whoever fences us has one of those voters on its side.
+// the votes of a majority do, and whoever fences us has one of those voters on its side. Each
+// node has a length of its own for its lease, which the others read in its record.
 //
 // If every node pinged every other, the traffic would grow with the square of their number. So only
 // a small group does that. In a large one, a node that needs no lease rests, and one that needs a

@@ -29,7 +29,9 @@ void roster::remove(tombstone gone) {
   instant ended_at = shared_.now;
   if (const auto member = peers_.extract(gone.id)) {
     routes_.on_removed(gone.id, member.mapped());
-    view_.members.erase(std::ranges::find(view_.members, gone.id, &participant::id));
+    const auto position = std::ranges::find(view_.members, gone.id, &participant::id);
+    gone.lease_ms = position->lease_ms;
+    view_.members.erase(position);
     ended_at = member.mapped().evidence.refused_at.value_or(ended_at);
   }
   if (gone.state == removal_state::ended && ended_at < unchallenged_until_)
@@ -60,13 +62,20 @@ void roster::merge(const report& theirs) {
   }
   for (const tombstone& each : theirs.tombstones)
     remove(each);
+  remove_predecessors(theirs.current);
   for (const participant& each : theirs.current.members) {
-    if (each.id == self_) continue;
-    // We hold the port, so an earlier session at our address has ended.
-    if (each.address == own_record().address)
-      remove({each.id, theirs.current.round, removal_state::ended});
-    admit(each);
+    if (each.id != self_) admit(each);
   }
+}
+
+bool roster::remove_predecessors(const view& theirs) {
+  bool found = false;
+  for (const participant& each : theirs.members) {
+    if (each.id == self_ || each.address != own_record().address) continue;
+    found = found || !was_removed(each.id);
+    remove({each.id, theirs.round, removal_state::ended, each.lease_ms});
+  }
+  return found;
 }
 
 void roster::found() {
@@ -84,7 +93,6 @@ void roster::next_round(std::uint32_t round_min) {
   for (auto& [id, other] : peers_)
     other.agreement.agrees = other.agreement.is_full && other.agreement.reported == view_;
   agreed_ = peers_.empty();
-  fence_at_.reset();
 }
 
 void roster::on_reported(session_id from, const report& theirs) {
@@ -105,13 +113,21 @@ void roster::note_lease(instant until) {
       std::max(unchallenged_until_, std::min(until, shared_.now + shared_.settings.lease));
 }
 
-// Once all members have reported this view, none of them grants a lease to a removed session. If
-// they are a majority, the removed ones stop serving within one lease.
+// Once all members have reported a view, none of them grants a lease to a removed session. If they
+// are a majority, the removed ones stop serving within their leases. That stays true whatever else
+// changes in the view meanwhile, so only a further removal makes the wait begin again.
 void roster::fence() {
-  if (all_fenced() || !agreed_) return;
-  if (!has_majority([](const peer&) { return true; })) return;
-  const duration drift = shared_.settings.lease / 16;
-  if (!fence_at_) fence_at_ = shared_.now + shared_.settings.lease + drift;
+  if (all_fenced()) return fence_at_.reset();
+  if (!fence_at_) {
+    if (!agreed_ || !has_majority([](const peer&) { return true; })) return;
+    duration longest{};
+    for (const auto& [id, gone] : tombstones_) {
+      if (!gone.fenced())
+        longest = std::max<duration>(longest, std::chrono::milliseconds{gone.lease_ms});
+    }
+    const duration drift = longest / 16;
+    fence_at_ = shared_.now + longest + drift;
+  }
   if (shared_.now < *fence_at_ && removed_may_serve()) return;
   for (auto& [id, gone] : tombstones_)
     gone.state = removal_state::fenced;
@@ -138,10 +154,13 @@ bool roster::is_fenced(session_id id) const {
   return found != tombstones_.end() && found->second.fenced();
 }
 
+// While no member has had a weight, all of them vote.
 session_list roster::voters() const {
+  const bool all_vote = std::ranges::none_of(view_.members, &participant::votes);
   session_list ids;
-  for (const participant& each : view_.members)
-    ids.push_back(each.id);
+  for (const participant& each : view_.members) {
+    if (each.votes || all_vote) ids.push_back(each.id);
+  }
   return ids;
 }
 

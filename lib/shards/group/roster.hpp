@@ -5,13 +5,13 @@
 // reported it and every removed session is fenced. This is the flush of virtual synchrony (Birman
 // and Joseph 1987).
 //
-// Invariant: a fenced session has no lease. A session is fenced one lease after all members have
-// reported a view without it, since none of them votes for it from then on, and only if they are a
-// majority, since it then can't find one of its own.
+// Invariant: a fenced session has no lease. A session is fenced one of its own leases after all
+// members have reported a view without it, since none of them votes for it from then on, and only
+// if they are a majority, since it then can't find one of its own.
 //
 // Invariant: any two majorities have a session in common. They are counted by dynamic voting (Yeger
 // Lotem, Keidar and Dolev 1997): in our last settled view, and in each later view, because any of
-// those may have settled at another node. These are the *quorum sets*.
+// those may have settled at another node. The voters of these views are the *quorum sets*.
 #pragma once
 
 #include <algorithm>
@@ -37,10 +37,14 @@ class roster {
 
   /// Adds a session, or takes a newer version of a member.
   void admit(const participant& newcomer);
-  /// Removes a session, or learns more about one that has been removed.
+  /// Removes a session, or learns more about one that has been removed. A member's own record says
+  /// how long its lease is.
   void remove(tombstone gone);
   /// Takes over the origin, the members and the removals of a node of our group.
   void merge(const report& theirs);
+  /// Removes the sessions that the view lists at our own address. We hold the port, so they have
+  /// ended. Returns whether there was one that we didn't know of.
+  bool remove_predecessors(const view& theirs);
   /// Makes the present members a new group.
   void found();
   /// Starts a branch of the group, after the missing majority has been removed as fenced.
@@ -92,7 +96,7 @@ class roster {
   std::set<session_list> quorum_sets_;
   std::optional<std::uint32_t> settled_round_;
   bool agreed_ = true;
-  std::optional<instant> fence_at_;
+  std::optional<instant> fence_at_;  ///< Set once a majority has agreed on all removals.
   instant unchallenged_until_{};
   std::set<session_id> ended_during_lease_;
 };

@@ -48,6 +48,10 @@ void routes::schedule_report(session_id to) {
   if (const auto found = open_.find(to); found != open_.end()) found->second.report_due = true;
 }
 
+void routes::ask_for_report(session_id from) {
+  if (const auto found = open_.find(from); found != open_.end()) found->second = {};
+}
+
 bool routes::on_relayed(session_id via, const relayed& envelope) {
   if (!peers_.contains(via)) return false;
   if (envelope.to == self_) {

@@ -40,6 +40,8 @@ class routes {
   std::uint64_t send(session_id to, payload body);
   /// Has our report sent with the next flush, if there is a route.
   void schedule_report(session_id to);
+  /// The same, with the request that the other node answers with its own.
+  void ask_for_report(session_id from);
 
   bool reaches(session_id id) const { return open_.contains(id); }
   std::map<session_id, open_route>& open() { return open_; }

@@ -1,6 +1,7 @@
 #include "shards/group/split_brain.hpp"
 
 #include <algorithm>
+#include <optional>
 #include <tuple>
 
 namespace lifering::shards::detail {
@@ -75,6 +76,21 @@ bool split_brain::yields_to_other_part(session_id from, const report& theirs) co
                       sender);
   };
   return order(other, from) < order(ours, roster_.self());
+}
+
+// While the other group's members were in our view, a change reached those that held its shard. If
+// none of them did, they have started that shard empty.
+std::uint32_t split_brain::last_common_round(const view& theirs) const {
+  if (theirs.origin != roster_.current().origin) return 0;
+  std::optional<std::uint32_t> earliest;
+  for (const participant& each : theirs.members) {
+    const auto gone = roster_.tombstones().find(each.id);
+    if (gone == roster_.tombstones().end() && !roster_.contains(each.id)) continue;
+    const std::uint32_t round =
+        roster_.contains(each.id) ? roster_.current().round : gone->second.round;
+    earliest = std::min(earliest.value_or(round), round);
+  }
+  return earliest.value_or(0);  // If they are all strangers, any change may be news to them.
 }
 
 // Who yields depends on leases, which come and go without a change of the view.

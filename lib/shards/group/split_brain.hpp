@@ -1,5 +1,6 @@
 // Two groups that have served independently of each other are a *split brain*. When they meet, the
-// nodes of one yield: they drop their entries and join the other as new sessions.
+// nodes of one yield: they drop their entries and join the other as new sessions. There they erase
+// the keys that they have changed since the split, so that no value comes back which they replaced.
 //
 // Invariant: while two such groups keep their leases and can talk, exactly one of them yields.
 // Each rule compares the two by an order that both compute alike, and a group that fails to get a
@@ -34,6 +35,8 @@ class split_brain {
   session_list strays(session_id from, const view& theirs) const;
   /// `written` says whether our group has entries.
   bool yields_to(session_id from, const report& theirs, bool written) const;
+  /// The last round of our view in which the other group still had our changes.
+  std::uint32_t last_common_round(const view& theirs) const;
   void advance();
 
  private:

@@ -17,7 +17,7 @@ constexpr duration handshake_timeout = std::chrono::seconds{20};
 constexpr std::ptrdiff_t handshakes_max = 128;
 constexpr std::size_t connections_max = 3 * nodes_max;
 constexpr std::size_t read_size = 64 << 10;
-constexpr std::size_t handshake_read_size = 256;  // Until the peer has proved the key.
+constexpr std::size_t handshake_read_size = 256;  // Until the peer is believed.
 constexpr std::size_t idle_buffer_max = 2 << 20;
 
 }  // namespace
@@ -70,7 +70,7 @@ network::network(asio::io_context& io, const lifering::options& member, const en
 
 void network::on_accepted(const endpoint& from, std::shared_ptr<stream> accepted) {
   if (!allow_.allows(from)) return accepted->close();
-  const auto unproven = [](auto& each) { return !each->dialed && !each->frames.peer(); };
+  const auto unproven = [](auto& each) { return !each->dialed && !each->frames.is_believed(); };
   if (std::ranges::count_if(connections_, unproven) == handshakes_max) {
     close(*std::ranges::find_if(connections_, unproven));
   }
@@ -80,13 +80,16 @@ void network::on_accepted(const endpoint& from, std::shared_ptr<stream> accepted
   read(connections_.emplace_back(link));
 }
 
-void network::maintain(std::set<std::string> addresses) {
+void network::maintain(std::set<std::string> addresses,
+                       std::map<session_id, std::uint64_t> fingerprints) {
   wanted_ = std::move(addresses);
+  fingerprints_ = std::move(fingerprints);
+  confirm_waiting();
   // If our own thread is late, an answer may be waiting unread. So deadlines are judged by the time
   // of the previous call, after which we have polled the streams again.
   const instant polled = std::exchange(maintained_at_, clock_now());
   for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
-    const bool overdue = link->frames.peer() == 0 && polled > link->deadline;
+    const bool overdue = !link->frames.is_believed() && polled > link->deadline;
     const bool unwanted = link->dialed && !wanted_.contains(link->address);
     if (overdue && link->dialed && !unwanted) {
       events_.on_fault("the node at " + link->address +
@@ -121,7 +124,7 @@ void network::dial_missing() {
 
 void network::read(const connection_ptr& link) {
   if (link->filled == 0 && link->input.size() > idle_buffer_max) link->input = std::vector<char>();
-  const std::size_t room = link->frames.peer() == 0 ? handshake_read_size : read_size;
+  const std::size_t room = link->frames.is_believed() ? read_size : handshake_read_size;
   link->input.resize(std::max(link->input.size(), link->filled + room));
   link->bytes->read_some(std::span(link->input).subspan(link->filled),
                          [this, link](std::error_code error, std::size_t size) {
@@ -133,30 +136,56 @@ void network::read(const connection_ptr& link) {
 void network::on_read(const connection_ptr& link, std::size_t size) {
   const bool in_handshake = link->frames.peer() == 0;
   link->filled += size;
+  consume(link);
+  if (link->closed) return;
+
+  const session_id peer = link->frames.peer();
+  const bool has_shaken_hands = in_handshake && peer != 0;
+  if (has_shaken_hands && !link->dialed) {
+    dial_missing();  // A node that has just started needs our answers.
+    return confirm(link);
+  }
+  if (has_shaken_hands) {
+    if (!outgoing_.emplace(peer, link).second) return close(link);  // Two addresses, one node.
+    events_.on_connected(peer);
+  }
+  if (!received_.empty()) events_.on_messages(peer, received_);
+  read(link);
+  if (has_shaken_hands) confirm_waiting();
+}
+
+// Leaves the messages in `received_`. Closes the connection after a fault.
+void network::consume(const connection_ptr& link) {
+  const bool in_handshake = link->frames.peer() == 0;
   received_.clear();
   const std::size_t used = link->frames.consume({link->input.data(), link->filled}, received_);
   link->filled -= used;
   if (used != 0) std::memmove(link->input.data(), link->input.data() + used, link->filled);
   if (in_handshake) write(link);
-  if (!link->frames.fault().empty()) {
-    events_.on_fault("closed a connection with " + link->address + ": " + link->frames.fault());
-    close(link);
-  }
-  if (link->closed) return;
+  const std::string& fault = link->frames.fault();
+  if (fault.empty()) return;
+  if (link->dialed && link->frames.met_incompatible_group())
+    events_.on_incompatible_group("can't join the node at " + link->address + ": " + fault);
+  events_.on_fault("closed a connection with " + link->address + ": " + fault);
+  close(link);
+}
 
+// For an accepted connection that waits after its handshake: resumes it if its peer is genuine.
+void network::confirm(const connection_ptr& link) {
   const session_id peer = link->frames.peer();
-  if (in_handshake && peer != 0) {
-    if (!link->dialed) {
-      incoming_[peer] = link;
-      dial_missing();  // A node that has just started needs our answers.
-    } else if (outgoing_.emplace(peer, link).second) {
-      events_.on_connected(peer);
-    } else {
-      return close(link);  // Two addresses lead to one node.
-    }
+  if (const auto dialed = outgoing_.find(peer); dialed != outgoing_.end())
+    link->frames.confirm(dialed->second->frames.fingerprint());
+  if (const auto member = fingerprints_.find(peer); member != fingerprints_.end())
+    link->frames.confirm(member->second);
+  if (!link->frames.is_believed()) return;
+  incoming_[peer] = link;
+  on_read(link, 0);
+}
+
+void network::confirm_waiting() {
+  for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
+    if (!link->closed && link->frames.peer() != 0 && !link->frames.is_believed()) confirm(link);
   }
-  if (!received_.empty()) events_.on_messages(peer, received_);
-  read(link);
 }
 
 void network::send(session_id to, const message& what) {

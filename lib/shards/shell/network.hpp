@@ -3,6 +3,10 @@
 // Two nodes have two connections, and each node sends its messages on the one that it has dialed.
 // So nothing has to be resolved when both dial at once. Pings and pongs go the opposite way, on the
 // accepted connection, where they never queue behind entries.
+//
+// Until an accepted connection is believed (see framing.hpp), it is not read beyond the handshake.
+// It keeps the handshake's small buffer and its deadline, and the number of such connections is
+// limited. So a host that gossip hasn't announced can make us buffer some 100 KiB in all.
 #pragma once
 
 #include <asio/io_context.hpp>
@@ -38,6 +42,8 @@ class network {
     virtual void on_connected(session_id to) = 0;
     virtual void on_disconnected(session_id to) = 0;
     virtual void on_refused(const std::string& address, instant dialed) = 0;
+    /// We have dialed a node with which we can't form a group, as the text explains.
+    virtual void on_incompatible_group(const std::string& difference) = 0;
     virtual void on_messages(session_id from, std::vector<message>& messages) = 0;
     virtual void on_fault(const std::string& explanation) = 0;
 
@@ -53,7 +59,9 @@ class network {
 
   /// Keeps connections to exactly these addresses, and closes those that are overdue or whose key
   /// is out of use. To be called regularly.
-  void maintain(std::set<std::string> addresses);
+  ///
+  /// `fingerprints` are those in the view. They vouch for members that we fail to dial.
+  void maintain(std::set<std::string> addresses, std::map<session_id, std::uint64_t> fingerprints);
   void send(session_id to, const message& what);
   void flush();
   void close_connections();
@@ -67,6 +75,9 @@ class network {
   void dial_missing();
   void read(const connection_ptr& link);
   void on_read(const connection_ptr& link, std::size_t size);
+  void consume(const connection_ptr& link);
+  void confirm(const connection_ptr& link);
+  void confirm_waiting();
   void write(const connection_ptr& link);
   void close(connection_ptr link);
 
@@ -75,6 +86,7 @@ class network {
   listener& events_;
   const std::unique_ptr<stream_port> port_;
   std::set<std::string> wanted_;
+  std::map<session_id, std::uint64_t> fingerprints_;
   instant maintained_at_{};
   std::list<connection_ptr> connections_;          ///< The oldest first.
   std::map<session_id, connection_ptr> outgoing_;  ///< Dialed, and past the handshake.

@@ -4,9 +4,11 @@
 #include <asio/post.hpp>
 #include <lifering/extension.hpp>
 #include <lifering/monitor.hpp>
-#include <lifering/routing.hpp>
+#include <map>
+#include <set>
 
-#include "shards/shell/threads.hpp"
+#include "base/thread.hpp"
+#include "base/wait.hpp"
 
 namespace lifering::shards::detail {
 namespace {
@@ -17,8 +19,6 @@ using namespace std::chrono_literals;
 constexpr duration maintenance_interval = 100ms;
 constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration fault_log_interval = 10s;
-/// How long a founder waits for members that have not published a node, and may be about to.
-constexpr duration founding_delay = 2s;
 constexpr int default_port_offset = 1000;
 
 endpoint bind_address(const cluster& members, const options& settings) {
@@ -36,23 +36,33 @@ endpoint bind_address(const cluster& members, const options& settings) {
   return at;
 }
 
-std::error_code error_of(outcome result) {
-  switch (result) {
+/// After an error, `body` is an explanation or empty.
+result<std::string> result_of(outcome ended, std::string body) {
+  const auto failure = [&](std::error_code code, const char* explanation) {
+    return result<std::string>{{code, body.empty() ? explanation : std::move(body)}, {}};
+  };
+  switch (ended) {
     case outcome::done:
-      return {};
+      return {{}, std::move(body)};
     case outcome::moved:
     case outcome::unavailable:
-      return errc::unreachable;
+      return failure(errc::unreachable,
+                     "the shard's holders, or a majority of the nodes, don't answer");
     case outcome::busy:
-      return errc::busy;
+      return failure(errc::busy, "too many requests are waiting; try again later");
     case outcome::threw:
-      return std::make_error_code(std::errc::io_error);
+      return failure(std::make_error_code(std::errc::io_error), "the store threw an exception");
     case outcome::too_large:
-      return std::make_error_code(std::errc::value_too_large);
+      return failure(std::make_error_code(std::errc::value_too_large),
+                     "the store's response is larger than 16 MiB");
     case outcome::unknown:
       break;
   }
-  return errc::timed_out;
+  return failure(errc::timed_out, "no answer came in time; the request may still be executed");
+}
+
+result<std::string> has_stopped() {
+  return {{errc::stopped, "the node has stopped"}, {}};
 }
 
 session_id new_session_id() {
@@ -62,42 +72,70 @@ session_id new_session_id() {
 
 }  // namespace
 
-node_shell::node_shell(cluster& members, store& entries, options given)
+void check_request(std::string_view key, std::string_view request) {
+  if (key.empty()) throw_if(problem{errc::empty_key, "the key is empty; give at least one byte"});
+  if (key.size() <= key_size_max && request.size() <= value_size_max) return;
+  throw_if(problem{errc::message_too_large,
+                   "the key has " + std::to_string(key.size()) + " bytes and the request " +
+                       std::to_string(request.size()) + "; give at most 65535 bytes and 16 MiB"});
+}
+
+node_shell::node_shell(cluster& members, store& entries, options given, entry_source source)
     : cluster_(members),
       store_(entries),
+      source_(source),
       ours_{monitor(members).settings().cluster, std::move(given),
             monitor(members).settings().keys},
       bound_(bind_address(members, ours_.settings)),
       network_(io_, monitor(members).settings(), bound_, ours_, *this) {
   bound_ = network_.address();
-  address_ = own_address();
+  gossip_.own_address = own_address();
   const auto stated = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
   if (stated.error == errc::too_many_claims) stated.or_throw();
-  cluster_.update({.services = {{settings().name, address_}}});
-  start_session();
-  schedule_turn(std::unique_lock(mutex_));
-  thread_ = run_on_thread(io_, "lifering-shards");
+  cluster_.update({.services = {{settings().name, gossip_.own_address}}});
+  {
+    const base::unique_lock lock(mutex_);
+    start_session({});
+    schedule_turn();
+  }
+  thread_ = base::start_thread("lifering-shards", [this] { io_.run(); });
   listener_ = cluster_.on_event([this](const event&) {
-    std::unique_lock lock(mutex_);
+    const base::unique_lock lock(mutex_);
     cluster_changed_ = true;
-    schedule_turn(std::move(lock));
+    schedule_turn();
   });
+  metrics_ = extension(cluster_).add_collector([this](std::vector<metric>& all) { collect(all); });
 }
 
 node_shell::~node_shell() {
+  metrics_.remove();
   listener_.remove();
   stop();
 }
 
-void node_shell::stop() {
-  std::call_once(stopped_, [this] {
-    std::unique_lock lock(mutex_);
-    stopping_ = true;
-    schedule_turn(std::move(lock));
-    until_stop_.reset();
-    thread_.join();
+result<> node_shell::wait_balanced(std::chrono::milliseconds timeout) {
+  return wait_until(goal::balanced, timeout);
+}
+
+result<> node_shell::leave(std::chrono::milliseconds timeout) {
+  result<> handed_over = wait_until(goal::left, timeout);
+  source_ == entry_source::loader ? stop_machine() : stop();
+  return handed_over;
+}
+
+void node_shell::stop_machine() {
+  std::call_once(withdrawn_, [this] {
+    static_cast<void>(wait_until(goal::stopped, std::chrono::years{1}));
     extension(cluster_).report_service(settings().name, std::nullopt);
     publish_address("");
+  });
+}
+
+void node_shell::stop() {
+  stop_machine();
+  std::call_once(joined_, [this] {
+    until_stop_.reset();
+    thread_.join();
   });
 }
 
@@ -115,57 +153,60 @@ std::string node_shell::own_address() const {
   return at.to_string();
 }
 
-// Requires the lock once the thread runs.
-void node_shell::start_session() {
-  key_log undone;
-  if (machine_) {
-    // The group that removed us exists, even if gossip lists none of its nodes at the moment. So we
-    // must not found another.
-    no_founding_until_ = clock_now() + settings().partition_timeout;
-    machine_->end();
-    undone = machine_->take_undone_writes();
-    network_.close_connections();
-    for (shard_id id = 0; id >> settings().shard_bits == 0; ++id)
-      store_.clear(id);
-    ++counters_.resets;
-  }
+void node_shell::start_session(inheritance before) {
   ours_.session = new_session_id();
+  ours_.secret = random_number();
+  ours_.has_group = false;
   const auto& member = monitor(cluster_).settings();
-  context shared{settings(), store_, *this, counters_, clock_now()};
-  machine_.emplace(shared, participant{ours_.session, member.name, member.zone, address_},
-                   std::move(undone));
-  machine_->members().discover(discovered_);
+  participant self;
+  self.id = ours_.session;
+  self.name = member.name;
+  self.zone = member.zone;
+  self.address = gossip_.own_address;
+  self.fingerprint = fingerprint_of(ours_.secret);
+  machine_.emplace(context{.settings = settings(),
+                           .entries = store_,
+                           .out = *this,
+                           .counters = counters_,
+                           .now = clock_now(),
+                           .source = source_},
+                   std::move(self), std::move(before));
+  machine_->observe(gossip_);
   next_maintenance_ = {};
 }
 
 void node_shell::note_use() {
-  if (first_used_) return;
-  first_used_ = clock_now();
-  cluster_changed_ = true;  // Founding must not overlook a join that has just returned.
+  // Founding must not overlook a join that has just returned.
+  if (!std::exchange(used_, true)) cluster_changed_ = true;
 }
 
-void node_shell::submit(request asked, std::chrono::milliseconds timeout, callback done) {
-  if (asked.kind != operation::clear) asked.shard = shard_of(asked.key, settings());
-  if (timeout == 0ms) timeout = settings().request_timeout;
-  asked.timeout_ms = static_cast<std::uint32_t>(std::clamp(timeout, 1ms, 3'600'000ms).count());
+void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> timeout,
+                        reply done) {
+  if (!asked.key.empty()) asked.shard = shard_of(asked.key, settings());
+  if (timeout && *timeout <= 0ms && !owns(asked.key)) {  // It begins, but nobody waits for it.
+    std::exchange(done, reply_to([](const auto&) {}))->complete(result_of(outcome::unknown, {}));
+    timeout.reset();
+  }
+  asked.timeout_ms = static_cast<std::uint32_t>(
+      std::clamp(timeout.value_or(settings().request_timeout), 1ms, 3'600'000ms).count());
 
-  std::unique_lock lock(mutex_);
-  if (closed_ || inbox_.size() >= settings().requests_max) {
-    const errc reason = closed_ ? errc::stopped : errc::busy;
+  base::unique_lock lock(mutex_);
+  const bool is_closed = !machine_ || machine_->is_closed();
+  if (is_closed || inbox_.size() >= settings().requests_max) {
     ++counters_.failed;
     lock.unlock();
-    return done(reason, {});
+    return done->complete(is_closed ? has_stopped() : result_of(outcome::busy, {}));
   }
   note_use();
   inbox_.emplace_back(std::move(asked), std::move(done));
-  schedule_turn(std::move(lock));
+  schedule_turn();
 }
 
 std::optional<std::string> node_shell::try_read(std::string_view key, std::string_view body) {
   if (key.empty() || key.size() > key_size_max || body.size() > value_size_max) return std::nullopt;
   const shard_id shard = shard_of(key, settings());
-  const std::lock_guard lock(mutex_);
-  if (closed_) return std::nullopt;
+  const base::unique_lock lock(mutex_);
+  if (!machine_ || !machine_->owns(shard)) return std::nullopt;
   const instant now = clock_now();
   machine_->set_time(now);
   auto answer = machine_->try_read(shard, key, body);
@@ -173,13 +214,13 @@ std::optional<std::string> node_shell::try_read(std::string_view key, std::strin
   if (gate_ != nullptr && machine_->replicated(shard)) {
     // Readers come back here several times in each lease, so that the group sees it is in use.
     const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
-    gate_->open(shard, now, std::min(until, machine_->members().lease_until()));
+    gate_->open(shard, now, std::min(until, machine_->readable_until()));
   }
   return std::move(answer->body);
 }
 
 void node_shell::admit_readers(read_gate& gate) {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   gate_ = &gate;
 }
 
@@ -187,79 +228,90 @@ void node_shell::reassigned(shard_id shard) {
   if (gate_ != nullptr) gate_->close(shard);
 }
 
-// A change of the view can shorten the lease. Requires the lock.
+// A change of the view can shorten the lease.
 void node_shell::limit_readers() {
-  if (gate_ == nullptr) return;
-  const bool serves = !closed_ && !machine_->members().must_rejoin();
-  gate_->limit(serves ? machine_->members().lease_until() : instant{});
+  if (gate_ != nullptr) gate_->limit(machine_ ? machine_->readable_until() : instant{});
 }
 
 bool node_shell::owns(std::string_view key) {
-  const std::lock_guard lock(mutex_);
-  return machine_ &&
-         machine_->table()[shard_of(key, settings())].owner() == machine_->members().self();
+  const base::unique_lock lock(mutex_);
+  return machine_ && machine_->owns(shard_of(key, settings()));
+}
+
+session_id node_shell::session() {
+  const base::unique_lock lock(mutex_);
+  return machine_ ? machine_->members().self() : 0;
+}
+
+bool node_shell::was_removed(session_id id) {
+  const base::unique_lock lock(mutex_);
+  return machine_ && machine_->members().was_removed(id);
 }
 
 result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   constexpr std::chrono::milliseconds forever = std::chrono::years{100};
-  return wait_for_callback([&](callback done) {
-    std::unique_lock lock(mutex_);
-    if (!machine_) return done(errc::stopped, {});
-    waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done),
-                        counters_.resets});
-    note_use();
-    leaving_ = leaving_ || wanted == goal::left;
-    cluster_changed_ = true;  // The caller may have changed our weight just now.
-    schedule_turn(std::move(lock));
-  });
+  return base::wait_for_result<result<std::string>>([&](reply done) {
+           const base::unique_lock lock(mutex_);
+           if (!machine_) return done->complete(has_stopped());
+           waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever),
+                               std::move(done), counters_.resets});
+           if (wanted != goal::stopped) note_use();
+           asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
+           stopping_ = stopping_ || wanted == goal::stopped;
+           cluster_changed_ = true;  // The caller may have changed our weight just now.
+           schedule_turn();
+         })
+      .value();
 }
 
 std::optional<std::string> node_shell::owner(std::string_view key) {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (!machine_ || key.empty()) return std::nullopt;
   const session_id id = machine_->table()[shard_of(key, settings())].owner();
-  for (const participant& each : machine_->members().current().members) {
-    if (each.id == id) return each.name;
-  }
-  return std::nullopt;
+  const participant* found = machine_->members().current().find(id);
+  return found != nullptr ? std::optional(found->name) : std::nullopt;
 }
 
 status node_shell::stats() {
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   return machine_ ? machine_->describe() : counters_;
 }
 
-void node_shell::complete(call_id id, outcome result, std::string body) {
-  if (result != outcome::done) ++counters_.failed;
-  auto pending = callbacks_.extract(id);
-  completions_.push_back({std::move(pending.mapped()), error_of(result), std::move(body)});
+void node_shell::complete(call_id id, outcome ended, std::string body) {
+  if (ended != outcome::done) ++counters_.failed;
+  completions_.emplace_back(std::move(replies_.extract(id).mapped()),
+                            result_of(ended, std::move(body)));
 }
 
 void node_shell::feed(auto input) {
-  std::unique_lock lock(mutex_);
+  const base::unique_lock lock(mutex_);
   if (!machine_) return;
   machine_->set_time(clock_now());
-  input();
+  input(*machine_);
   limit_readers();
-  schedule_turn(std::move(lock));
+  schedule_turn();
 }
 
 void node_shell::on_connected(session_id to) {
-  feed([&] { machine_->members().connected(to); });
+  feed([&](machine& node) { node.members().connected(to); });
 }
 
 void node_shell::on_disconnected(session_id to) {
-  feed([&] { machine_->members().disconnected(to); });
+  feed([&](machine& node) { node.members().disconnected(to); });
 }
 
 void node_shell::on_refused(const std::string& address, instant dialed) {
-  feed([&] { machine_->members().refused(address, dialed); });
+  feed([&](machine& node) { node.members().refused(address, dialed); });
+}
+
+void node_shell::on_incompatible_group(const std::string& difference) {
+  feed([&](machine& node) { node.members().founder().saw_incompatible_group(difference); });
 }
 
 void node_shell::on_messages(session_id from, std::vector<message>& messages) {
-  feed([&] {
+  feed([&](machine& node) {
     for (message& each : messages)
-      machine_->receive(from, std::move(each));
+      node.receive(from, std::move(each));
   });
 }
 
@@ -276,10 +328,9 @@ void node_shell::warn(const std::string& explanation) const {
 
 // A turn runs the machine once and writes what it sends. Inputs that arrive before a scheduled turn
 // has run are handled together, so their messages share packets.
-void node_shell::schedule_turn(std::unique_lock<std::mutex> lock) {
+void node_shell::schedule_turn() {
   if (std::exchange(turn_scheduled_, true)) return;
   const bool gathers = !inbox_.empty() && io_.get_executor().running_in_this_thread();
-  lock.unlock();
   if (!gathers) return asio::post(io_, [this] { turn(); });
   // The application serves clients on our thread. Posting twice lets the context poll their sockets
   // once more, which about doubles the requests in a packet, and delays none if no client is ready.
@@ -287,37 +338,45 @@ void node_shell::schedule_turn(std::unique_lock<std::mutex> lock) {
 }
 
 void node_shell::turn() {
-  std::unique_lock lock(mutex_);
+  base::unique_lock lock(mutex_);
   if (!machine_) return;
-  bool maintain = clock_now() >= next_maintenance_;
-  // A group is founded only on a fresh look at the cluster.
-  cluster_changed_ |= maintain || (first_used_ && machine_->members().current().origin == 0);
-  for (; std::exchange(cluster_changed_, false); maintain = true) {
+  bool maintains = clock_now() >= next_maintenance_;
+  cluster_changed_ |= maintains || (used_ && machine_->wants_gossip());
+  for (; std::exchange(cluster_changed_, false); maintains = true) {
     lock.unlock();
     observe_cluster();
     lock.lock();
   }
   turn_scheduled_ = false;
-  const bool must_rejoin = machine_->members().must_rejoin();
-  if (must_rejoin) start_session();
+  const bool rejoins = machine_->members().must_rejoin();
+  if (rejoins) {
+    network_.close_connections();
+    start_session(machine_->end());
+  }
   const instant now = clock_now();
   advance_machine(now);
+  stopping_ = stopping_ || machine_->has_left();
   check_waiters(now);
 
-  std::optional<std::set<std::string>> addresses;
   const bool stops = stopping_;
+  std::set<std::string> addresses;
+  std::map<session_id, std::uint64_t> fingerprints;
   if (stops) {
     shut_down();
   } else {
-    const std::uint32_t round = machine_->members().current().round;
-    if (std::exchange(maintained_round_, round) != round || maintain) {
+    const view& current = machine_->members().current();
+    maintains = std::exchange(maintained_round_, current.round) != current.round || maintains;
+    if (maintains) {
+      ours_.has_group = current.origin != 0;
       addresses = machine_->members().addresses();
+      for (const participant& each : current.members)
+        fingerprints.emplace(each.id, each.fingerprint);
       next_maintenance_ =
           now + std::max<duration>(maintenance_interval,
-                                   maintenance_interval_per_node * std::ssize(*addresses));
+                                   maintenance_interval_per_node * std::ssize(addresses));
       report_to_cluster();
     }
-    instant next = std::min(machine_->next_deadline(), leaving_ ? now + tick : next_maintenance_);
+    instant next = std::min(machine_->next_deadline(), next_maintenance_);
     for (const waiter& each : waiters_)
       next = std::min(next, each.deadline);
     set_timer(next);
@@ -326,119 +385,123 @@ void node_shell::turn() {
   lock.unlock();
 
   network_.flush();
-  if (addresses) network_.maintain(std::move(*addresses));
-  if (stops) network_.stop();
-  if (must_rejoin)
-    warn("other nodes have served without us, so we dropped our entries and join anew");
-  for (auto& [done, error, body] : completions_)
-    done(error, std::move(body));
+  if (stops) {
+    network_.stop();
+  } else if (maintains) {
+    network_.maintain(std::move(addresses), std::move(fingerprints));
+  }
+  if (rejoins) warn("other nodes have served without us, so we dropped our entries and join anew");
+  for (auto& [done, ended] : completions_)
+    done->complete(std::move(ended));
   completions_.clear();
 }
 
 void node_shell::observe_cluster() {
   // This comes first: once a seed's answer no longer counts as awaited, members() shows it.
-  awaits_seed_ = machine_->members().current().origin == 0 &&
-                 std::ranges::any_of(monitor(cluster_).stats(), [](const metric& each) {
-                   return each.name == "exchanges_awaited" && each.value != 0;
-                 });
-  const member self = cluster_.self();
+  gossip_view told{.may_found = extension(cluster_).may_found(),
+                   .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
+                   .own_address = own_address()};
+  const lifering::member self = cluster_.self();
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
-  weight_ = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
-  claims_ = {self.claims_on(settings().name)};
-  claims_.segment_bits = 0;  // It is not sent, because all nodes have the same `shard_bits`.
-  if (!claims_.segments.empty() && claims_.segments.back() >> settings().shard_bits != 0)
-    claims_.segments.clear();  // As the named ring does.
-  const std::string previous = std::exchange(address_, own_address());
-  const bool moved = address_ != previous;
-  if (moved) publish_address(address_);
+  told.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
+  told.claims = {self.claims_on(settings().name)};
+  told.claims.segment_bits = 0;  // It is not sent, because all nodes have the same `shard_bits`.
+  if (!told.claims.segments.empty() && told.claims.segments.back() >> settings().shard_bits != 0)
+    told.claims.segments.clear();  // As the named ring does.
+  if (told.own_address != gossip_.own_address) publish_address(told.own_address);
 
-  discovered_.clear();
-  all_advertise_ = true;
-  for (const member& each : cluster_.members()) {
+  for (const lifering::member& each : cluster_.members()) {
     if (each.name == self.name) continue;
     const auto service = each.services.find(settings().name);
     if (service == each.services.end()) {
-      all_advertise_ = false;
-    } else if (service->second != address_) {
-      discovered_.insert(service->second);
+      told.all_advertise = false;
+    } else if (service->second != told.own_address) {
+      told.addresses.insert(service->second);
     }
   }
+  gossip_ = std::move(told);
 
-  const std::lock_guard lock(mutex_);
-  machine_->members().discover(discovered_);
+  const base::unique_lock lock(mutex_);
+  machine_->set_time(clock_now());
+  machine_->observe(gossip_);
+  limit_readers();
   stopping_ = stopping_ || !running;
 }
 
 void node_shell::report_to_cluster() {
-  const status state = machine_->describe();
-  // The group is founded by the first request. If we reported ourselves unavailable until then, a
-  // load balancer would never send that request.
-  if (!first_used_ && machine_->members().current().origin == 0) return;
-  service_report report{.available = state.serving};
-  if (!state.balanced) report.waiting_for = machine_->shards().waiting_for();
-  if (state.balanced) report.settled_in = phase_;
-  report.summary = std::to_string(state.shards_moving) + " shards moving";
-  extension(cluster_).report_service(settings().name, std::move(report));
-}
-
-bool node_shell::may_found(instant now) const {
-  if (!first_used_ || now < no_founding_until_) return false;
-  // A join returns when its first seed has answered, which may be as new as we are. A slower seed
-  // may belong to a group that has entries.
-  if (awaits_seed_ && now < *first_used_ + settings().partition_timeout) return false;
-  return all_advertise_ || now >= *first_used_ + founding_delay;
+  std::optional<condition> now = machine_->report_condition();
+  if (!now) return;
+  extension(cluster_).report_service(
+      settings().name,
+      service_report{.available = now->available,
+                     .settled_in = now->settled ? std::optional(phase_) : std::nullopt,
+                     .waiting_for = std::move(now->waiting_for),
+                     .summary = std::move(now->summary)});
 }
 
 void node_shell::advance_machine(instant now) {
   machine_->set_time(now);
-  group& members = machine_->members();
-  members.update_self(address_, weight_, leaving_);
-  members.update_claims(claims_);
-  members.allow_founding(may_found(now));
+  if (used_) machine_->note_use();
+  if (asked_to_leave_) machine_->leave();
   for (auto& [asked, done] : inbox_) {
     asked.id = ++last_call_;
-    callbacks_.emplace(asked.id, std::move(done));
+    replies_.emplace(asked.id, std::move(done));
     machine_->submit(std::move(asked));
   }
   inbox_.clear();
-  if (closed_) {  // Pings bring the acknowledgements that a leave waits for.
-    for (const participant& each : members.current().members)
-      members.watch(each.id);
-  }
   machine_->advance();
 }
 
 void node_shell::check_waiters(instant now) {
-  if (waiters_.empty() && !leaving_) return;
-  const status state = machine_->describe();
-  closed_ = closed_ || (leaving_ && state.balanced);
-  const bool balanced = state.balanced && state.serving && machine_->members().knows_all();
-  const bool left = leaving_ && machine_->can_end();
-  stopping_ = stopping_ || left;
-  std::erase_if(waiters_, [&](const waiter& each) {
-    const bool reached = each.wanted == goal::left ? left : balanced;
-    if (!reached && now < each.deadline && !stopping_) return false;
+  for (waiter& each : std::exchange(waiters_, {})) {
+    const bool reached = each.wanted == goal::left ? machine_->has_left() : machine_->is_balanced();
+    result<std::string> ended;
     if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
-      completions_.push_back({each.done, errc::unreachable,
-                              "the node was removed before it could hand its entries over"});
-    } else if (reached || stopping_) {
-      completions_.push_back({each.done, reached ? std::error_code() : errc::stopped, {}});
-    } else {
-      completions_.push_back(
-          {each.done, errc::timed_out, "at the timeout the node was " + to_string(state)});
+      ended = {{errc::unreachable, "the node was removed before it could hand its entries over"},
+               {}};
+    } else if (!reached && stopping_) {
+      ended = has_stopped();
+    } else if (!reached && now >= each.deadline) {
+      const std::string_view difference = machine_->members().founder().incompatibility();
+      ended = {{errc::timed_out, difference.empty() ? "at the timeout the node was " +
+                                                          to_string(machine_->describe())
+                                                    : std::string(difference)},
+               {}};
+    } else if (!reached) {
+      waiters_.push_back(std::move(each));
+      continue;
     }
-    return true;
-  });
+    completions_.emplace_back(std::move(each.done), std::move(ended));
+  }
 }
 
 // The network stops next, and then we have no more work on the context.
 void node_shell::shut_down() {
-  closed_ = true;
   machine_->end();
   machine_.reset();
   timer_.cancel();
-  work_.reset();
+}
+
+void node_shell::collect(std::vector<metric>& all) {
+  const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
+    all.push_back(
+        {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
+  };
+  const status state = stats();
+  add("shards_owned", false, state.shards_owned, "Shards that this node owns.");
+  add("shards_moving", false, state.shards_moving, "Shards that have yet to move from or to it.");
+  add("shards_moved_entries", true, state.entries_sent, "Entries that it has sent to new holders.");
+  add("shards_lost", true, state.shards_lost,
+      "Shards started empty since their holders were gone.");
+  add("shards_forwarded", true, state.forwarded, "Requests sent to another node.");
+  add("shards_failed", true, state.failed, "Requests that ended with an error.");
+  if (const auto* memory = dynamic_cast<const memory_store*>(&store_)) {
+    const memory_store::usage used = memory->used();
+    add("shards_entries", false, used.entries, "Entries that it holds as owner or backup.");
+    add("shards_bytes", false, used.bytes, "The size of these entries.");
+    add("shards_evictions", true, used.evictions, "Live entries that were dropped to make room.");
+  }
 }
 
 void node_shell::set_timer(instant at) {
@@ -448,7 +511,8 @@ void node_shell::set_timer(instant at) {
   timer_.async_wait([this](std::error_code error) {
     if (error) return;
     timer_at_.reset();
-    schedule_turn(std::unique_lock(mutex_));
+    const base::unique_lock lock(mutex_);
+    schedule_turn();
   });
 }
 

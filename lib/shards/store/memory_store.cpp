@@ -1,11 +1,12 @@
 #include <algorithm>
 #include <atomic>
+#include <functional>
 #include <lifering/store.hpp>
 #include <utility>
 
 #include "shards/codec.hpp"
+#include "shards/store/gated_store.hpp"
 #include "shards/store/lru_table.hpp"
-#include "shards/store/read_gate.hpp"
 
 namespace lifering::shards {
 
@@ -28,13 +29,13 @@ struct memory_store::table {
     return nullptr;
   }
 
+  clock::time_point now() const { return read_clock ? read_clock() : clock::now(); }
+
   entry describe(const item& at) const {
     return {at.value(), at.expires, items.last_use(at), at.was_found};
   }
 
-  bool has_expired(const item& at) const {
-    return at.expires != never && clock::now() >= at.expires;
-  }
+  bool has_expired(const item& at) const { return at.expires != never && now() >= at.expires; }
 
   /// Readers at the gate must not touch the heap of uses. They only note the second of their read
   /// in the item, rounded up. This moves the item to its place, and returns whether it was read.
@@ -58,7 +59,7 @@ struct memory_store::table {
 
   /// The time, but never the same twice, so that the order of uses is exact.
   clock::time_point next_use() {
-    return latest_use = std::max(clock::now(), latest_use + clock::duration{1});
+    return latest_use = std::max(now(), latest_use + clock::duration{1});
   }
 
   /// The generation advances each time that an eighth of the memory has been written. An item holds
@@ -117,6 +118,7 @@ struct memory_store::table {
   clock::time_point latest_use{};
   std::uint64_t written_in_generation = 0;
   detail::read_gate* gate = nullptr;
+  std::function<clock::time_point()> read_clock;  ///< Empty outside of simulations.
   std::atomic<std::uint16_t> current_generation = 0;
   std::atomic<bool> has_backups = false;  ///< Somebody calls keys_to_refresh().
   std::vector<std::pair<shard_id, std::string>> refreshes;
@@ -154,22 +156,6 @@ std::optional<memory_store::entry> memory_store::peek(shard_id shard, std::strin
   const table::item* at = table_->find(shard, key);
   if (at == nullptr) return std::nullopt;
   return table_->describe(*at);
-}
-
-void memory_store::admit_readers(detail::read_gate& gate) {
-  table_->gate = &gate;
-  table_->items.reserve_shards(gate.shards());
-}
-
-std::string_view memory_store::find_as_reader(shard_id shard, const detail::hashed_key& key,
-                                              clock::time_point now) {
-  table::item* at = table_->items.find(shard, key);
-  if (at == nullptr || now >= at->expires || table_->needs_refresh(*at)) return {};
-  // Written once a second at most, so that the item stays in the caches of all processors.
-  const auto second =
-      static_cast<std::uint32_t>(now.time_since_epoch() / std::chrono::seconds{1}) + 1;
-  if (at->read_in_second != second) at->read_in_second.store(second, std::memory_order_relaxed);
-  return at->value();
 }
 
 bool memory_store::put(shard_id shard, std::string_view key, std::string_view value,
@@ -238,4 +224,32 @@ void memory_store::clear(shard_id shard) {
     table_->erase(*each);
 }
 
+namespace detail {
+
+gated_store::gated_store(std::size_t bytes_max, unsigned shard_bits)
+    : memory_store(bytes_max), gate_(std::size_t{1} << shard_bits) {
+  table_->gate = &gate_;
+  table_->items.reserve_shards(gate_.shards());
+}
+
+memory_store::entry gated_store::find_as_reader(shard_id shard, const hashed_key& key,
+                                                clock::time_point now) {
+  table::item* at = table_->items.find(shard, key);
+  if (at == nullptr || now >= at->expires || table_->needs_refresh(*at)) return {};
+  // Written once a second at most, so that the item stays in the caches of all processors.
+  const auto second =
+      static_cast<std::uint32_t>(now.time_since_epoch() / std::chrono::seconds{1}) + 1;
+  if (at->read_in_second != second) at->read_in_second.store(second, std::memory_order_relaxed);
+  return {at->value(), at->expires};
+}
+
+memory_store::clock::time_point gated_store::now() const {
+  return table_->now();
+}
+
+void gated_store::replace_clock(std::function<clock::time_point()> read_clock) {
+  table_->read_clock = std::move(read_clock);
+}
+
+}  // namespace detail
 }  // namespace lifering::shards

@@ -115,9 +115,8 @@ bool a_cache_loads_a_key() {
 #if defined(LIFERING_SHARDS)
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
   alone.start();
-  lifering::shards::cache_node caches(alone);
-  lifering::shards::cache cache(caches, "doubles",
-                                [](const std::string& key) { return key + key; });
+  lifering::cache_node caches(alone);
+  lifering::cache cache(caches, "doubles", [](const std::string& key) { return key + key; });
   return cache.get("a").or_throw() == "aa";
 #else
   return true;

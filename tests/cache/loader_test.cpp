@@ -1,4 +1,4 @@
-// The loaders of shards::cache, and its hits that take no lock, on the in-memory network.
+// The loaders of lifering::cache, and its hits that take no lock, on the in-memory network.
 #include <asio/post.hpp>
 #include <asio/steady_timer.hpp>
 #include <asio/use_future.hpp>
@@ -6,12 +6,13 @@
 #include <deque>
 #include <future>
 #include <latch>
+#include <lifering/asio.hpp>
 #include <lifering/extension.hpp>
 #include <lifering/testing.hpp>
 #include <mutex>
 #include <thread>
 
-#include "loopback.hpp"
+#include "shards/loopback.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {
@@ -26,8 +27,8 @@ bool soon(const std::function<bool()>& condition) {
 /// Keeps the loads of an asynchronous loader, so that the test can answer them.
 class load_desk {
  public:
-  shards::async_loader loader() {
-    return {[this](shards::pending_load load) {
+  lifering::async_loader loader() {
+    return {[this](lifering::pending_load load) {
       const std::lock_guard lock(mutex_);
       loads_.push_back(std::move(load));
     }};
@@ -38,7 +39,7 @@ class load_desk {
     return loads_.size();
   }
 
-  shards::pending_load await(std::size_t index) {
+  lifering::pending_load await(std::size_t index) {
     REQUIRE(soon([&] { return size() > index; }));
     const std::lock_guard lock(mutex_);
     return loads_[index];
@@ -46,7 +47,7 @@ class load_desk {
 
  private:
   std::mutex mutex_;
-  std::vector<shards::pending_load> loads_;
+  std::vector<lifering::pending_load> loads_;
 };
 
 /// Keeps a node's thread from running for as long as it exists.
@@ -55,7 +56,7 @@ class frozen_node {
   explicit frozen_node(shards::node& node) {
     const auto frozen = std::make_shared<std::promise<void>>();
     auto has_frozen = frozen->get_future();
-    asio::post(node.context(), [frozen, thawed = thaw_.get_future()] {
+    asio::post(get_context(node), [frozen, thawed = thaw_.get_future()] {
       frozen->set_value();
       thawed.wait();
     });
@@ -68,22 +69,22 @@ class frozen_node {
 };
 
 struct caching_member {
-  caching_member(const lifering::options& options, const shards::cache_node_options& settings)
+  caching_member(const lifering::options& options, const lifering::cache_node_options& settings)
       : member(options) {
     member.start();
     node.emplace(member, settings);
   }
 
   lifering::cluster member;
-  std::optional<shards::cache_node> node;
-  std::optional<shards::cache> cache;
+  std::optional<lifering::cache_node> node;
+  std::optional<lifering::cache> cache;
 };
 
 /// Members named "0", "1" and so on, each with the cache "test".
 struct cache_world {
   cache_world(std::size_t count, auto load,
-              shards::cache_options settings = {.near_time = {}, .load_timeout = 2 * patience},
-              const shards::cache_node_options& shared = {.node = generous()}) {
+              lifering::cache_options settings = {.near_time = {}, .load_timeout = 2 * patience},
+              const lifering::cache_node_options& shared = {.node = generous()}) {
     while (members.size() < count) {
       auto options = network.options(std::to_string(members.size()));
       options.protocol.tolerated_outage = std::chrono::seconds{3};  // For a busy machine.
@@ -101,7 +102,7 @@ struct cache_world {
     }
   }
 
-  shards::cache& operator[](std::size_t index) { return *members[index].cache; }
+  lifering::cache& operator[](std::size_t index) { return *members[index].cache; }
 
   std::string key_of(std::size_t index) {
     std::string key;
@@ -113,7 +114,7 @@ struct cache_world {
   auto begin_to_wait(std::size_t index, const std::string& key) {
     const auto sent = [&] { return members[index].node->node().stats().forwarded; };
     const auto before = sent();
-    auto value = (*this)[index].async_get(key, asio::use_future);
+    auto value = async_get((*this)[index], key, asio::use_future);
     REQUIRE(soon([&] { return sent() >= before + 2; }));
     return value;
   }
@@ -134,7 +135,7 @@ struct cache_world {
 TEST_CASE("a get ends at its deadline, and its load goes on for the others") {
   load_desk desk;
   cache_world world(1, desk.loader());
-  auto waiting = world[0].async_get("key", asio::use_future);
+  auto waiting = async_get(world[0], "key", asio::use_future);
   CHECK(world[0].get("key", milliseconds{1}).error == lifering::errc::timed_out);
   CHECK(world[0].get_many({"key"}, milliseconds{1}).at(0).error == lifering::errc::timed_out);
   desk.await(0).finish("value");
@@ -147,7 +148,7 @@ TEST_CASE("a failed load reaches the waiters of all members, and is not cached")
   load_desk desk;
   cache_world world(3, desk.loader());
   const std::string key = world.key_of(0);
-  auto first = world[0].async_get(key, asio::use_future);
+  auto first = async_get(world[0], key, asio::use_future);
   const auto load = desk.await(0);
   auto second = world.begin_to_wait(1, key);
   auto third = world.begin_to_wait(2, key);
@@ -155,7 +156,7 @@ TEST_CASE("a failed load reaches the waiters of all members, and is not cached")
   CHECK(first.get().message == "the database is down");
 
   // The others get the failure even if the next load has begun before they look.
-  auto next = world[0].async_get(key, asio::use_future);
+  auto next = async_get(world[0], key, asio::use_future);
   for (const auto& failure : {second.get(), third.get()}) {
     CHECK(failure.error == std::errc::connection_refused);
     CHECK(failure.message == "the database is down");
@@ -190,7 +191,7 @@ TEST_CASE("slow loads don't hold up a quick one") {
   };
   cache_world world(1, load);
   for (int i = 0; i < 20; ++i)
-    world[0].async_get(std::to_string(i), [](const auto&) {});
+    async_get(world[0], std::to_string(i), [](const auto&) {});
   CHECK(world[0].get("quick", patience).value == "quick");
   released.count_down();
 }
@@ -199,7 +200,7 @@ TEST_CASE("another member takes a load over when gossip has lost the loading mem
   load_desk desk;
   cache_world world(3, desk.loader());
   const std::string key = world.key_of(0);
-  auto lost = world[2].async_get(key, asio::use_future);
+  auto lost = async_get(world[2], key, asio::use_future);
   desk.await(0);
   auto waiting = world.begin_to_wait(1, key);
   world.members[2].member.stop();
@@ -210,14 +211,14 @@ TEST_CASE("another member takes a load over when gossip has lost the loading mem
 TEST_CASE("get_many gives the batch loader all missing keys at once") {
   std::atomic<std::size_t> calls = 0;
   std::atomic<std::size_t> loaded = 0;
-  const auto load = [&](std::vector<shards::pending_load> loads) {
+  const auto load = [&](std::vector<lifering::pending_load> loads) {
     ++calls;
     loaded += loads.size();
     for (const auto& each : loads) {
       if (each.key() != "forgotten") each.finish("value " + each.key());
     }
   };
-  cache_world world(2, shards::batch_loader{load});
+  cache_world world(2, lifering::batch_loader{load});
   world[1].set("0", "value 0").or_throw();
   std::vector<std::string> keys;
   for (int i = 0; i < 50; ++i)
@@ -229,14 +230,14 @@ TEST_CASE("get_many gives the batch loader all missing keys at once") {
   CHECK(values.at(50).error == lifering::errc::canceled);
   CHECK(calls == 1);
   CHECK(loaded == 40);
-  CHECK(world[1].async_get_many({"7", "8"}, asio::use_future).get().at(1).value == "value 8");
+  CHECK(async_get_many(world[1], {"7", "8"}, asio::use_future).get().at(1).value == "value 8");
   CHECK(world[1].get_many({}).empty());
   CHECK(calls == 1);
 }
 
 TEST_CASE("a loader chooses each key's expiry, and may say that a key has no value") {
   std::atomic<int> loads = 0;
-  const auto load = [&](const std::string& key) -> shards::loaded {
+  const auto load = [&](const std::string& key) -> lifering::loaded {
     const std::string number = std::to_string(++loads);
     if (key == "absent") return std::nullopt;
     if (key == "huge") return std::string(shards::value_size_max, 'v');
@@ -262,18 +263,19 @@ TEST_CASE("set replaces near copies, and wins against a load that is under way")
   load_desk desk;
   cache_world world(2, desk.loader(), {.near_time = milliseconds{20}, .load_timeout = patience});
   const std::string key = world.key_of(0);
-  auto loading = world[1].async_get(key, asio::use_future);
+  auto loading = async_get(world[1], key, asio::use_future);
   const auto load = desk.await(0);
   world[0].set(key, "new").or_throw();
   load.finish("old");
   CHECK(loading.get().or_throw() == "old");
   CHECK(world[1].get(key).value == "new");
-  world[0].async_set(key, std::nullopt, asio::use_future).get().or_throw();
+  async_set(world[0], key, std::nullopt, asio::use_future).get().or_throw();
   CHECK(world[1].get(key).error == lifering::errc::not_found);
   CHECK_THROWS_AS(world[0].set(key, std::string(shards::value_size_max, 'v')), std::system_error);
 }
 
-TEST_CASE("a lease that arrives after a remove() is returned, and not filled with an older value") {
+TEST_CASE(
+    "a load token that arrives after a remove() is returned, and not filled with an older value") {
   load_desk desk;
   auto settings = generous();
   settings.peer_timeout = std::chrono::seconds{1};
@@ -282,10 +284,10 @@ TEST_CASE("a lease that arrives after a remove() is returned, and not filled wit
   const std::string key = world.key_of(0);
   shards::node& asker = world.members[1].node->node();
 
-  // The link is cut between the owner's "miss" and the request for a lease. If a slow machine makes
-  // us cut it earlier, the asker never requests a lease, and all checks still hold.
+  // The link is cut between the owner's "miss" and the request for a token. If a slow machine makes
+  // us cut it earlier, the asker never requests a token, and all checks still hold.
   std::optional<frozen_node> owner_frozen(world.members[0].node->node());
-  auto loading = world[1].async_get(key, asio::use_future);
+  auto loading = async_get(world[1], key, asio::use_future);
   REQUIRE(soon([&] { return asker.stats().forwarded != 0 || desk.size() != 0; }));
   {
     const frozen_node asker_frozen(asker);
@@ -304,7 +306,7 @@ TEST_CASE("a lease that arrives after a remove() is returned, and not filled wit
   while (world[1].owner(other) != "0")
     other += '+';
   world[1].set(other, "value").or_throw();
-  auto later = world[0].async_get(key, asio::use_future);
+  auto later = async_get(world[0], key, asio::use_future);
   desk.await(1).finish("new");
   CHECK(later.get().or_throw() == "new");
 }
@@ -314,21 +316,43 @@ TEST_CASE("a node's thread runs the application's handlers until the node is des
   shards::node& node = world.members[0].node->node();
   world.members[0].member.stop();
   REQUIRE(soon([&] { return node.read("key", {}).error == lifering::errc::stopped; }));
-  asio::post(node.context(), asio::use_future).get();
+  asio::post(get_context(node), asio::use_future).get();
 
   bool has_run = false;
-  auto timer = std::make_shared<asio::steady_timer>(node.context(), milliseconds{50});
+  auto timer = std::make_shared<asio::steady_timer>(get_context(node), milliseconds{50});
   timer->async_wait([&, timer](std::error_code) { has_run = !node.try_read("key", {}); });
   timer.reset();
   world.members.clear();
   CHECK(has_run);
 }
 
+TEST_CASE("a member with other shard_bits only loads, and says why, until the others are gone") {
+  std::atomic<int> loads = 0;
+  const auto load = [&](const std::string&) { return std::to_string(++loads); };
+  auto settings = generous();
+  settings.lease = milliseconds{500};
+  cache_world world(1, load, {.near_time = {}, .load_timeout = patience}, {.node = settings});
+  settings.shard_bits = 6;
+  caching_member odd(world.network.options("odd"), {.node = settings});
+  lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = patience});
+  const auto names_the_setting =
+      Catch::Matchers::ContainsSubstring("its shard_bits is 5, and ours is 6");
+  CHECK_THAT(cache.remove("key").message, names_the_setting);
+  CHECK(cache.get("key").or_throw() == "1");
+  CHECK(cache.get("key").or_throw() == "2");
+  const auto report = [&] { return lifering::extension(odd.member).service_reports()["shards"]; };
+  REQUIRE(soon([&] { return report().summary.find("shard_bits") != std::string::npos; }));
+  CHECK(report().available);
+
+  world.members.clear();
+  CHECK(soon([&] { return !!cache.set("key", "value"); }));
+}
+
 TEST_CASE("a load may be answered after its cache and its node are gone") {
   load_desk desk;
   {
     cache_world world(1, desk.loader());
-    auto waiting = world[0].async_get("key", asio::use_future);
+    auto waiting = async_get(world[0], "key", asio::use_future);
     desk.await(0);
     world.members[0].cache.reset();
     CHECK(waiting.get().error == lifering::errc::stopped);
@@ -337,7 +361,7 @@ TEST_CASE("a load may be answered after its cache and its node are gone") {
 }
 
 TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
-  shards::cache* own = nullptr;
+  lifering::cache* own = nullptr;
   std::latch began(1);
   std::error_code last_error;
   const auto load = [&](const std::string& key) {
@@ -350,7 +374,7 @@ TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
   };
   cache_world world(1, load);
   own = &world[0];
-  own->async_get("outer", [](const auto&) {});
+  async_get(*own, "outer", [](const auto&) {});
   began.wait();
   world.members[0].cache.reset();
   CHECK(last_error == lifering::errc::stopped);

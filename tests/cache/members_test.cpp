@@ -1,11 +1,12 @@
-// shards::cache with real threads and sockets.
+// lifering::cache with real threads and sockets.
 #include <asio/co_spawn.hpp>
 #include <asio/use_awaitable.hpp>
 #include <asio/use_future.hpp>
 #include <atomic>
 #include <future>
+#include <lifering/asio.hpp>
 
-#include "loopback.hpp"
+#include "shards/loopback.hpp"
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
 
@@ -14,7 +15,7 @@ namespace {
 
 /// Two members whose loader returns how often it has been called, and waits while `held`.
 struct two_caches {
-  explicit two_caches(shards::cache_options settings = {}) {
+  explicit two_caches(lifering::cache_options settings = {}) {
     settings.load_timeout = patience;
     settings.loaders = 2;
     const auto load = [this](const std::string& key) {
@@ -34,10 +35,10 @@ struct two_caches {
   std::atomic<bool> held = false;
   joined_member first{"a", nullptr};
   joined_member second{"b", &first};
-  shards::cache_node node_a{first, {.node = generous()}};
-  shards::cache_node node_b{second, {.node = generous()}};
-  std::optional<shards::cache> a;
-  std::optional<shards::cache> b;
+  lifering::cache_node node_a{first, {.node = generous()}};
+  lifering::cache_node node_b{second, {.node = generous()}};
+  std::optional<lifering::cache> a;
+  std::optional<lifering::cache> b;
 };
 
 TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
@@ -45,7 +46,7 @@ TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
   both.held = true;
   std::vector<std::future<lifering::result<std::string>>> values;
   for (int i = 0; i < 100; ++i)
-    values.push_back((i % 2 == 0 ? both.a : both.b)->async_get("key", asio::use_future));
+    values.push_back(async_get(*(i % 2 == 0 ? both.a : both.b), "key", asio::use_future));
   REQUIRE(eventually([&] { return both.loads > 0 && both.a->owner("key"); }));
   const auto owner = both.a->owner("key");
   (owner == "a" ? both.first : both.second).drain();
@@ -59,16 +60,16 @@ TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
 TEST_CASE("after remove() no member returns a value that was near or still loading") {
   two_caches both;
   both.held = true;
-  auto early = both.a->async_get("key", asio::use_future);
+  auto early = async_get(*both.a, "key", asio::use_future);
   REQUIRE(eventually([&] { return both.loads == 1; }));
   both.b->remove("key").or_throw();
-  auto late = both.a->async_get("key", asio::use_future);
+  auto late = async_get(*both.a, "key", asio::use_future);
   both.held = false;
   CHECK(early.get().or_throw() == "1");
   CHECK(late.get().or_throw() == "2");
   CHECK(both.b->get("key").or_throw() == "2");
 
-  both.a->async_remove("key", asio::use_future).get().or_throw();
+  async_remove(*both.a, "key", asio::use_future).get().or_throw();
   CHECK(both.a->get("key").or_throw() == "3");
   CHECK(both.b->get("key").or_throw() == "3");
 }
@@ -88,7 +89,7 @@ TEST_CASE("a hot key is answered without asking its owner") {
 TEST_CASE("caches that share a node keep their values apart, and need different names") {
   two_caches both;
   const auto echo = [](const std::string& key) { return key; };
-  shards::cache words(both.node_a, "number", echo);  // The other member doesn't have it.
+  lifering::cache words(both.node_a, "number", echo);  // The other member doesn't have it.
   for (int i = 1; i <= 20; ++i) {
     const std::string key = "key " + std::to_string(i);
     CHECK(words.get(key).or_throw() == key);
@@ -97,15 +98,15 @@ TEST_CASE("caches that share a node keep their values apart, and need different 
   }
   CHECK(both.node_a.used().entries + both.node_b.used().entries == 60);
 
-  CHECK_THROWS_WITH(shards::cache(both.node_a, "numbers", echo),
+  CHECK_THROWS_WITH(lifering::cache(both.node_a, "numbers", echo),
                     "there is a cache named 'numbers' already; give each cache a name of its own");
-  CHECK_THROWS_WITH(shards::cache(both.node_a, "", echo),
+  CHECK_THROWS_WITH(lifering::cache(both.node_a, "", echo),
                     "the length of the cache's name is 0; it must be 1 to 64");
   CHECK_THROWS_WITH(
-      shards::cache_node(both.first, {.node = generous()}),
+      lifering::cache_node(both.first, {.node = generous()}),
       Catch::Matchers::StartsWith("this member has a service named 'shards' already"));
   both.a.reset();
-  CHECK(shards::cache(both.node_a, "numbers", echo).get("key 1").or_throw() == "1");
+  CHECK(lifering::cache(both.node_a, "numbers", echo).get("key 1").or_throw() == "1");
 }
 
 TEST_CASE("values expire, and errors of the loader are not cached") {
@@ -114,20 +115,20 @@ TEST_CASE("values expire, and errors of the loader are not cached") {
   CHECK(both.a->get("missing").error == std::errc::no_such_file_or_directory);
   CHECK(both.b->get("missing").error == std::errc::no_such_file_or_directory);
   CHECK(both.loads == 4);
-  const auto refused = both.a->async_get("refused", asio::use_future).get();
+  const auto refused = async_get(*both.a, "refused", asio::use_future).get();
   CHECK(refused.error == std::errc::io_error);
   CHECK(refused.message == "no such user");
   CHECK(refused.value.empty());
   CHECK_THROWS_WITH(both.a->get(""), "the key is empty; give at least one byte");
-  CHECK_THROWS_AS(both.a->async_get("", asio::use_future), std::system_error);
+  CHECK_THROWS_AS(async_get(*both.a, "", asio::use_future), std::system_error);
   CHECK_THROWS_AS(both.a->remove(""), std::system_error);
-  CHECK_THROWS_AS(both.a->async_remove("", asio::use_future), std::system_error);
+  CHECK_THROWS_AS(async_remove(*both.a, "", asio::use_future), std::system_error);
 }
 
 TEST_CASE("a cache that leaves hands over the value that it was loading") {
   two_caches both;
   both.held = true;
-  auto loading = both.a->async_get("key", asio::use_future);
+  auto loading = async_get(*both.a, "key", asio::use_future);
   REQUIRE(eventually([&] { return both.loads == 1; }));
   both.held = false;
   CHECK(both.node_a.leave(patience));
@@ -137,10 +138,10 @@ TEST_CASE("a cache that leaves hands over the value that it was loading") {
 TEST_CASE("destroying a cache fails the calls that wait") {
   two_caches both;
   both.held = true;
-  auto loading = both.a->async_get("key", asio::use_future);
+  auto loading = async_get(*both.a, "key", asio::use_future);
   REQUIRE(eventually([&] { return both.loads == 1; }));
   std::promise<std::error_code> result;
-  both.b->async_get("key", [&](const auto& value) { result.set_value(value.error); });
+  async_get(*both.b, "key", [&](const auto& value) { result.set_value(value.error); });
   both.b.reset();
   CHECK(result.get_future().get() == lifering::errc::stopped);
   both.held = false;
@@ -152,7 +153,7 @@ TEST_CASE("a coroutine awaits a value") {
   two_caches both;
   asio::io_context io;
   const auto get = [&]() -> asio::awaitable<std::string> {
-    const auto value = co_await both.a->async_get("key", asio::use_awaitable);
+    const auto value = co_await async_get(*both.a, "key", asio::use_awaitable);
     co_return value.or_throw();
   };
   auto value = asio::co_spawn(io, get(), asio::use_future);

@@ -1,0 +1,287 @@
+// A read-through cache that spans the cluster, like groupcache. Link lifering::shards.
+//
+//     lifering::cache_node caches(cluster);
+//     lifering::cache users(caches, "users", query_user);
+//     const auto user = users.get(id);  // or co_await lifering::async_get(users, id, token)
+//     if (user) show(user.value);
+//
+// Guarantees:
+//   - The cache never makes its process unready. While a key's owner is out of reach, get() loads.
+//   - If many callers on many members ask for a missing key at once, one member loads it, once.
+//     Another takes over after `load_timeout`, or when that member has been removed.
+//   - Once remove() has succeeded, a later get() on any member returns only values whose loading
+//     began after remove() was called. set() is as strong. Neither a refresh nor `stale_if_error`
+//     brings a removed value back.
+//   - Members that join, leave or drain lose no entry. A rolling restart can change every option
+//   but
+//     `shard_bits`; members that differ in that only load until the others are gone.
+//   - Memory, waiting callers and threads are bounded, even while the loader hangs.
+//
+// Limits:
+//   - A minority that is cut off only loads at first, and its set() and remove() fail. After
+//     `partition_timeout`, 30 s, it starts an empty cache of its own. Until the network heals,
+//     set() and remove() then reach only their own side. Afterwards the losing side erases the keys
+//     that it has changed, unless the member that owned such a key has stopped meanwhile.
+//   - The same holds for members that start while no seed answers or refuses for 10 s, and behind
+//     a firewall that rejects connections.
+//   - With one replica, a member that crashes takes its share of the entries with it, each time.
+//   - If a virtual machine was paused until its member was removed, a hit in the first milliseconds
+//     afterwards may return a replaced value, because hits check the lease by a coarse clock.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <lifering/cluster.hpp>
+#include <lifering/store.hpp>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+namespace lifering {
+
+namespace shards {
+class node;  // Defined in <lifering/shards.hpp>.
+}  // namespace shards
+
+namespace cache_detail {
+class cache_shell;
+struct cache_host;
+struct load_state;
+}  // namespace cache_detail
+
+/// The options of a cache_node. They may differ between members, except as shards::options says.
+struct LIFERING_API cache_node_options {
+  /// The limit for the entries of all caches that this member holds as owner or backup, in bytes;
+  /// at least 64 KiB. Local copies of other members' values (see `cache_options::near_time`) may
+  /// take an eighth of this in addition. After a burst of values of 128 KiB or more, the cache
+  /// calls glibc's malloc_trim(), so that the process shrinks again.
+  std::size_t memory = std::size_t{64} << 20;
+
+  /// The options of the shards::node that holds the entries.
+  shards::options node{.name = "cache"};
+
+  /// The first option that is out of range, if any.
+  std::optional<problem> validate() const;
+};
+
+/// This member's share of the entries of any number of caches. The caches share its memory, its
+/// port, its connections and its thread, "lifering-shards". It holds entries of all caches in the
+/// cluster, even of those that this process has not constructed. Every function may be called from
+/// any thread.
+class LIFERING_API cache_node {
+ public:
+  /// Opens a TCP port, by default the cluster's plus 1000. The cluster must have been started, and
+  /// must outlive this object. Unless it has `options::seeds`, join it before the first get().
+  ///
+  /// Throws std::system_error with errc::invalid_option, invalid_address, address_in_use or
+  /// not_started, or with name_in_use if the member has a service of that name already.
+  explicit cache_node(cluster& members, cache_node_options settings = {});
+
+  /// Destroy the caches first. Call leave() first if other members should take over the entries.
+  ~cache_node();
+
+  /// Waits until this member caches, and holds exactly the entries that it should. get() need not
+  /// wait for this, but the next step of a rolling restart should. Fails with errc::timed_out or
+  /// errc::stopped.
+  result<> wait_balanced(std::chrono::milliseconds timeout);
+
+  /// Waits for the running loads, since other members may be waiting for their values, and then
+  /// hands the entries over. Afterwards get() only loads, and set() and remove() fail. Errors are
+  /// those of shards::node::leave().
+  result<> leave(std::chrono::milliseconds timeout);
+
+  /// Whether this member caches, the progress of moves, and the counters of its node.
+  shards::status stats() const;
+
+  /// The number and size of the entries that this member holds.
+  shards::memory_store::usage used() const noexcept;
+
+  /// The node that holds the entries. Include <lifering/shards.hpp> to use it.
+  shards::node& node() noexcept;
+
+ private:
+  friend class cache;
+  std::unique_ptr<cache_detail::cache_host> host_;
+};
+
+/// The options of a cache. They may differ between members, but see `near_time`.
+struct LIFERING_API cache_options {
+  /// How long a value or a "not found" is kept, unless it has an expiry of its own. Up to ten
+  /// years; 0 keeps it until it is evicted or removed.
+  std::chrono::milliseconds expiry{0};
+
+  /// A get() within this time before a value expires returns the value, and has it loaded anew in
+  /// the background. So no caller of a popular key waits. Choose more than a load takes. At most
+  /// half of a value's lifetime is used. Up to ten years; 0 is off.
+  std::chrono::milliseconds refresh_ahead{0};
+
+  /// For this long after a value has expired, get() returns it instead of an error if the loader
+  /// fails or is too slow, as HTTP's stale-if-error does. After a failure, callers get the value at
+  /// once, and the loader is tried about once a second. Up to ten years; 0 is off.
+  std::chrono::milliseconds stale_if_error{0};
+
+  /// How long a member reuses its local copy of a value that another member owns, so that a popular
+  /// key doesn't overload its owner. Afterwards it asks again, and an unchanged value of 1 KiB or
+  /// more is not sent again. Up to 1 min; 0 asks every time.
+  ///
+  /// set() and remove() wait this long for the copies to expire, so while members differ, a copy
+  /// may outlast them by the difference. A value may be returned for this long after its `expiry`,
+  /// or after the host has woken from a suspend.
+  std::chrono::milliseconds near_time{100};
+
+  /// A load that has not ended after this long is given up, and the key is loaded anew for those
+  /// who still wait. This is also the default timeout of cache::get(). 10 ms to 1 h.
+  std::chrono::milliseconds load_timeout{10000};
+
+  /// How many calls of the loader may run at once on this member, 1 to 1024. Up to 1024 calls that
+  /// have exceeded `load_timeout` don't count. Threads are started as needed, and end when idle.
+  unsigned loaders = 128;
+
+  /// The first option that is out of range, if any.
+  std::optional<problem> validate() const;
+};
+
+/// What one member has counted for one cache. /metrics and the status page show it as `cache_hits`
+/// and so on. Evictions and moves are counted for the whole cache_node, as `shards_evictions` and
+/// `shards_moved_entries`.
+struct cache_stats {
+  std::uint64_t hits = 0;  ///< Gets answered without a load, by this member or by the key's owner.
+  std::uint64_t misses = 0;         ///< Gets that waited for a load on any member, or failed.
+  std::uint64_t loads = 0;          ///< Keys that this member has passed to the loader.
+  std::uint64_t load_failures = 0;  ///< Loads that failed or exceeded `load_timeout`.
+};
+
+/// A short description for logs and test reports. `std::cout << value` prints the same text.
+LIFERING_API std::string to_string(const cache_stats& counted);
+LIFERING_API std::string to_string(const cache_node_options& settings);
+LIFERING_API std::string to_string(const cache_options& settings);
+
+/// What a loader says about a key: `"a value"`, `{"a value", 30s}`, or `{std::nullopt, 5s}`.
+struct loaded {
+  /// Converts from a string, an optional string or std::nullopt.
+  template <class Value>
+  requires std::is_constructible_v<std::optional<std::string>, Value> loaded(
+      Value given, std::optional<std::chrono::milliseconds> lifetime = {})
+      : value(std::move(given)), expiry(lifetime) {}
+
+  /// At most `shards::value_size_max` less 8 KiB. Empty means that the key has no value, which is
+  /// cached like a value, and makes cache::get() fail with errc::not_found.
+  std::optional<std::string> value;
+  /// Replaces `cache_options::expiry` for this key. With 0 or less, only those who are waiting for
+  /// this load get the value.
+  std::optional<std::chrono::milliseconds> expiry;
+};
+
+/// A key that an asynchronous loader or a batch loader is to load. Call finish() or fail(), from
+/// any thread and at any time, even after the cache is gone. Only the first call counts. Copies
+/// refer to the same load, which fails with errc::canceled if the last is destroyed unanswered.
+class LIFERING_API pending_load {
+ public:
+  /// The key, as it was given to the cache.
+  const std::string& key() const noexcept;
+  /// Caches the answer, and passes it to all who wait for the key.
+  void finish(loaded answer) const;
+  /// Passes an error to all who wait for the key. An empty code means std::errc::io_error. Other
+  /// members get the first 4096 bytes of the message, and std::errc::io_error for a code of a
+  /// category of your own.
+  void fail(std::string message, std::error_code error = {}) const;
+
+ private:
+  friend class cache_detail::cache_shell;
+  explicit pending_load(std::shared_ptr<cache_detail::load_state> state)
+      : state_(std::move(state)) {}
+
+  std::shared_ptr<cache_detail::load_state> state_;
+};
+
+/// A loader that may answer after it has returned, and so needs no thread while it waits.
+struct async_loader {
+  std::function<void(pending_load)> start;  ///< Begins to load one key.
+};
+
+/// A loader that gets all missing keys of one cache::get_many() at once, so that one query can
+/// fetch them. It may answer before or after it returns.
+struct batch_loader {
+  std::function<void(std::vector<pending_load>)> start;  ///< Begins to load one or more keys.
+};
+
+/// One named cache on a cache_node. A hit in this member's memory normally takes no lock. If a load
+/// fails, the callers that wait on all members get its error, and the next get() loads again.
+///
+/// Every function may be called from any thread, and <lifering/asio.hpp> has asynchronous forms. An
+/// empty key throws std::system_error with errc::empty_key. A key that, with the cache's name and
+/// one more byte, exceeds `shards::key_size_max` throws errc::message_too_large.
+class LIFERING_API cache {
+ public:
+  /// Returns the value of a key that is not in the cache.
+  ///
+  /// Loaders of all three kinds are called on several of the cache's threads at once, and may
+  /// block. An exception fails the load. The error's message is then the exception's what(), and
+  /// its code is that of a std::system_error, or else std::errc::io_error.
+  using loader = std::function<loaded(const std::string& key)>;
+  /// The unit of all timeouts.
+  using milliseconds = std::chrono::milliseconds;
+  /// The outcomes of get_many(), in the order of its keys.
+  using results = std::vector<result<std::string>>;
+
+  /// Caches with the same `name` on different members are one cache. The name has 1 to 64 bytes.
+  /// `shared` must outlive the cache.
+  ///
+  /// Throws std::system_error with errc::invalid_option, or with errc::name_in_use if `shared` has
+  /// a cache of that name already.
+  cache(cache_node& shared, const std::string& name, loader load, cache_options settings = {});
+  cache(cache_node& shared, const std::string& name, async_loader load,
+        cache_options settings = {});
+  cache(cache_node& shared, const std::string& name, batch_loader load,
+        cache_options settings = {});
+
+  /// Fails the gets that wait with errc::stopped, and waits until the running calls of the loader
+  /// have returned. The entries stay in the cache_node.
+  ~cache();
+
+  cache(const cache&) = delete;
+  cache& operator=(const cache&) = delete;
+
+  /// Returns the key's value, and loads it if it is not in the cache. The timeout is at most an
+  /// hour, and `cache_options::load_timeout` if none is given. With 0, only a value in this
+  /// member's memory is returned. A load goes on after its callers have timed out.
+  ///
+  /// Fails with errc::not_found, the loader's error, std::errc::value_too_large, errc::timed_out,
+  /// errc::busy (more than `shards::options::requests_max` callers wait) or errc::stopped.
+  result<std::string> get(std::string_view key, std::optional<milliseconds> timeout = {});
+
+  /// Like get() for all keys at the same time. A batch_loader is called once, with those keys that
+  /// are neither cached nor being loaded already.
+  results get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout = {});
+
+  /// Stores a value, or "not found", without calling the loader. Errors are those of remove().
+  /// Throws errc::message_too_large for a value that is too large.
+  result<> set(std::string_view key, const loaded& value);
+
+  /// Removes a key from the cache; call it after you have changed the data that the loader reads.
+  /// It waits for up to `shards::options::request_timeout` for the key's holders. After
+  /// errc::unreachable, timed_out, busy or stopped, the old value may still be there.
+  result<> remove(std::string_view key);
+
+  /// The name of the member that owns the key at the moment, if any.
+  std::optional<std::string> owner(std::string_view key) const;
+
+  /// This member's counters since the cache was constructed.
+  cache_stats stats() const;
+
+ private:
+  friend class cache_detail::cache_shell;
+  cache(cache_node& shared, const std::string& name,
+        std::function<void(std::vector<pending_load>)> load, bool batches, cache_options settings);
+
+  std::shared_ptr<cache_detail::cache_shell> shell_;
+};
+
+}  // namespace lifering

@@ -1,0 +1,68 @@
+// The class cache, as the guide uses it, on the in-memory network. It needs no Asio.
+#include <atomic>
+#include <lifering/cache.hpp>
+#include <lifering/testing.hpp>
+#include <stdexcept>
+
+#include "support/catch.hpp"
+
+namespace lifering {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// Its loader numbers the loads of all members. No timeout is reached on a loaded machine.
+struct caching_member {
+  caching_member(const options& settings, std::atomic<int>& loads) : member(settings) {
+    member.start();
+    const shards::options generous{.name = "cache",
+                                   .shard_bits = 4,
+                                   .request_timeout = 1min,
+                                   .peer_timeout = 1min,
+                                   .lease = 15s};
+    node.emplace(member, cache_node_options{.node = generous});
+    const auto load = [&loads](const std::string& key) -> loaded {
+      if (key == "broken") throw std::runtime_error("the database is down");
+      if (key == "absent") return std::nullopt;
+      return std::to_string(++loads);
+    };
+    values.emplace(*node, "values", load, cache_options{.near_time = 1ms, .load_timeout = 1min});
+  }
+
+  cluster member;
+  std::optional<cache_node> node;
+  std::optional<cache> values;
+};
+
+TEST_CASE("two members share their loads, their changes and, when one leaves, its entries") {
+  testing::network network;
+  std::atomic<int> loads = 0;
+  caching_member a(network.options("a"), loads);
+  caching_member b(network.options("b"), loads);
+  REQUIRE(testing::eventually([&] { return a.node->stats().nodes + b.node->stats().nodes == 4; },
+                              1min));
+  REQUIRE(a.node->wait_balanced(1min));
+
+  CHECK(a.values->get("key").or_throw() == "1");
+  CHECK(b.values->get("key").or_throw() == "1");
+  b.values->remove("key").or_throw();
+  CHECK(a.values->get("key").or_throw() == "2");
+  a.values->set("key", "given").or_throw();
+  const auto many = b.values->get_many({"key", "absent", "broken"});
+  CHECK(many.at(0).value == "given");
+  CHECK(many.at(1).error == errc::not_found);
+  CHECK(many.at(2).message == "the database is down");
+
+  CHECK(b.values->get("later", 0ms).error == errc::timed_out);
+  REQUIRE(testing::eventually([&] { return loads == 3; }, 1min));  // The load has begun anyway.
+  CHECK(b.values->get("later").or_throw() == "3");
+
+  CHECK(a.node->leave(1min));
+  CHECK(b.values->get("key").or_throw() == "given");
+  CHECK(a.values->get("other").or_throw() == "4");
+  CHECK(a.values->remove("key").error == errc::stopped);
+  CHECK_THROWS_WITH(a.values->get(""), "the key is empty; give at least one byte");
+}
+
+}  // namespace
+}  // namespace lifering
