@@ -103,6 +103,7 @@ bool group::merge(session_id from, const report& theirs) {
   const view before = current();
   const bool had_unfenced = !roster_.all_fenced();
   roster_.merge(theirs);
+  if (before.origin != current().origin) lease_.restart_wait();
   if (roster_.take_news()) announce();
   if (current() != before || theirs.current.round > current().round)
     view_changed(theirs.current.round);

@@ -35,6 +35,8 @@ class lease {
   void expect_loan();
   /// Counts the votes anew. Call it whenever the quorum sets or the fenced sessions have changed.
   void count_votes();
+  /// We have just been admitted, so a lease is worth waiting for again.
+  void restart_wait() { wanted_since_.reset(); }
   void forgive_stall(duration stall);
   void advance();
   void rest_or_wake();
