@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs bench_balancer, prints the table of README.md, and draws balancer.svg beside this script.
+"""Runs bench_balancer, prints the tables of README.md, and draws balancer.svg beside this script.
 
     python3 tests/bench/bench_balancer.py build/release/bin/bench_balancer [SEED]
 """
@@ -10,10 +10,12 @@ import subprocess
 import sys
 
 ROWS = [("the ring alone: median minute", "ring", "busiest"),
+        ("the ring alone: 95th percentile", "ring", "busiest_p95"),
         ("shared: median minute", "shared", "median"),
         ("shared: 95th percentile", "shared", "p95"),
+        ("one owner: 95th percentile", "one_owner", "busiest_p95"),
         ("one owner, relative to the largest tenant: median minute", "one_owner", "median"),
-        ("one owner: 95th percentile", "one_owner", "p95"),
+        ("the same: 95th percentile", "one_owner", "p95"),
         ("shared: tenants moved in an hour of drift, %", "shared", "tenants_moved"),
         ("shared: load moved in an hour at constant rates, %", "shared", "load_moved"),
         ("one owner: the same", "one_owner", "load_moved"),
@@ -26,20 +28,34 @@ ROWS = [("the ring alone: median minute", "ring", "busiest"),
 LINES = [("ring", "the ring alone", "#888"), ("one_owner", "one owner", "#d9822b"), ("shared", "shared", "#1f6fb2")]
 
 
+def run(*words):
+    """Returns the fields of each line that bench_balancer prints."""
+    lines = subprocess.check_output([sys.argv[1], *words], text=True).splitlines()
+    return [dict(pair.split("=") for pair in line.split()) for line in lines]
+
+
 def measure(workload):
     """Returns the figures of one workload by scheme and name."""
-    text = subprocess.check_output([sys.argv[1], (sys.argv[2:] or ["1"])[0], str(workload)], text=True)
-    runs = [dict(pair.split("=") for pair in line.split()) for line in text.splitlines()]
-    return {run["scheme"]: run for run in runs}
+    return {each["scheme"]: each for each in run((sys.argv[2:] or ["1"])[0], str(workload))}
+
+
+def print_hardships(runs):
+    sizes = list(dict.fromkeys(each["members"] for each in runs))
+    print("\n| ring; one owner; shared |", " | ".join(f"{size} members" for size in sizes), "| worst ratio |")
+    print("|---|" + "--:|" * (len(sizes) + 1))
+    for name in dict.fromkeys(each["hardship"] for each in runs):
+        own = [each for each in runs if each["hardship"] == name]
+        cells = ["; ".join(each["p95"] for each in own if each["members"] == size) for size in sizes]
+        print(f"| `{name}` |", " | ".join(cells), "|", max(float(each["worst_ratio"]) for each in own if each["scheme"] != "ring"), "|")
 
 
 def title(result):
-    run = result["ring"]
-    return f"{run['members']}, {int(run['tenants']):,}, {'Azure' if run['skew'] == '-1' else run['skew']}"
+    ring = result["ring"]
+    return f"{ring['members']}, {int(ring['tenants']):,}, {'Azure' if ring['skew'] == '-1' else ring['skew']}"
 
 
 def plot(result):
-    traces = {scheme: [float(value) for value in run["trace"].split(",")[:-1]] for scheme, run in result.items()}
+    traces = {scheme: [float(value) for value in each["trace"].split(",")[:-1]] for scheme, each in result.items()}
     top = math.ceil(2 * max(max(trace) for trace in traces.values())) / 2
     x = lambda second: 50 + 1.5 * second
     y = lambda value: round(260 - 220 * (value - 1) / (top - 1), 1)
@@ -59,9 +75,11 @@ def plot(result):
 
 
 with concurrent.futures.ThreadPoolExecutor(2) as pool:  # The largest workload takes longest, so it starts first.
+    hardships = pool.submit(run, "hardships")
     results = list(pool.map(measure, range(5, -1, -1)))[::-1]
 print("| members, tenants, skew |", " | ".join(map(title, results)), "|")
 print("|---|" + "--:|" * len(results))
 for label, scheme, name in ROWS:
     print(f"| {label} |", " | ".join(result[scheme][name] for result in results), "|")
+print_hardships(hardships.result())
 pathlib.Path(__file__).with_name("balancer.svg").write_text(plot(results[1]))
