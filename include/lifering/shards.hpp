@@ -27,25 +27,24 @@
 //   - A network outage in which no side serves loses nothing. A broken link between two nodes is
 //     bridged by a third.
 //   - A node that crashes again and again, or that reaches only a few others, doesn't keep the
-//   others
-//     from serving their shards. Nor do newcomers that die before they have had a weight.
+//     others from serving their shards. Nor do newcomers that die before they have had a weight.
 //   - Run at least three nodes. With two, the node that started later stops serving while the older
 //     one is frozen or cut off. It does carry on if the older node's process crashes, because a
 //     refused connection proves that the process is gone.
 //
 // Limits:
 //   - After `options::partition_timeout`, a minority starts to serve as well. A node that hears
-//   from
-//     no member at all keeps its entries but doesn't serve, unless the cluster's option
+//     from no member at all keeps its entries but doesn't serve, unless the cluster's option
 //     `take_all_when_isolated` is set.
 //   - Nodes found a group of their own if no seed has answered or refused within the cluster's
 //     `protocol.stream_timeout`, or if they are the majority and have failed to connect to the
-//     other nodes for `partition_timeout`.
+//     other nodes for `partition_timeout`. A firewall that rejects connections looks like a crash,
+//     and can split a group too.
 //   - When two such groups meet, one drops its entries: the minority, or else a group that is
-//   empty,
-//     a single node, or the younger group. It then erases the keys that it has changed in the other
-//     group, so no replaced value stays, unless a node that made a change has stopped meanwhile. A
-//     firewall that rejects connections looks like a crash, and can split a group likewise.
+//     empty, a single node, or the younger group. It then erases in the other group the keys that
+//     it has changed, or after 2 MiB of them their whole shards. Until its nodes are balanced, a
+//     replaced value can be read and a new write be erased. The changes of a node that has stopped
+//     or been removed meanwhile are not erased.
 //   - While a node doesn't answer but is not yet removed, writes to its shards wait, and no shards
 //     move. If gossip still reaches it, it is removed after ten times `options::lease`.
 //   - If half of the nodes or more crash at once, the rest may wait for `partition_timeout`.

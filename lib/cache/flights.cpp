@@ -16,6 +16,10 @@ constexpr duration deadline_resolution = milliseconds{5};
 constexpr duration return_pause = milliseconds{100};
 /// A value is copied several times on its way to the owner, so only this much travels at once.
 constexpr std::size_t fill_window = std::size_t{4} << 20;
+/// Smaller values don't wait for the window, which one slow owner may have filled.
+constexpr std::size_t windowed_size_min = 16 << 10;
+/// While this much waits for the window, the loader is not called.
+constexpr std::size_t unsent_bytes_max = std::size_t{32} << 20;
 
 result<std::string> error_of(std::error_code code, std::string_view message) {
   return {{code, std::string(message)}, {}};
@@ -37,12 +41,39 @@ void flights::get(const std::string& key, instant began, instant deadline, reply
     ours.callers.push_back({began, deadline, std::move(done)});
     ours.first_deadline = std::min(ours.first_deadline, deadline);
     set_alarm(key, ours);
+    check_stale(key, ours);
   }
   if (!is_new) return;
   ours.loads_anyway = ours.callers.empty();
   if (with != 0) ++batches_.at(ours.batch = with).undecided;
   ours.held = out_.near_version(key);
   look_up(key);
+}
+
+// A flight that is loading doesn't look at the record. But a caller that joins it may get the stale
+// answer only if that has not been removed meanwhile.
+void flights::check_stale(const std::string& key, flight& ours) {
+  if (!ours.stale || ours.callers.empty() ||
+      ours.callers.back().began <= ours.stale->current_at + settings_.near_time ||
+      std::exchange(ours.stale->is_being_checked, true)) {
+    return;
+  }
+  out_.submit({.key = key, .body = cache_store::look_up(ours.seen_version)}, {},
+              [this, key, asked = now_](const result<std::string>& response) {
+                const auto found = flights_.find(key);
+                if (found == flights_.end() || !found->second.stale) return;
+                flight& waiting = found->second;
+                if (record::decode(response.value, asked).version != waiting.seen_version)
+                  return waiting.stale.reset();
+                waiting.stale->current_at = std::max(waiting.stale->current_at, asked);
+                waiting.stale->is_being_checked = false;
+                check_stale(key, waiting);
+              });
+}
+
+bool flights::may_get_stale(const flight& ours, const caller& waiting) const {
+  return ours.stale && now_ < ours.stale->until &&
+         waiting.began <= ours.stale->current_at + settings_.near_time;
 }
 
 flights::batch_id flights::begin_batch() {
@@ -62,8 +93,10 @@ void flights::leave_batch(batch_id id, load_id with) {
 void flights::look_up(const std::string& key) {
   out_.submit({.key = key, .body = cache_store::look_up(flights_.at(key).held)}, {},
               [this, key, asked = now_](const result<std::string>& response) {
-                if (!response) return begin_load(key, 0, false);
-                on_record(key, record::decode(response.value, asked), asked);
+                if (response) return on_record(key, record::decode(response.value, asked), asked);
+                const flight& ours = flights_.at(key);
+                if (ours.callers.empty() && !ours.loads_anyway) return land(key, now_, {});
+                begin_load(key, 0, false);
               });
 }
 
@@ -147,7 +180,7 @@ void flights::begin_load(const std::string& key, load_id token, bool is_refresh)
   const load next{token != 0 ? token : ++last_id_, key, now_, token != 0, is_refresh};
   if (stopped_) return give_up(next);
   loads_.add(next);
-  if (is_refresh) return leave_batch(0, next.id);
+  if (is_refresh) return loads_.call_for({next.id});
   flight& ours = flights_.at(key);
   ours.missed = true;
   leave_batch(std::exchange(ours.batch, 0), next.id);
@@ -159,13 +192,12 @@ void flights::on_loaded(load ended, result<std::string> outcome,
   if (!loads_.take(ended.id)) {
     // The load was given up. Its value is still good if nobody has taken the token since.
     if (!failed && ended.has_token)
-      unsent_fills_.push_back({std::move(ended), std::move(outcome), expiry, true});
+      queue_fill({std::move(ended), std::move(outcome), expiry, true});
     return;
   }
   if (failed && stopped_) return give_up(std::move(ended));
   if (failed) out_.count_failed_load();
-  if (ended.has_token)
-    return unsent_fills_.push_back({std::move(ended), std::move(outcome), expiry});
+  if (ended.has_token) return queue_fill({std::move(ended), std::move(outcome), expiry});
   if (failed) return land(ended.key, now_, std::move(outcome));
   // Without the owner, near copies are all that limits the rate of loads.
   const duration lifetime = record::of(outcome, ended.id, expiry, settings_).served_until;
@@ -182,19 +214,21 @@ std::string flights::fill_request(const finished_load& finished) const {
                            {.failure = load_failure{ended.id, outcome.error, outcome.message}});
 }
 
-void flights::send_fills() {
-  while (!unsent_fills_.empty() && filling_bytes_ < fill_window) {
-    const auto next = std::make_shared<finished_load>(std::move(unsent_fills_.front()));
-    unsent_fills_.pop_front();
-    std::string body = fill_request(*next);
-    const std::size_t size = body.size();
-    filling_bytes_ += size;
-    out_.submit({.kind = operation::fill, .key = next->ended.key, .body = std::move(body)}, {},
-                [this, next, size, asked = now_](const result<std::string>& response) {
-                  filling_bytes_ -= size;
-                  on_filled(std::move(*next), asked, response);
-                });
-  }
+void flights::queue_fill(finished_load finished) {
+  if (finished.outcome.value.size() < windowed_size_min) return send_fill(std::move(finished));
+  unsent_bytes_ += finished.outcome.value.size();
+  unsent_fills_.push_back(std::move(finished));
+}
+
+void flights::send_fill(finished_load finished) {
+  const auto sent = std::make_shared<finished_load>(std::move(finished));
+  const std::size_t size = sent->outcome.value.size();
+  filling_bytes_ += size;
+  out_.submit({.kind = operation::fill, .key = sent->ended.key, .body = fill_request(*sent)}, {},
+              [this, sent, size, asked = now_](const result<std::string>& response) {
+                filling_bytes_ -= size;
+                on_filled(std::move(*sent), asked, response);
+              });
 }
 
 // Callers that began during the load get its value only if the token was still there afterwards.
@@ -240,7 +274,7 @@ void flights::give_up(load overdue) {
   const bool has_old_answer = overdue.is_refresh || flights_.at(overdue.key).stale;
   if (!stopped_) out_.count_failed_load();
   if (!stopped_ && overdue.has_token && has_old_answer) {
-    return unsent_fills_.push_back(
+    return queue_fill(
         {std::move(overdue), error_of(errc::timed_out, "the load has exceeded load_timeout"), {}});
   }
   if (overdue.has_token) {
@@ -263,6 +297,10 @@ void flights::land(const std::string& key, instant current_at, result<std::strin
       [&](const caller& each) { return each.began <= current_at + settings_.near_time; });
   const bool is_hit = !ours.missed && !is_failure(outcome);
   for (auto each = ours.callers.begin(); each != late; ++each) {
+    if (is_failure(outcome) && may_get_stale(ours, *each)) {
+      out_.answer(each->done, ours.stale->outcome, false);
+      continue;
+    }
     const bool is_last = std::next(each) == late;
     out_.answer(each->done, is_last ? std::move(outcome) : result<std::string>(outcome), is_hit);
   }
@@ -292,8 +330,7 @@ void flights::wake(const std::string& key) {
     std::erase_if(ours.callers, [&](const caller& each) {
       if (now_ < each.deadline) {
         next = std::min(next, each.deadline);
-      } else if (ours.stale && now_ < ours.stale->until &&
-                 each.began <= ours.stale->current_at + settings_.near_time) {
+      } else if (may_get_stale(ours, each)) {
         out_.answer(each.done, ours.stale->outcome, false);
       } else {
         out_.answer(each.done,
@@ -333,8 +370,12 @@ void flights::advance() {
     insist_on(next.key, next.id, {}, next.overdue_at);
     tokens_to_return_.pop_front();
   }
-  send_fills();
-  while (std::optional<loader_call> next = stopped_ ? std::nullopt : loads_.begin_call(now_))
+  for (; !unsent_fills_.empty() && filling_bytes_ < fill_window; unsent_fills_.pop_front()) {
+    unsent_bytes_ -= unsent_fills_.front().outcome.value.size();
+    send_fill(std::move(unsent_fills_.front()));
+  }
+  const bool may_call = !stopped_ && unsent_bytes_ < unsent_bytes_max;
+  while (std::optional<loader_call> next = loads_.begin_call(now_, may_call))
     out_.call_loader(*std::move(next));
 }
 

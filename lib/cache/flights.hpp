@@ -104,6 +104,7 @@ class flights {
     result<std::string> outcome;
     instant current_at;
     instant until;
+    bool is_being_checked = false;
   };
 
   /// One step is under way at a time: a request, a pause, or a load.
@@ -148,7 +149,10 @@ class flights {
   std::optional<result<std::string>> answer_in(const record& seen, const std::string& key);
   void acquire(const std::string& key, load_id held, load_id replaced, bool is_refresh);
   void begin_load(const std::string& key, load_id token, bool is_refresh);
-  void send_fills();
+  void check_stale(const std::string& key, flight& ours);
+  bool may_get_stale(const flight& ours, const caller& waiting) const;
+  void queue_fill(finished_load finished);
+  void send_fill(finished_load finished);
   void on_filled(finished_load finished, instant asked, const result<std::string>& response);
   void give_up(load overdue);
   void land(const std::string& key, instant current_at, result<std::string> outcome);
@@ -174,6 +178,7 @@ class flights {
   std::map<batch_id, batch> batches_;
   load_queue loads_{settings_};
   std::deque<finished_load> unsent_fills_;
+  std::size_t unsent_bytes_ = 0;
   std::size_t filling_bytes_ = 0;    ///< Of the fills that are on their way.
   std::size_t insisting_bytes_ = 0;  ///< Of the fills that are being repeated.
   std::deque<token_to_return> tokens_to_return_;

@@ -14,7 +14,7 @@ void load_queue::call_for(std::vector<load_id> ids) {
   waiting_calls_.push_back(std::move(ids));
 }
 
-std::optional<loader_call> load_queue::begin_call(instant now) {
+std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
   while (!running_calls_.empty() &&
          now >= running_calls_.begin()->second + settings_.load_timeout) {
     running_calls_.erase(running_calls_.begin());
@@ -24,14 +24,21 @@ std::optional<loader_call> load_queue::begin_call(instant now) {
     std::erase_if(waiting_calls_.front(), [&](load_id id) { return !loads_.contains(id); });
     if (!waiting_calls_.front().empty()) break;
   }
-  if (waiting_calls_.empty() || running_calls_.size() >= settings_.loaders ||
+  if (!allowed || waiting_calls_.empty() || running_calls_.size() >= settings_.loaders ||
       running_calls_.size() + hung_calls_ >= settings_.loaders + hung_calls_max) {
     return std::nullopt;
   }
+  // Under overload, the oldest load would always begin just before it is given up, and none would
+  // succeed. So the newest goes first then (adaptive LIFO; Maurer 2015, "Fail at Scale").
+  const auto is_gone = [&](load_id id) { return !loads_.contains(id); };
+  const bool takes_newest =
+      now >= loads_.at(waiting_calls_.front().front()).began + settings_.load_timeout / 2 &&
+      !std::ranges::all_of(waiting_calls_.back(), is_gone);
   loader_call next{++last_call_};
-  for (const load_id id : waiting_calls_.front())
-    next.loads.push_back(loads_.at(id));
-  waiting_calls_.pop_front();
+  for (const load_id id : takes_newest ? waiting_calls_.back() : waiting_calls_.front()) {
+    if (!is_gone(id)) next.loads.push_back(loads_.at(id));
+  }
+  takes_newest ? waiting_calls_.pop_back() : waiting_calls_.pop_front();
   running_calls_.emplace(next.id, now);
   return next;
 }

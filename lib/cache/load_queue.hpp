@@ -43,8 +43,9 @@ class load_queue {
   void add(load ordered);
   /// Queues one call of the loader for these loads.
   void call_for(std::vector<load_id> ids);
-  /// The next call that may begin now, if any.
-  std::optional<loader_call> begin_call(instant now);
+  /// The next call that may begin now, if any. Call it also when none is `allowed`, since it
+  /// tidies the queue.
+  std::optional<loader_call> begin_call(instant now, bool allowed = true);
   void end_call(std::uint64_t id);
 
   /// Takes a load out. Nothing if it has been taken before.

@@ -130,7 +130,7 @@ void framing::send_hello() {
 void framing::on_hello(std::string_view theirs) {
   const session_id id = take_number(theirs);
   const std::uint64_t proof = take_number(theirs);
-  const bool has_group = take_number(theirs) != 0;
+  peer_has_group_ = take_number(theirs) != 0;
   const std::uint64_t shard_bits = take_number(theirs);
   const auto name_size = static_cast<std::size_t>(take_number(theirs));
   if (const std::string_view name = theirs.substr(0, name_size); name != service()) {
@@ -138,7 +138,7 @@ void framing::on_hello(std::string_view theirs) {
   } else if (shard_bits != ours_.settings.shard_bits) {
     fault_ = "its shard_bits is " + std::to_string(shard_bits) + ", and ours is " +
              std::to_string(ours_.settings.shard_bits) + "; give all nodes the same";
-    met_incompatible_group_ = has_group;
+    met_incompatible_group_ = peer_has_group_;
   } else if (id == 0 || id == ours_.session) {
     fault_ = "it is this very node";
   } else {

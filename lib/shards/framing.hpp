@@ -69,6 +69,8 @@ class framing {
   /// Whether the fault is a node of our service that differs in its version or in a setting, and
   /// that may have a group.
   bool met_incompatible_group() const { return met_incompatible_group_; }
+  /// Whether it has said that it has one. A node of another version can't.
+  bool peer_has_group() const { return peer_has_group_; }
   /// Unless empty, the reason why the connection must be closed.
   const std::string& fault() const { return fault_; }
   /// Whether the keyring still allows this connection's key, or its lack of one.
@@ -101,6 +103,7 @@ class framing {
   session_id peer_ = 0;
   std::uint64_t fingerprint_ = 0;
   bool confirmed_ = false;
+  bool peer_has_group_ = false;
   bool met_incompatible_group_ = false;
   std::string batch_;  ///< Messages for the next frame.
   std::string output_;

@@ -160,6 +160,33 @@ TEST_CASE("stale_if_error serves the last value for its time, unless that is rem
   CHECK(ask_all(cache, 700ms) == "fails fails fails ");
 }
 
+TEST_CASE("a caller that joins a hanging load gets the stale value, unless that is removed") {
+  simulated_cache cache(1, with_replicas(1), 1, {.expiry = 1s, .stale_if_error = 1min});
+  cache.get(0, "key");
+  cache.world.run_for(1200ms);
+  cache.load_time = 1min;
+  cache.get(0, "key");
+  cache.world.run_for(500ms);
+  const bool is_removed = GENERATE(false, true);
+  if (is_removed) cache.change(0, "key");
+  cache.world.run_for(500ms);
+  const auto hasty = cache.get(0, "key", 200ms);
+  cache.world.run_for(250ms);
+  CHECK(!hasty->got.value() == is_removed);
+}
+
+TEST_CASE("the loader is not called faster than its large values can be stored") {
+  simulated_cache cache(1, with_replicas(1), 2, {.loaders = 2});
+  cache.value_size = 1 << 20;
+  cache.world.bytes_per_second = 1 << 20;
+  for (int i = 0; cache.calls.size() < 100; ++i) {
+    if (cache.world.owner_of(std::to_string(i)) == 1) cache.get(0, std::to_string(i));
+  }
+  cache.world.run_for(1500ms);
+  CHECK(cache.loads > 32);
+  CHECK(cache.loads < 60);
+}
+
 TEST_CASE("an unchanged large value is sent to each member once") {
   simulated_cache cache(1, with_replicas(1), 2, {});
   cache.value_size = 100'000;
@@ -189,7 +216,9 @@ TEST_CASE("while the loader hangs, its calls and its queue stay bounded") {
   }
   CHECK(calls == 8 + queue.hung_calls_max);
   queue.end_call(1);
-  CHECK(queue.begin_call(now).value().loads.at(0).id == 19'901);  // Older ones were dropped.
+  CHECK(queue.begin_call(now).value().loads.at(0).id == 20'000);  // The newest can still succeed.
+  CHECK(!queue.take(19'900));
+  CHECK(queue.take(19'901));
 }
 
 }  // namespace

@@ -523,6 +523,17 @@ TEST_CASE("a node founds nothing beside a group that differs in a setting, and s
   CHECK(world.hosts[0].node->describe().serving);
 }
 
+TEST_CASE("of two groups that differ in a setting, only one with most of the nodes goes on") {
+  shard_simulator world(1, simulated(1), 1);
+  detail::machine& node = *world.hosts[0].node;
+  const bool is_outnumbered = GENERATE(false, true);
+  if (is_outnumbered) node.observe({.addresses = {"4", "5"}, .own_address = "0", .weight = 1000});
+  node.members().met_incompatible_group("the version differs", false);
+  CHECK(!node.members().must_rejoin());
+  node.members().met_incompatible_group("shard_bits differs", true);
+  CHECK(node.members().must_rejoin() == is_outnumbered);
+}
+
 TEST_CASE("the log of changes names whole shards only for the rounds that it has forgotten") {
   detail::change_log log(4);
   for (int i = 0; i < 100'000; ++i)

@@ -14,8 +14,11 @@ void founding::observe(const gossip_view& told) {
   gossip_allows_ = told.may_found;
   all_advertise_ = told.all_advertise;
   if (roster_.current().origin != 0) return;
-  for (const auto& [address, since] : gossip_.all())
-    unheard_[address] = since + shared_.settings.partition_timeout;
+  // Newcomers that keep appearing and vanishing must not postpone the founding for ever.
+  const duration allowed = shared_.settings.partition_timeout;
+  for (const auto& [address, since] : gossip_.all()) {
+    if (!used_since_ || since < *used_since_ + allowed) unheard_[address] = since + allowed;
+  }
 }
 
 void founding::saw_incompatible_group(std::string difference) {

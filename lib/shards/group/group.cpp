@@ -45,6 +45,14 @@ void group::refused(const std::string& address, instant dialed) {
   founding_.refused(address);
 }
 
+// Two such groups can't exchange reports, so they would both serve for ever. Only one that has most
+// of the nodes goes on.
+void group::met_incompatible_group(std::string difference, bool is_certain) {
+  founding_.saw_incompatible_group(std::move(difference));
+  const bool has_most = 2 * current().members.size() > gossip_.all().size() + 1;
+  if (is_certain && current().origin != 0 && !has_most) must_rejoin_ = true;
+}
+
 void group::connected(session_id to) {
   if (!contains(to)) split_brain_.forget(to);
   routes_.connected(to);
@@ -239,7 +247,8 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
               .serving = has_lease(),
               .written = written_,
               .wants_reply = std::exchange(routes_.open().at(to).wants_reply, false),
-              .rested = has_rested(), .asks_admission = admission_.asks()};
+              .rested = has_rested(),
+              .asks_admission = admission_.asks()};
   for (const auto& [id, gone] : roster_.tombstones())
     ours.tombstones.push_back(gone);
   const auto found = peers_.find(to);

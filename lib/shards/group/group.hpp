@@ -39,6 +39,8 @@ class group {
   void disconnected(session_id to) { routes_.disconnected(to); }
   /// The host refused a connection attempt that began at `dialed`.
   void refused(const std::string& address, instant dialed);
+  /// We have dialed a node with which we can't talk. It has a group, or unless `is_certain` it may.
+  void met_incompatible_group(std::string difference, bool is_certain);
 
   /// Merges a report. False if its sender is not of this group, so that the rest must be ignored.
   bool merge(session_id from, const report& theirs);

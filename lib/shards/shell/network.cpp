@@ -165,7 +165,8 @@ void network::consume(const connection_ptr& link) {
   const std::string& fault = link->frames.fault();
   if (fault.empty()) return;
   if (link->dialed && link->frames.met_incompatible_group())
-    events_.on_incompatible_group("can't join the node at " + link->address + ": " + fault);
+    events_.on_incompatible_group("can't join the node at " + link->address + ": " + fault,
+                                  link->frames.peer_has_group());
   events_.on_fault("closed a connection with " + link->address + ": " + fault);
   close(link);
 }

@@ -43,7 +43,7 @@ class network {
     virtual void on_disconnected(session_id to) = 0;
     virtual void on_refused(const std::string& address, instant dialed) = 0;
     /// We have dialed a node with which we can't form a group, as the text explains.
-    virtual void on_incompatible_group(const std::string& difference) = 0;
+    virtual void on_incompatible_group(const std::string& difference, bool is_certain) = 0;
     virtual void on_messages(session_id from, std::vector<message>& messages) = 0;
     virtual void on_fault(const std::string& explanation) = 0;
 

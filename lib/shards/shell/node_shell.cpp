@@ -304,8 +304,8 @@ void node_shell::on_refused(const std::string& address, instant dialed) {
   feed([&](machine& node) { node.members().refused(address, dialed); });
 }
 
-void node_shell::on_incompatible_group(const std::string& difference) {
-  feed([&](machine& node) { node.members().founder().saw_incompatible_group(difference); });
+void node_shell::on_incompatible_group(const std::string& difference, bool is_certain) {
+  feed([&](machine& node) { node.members().met_incompatible_group(difference, is_certain); });
 }
 
 void node_shell::on_messages(session_id from, std::vector<message>& messages) {

@@ -90,7 +90,7 @@ class node_shell final : effects, network::listener {
   void on_connected(session_id to) override;
   void on_disconnected(session_id to) override;
   void on_refused(const std::string& address, instant dialed) override;
-  void on_incompatible_group(const std::string& difference) override;
+  void on_incompatible_group(const std::string& difference, bool is_certain) override;
   void on_messages(session_id from, std::vector<message>& messages) override;
   void on_fault(const std::string& explanation) override;
 
