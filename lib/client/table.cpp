@@ -4,6 +4,8 @@
 #include <lifering/hash.hpp>
 #include <stdexcept>
 
+#include "base/bytes.hpp"
+
 namespace lifering::client_detail {
 namespace {
 
@@ -28,10 +30,7 @@ struct reader {
 
   template <class Number>
   Number number() {
-    std::uint64_t value = 0;
-    for (const char byte : take(sizeof(Number)))
-      value = value << 8 | static_cast<std::uint8_t>(byte);
-    return static_cast<Number>(value);
+    return static_cast<Number>(base::read_big_endian(take(sizeof(Number))));
   }
 
   std::string text() { return std::string(take(number<std::uint8_t>())); }

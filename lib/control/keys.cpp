@@ -214,7 +214,7 @@ void require_whole_cluster(cluster& asker, bool without_left) {
   if (!explanation.empty()) {
     explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
     if (!found.failed.empty()) {
-      explanation += "; wait for it, or give it up with: lifering forget " +
+      explanation += "; wait, or give a member up with: lifering forget " +
                      base::escaped(found.failed.front(), " ");
     } else if (std::exchange(found.expected, 0) > 0 && found.problems().empty()) {
       explanation += "; if the cluster has shrunk on purpose, rotate --without-left";

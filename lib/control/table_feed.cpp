@@ -10,6 +10,7 @@
 #include <lifering/routing.hpp>
 #include <unordered_map>
 
+#include "base/bytes.hpp"
 #include "base/text.hpp"
 #include "control/routes.hpp"
 
@@ -27,14 +28,8 @@ constexpr std::chrono::seconds followed_time{5};
 /// Members that have failed are published apart from the others, so we look at them this often.
 constexpr std::chrono::milliseconds minority_check_interval{250};
 
-/// Appends a big-endian number of `size` bytes.
-void put(std::string& to, std::uint64_t number, std::size_t size) {
-  while (size-- > 0)
-    to += static_cast<char>(number >> (8 * size));
-}
-
 void put(std::string& to, const std::string& text) {
-  put(to, text.size(), 1);
+  base::append_big_endian(to, text.size(), 1);
   to += text;
 }
 
@@ -52,27 +47,28 @@ node_numbers number_nodes(const ring_table& ring) {
 std::string describe_members(const ring_table& ring, const node_numbers& numbers,
                              const member_list& members) {
   std::string bytes;
-  put(bytes, ring.placement().segments, 1);
-  put(bytes, ring.size(), 2);
+  base::append_big_endian(bytes, ring.placement().segments, 1);
+  base::append_big_endian(bytes, ring.size(), 2);
   for (const ring_node* node : ring.nodes()) {
     const member& each = *members.find(node->name);
     put(bytes, each.name);
     put(bytes, each.address.to_string());
     put(bytes, each.service);
-    put(bytes, each.services.size(), 1);
+    base::append_big_endian(bytes, each.services.size(), 1);
     for (const auto& [name, address] : each.services) {
       put(bytes, name);
       put(bytes, address_for_clients(each, name));
     }
   }
   const auto is_shared = [](const claimed_segment& each) { return each.claimants.size() > 1; };
-  put(bytes, static_cast<std::uint64_t>(std::ranges::count_if(ring.claims(), is_shared)), 4);
+  base::append_big_endian(
+      bytes, static_cast<std::uint64_t>(std::ranges::count_if(ring.claims(), is_shared)), 4);
   for (const claimed_segment& each : ring.claims()) {
     if (!is_shared(each)) continue;
-    put(bytes, each.segment, 4);
-    put(bytes, each.claimants.size(), 2);
+    base::append_big_endian(bytes, each.segment, 4);
+    base::append_big_endian(bytes, each.claimants.size(), 2);
     for (const ring_node* sharer : each.claimants)
-      put(bytes, numbers.at(sharer), 2);
+      base::append_big_endian(bytes, numbers.at(sharer), 2);
   }
   return bytes;
 }
@@ -80,16 +76,13 @@ std::string describe_members(const ring_table& ring, const node_numbers& numbers
 /// Hashes all that decides a table. So members with equal views give it the same tag, and a client
 /// that turns to another member downloads nothing.
 std::uint64_t tag_of(std::string bytes, std::uint64_t fingerprint, bool minority) {
-  put(bytes, fingerprint, 8);
-  put(bytes, minority, 1);
+  base::append_big_endian(bytes, fingerprint, 8);
+  base::append_big_endian(bytes, minority, 1);
   const std::array<unsigned char, crypto_shorthash_KEYBYTES> key{};
   std::array<unsigned char, crypto_shorthash_BYTES> hash{};
   crypto_shorthash(hash.data(), reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(),
                    key.data());
-  std::uint64_t tag = 0;
-  for (const auto byte : hash)
-    tag = tag << 8 | byte;
-  return std::max<std::uint64_t>(tag, 1);
+  return std::max<std::uint64_t>(base::read_big_endian(hash), 1);
 }
 
 /// Whether we have lost touch with the greater part of a ring's members, which may be serving on
@@ -150,7 +143,7 @@ table_request table_feed::read(const request& asked) const {
 std::shared_ptr<const table_edition> table_feed::current(const std::string& name) try {
   if (const auto reason = reason_out_of_touch(cluster_, true); !reason.empty())
     return refusal(503, "this member is " + std::string(reason) + "; ask another one");
-  const std::lock_guard lock(mutex_);
+  const base::unique_lock lock(mutex_);
   // All services that nobody offers share one empty table, so that wrong names take no room.
   const auto offers = [&name](const member& each) { return each.services.contains(name); };
   const bool exists =
@@ -221,11 +214,11 @@ void table_source::encode(const table_source& previous) {
   }
   const auto respond = [&](unsigned flags, const std::string& ending) {
     response answer{.content_type = "application/octet-stream", .body = "LRT1"};
-    put(answer.body, made.tag, 8);
-    put(answer.body, ring.fingerprint(), 8);
-    put(answer.body, flags | (minority ? flag_minority : 0U), 1);
+    base::append_big_endian(answer.body, made.tag, 8);
+    base::append_big_endian(answer.body, ring.fingerprint(), 8);
+    base::append_big_endian(answer.body, flags | (minority ? flag_minority : 0U), 1);
     answer.body.append(common).append(ending);
-    put(answer.body, crc32(answer.body), 4);
+    base::append_big_endian(answer.body, crc32(answer.body), 4);
     return answer;
   };
 
@@ -234,7 +227,7 @@ void table_source::encode(const table_source& previous) {
   std::string all;
   for (std::uint32_t segment = 0; segment >> bits == 0; ++segment) {
     owners.push_back(numbers.at(ring.owner_at(segment << (32 - bits))));
-    put(all, owners.back(), number_size);
+    base::append_big_endian(all, owners.back(), number_size);
   }
   made.whole = respond(0, all);
 
@@ -245,13 +238,13 @@ void table_source::encode(const table_source& previous) {
     std::string moves;
     for (std::size_t i = 0; i < owners.size() && moves.size() < all.size(); ++i) {
       if (renumbered[previous.owners[i]] == owners[i]) continue;
-      put(moves, i, 4);
-      put(moves, owners[i], 2);
+      base::append_big_endian(moves, i, 4);
+      base::append_big_endian(moves, owners[i], 2);
     }
     made.previous_tag = previous.edition->tag;
     std::string start;
-    put(start, made.previous_tag, 8);
-    put(start, moves.size() / 6, 4);
+    base::append_big_endian(start, made.previous_tag, 8);
+    base::append_big_endian(start, moves.size() / 6, 4);
     if (moves.size() < all.size()) made.changes = respond(flag_changes, start + moves);
   }
   edition = std::make_shared<table_edition>(std::move(made));

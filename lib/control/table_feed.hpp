@@ -8,9 +8,10 @@
 #include <lifering/control.hpp>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <string>
 #include <vector>
+
+#include "base/mutex.hpp"
 
 namespace lifering::control {
 
@@ -61,14 +62,16 @@ class table_feed {
   std::shared_ptr<const table_edition> current(const std::string& ring);
 
  private:
-  bool make_room_for(const std::string& ring);
+  bool make_room_for(const std::string& ring) LIFERING_REQUIRES(mutex_);
 
   cluster& cluster_;
   const ring_snapshot empty_ring_ =
       hash_ring({.kind = placement_kind::slots, .segments = 10}).snapshot();
-  std::mutex mutex_;
-  std::map<std::string, table_source> sources_;  ///< By the name of the ring.
-  table_source unoffered_;  ///< Stands for the rings of all services that nobody offers.
+  base::mutex mutex_;
+  /// By the name of the ring.
+  std::map<std::string, table_source> sources_ LIFERING_GUARDED_BY(mutex_);
+  /// Stands for the rings of all services that nobody offers.
+  table_source unoffered_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::control

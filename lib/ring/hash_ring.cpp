@@ -5,11 +5,11 @@
 #include <algorithm>
 #include <chrono>
 #include <lifering/ring.hpp>
-#include <mutex>
 #include <optional>
 #include <thread>
 
 #include "base/check.hpp"
+#include "base/mutex.hpp"
 #include "base/text.hpp"
 #include "ring/publication/publication.hpp"
 #include "ring/snapshot.hpp"
@@ -32,7 +32,7 @@ class ring_writer {
   /// are the same as before. If anything throws, the ring is unchanged.
   template <class Edit>
   ring_change change(Edit edit) {
-    const std::lock_guard lock{mutex_};
+    const base::unique_lock lock(mutex_);
     const auto current = published_.latest();
     const auto next = current->successor(edit(*current), current->version() + 1);
     const bool changed = next != current;
@@ -72,7 +72,7 @@ class ring_writer {
   }
 
   placement_options placement_;
-  std::mutex mutex_;
+  base::mutex mutex_;  // Lets one writer at a time use `published_`, which readers use without it.
   publication<snapshot> published_;
   // The process that made the ring. The destructor skips its check in a child made by fork(), where
   // the hazard pointers of the parent's other threads are never cleared.

@@ -176,7 +176,7 @@ const placement_options few_segments = placement_options::slots(12);
 const ring_snapshot empty_ring = hash_ring(few_segments).snapshot();
 
 /// Another key whose segment has the same slot for its name.
-std::string rival_of(std::string_view key) {
+std::string colliding_with(std::string_view key) {
   for (int i = 0;; ++i) {
     if ((empty_ring.segment(std::to_string(i)) ^ empty_ring.segment(key)) == 1024)
       return std::to_string(i);
@@ -193,7 +193,7 @@ double load_of(const counter::harvest& counted, std::string_view key) {
 
 TEST_CASE("the counter is exact for a round's first requests, and names segments", "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
-  const std::string first(500, 'x'), second = rival_of(first);
+  const std::string first(500, 'x'), second = colliding_with(first);
   for (const std::uint32_t cost : {UINT32_MAX, 1U, 3U}) {
     for (int i = 0; i < 2000; ++i) {
       costs->add(first, cost);
@@ -232,7 +232,7 @@ TEST_CASE("the sample of a busy round is small, and true for any mix of costs", 
 
 TEST_CASE("the counter loses nothing and tears no name while threads count", "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
-  const std::string keys[] = {"aaaaaaaa", rival_of("aaaaaaaa")};
+  const std::string keys[] = {"aaaaaaaa", colliding_with("aaaaaaaa")};
   double total = 0;
   const auto collect = [&] {
     const auto counted = costs->collect(1);

@@ -48,18 +48,18 @@ balancing_setup parse_workload(std::string text) {
 void busy(balancing_setup setup, bool shares) {
   setup.drifts = true;
   balanced_cluster all(setup);
-  base::rng fate(setup.seed);
+  base::rng draws(setup.seed);
   std::deque<std::size_t> jumpers;
   node_id crashed = 0;
   std::vector<double> peaks, absolute;
   for (int minute = 0; minute < warm_up_minutes + measured_minutes; ++minute) {
     if (minute % 5 == 2) {
-      jumpers.push_back(all.tenants().size() / 2 + fate.below(all.tenants().size() / 2));
-      all.jump(jumpers.back(), 0.5 + static_cast<double>(fate.below(1000)) / 1000);
+      jumpers.push_back(all.tenants().size() / 2 + draws.below(all.tenants().size() / 2));
+      all.jump(jumpers.back(), 0.5 + static_cast<double>(draws.below(1000)) / 1000);
       if (jumpers.size() > 2) all.jump(jumpers.front(), 0), jumpers.pop_front();
     }
     if (minute % 10 == 4) {
-      crashed = static_cast<node_id>(1 + fate.below(setup.members));
+      crashed = static_cast<node_id>(1 + draws.below(setup.members));
       all.net.stop(crashed, presence::refusing);
     }
     if (minute % 10 == 6) all.net.start(crashed);

@@ -141,9 +141,9 @@ TEST_CASE("a rolling restart fails no request, and leaves no key without a holde
 TEST_CASE("a rollout may change the lease, and each member is given its own") {
   simulator world(1);
   world.start_group(3);
-  process& patient = world.start("patient", {.lease = 12s});
+  process& long_lease = world.start("long_lease", {.lease = 12s});
   world.settle();
-  world.freeze(patient, 7s);
+  world.freeze(long_lease, 7s);
   world.run_for(10s);
   restart_in_turn(world, {.lease = 1s});
   CHECK(world.calls(handler_kind::lose) == 0);
@@ -152,7 +152,7 @@ TEST_CASE("a rollout may change the lease, and each member is given its own") {
 TEST_CASE("a newcomer with a long lease doesn't keep the others from taking shards") {
   simulator world(1);
   process& leaver = *world.start_group(2).front();
-  world.start("patient", {.lease = 60s});
+  world.start("long_lease", {.lease = 60s});
   world.run_for(1s);
   world.leave(leaver);
   world.run_for(5s);
