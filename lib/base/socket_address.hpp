@@ -84,19 +84,30 @@ class socket_address {
   socklen_t size_ = 0;
 };
 
-/// Appends the addresses of a host to `found`, as every other program of this machine finds them.
-/// Returns the status of getaddrinfo(). It may block for minutes, and can't be canceled.
-inline int resolve_host(const std::string& host, std::uint16_t port, std::vector<endpoint>& found) {
+struct resolved_host {
+  int status = 0;  ///< Of getaddrinfo().
+  std::vector<endpoint> addresses{};
+  std::string canonical_name{};
+};
+
+/// The addresses of a host, as `getent ahosts` finds them. `family` is AF_INET, AF_INET6 or
+/// AF_UNSPEC. It may block for minutes, and can't be canceled.
+inline resolved_host resolve_host(const std::string& host, std::uint16_t port, int family) {
   addrinfo hints{};
+  // Asking only for what we can use spares us the wait where such questions are dropped.
+  hints.ai_family = family;
+  hints.ai_flags = AI_CANONNAME | (family == AF_UNSPEC ? AI_ADDRCONFIG : 0);
   hints.ai_socktype = SOCK_DGRAM;  // Otherwise each address comes once for each type of socket.
   addrinfo* first = nullptr;
-  if (const int status = ::getaddrinfo(host.c_str(), nullptr, &hints, &first)) return status;
+  resolved_host found{::getaddrinfo(host.c_str(), nullptr, &hints, &first)};
+  if (found.status != 0) return found;
   const std::unique_ptr<addrinfo, void (*)(addrinfo*)> list(first, ::freeaddrinfo);
+  if (first->ai_canonname != nullptr) found.canonical_name = first->ai_canonname;
   for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {
     if (const auto address = socket_address::to_endpoint(each->ai_addr))
-      found.push_back({address->bytes, port, address->scope});
+      found.addresses.push_back({address->bytes, port, address->scope});
   }
-  return 0;
+  return found;
 }
 
 }  // namespace lifering::base

@@ -10,6 +10,8 @@
 
 #include "base/socket_address.hpp"
 #include "base/text.hpp"
+#include "base/thread.hpp"
+#include "base/wait.hpp"
 #include "control/diagnosis.hpp"
 #include "control/routes.hpp"
 
@@ -77,17 +79,28 @@ std::optional<member> find_known(const cluster& in, Value member::*field, const 
 
 /// Resolves an IP address, HOST:PORT, or a host name that contains a dot. The address family, and
 /// the port if none is given, are those of our own address.
-std::optional<endpoint> resolve_target(const std::string& text, const endpoint& ours) {
+std::optional<endpoint> resolve_target(const std::string& text, const cluster& asker) {
+  const endpoint ours = asker.self().address;
   if (const auto address = endpoint::parse(text, ours.port)) return address;
   if (text.find_first_of(".:") == std::string::npos) return std::nullopt;
   const auto colon = text.find(':');
   std::uint16_t port = ours.port;
   if (colon != text.npos && !base::parse_number(std::string_view(text).substr(colon + 1), port))
     return std::nullopt;
-  std::vector<endpoint> found;
-  base::resolve_host(text.substr(0, colon), port, found);
-  const auto usable = std::ranges::find(found, ours.is_v4(), &endpoint::is_v4);
-  return usable == found.end() ? std::nullopt : std::optional(*usable);
+  // The lookup has a thread that nobody waits for, since stopping the member waits for this one.
+  const async_detail::request<base::resolved_host> lookup = [&](auto done) {
+    base::start_thread("lifering-dns", [done, host = text.substr(0, colon), port, ours] {
+      done->complete(base::resolve_host(host, port, ours.is_v4() ? AF_INET : AF_INET6));
+    }).detach();
+  };
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
+  const auto found = base::wait_for_result(lookup, [&] {
+    return !monitor(asker).running() || std::chrono::steady_clock::now() >= deadline;
+  });
+  if (!found)
+    throw http_error(503,
+                     "looking up " + base::quoted(text) + " takes too long; ask with its IP:PORT");
+  return found->addresses.empty() ? std::nullopt : std::optional(found->addresses.front());
 }
 
 bool is_inspectable(const endpoint& address) {
@@ -299,7 +312,7 @@ std::vector<finding> investigation::run() {
     explain_member(*known);
   } else if (add_first_report([this](const auto& each) { return each.what.name == target_; })) {
     return findings_;
-  } else if (const auto address = resolve_target(target_, cluster_.self().address)) {
+  } else if (const auto address = resolve_target(target_, cluster_)) {
     explain_address(*address);
   } else {
     add_unknown_senders();

@@ -19,6 +19,8 @@ TEST_CASE("The hosts file and the search domains apply, unless a server is given
   server.add_service("_lifering._udp.absolute.test", 0, 0, 7003, "node.test");
   server.add_v4("node.test", "10.0.0.2");
   server.add_v4("node.test.other.test", "10.6.6.6");
+  server.add_service("_lifering._udp.absolute.test", 0, 0, 7004, "stale.test");
+  server.add_v4("stale.test.other.test", "10.6.6.6");
   using list = std::vector<std::string>;
   const auto found = [](const char* name, const std::optional<endpoint>& asked = {}) {
     name_lookup lookup(*seed::parse(name), {asked});

@@ -105,12 +105,8 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
       hosts_[target] = lookup_result{.error = error};
   }
 
-  /// The target of an SRV record is an absolute name, which no search domain may catch. But
-  /// /etc/hosts lists its names without the final dot, so that form is tried second.
   void look_up_host(const service_target& target) {
-    auto found = ask_for_host(target.host + '.', target.port, settings_, canceled_);
-    if (found.error && !settings_.server && !canceled_)
-      found = ask_for_host(target.host, target.port, settings_, canceled_);
+    auto found = ask_for_target(target, settings_, canceled_);
     const base::unique_lock lock(mutex_);
     hosts_[target] = std::move(found);
     changed_.notify_all();

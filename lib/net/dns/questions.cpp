@@ -119,20 +119,25 @@ void service_answered(void* to, int status, int, unsigned char* reply, int size)
   ares_free_data(first);
 }
 
-lookup_result ask_system(const std::string& host, std::uint16_t port) {
-  lookup_result result;
-  const int status = base::resolve_host(host, port, result.addresses);
-  if (!result.addresses.empty()) return result;
-  const bool is_definite = status == 0 || status == EAI_NONAME || status == EAI_NODATA;
-  result.error = is_definite ? asio::error::host_not_found : asio::error::host_not_found_try_again;
-  return result;
+base::resolved_host ask_system(const std::string& host, std::uint16_t port,
+                               address_families wanted) {
+  if (wanted == address_families::both) return base::resolve_host(host, port, AF_UNSPEC);
+  return base::resolve_host(host, port, wanted == address_families::v4 ? AF_INET : AF_INET6);
+}
+
+lookup_result result_of(const base::resolved_host& found) {
+  if (!found.addresses.empty()) return {found.addresses};
+  const bool is_definite = found.status == 0 || found.status == EAI_NONAME ||
+                           found.status == EAI_NODATA || found.status == EAI_ADDRFAMILY;
+  return {.error =
+              is_definite ? asio::error::host_not_found : asio::error::host_not_found_try_again};
 }
 
 }  // namespace
 
 lookup_result ask_for_host(const std::string& host, std::uint16_t port,
                            const lookup_settings& settings, const std::atomic<bool>& canceled) {
-  if (!settings.server) return ask_system(host, port);
+  if (!settings.server) return result_of(ask_system(host, port, settings.families));
   dns_answer<endpoint> answer;
   dns_channel channel(settings);
   if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
@@ -142,6 +147,16 @@ lookup_result ask_for_host(const std::string& host, std::uint16_t port,
   for (endpoint& each : answer.records)
     each.port = port;
   return {answer.records, answer.error()};
+}
+
+lookup_result ask_for_target(const service_target& target, const lookup_settings& settings,
+                             const std::atomic<bool>& canceled) {
+  const auto absolute = ask_for_host(target.host + '.', target.port, settings, canceled);
+  if (absolute.error != asio::error::host_not_found || settings.server || canceled) return absolute;
+  // /etc/hosts lists its names without the final dot. An answer about a longer name comes from a
+  // search domain.
+  const auto listed = ask_system(target.host, target.port, settings.families);
+  return listed.canonical_name == target.host ? result_of(listed) : absolute;
 }
 
 service_result ask_for_service(const std::string& name, const lookup_settings& settings,

@@ -17,11 +17,15 @@
 
 namespace lifering::net {
 
+/// Which addresses the member's sockets can reach.
+enum class address_families : std::uint8_t { v4, v6, both };
+
 struct lookup_settings {
   /// If given, only this name server is asked, and for exactly the name, without search domains.
   std::optional<endpoint> server{};
   /// For each question of c-ares. The system's resolver has its own limits, in /etc/resolv.conf.
   base::duration timeout = std::chrono::seconds(10);
+  address_families families = address_families::both;  ///< What the system's resolver is asked for.
 };
 
 struct lookup_result {
@@ -44,6 +48,10 @@ struct service_result {
 
 lookup_result ask_for_host(const std::string& host, std::uint16_t port,
                            const lookup_settings& settings, const std::atomic<bool>& canceled);
+
+/// For the target of an SRV record, which is an absolute name that no search domain may catch.
+lookup_result ask_for_target(const service_target& target, const lookup_settings& settings,
+                             const std::atomic<bool>& canceled);
 
 service_result ask_for_service(const std::string& name, const lookup_settings& settings,
                                const std::atomic<bool>& canceled);

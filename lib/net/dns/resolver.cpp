@@ -10,8 +10,7 @@ namespace lifering::net {
 resolver::resolver(io::executor executor, address_families families,
                    const lookup_settings& settings, handler resolved)
     : executor_(std::move(executor)),
-      families_(families),
-      settings_(settings),
+      settings_{settings.server, settings.timeout, families},
       resolved_(std::make_shared<handler>(std::move(resolved))) {}
 
 void resolver::close() {
@@ -40,7 +39,7 @@ name_lookup::handler resolver::answer_for(const std::string& seed_text) {
 
 void resolver::deliver(const std::string& seed_text, lookup_result found) {
   const auto unreachable = std::erase_if(found.addresses, [this](const endpoint& each) {
-    return families_ == (each.is_v4() ? address_families::v6 : address_families::v4);
+    return settings_.families == (each.is_v4() ? address_families::v6 : address_families::v4);
   });
   if (unreachable > 0 && found.addresses.empty())
     found.error = make_error_code(std::errc::address_family_not_supported);

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <cstddef>
-#include <cstdint>
 #include <functional>
 #include <lifering/endpoint.hpp>
 #include <map>
@@ -16,9 +15,6 @@
 #include "net/io.hpp"
 
 namespace lifering::net {
-
-/// Which addresses the member's sockets can reach.
-enum class address_families : std::uint8_t { v4, v6, both };
 
 /// All names are looked up at the same time. A seed that is an IP address needs no thread. Call all
 /// functions on the executor.
@@ -45,7 +41,6 @@ class resolver {
   void deliver(const std::string& seed_text, lookup_result found);
 
   const io::executor executor_;
-  const address_families families_;
   const lookup_settings settings_;
   std::shared_ptr<handler> resolved_;  // Null after close(). Posted answers hold it weakly.
   std::set<std::string> waiting_;
