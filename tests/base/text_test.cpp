@@ -25,3 +25,14 @@ TEST_CASE("what is logged is one line, whatever an unknown sender put into it", 
   log(log_level::debug, "below the threshold");
   CHECK(heard.starts_with("refused"));
 }
+
+TEST_CASE("a file's name is shown, unless it may be a key", "[text]") {
+  using lifering::base::quoted_path;
+  for (const std::string path :
+       {"/var/lib/lifering/node1/peers", "/home/Anna/Shop2/secrets/Key.txt"})
+    CHECK(quoted_path(path) == '"' + path + '"');
+  for (const std::string key :
+       {"aB3/eF6/hI9/kL2/nO5/qR8/tU1/wX4/zA7/cD0/fG3", "0123456789abcdef0123456789abcdef"})
+    CHECK(quoted_path(key) == "\"<secret>\"");
+  CHECK(quoted_path("ab3/ef6/hi9/kl2/no5/qr8/tu1/wx4/za7/cd0/fg3=") == "\"<secret>=\"");
+}

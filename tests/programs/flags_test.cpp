@@ -137,7 +137,8 @@ TEST_CASE("a member with a control address takes the token that its clients send
 #endif
 
 TEST_CASE("a key that is given in the wrong place is never printed", "[flags]") {
-  const std::string key = GENERATE(new_key(), std::string(32, 'f') + std::string(32, '0'));
+  const std::string key = GENERATE(std::string("kT3/vQ8xZp1LmW5/cR7yHn2+bD9sJf4GaU6eXo0iKtE="),
+                                   std::string(32, 'f') + std::string(32, '0'));
   const key_file file(key);
   const agent::words mistakes{
       "--key-file=" + key,       "--key-file=" + key.substr(1) + '\n', "--config=" + key,

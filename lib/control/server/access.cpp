@@ -114,7 +114,7 @@ result<std::string> read_token_file(const std::string& path) {
   std::istringstream words{std::string(content.view())};
   if (std::string token, more; words >> token && !(words >> more)) return {{}, token};
   return {{errc::invalid_option,
-           "the file " + base::quoted(path) + " must hold one word, which is the token"}};
+           "the file " + base::quoted_path(path) + " must hold one word, which is the token"}};
 }
 
 }  // namespace lifering::control
