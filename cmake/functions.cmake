@@ -12,6 +12,11 @@ if(CMAKE_SIZEOF_VOID_P EQUAL 4 AND CMAKE_SYSTEM_PROCESSOR MATCHES "86|AMD64")
   list(APPEND LIFERING_EXACT_FLOATS -msse2 -mfpmath=sse)
 endif()
 
+# For code whose speed no test depends on. With nlohmann-json, -Og takes a quarter less time than -O1.
+if(LIFERING_BUILD_TESTS AND CMAKE_CXX_COMPILER_ID STREQUAL GNU)
+  set(LIFERING_QUICK_TO_COMPILE $<$<CONFIG:RelWithDebInfo>:-Og>)
+endif()
+
 # lifering_layer(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
 #
 # One folder of lib/ as the OBJECT library lifering_<name>. USES names the layers whose headers it includes; LINKS the

@@ -18,6 +18,8 @@ function(lifering_test_program target)
   set_target_properties(${target} PROPERTIES CXX_EXTENSIONS OFF)
   if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND NOT arg_OPTIMIZED)
     target_compile_options(${target} PRIVATE -Og)
+    # Catch2 names the line of a failure by itself, so only a sanitizer needs tables of lines.
+    target_compile_options(${target} PRIVATE $<$<NOT:$<BOOL:${LIFERING_SANITIZE}>>:-g0>)
   endif()
 endfunction()
 

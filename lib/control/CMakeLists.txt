@@ -16,7 +16,7 @@ lifering_layer(control
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp
   LINKS lifering lifering::microhttpd lifering::sodium nlohmann_json::nlohmann_json)
 # Nothing here is on the path of a lookup, and -O3 takes half as long again to compile.
-target_compile_options(lifering_control PRIVATE $<$<CONFIG:Release>:-O1>)
+target_compile_options(lifering_control PRIVATE $<$<CONFIG:Release>:-O1> ${LIFERING_QUICK_TO_COMPILE})
 
 lifering_companion(control LINKS lifering::microhttpd lifering::sodium)
 if(NOT LIFERING_INSTALL)  # A parent project builds it only if it links it.
