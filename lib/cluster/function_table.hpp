@@ -14,9 +14,9 @@
 
 namespace lifering::cluster_detail {
 
-/// It follows the dispatcher's rules: no function is called or destroyed under a lock, none is
-/// called twice at once, and a removal waits for a call on another thread. Any thread may use it,
-/// and the handles may outlive it.
+/// It follows the dispatcher's rules: no function is called or destroyed under a lock, only one
+/// thread calls them at a time, and a removal waits for a call on another thread. Any thread may
+/// use it, and the handles may outlive it.
 template <class Argument>
 class function_table {
  public:
@@ -46,7 +46,7 @@ class function_table {
   struct entry {
     explicit entry(std::function<void(Argument)> given) : function(std::move(given)) {}
     const std::function<void(Argument)> function;
-    std::thread::id calling_thread;  ///< Guarded by the table's mutex, like `is_removed`.
+    bool is_running = false;  ///< Guarded by the table's mutex, like `is_removed`.
     bool is_removed = false;
   };
 
@@ -55,32 +55,40 @@ class function_table {
       base::unique_lock lock(mutex);
       removed->is_removed = true;
       std::erase(entries, removed);
-      call_ended.wait(lock, [&] { return !runs_elsewhere(*removed); });
+      call_ended.wait(lock, [&]() LIFERING_REQUIRES(mutex) {
+        return !removed->is_running || !is_calling_elsewhere();
+      });
     }
 
     bool begin_call(entry& called) {
       base::unique_lock lock(mutex);
-      call_ended.wait(lock, [&] { return called.is_removed || !runs_elsewhere(called); });
-      if (called.is_removed || called.calling_thread != std::thread::id()) return false;
-      called.calling_thread = std::this_thread::get_id();
+      call_ended.wait(lock, [&]() LIFERING_REQUIRES(mutex) {
+        return called.is_removed || !is_calling_elsewhere();
+      });
+      if (called.is_removed || called.is_running) return false;
+      called.is_running = true;
+      calling_thread = std::this_thread::get_id();
+      ++nested_calls;
       return true;
     }
 
-    static bool runs_elsewhere(const entry& called) {
-      return called.calling_thread != std::thread::id() &&
-             called.calling_thread != std::this_thread::get_id();
+    bool is_calling_elsewhere() const LIFERING_REQUIRES(mutex) {
+      return nested_calls > 0 && calling_thread != std::this_thread::get_id();
     }
 
     base::mutex mutex;
     std::condition_variable call_ended;
     std::vector<std::shared_ptr<entry>> entries LIFERING_GUARDED_BY(mutex);
+    std::thread::id calling_thread LIFERING_GUARDED_BY(mutex);
+    std::size_t nested_calls LIFERING_GUARDED_BY(mutex) = 0;
   };
 
   /// Ends a call, also if the function throws.
   struct call_guard {
     ~call_guard() {
       const base::unique_lock lock(table.mutex);
-      called.calling_thread = {};
+      called.is_running = false;
+      --table.nested_calls;
       table.call_ended.notify_all();
     }
     state& table;

@@ -203,7 +203,8 @@ void require_no_problem(const key_reports& all, int status, const std::string& c
 }
 
 /// A member that misses a rotation is locked out for good. So no member may be absent that could
-/// come back, however long ago it failed: it may be running on the other side of a partition.
+/// come back, for as long as its failure is remembered: it may be running on the other side of a
+/// partition.
 void require_whole_cluster(cluster& asker, bool without_left) {
   auto found = survey(asker, absence::any);
   found.has_owners = true;  // A rotation is safe even if all members are drained.
@@ -215,7 +216,7 @@ void require_whole_cluster(cluster& asker, bool without_left) {
     explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
     if (!found.failed.empty()) {
       explanation += "; wait, or give a member up with: lifering forget " +
-                     base::escaped(found.failed.front(), " ");
+                     base::escaped(found.failed.front(), " ") + " (then rotate --without-left)";
     } else if (std::exchange(found.expected, 0) > 0 && found.problems().empty()) {
       explanation += "; if the cluster has shrunk on purpose, rotate --without-left";
     }

@@ -196,7 +196,9 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
 /// Forgets the named rings that are no longer followed, if that is needed to make room for this
 /// one.
 bool table_feed::make_room_for(const std::string& ring) {
-  const auto has_room = [&] { return sources_.size() - sources_.count("") < followed_rings_max; };
+  const auto has_room = [&]() LIFERING_REQUIRES(mutex_) {
+    return sources_.size() - sources_.count("") < followed_rings_max;
+  };
   if (ring.empty() || sources_.contains(ring) || has_room()) return true;
   const auto oldest = std::chrono::steady_clock::now() - followed_time;
   std::erase_if(sources_, [oldest](const auto& each) { return each.second.asked_at < oldest; });

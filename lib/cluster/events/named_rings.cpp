@@ -38,11 +38,16 @@ const published_ring* named_rings::find(std::string_view service) const noexcept
 
 const published_ring& named_rings::add(std::string_view service) {
   base::unique_lock lock(mutex_);
-  const roster::list members = members_;
-  lock.unlock();  // The first build is the slow one, and rebuild() must not wait for it.
   auto made = std::make_unique<published_ring>(service, placement_);
-  made->rebuild(members);
-  lock.lock();
+  // The first build is the slow one, and a publication must not wait for it. If members keep
+  // changing, only the small rest is built under the lock.
+  roster::list members;
+  for (int tries = 0; tries < 3 && members != members_; ++tries) {
+    members = members_;
+    lock.unlock();
+    made->rebuild(members);
+    lock.lock();
+  }
   if (const published_ring* const found = find(service))
     return *found;  // Another thread was faster.
   const std::size_t count = count_.load(std::memory_order_relaxed);

@@ -5,9 +5,10 @@
 // processor time, and the gossip about the false suspicions and about the joins would keep their
 // machines overloaded. So all pauses are stretched, and protocol::shed_load() drops that work.
 //
-// A mass start delays the detection of failures, so only joins can keep it going: each is worth a
-// short time. It ends at most twelve probe intervals after the last, however late we go on being,
-// and two minutes after our own start in any case.
+// A mass start delays the detection of failures, so only joins can keep it going, or peers that
+// know another number of members: each member is worth a short time. It ends at most twelve probe
+// intervals after the last, however late we go on being, and two minutes after our own start in any
+// case.
 #pragma once
 
 #include <algorithm>
@@ -33,7 +34,7 @@ class overload {
   void on_late(base::time_point now, base::duration late, bool is_large) noexcept {
     late_until_ = now + 2 * std::min(late, 2 * interval_);
     // We could not have seen the next joins meanwhile.
-    if (std::exchange(has_seen_joins_, false)) joins_until_ += late;
+    if (std::exchange(has_seen_joins_, false)) joins_until_ += std::min(late, 2 * memory());
     if (is_large) strained_until_ = now + memory();
   }
 

@@ -46,6 +46,10 @@ TEST_CASE_METHOD(throttled_member, "a mass start needs many joins, a large clust
   SECTION("a member that has run for two minutes") {
     run(2min, 100);
   }
+  SECTION("a member that was frozen just after its join") {
+    load.on_joins(now, 1000);
+    load.on_late(now += 30s, 30s, true);
+  }
   SECTION("a member that is punctual") {
     load.on_joins(now, 1000);
   }
