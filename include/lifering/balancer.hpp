@@ -119,8 +119,9 @@ class LIFERING_API balancer {
   void count(std::string_view key, std::uint32_t cost = 1) noexcept;
 
   /// After pause() has returned, this member makes no new offers and accepts none until resume().
-  /// It keeps its claims, and goes on measuring. The command `lifering balancer pause` does the
-  /// same for the whole cluster; it is a separate switch, which resume() doesn't undo.
+  /// It goes on measuring, and keeps its claims, except those just taken whose load doesn't arrive.
+  /// The command `lifering balancer pause` does the same for the whole cluster; it is a separate
+  /// switch, which resume() doesn't undo.
   void pause();
   void resume();
 

@@ -53,6 +53,10 @@ constexpr unsigned first_costly_rounds_max = 48;
 /// offers.
 constexpr double assumed_move_cost = 10;
 constexpr unsigned probing_rounds_max = 4;
+/// After so many overloaded rounds in which no member has seen a move, we doubt its cost.
+constexpr unsigned rounds_until_cost_is_stale = 96;
+/// A wait that has been doubled is halved again after so many rounds without a use for it.
+constexpr unsigned rounds_until_shorter_waits = 720;
 
 /// What a ring says about one member and one segment.
 struct holding {
@@ -221,6 +225,7 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
     }
   }
   check_arrivals(ring, notable);
+  shorten_waits();
 
   const double scale = std::max(total, options_.least_load);
   const double least_jump = options_.tolerance * scale;
@@ -319,6 +324,27 @@ void machine::note_move_cost(double factor) {
                 factor < 2.5 ? 1 : std::min(factor, move_cost::factor_max)};
 }
 
+/// Only a move corrects the estimate, and a high estimate can forbid every move. It may stem from a
+/// tenant that had a burst just after its move, so it must fall if it keeps us overloaded.
+void machine::doubt_move_cost() {
+  if (std::exchange(doubted_generation_, move_cost_.generation) != move_cost_.generation)
+    doubting_rounds_ = 0;
+  if (overloaded_rounds_ == 0 || move_cost_.factor == 1) return;
+  if (++doubting_rounds_ >= rounds_until_cost_is_stale) note_move_cost(1);
+}
+
+/// Without this, rare events would add up over months to the longest waits.
+void machine::shorten_waits() {
+  const bool has_costly_segment = std::ranges::any_of(held_, [](const auto& each) {
+    return each.second.arriving && each.second.arriving->costly_rounds > 0;
+  });
+  uneventful_rounds_ = has_costly_segment || shed_ ? 0 : uneventful_rounds_ + 1;
+  if (uneventful_rounds_ < rounds_until_shorter_waits) return;
+  uneventful_rounds_ = 0;
+  costly_rounds_max_ = std::max(costly_rounds_max_ / 2, first_costly_rounds_max);
+  rounds_until_shedding_ = std::max(rounds_until_shedding_ / 2, rounds_until_first_shedding);
+}
+
 /// Whether the segment has too little load for a claim, or for so many holders.
 bool machine::is_cold(const held_segment& held) const {
   if (held.width == 1) return held.load.value < least_claimed / 2 * usual_;
@@ -411,6 +437,7 @@ void machine::plan(const ring_table& ring) {
   const bool is_overloaded = is_busy && low_load() > (1 + options_.tolerance) * fair;
   overloaded_rounds_ = is_overloaded ? overloaded_rounds_ + 1 : 0;
 
+  doubt_move_cost();
   shed_or_return(ring);
   if (!is_busy) return;
 

@@ -139,6 +139,8 @@ class machine {
   void measure(const ring_table& ring, std::span<const segment_load> loads);
   void check_arrivals(const ring_table& ring, const std::map<std::uint32_t, double>& counted);
   void note_move_cost(double factor);
+  void doubt_move_cost();
+  void shorten_waits();
   bool is_cold(const held_segment& held) const;
   bool is_surplus(const held_segment& held, std::size_t rank) const;
   std::optional<question> poll(const ring_table& ring);
@@ -216,11 +218,14 @@ class machine {
   std::map<std::uint32_t, std::string> handed_over_;  ///< Our claims that have a new holder.
   unsigned overloaded_rounds_ = 0;
   unsigned probing_rounds_ = 0;
+  std::uint64_t doubted_generation_ = 0;
+  unsigned doubting_rounds_ = 0;  ///< Overloaded rounds with that generation of `move_cost_`.
   trust trust_;
   unsigned costly_rounds_max_;
   std::optional<double> shed_;  ///< The load that we have shed, divided by our fair load.
   unsigned rounds_until_shedding_;
   unsigned calm_rounds_ = 0;
+  unsigned uneventful_rounds_ = 0;  ///< Without shedding, and without a costly segment.
   std::uint64_t offers_taken_ = 0;
 };
 

@@ -25,7 +25,8 @@ class trust {
       --barred_rounds_;
     } else {
       allowance_ = std::min(allowance_ + allowance_per_round + 4 * arrived, 1.0);
-      if (allowance_ == 1) last_bar_ = 0;
+      // Time alone restores the allowance, but only load that arrives shows that we work.
+      if (allowance_ == 1 && arrived > 0) last_bar_ = 0;
     }
   }
 

@@ -132,6 +132,49 @@ TEST_CASE("a segment that is costly after its move stays, and its taker takes no
   CHECK(a.own.load() == 2000);  // It was no cold cache after all.
 }
 
+TEST_CASE("a member that is offered only a giant also waits longer each time", "[balancer]") {
+  trust blocked;
+  for (const unsigned expected : {6U, 12U, 24U}) {
+    blocked.end_round(0, 1.5);
+    CHECK(blocked.barred_rounds() == expected);
+    while (!blocked.allows(1.5))
+      blocked.end_round(0, 0);
+  }
+  blocked.end_round(1.5, 0);
+  for (int round = 0; round < 10; ++round)
+    blocked.end_round(0, 0);
+  blocked.end_round(0, 1.5);
+  CHECK(blocked.barred_rounds() == 6);
+}
+
+TEST_CASE("the wait for a cold cache doubles, and is short again after a calm", "[balancer]") {
+  measured_member a;
+  const int calm_rounds = GENERATE(10, 800);
+  const std::uint32_t first = a.segment_of("b"), second = a.segment_of("b", first + 1);
+  REQUIRE(a.takes_load(first, 100));
+  for (int round = 0; round < 60 + calm_rounds; ++round)
+    a.run_round({{first, 300}});
+  REQUIRE(a.takes_load(second, 100));
+  for (int round = 0; round < 70; ++round)
+    a.run_round({{first, 300}, {second, 300}});
+  CHECK(std::round(a.own.load()) == (calm_rounds == 800 ? 1600 : 1400));
+}
+
+TEST_CASE("a cost of moves that forbids every move doesn't last", "[balancer]") {
+  measured_member a;
+  // One segment is enough to be overloaded, but too large to be shared at this cost.
+  const std::vector<segment_load> loads{{a.own_segment, 3000}};
+  const std::string peer = encode(
+      reply_message{.load = 1000, .is_typical = true, .takes_offers = true, .cost = {100, 20}});
+  int rounds = 0;
+  for (; rounds < 1000; ++rounds) {
+    a.own.begin_round(a.ring.view(), loads);
+    if (a.own.resume(a.ring.view(), {{{"b", peer}, {"c", peer}}, {}, {}})) break;
+  }
+  CHECK(rounds > 90);
+  CHECK(rounds < 400);
+}
+
 TEST_CASE("claims are limited, and those that never reach the ring are forgotten", "[balancer]") {
   measured_member a;
   for (std::uint32_t i = 0, segment = 0; i < 100; ++i) {
