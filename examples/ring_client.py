@@ -202,19 +202,32 @@ class RingClient:
             next_round = time.monotonic() + 0.5
             self._has_followed, self._best_minority = False, None
             for address in self._members:
-                self._follow(address)
+                endpoints = self._resolve(address)
+                for endpoint in endpoints:
+                    self._follow(address, endpoint, MINORITY_ANSWERS / (len(self._members) * len(endpoints)))
             if self._best_minority and not self._has_followed:
                 self._accept(self._best_minority)
             self._closed.wait(next_round - time.monotonic())
 
-    def _follow(self, address):
+    def _resolve(self, address):
+        """The family and the socket address of everything that the name stands for. Each may be another member."""
+        host, _, port = address.rpartition(":")
+        try:
+            found = socket.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            self.last_error = f"no table from {address}: {error}"
+            return []
+        return [(family, socket_address) for family, _, _, _, socket_address in found]
+
+    def _follow(self, address, endpoint, doubts_max):
         """Follows an address for as long as it answers for the majority. It may lead to many members, so a minority's
         answer is a reason to ask there again."""
         doubts = 0
         # The pause keeps a faulty server from making us spin.
-        while doubts * len(self._members) < MINORITY_ANSWERS and not self._closed.wait(0.02):
+        while doubts < doubts_max and not self._closed.wait(0.02):
             best = self._best_minority
-            table, has_answered = self._ask(address, self._heartbeat if self._latest is self.table and not best else 0)
+            is_current = self.table and self._latest is self.table and not best
+            table, has_answered = self._ask(address, endpoint, self._heartbeat if is_current else 0)
             if table and not table.minority:
                 self._accept(table)
                 self._has_followed, self._best_minority, doubts = True, None, 0
@@ -230,11 +243,11 @@ class RingClient:
         self._confirmed_at, self.last_error = time.monotonic(), None
         self._has_table.set()
 
-    def _ask(self, address, wait):
+    def _ask(self, address, endpoint, wait):
         """Returns the member's table, or None after an error; and whether it has answered at all."""
         status = None
         try:
-            status, body = self._exchange(address, wait)
+            status, body = self._exchange(address, endpoint, wait)
             if status == 200:
                 self._latest = Table(body, self._latest)
             elif status != 204 or not self._latest:
@@ -247,12 +260,15 @@ class RingClient:
             self.last_error = f"no table from {address}: " + re.sub(r"[^ -~]", "?", message[:300].strip())
             return None, status is not None
 
-    def _exchange(self, address, wait):
+    def _exchange(self, address, endpoint, wait):
         after = self._latest.tag if self._latest else ""
         query = urllib.parse.urlencode({**self._query, "after": after, "timeout_ms": int(wait * 1000)})
         headers = {"Authorization": "Bearer " + self._token} if self._token else {}
-        with contextlib.closing(http.client.HTTPConnection(address, timeout=self._timeout)) as connection:
-            connection.connect()
+        with contextlib.closing(http.client.HTTPConnection(address)) as connection:
+            family, socket_address = endpoint
+            connection.sock = socket.socket(family)
+            connection.sock.settimeout(self._timeout)
+            connection.sock.connect(socket_address)
             with time_limit(connection.sock, wait + self._timeout):
                 connection.request("GET", "/ring/table?" + query, headers=headers)
                 response, body = connection.getresponse(), bytearray()

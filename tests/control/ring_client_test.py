@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 import unittest
+import unittest.mock
 import zlib
 
 sys.path.insert(0, sys.argv.pop(1))
@@ -92,6 +93,18 @@ class Client(unittest.TestCase):
             enough = server.requests + 40
             eventually(lambda: self.assertEqual(client.table.tag, expected.tag) or server.requests >= enough)
             sides = itertools.cycle([small, medium, small])
+
+    def test_every_address_of_a_name_is_asked(self):
+        answers = (HEADER + table(tag=1, flags=1), b"HTTP/1.0 503 X\r\n\r\n", HEADER + table(tag=2))
+        ports = [int(serve(answer, False).rpartition(":")[2]) for answer in answers]
+        found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
+        resolve = socket.getaddrinfo
+        with unittest.mock.patch("socket.getaddrinfo",
+                                 lambda host, *more, **how: found if host == "members" else resolve(host, *more, **how)):
+            client = RingClient(["members:7947"], timeout=60)
+            self.addCleanup(client.close)
+            client.wait_for_table(60)
+        self.assertFalse(client.table.minority)
 
     def test_a_malformed_address_is_refused_at_once(self):
         for address in ("127.0.0.1:79x47", "host", "host:0", "host:65536", "a b:1", "http://host:1", "::1:80"):
