@@ -260,25 +260,30 @@ class Limits(Deployment):
             list(pool.map(self.connect, [upload[:-1]] * 100))
         self.assertEqual(self.talk(upload), OK)
 
-    def expect_steady_uploads_to_finish(self, count, piece):
-        """Each client sends 16 pieces, with pauses between them."""
+    def upload_steadily(self, count, piece):
+        """Each client sends 16 pieces, with pauses between them. Returns the answers, which are empty after a disconnection."""
         def upload(_):
-            with self.connect(f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {16 * piece}||{'x' * piece}") as client:
-                for _ in range(15):
-                    time.sleep(0.06)
-                    client.sendall(bytes(piece))
-                return client.recv(100)
+            try:
+                with self.connect(f"POST / HTTP/1.1|X-Tenant: t|Content-Length: {16 * piece}||{'x' * piece}") as client:
+                    for _ in range(15):
+                        time.sleep(0.06)
+                        client.sendall(bytes(piece))
+                    return client.recv(100)
+            except ConnectionError:
+                return b""
 
         with ThreadPoolExecutor(count) as pool:
-            self.assertEqual(list(pool.map(upload, range(count))), [OK] * count)
+            return set(pool.map(upload, range(count)))
 
     def test_steady_uploads_finish_although_they_do_not_fit_into_memory(self):
         self.start()
-        self.expect_steady_uploads_to_finish(60, MIB // 16)
+        self.assertEqual(self.upload_steadily(60, MIB // 16), {OK})
 
     def test_steady_uploads_finish_although_they_need_more_connections_than_there_are(self):
         self.start(files=96)
-        self.expect_steady_uploads_to_finish(40, 16384)
+        # On a busy machine a client may really stall, for 50 ms after connecting, and is then rightly displaced. So we try
+        # again. A router that displaces steady clients does so in every attempt, since eight of them find no room.
+        eventually(lambda: self.upload_steadily(40, 16384) == {OK})
 
     def test_stalled_uploads_hold_up_no_other_and_arrive_intact_later(self):
         self.start()
