@@ -5,6 +5,8 @@ import json
 import socket
 import subprocess
 import sys
+import threading
+import time
 import unittest
 
 from proxies import EXAMPLES, HOST, PROXIES, TOKEN, Processes, ask, eventually, skip_without
@@ -89,7 +91,12 @@ class Following(unittest.TestCase):
         # Now the proxy knows only members that are gone, and one that has come back.
         agents[2].kill()
         self.start_agent(1)
-        proxy.await_ring(self.members_table(4).fingerprint)
+
+        def follows_the_survivors():
+            table = self.members_table(4)
+            return [each.name for each in table.members] == ["m0", "m1", "m3", "m4"] and table.fingerprint in proxy.metrics()
+
+        eventually(follows_the_survivors, proxy.metrics)
 
     def test_a_named_ring_has_its_own_members_and_addresses(self):
         self.start_agent(4)
@@ -164,7 +171,8 @@ class Following(unittest.TestCase):
         server = TableServer(even_table(SERVICES))
         proxy = self.start_proxy([server.address])
         proxy.await_ring(server.table.tag)
-        for part, server.answer in hostile_answers().items():
+        answers = {**hostile_answers(), "no Content-Length": lambda _: b"HTTP/1.0 200 X\r\n\r\n" + server.table.whole()}
+        for part, server.answer in answers.items():
             proxy.await_text(part)
             self.assertNotIn(TOKEN[:8], proxy.metrics() + proxy.log())
         self.assertGreater(proxy.gauge("age_seconds"), 2)
@@ -180,6 +188,58 @@ class Following(unittest.TestCase):
         self.enterContext(silent.accept()[0])
         server.answer = server.answer_as_member
         proxy.await_ring(server.table.tag)
+
+    def test_a_member_whose_answer_trickles_is_left(self):
+        def trickle(length):
+            yield b"HTTP/1.1 200 X\r\nContent-Length: %d\r\n\r\n" % length
+            while True:
+                time.sleep(0.2)
+                yield b"x"
+
+        slow, server = TableServer(), TableServer(even_table(SERVICES))
+        server.answer = lambda request: response(b"", 503)
+        for length in (4000, 100_000):  # HAProxy has another way to fetch a large body.
+            slow.answer = lambda request: trickle(length)
+            with Proxy([slow.address, server.address]) as proxy:
+                for each in (slow, server, slow, server):
+                    eventually(lambda seen=each.requests: each.requests > seen, proxy.metrics)
+
+    def test_an_endless_body_takes_bounded_memory(self):
+        ended = threading.Event()
+
+        def flood(request):
+            # HAProxy asks a second time for a large body, then by HTTP/1.1.
+            yield b"HTTP/1.1 200 X\r\nContent-Length: %d\r\n\r\n" % (9000 if b" HTTP/1.0" in request else 1 << 40)
+            try:
+                for _ in range(600):
+                    yield bytes(1 << 20)
+            except GeneratorExit:
+                if Proxy.file == "nginx.conf" or b" HTTP/1.1" in request:
+                    ended.set()
+
+        server = TableServer(even_table(SERVICES))
+        proxy = self.start_proxy([server.address])
+        proxy.await_ring(server.table.tag)
+        server.answer = flood
+        eventually(ended.is_set, proxy.metrics)
+        server.answer, server.table = server.answer_as_member, even_table(SERVICES[:3])
+        proxy.await_ring(server.table.tag)
+        self.assertEqual(proxy.ports_of(KEYS[:200]), ports_by(server.table, KEYS[:200]))
+
+    def test_the_first_requests_wait_until_every_member_has_been_asked(self):
+        # Whatever the order, the first two members that are asked hang.
+        servers, turns = [TableServer(even_table(SERVICES)) for _ in range(3)], itertools.count()
+
+        def silence():
+            time.sleep(60)
+            yield b""
+
+        for server in servers:
+            server.answer = lambda request: silence() if next(turns) < 2 else server.answer_as_member(request)
+        proxy = self.start_proxy([each.address for each in servers])
+        if Proxy.file == "nginx.conf":  # It keeps its table through a reload, and so its requests never wait.
+            proxy.await_ring(server.table.tag)
+        self.assertEqual(proxy.ports_of(KEYS[:20]), ports_by(server.table, KEYS[:20]))
 
     def test_a_minority_is_believed_only_if_no_larger_side_answers(self):
         large, medium, small = even_table(SERVICES), even_table(SERVICES[:3], True), even_table(SERVICES[:2], True)

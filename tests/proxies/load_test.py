@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 
-from proxies import HOST, PROXIES, Processes, ask, eventually, skip_without
+from proxies import HOST, PATIENCE, PROXIES, Processes, ask, eventually, skip_without
 
 Proxy, TENANT_ROUTER = PROXIES[sys.argv[1]], sys.argv[2]
 skip_without(*Proxy.needs, "wrk")
@@ -45,9 +45,10 @@ def answers():
 
 
 def next_answers(count):
-    first = len(answers())
+    first, deadline = len(answers()), time.monotonic() + 2 * PATIENCE
     while len(answers()) < first + count:
         assert wrk.poll() is None, "wrk has ended"
+        assert time.monotonic() < deadline, "the answers have stopped"
         time.sleep(0.2)
     return collections.Counter(answers()[first:])
 

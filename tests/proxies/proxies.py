@@ -8,6 +8,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 
@@ -20,7 +21,10 @@ os.environ["PATH"] += ":/usr/sbin"
 
 
 def skip_without(*needs):
-    """Ends the test unless all these programs or files exist."""
+    """Ends the test unless all these programs or files exist, and Python is recent enough."""
+    if sys.version_info < (3, 11):
+        print("SKIPPED: the test needs Python 3.11")
+        raise SystemExit
     for need in needs:
         if not shutil.which(need) and not os.path.isfile(need):
             print(f"SKIPPED: {need} is not installed")

@@ -75,7 +75,8 @@ def hostile_answers():
 
 
 class TableServer:
-    """Answers each request with `answer(request)`. By default that is `table`, after a short wait if the client has it."""
+    """Answers each request with `answer(request)`. By default that is `table`, after a short wait if the client has it.
+    An answer is bytes, or an iterator of pieces, which a thread of their own sends."""
 
     def __init__(self, table=None, host="127.0.0.1"):
         self.listener = socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
@@ -101,6 +102,14 @@ class TableServer:
                 request = b""
                 while not request.endswith(b"\r\n\r\n") and (more := client.recv(4096)):
                     request += more
-                if request:
-                    client.sendall(self.answer(request))
+                answer = self.answer(request) if request else b""
+                if isinstance(answer, bytes):
+                    client.sendall(answer)
+                else:
+                    threading.Thread(target=self.send_pieces, args=(client.dup(), answer), daemon=True).start()
                 self.requests += 1
+
+    def send_pieces(self, client, pieces):
+        with client, contextlib.suppress(OSError):
+            for piece in pieces:
+                client.sendall(piece)

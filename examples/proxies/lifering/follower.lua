@@ -2,10 +2,10 @@
 -- does not depend on the proxy. The proxy's own file passes a `host` with these functions:
 --
 --   addresses()                   the control addresses of members, as a list of HOST:PORT
---   connect(host, port, seconds)  a socket with settimeout(), send(), receive() and close(); or nil
---                                 and a message
---   set_timeout(socket, seconds)
---   download(url, authorization, seconds)
+--   connect(host, port, seconds)  a socket with send() and close(); or nil and a message
+--   receive(socket, size, seconds)
+--                                 from one to `size` bytes, as soon as there are any; or nil
+--   download(address, target, authorization, seconds)
 --                                 optional, for a proxy whose sockets can't read a large body; returns
 --                                 the status and the body
 --   now()                         the time in seconds
@@ -51,7 +51,7 @@ local function percent_encoded(text)
 end
 
 -- `settings` may have `ring`, `cluster` and `token`, which mean what they do for lifering::ring_client.
--- The fields `table`, `confirmed_at` and `last_error` of the result are for reading.
+-- The fields `table`, `confirmed_at`, `last_error` and `has_asked_all` of the result are for reading.
 function Follower.new(host, settings)
   local token = (settings.token or os.getenv("LIFERING_READ_TOKEN") or ""):match("^%s*(.-)%s*$")
   if token:find("[^!-~]") then error("the read token may have only visible ASCII characters", 0) end
@@ -66,21 +66,23 @@ function Follower.new(host, settings)
 end
 
 -- Reads a response, and returns its status, and its body unless that is for host.download().
--- HAProxy's sockets can't return what has arrived so far, so we ask only for bytes that must come.
+-- A socket's own timeout starts anew with every byte, so we look at the deadline after each piece.
 local function read_response(host, socket, deadline)
   local function read(size)
     if host.now() >= deadline then error("the answer took too long", 0) end
-    host.set_timeout(socket, deadline - host.now())
-    return socket:receive(size) or error("it is silent or has hung up", 0)
+    return host.receive(socket, size, math.max(deadline - host.now(), 0.001)) or error("it is silent or has hung up", 0)
   end
 
-  local header = read(12)
+  local header = ""
+  while #header < 12 do header = header .. read(1) end
   local status = tonumber(header:match("^HTTP/1%.%d (%d%d%d)$") or error("the answer is not HTTP", 0))
   while header:sub(-4) ~= "\r\n\r\n" do
     if #header == HEADER_BYTES_MAX then error("the answer's header is too long", 0) end
     header = header .. read(1)
   end
-  local left, parts = tonumber(header:lower():match("\ncontent%-length: *(%d+)") or 0), {}
+  local length = header:lower():match("\ncontent%-length: *(%d+)")
+  if status == 200 and not length then error("the answer has no Content-Length", 0) end
+  local left, parts = tonumber(length or 0), {}
   if left > BODY_BYTES_MAX then error("the answer is larger than 16 MiB", 0) end
   if left > SMALL_BODY_BYTES and host.download then return status end
   while left > 0 do
@@ -103,7 +105,7 @@ function Follower:exchange(address, wait)
   local has_answer, status, body = pcall(read_response, self.host, socket, self.host.now() + wait + TIMEOUT)
   socket:close()
   if not has_answer then error(status, 0) end
-  if not body then return self.host.download("http://" .. address .. target .. "0", authorization, TIMEOUT) end
+  if not body then return self.host.download(address, target .. "0", authorization, TIMEOUT) end
   return status, body
 end
 
@@ -141,6 +143,7 @@ local function is_smaller(side, other)
 end
 
 function Follower:end_round(round)
+  self.has_asked_all = true
   if round.best and not round.has_followed then
     self:accept(round.best, round.best_at)
   elseif not round.has_followed and self.host.now() >= self.warned_at + WARNING_INTERVAL then
@@ -161,7 +164,7 @@ function Follower:step()
     return self:end_round(round)
   end
 
-  local is_current = self.latest == self.table and not round.best
+  local is_current = self.table and self.latest == self.table and not round.best
   local found, has_answered = self:ask(address, is_current and HEARTBEAT or 0)
   if found and not found.minority then
     self:accept(found, self.host.now())

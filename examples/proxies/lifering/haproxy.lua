@@ -9,7 +9,8 @@
 package.path = debug.getinfo(1, "S").source:match("^@(.-)[^/]*$") .. "../?.lua;" .. package.path
 local Follower = require("lifering.follower")
 
-local FIRST_TABLE_SECONDS = 3  -- After a start or a reload, requests may wait this long for a table.
+local FIRST_TABLE_SECONDS = 3  -- After a start or a reload, requests wait at least this long for a table.
+local DOWNLOAD_TASKS = 3
 local SAMPLED_SEGMENTS = 4096
 
 local followers = {}  -- By the name of the backend.
@@ -47,12 +48,45 @@ local function connect(host, port, seconds)
   return nil, "the connection was refused or timed out"
 end
 
+-- HAProxy's sockets can't return what has arrived so far, so we ask for a single byte.
+local function receive(socket, _, seconds)
+  socket:settimeout(seconds)
+  return socket:receive(1)
+end
+
 -- The sockets of HAProxy 2.6 stall after 16 kB, so a large table needs its HTTP client. That can't
 -- serve for all requests, since it retries a dead member for seconds, and a silent one for longer.
-local function download(url, authorization, seconds)
+-- It has no limits either, and can't be interrupted. So it runs in tasks that a follower can stop
+-- waiting for, of which a server can hold only one. `tune.lua.maxmem` bounds its memory.
+local downloads = {}  -- By the server's address, until they have ended.
+
+local function run_downloads()
+  while true do
+    local address, job = next(downloads)
+    while job and job.has_begun do address, job = next(downloads, address) end
+    if job then
+      job.has_begun = true
+      local has_worked, response = pcall(function() return core.httpclient():get(job.request) end)
+      job.response, downloads[address] = has_worked and response or {}, nil
+      if not has_worked then collectgarbage() end  -- That closes the connection, and frees the body.
+    else
+      core.msleep(25)
+    end
+  end
+end
+
+local function download(address, target, authorization, seconds)
+  if downloads[address] then error("an earlier download has not ended", 0) end
   local headers = { authorization = authorization and { authorization } }
-  local response = core.httpclient():get({ url = url, headers = headers, timeout = 1000 * seconds })
-  return response.status or 0, response.body or ""
+  local job = { request = { url = "http://" .. address .. target, headers = headers, timeout = 1000 * seconds } }
+  local deadline = now() + seconds
+  downloads[address] = job
+  while not job.response do
+    if now() >= deadline then error("the download took too long", 0) end
+    core.msleep(5)
+  end
+  if not job.response.status then error("the download has failed, or has exceeded tune.lua.maxmem", 0) end
+  return job.response.status, job.response.body or ""
 end
 
 local function servers_of(backend)
@@ -140,7 +174,7 @@ local function follow(name, members)
   local follower = Follower.new({
     addresses = function() return control_addresses(members) end,
     connect = connect,
-    set_timeout = function(socket, seconds) socket:settimeout(math.max(seconds, 0.001)) end,
+    receive = receive,
     download = download,
     now = now,
     crc32 = crc32,
@@ -165,6 +199,7 @@ core.register_init(function()
     if target then follow(target, backend) end
   end
   if not next(followers) then error("no backend is called lifering.NAME, so there is no ring to follow", 0) end
+  for _ = 1, DOWNLOAD_TASKS do core.register_task(run_downloads) end
 end)
 
 -- Takes the CRC-32 of a key, and returns the name of its server in that backend. If there is none,
@@ -180,10 +215,14 @@ core.register_converters("lifering", function(x, backend)
   return route.names[ring:route((x ~ x >> 16) >> 32 - ring.bits)] or ""
 end)
 
--- A reload starts a new process, which has no table for its first milliseconds.
+-- A reload starts a new process, which has no table for its first milliseconds, or for two seconds
+-- more with each member that hangs.
 core.register_action("lifering_wait", { "http-req" }, function(_, backend)
   local follower = followers[backend]
-  while follower and not follower.table and now() < started_at + FIRST_TABLE_SECONDS do core.msleep(10) end
+  while follower and not follower.table do
+    if follower.has_asked_all and now() >= started_at + FIRST_TABLE_SECONDS then return end
+    core.msleep(10)
+  end
 end, 1)
 
 core.register_service("lifering_metrics", "http", function(applet)

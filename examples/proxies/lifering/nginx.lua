@@ -32,6 +32,11 @@ local function set_timeout(socket, seconds)
   socket:settimeout(math.ceil(1000 * seconds))
 end
 
+local function receive(socket, size, seconds)
+  set_timeout(socket, seconds)
+  return socket:receiveany(size)
+end
+
 local function connect(host, port, seconds)
   local socket = ngx.socket.tcp()
   set_timeout(socket, seconds)
@@ -99,7 +104,7 @@ function lifering.follow(name, settings)
   local follower = Follower.new({
     addresses = function() return members end,
     connect = connect,
-    set_timeout = set_timeout,
+    receive = receive,
     now = now,
     crc32 = ngx.crc32_long,
     use = table_user(name, keys),
