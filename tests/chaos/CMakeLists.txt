@@ -1,0 +1,17 @@
+# A random operator on real processes. tests/README.md says how to run a night of seeds.
+
+find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
+if(NOT LIFERING_PYTHON OR NOT TARGET lifering::postgres OR NOT TARGET lifering-cli OR NOT LIFERING_CONTROL
+    OR NOT LIFERING_SHARDS OR LIFERING_SANITIZE)
+  message(STATUS "The random operator is left out: it needs Python, libpq and all of lifering, without sanitizers")
+  return()
+endif()
+
+find_package(PostgreSQL REQUIRED)
+lifering_program(chaos_service SOURCES service.cpp
+  LINKS lifering::balancer lifering::control lifering::postgres lifering::shards PostgreSQL::PostgreSQL)
+target_include_directories(chaos_service PRIVATE ${PROJECT_SOURCE_DIR}/examples ${PROJECT_SOURCE_DIR}/examples/tenant_service)
+add_dependencies(chaos_service lifering-cli)
+
+lifering_add_test(chaos.checks_can_fail
+  COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/checks_test.py LABELS long)

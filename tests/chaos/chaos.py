@@ -1,0 +1,182 @@
+"""Runs a service as real processes, does to it what Kubernetes, people and bad luck do, and checks lifering's promises.
+
+    chaos.py BIN --seed 7             three minutes of random steps
+    chaos.py BIN --seeds 1..100       many such runs, several at once; their output is kept in --logs
+    chaos.py BIN --steps FILE         the steps of a file, such as those that a failed run has printed
+
+BIN is the folder with chaos_service and lifering. It needs root, iproute2, nftables and PostgreSQL. The exit code is 1 if
+a promise was broken; the output then has the steps, and one timeline of all members' logs.
+"""
+import argparse
+import concurrent.futures
+import contextlib
+import math
+import os
+import pathlib
+import random
+import shutil
+import subprocess
+import sys
+import time
+from time import monotonic as now
+
+import checks
+import steps
+from clients import Clients
+from world import World, in_background
+
+ISOLATED = ["unshare", "--net", "--mount", "sh", "-c", 'mount -t tmpfs none /run && exec "$@"', "sh"]
+RECOVERY = 30  # Seconds after the last fault.
+LONG_RECOVERY = 100  # deploying.md: a member that fails twice is held down for a minute, and one that is gone is missed as long.
+
+
+class Run:
+    def __init__(self, world, size, is_lenient):
+        self.world, self.is_lenient, self.lines = world, is_lenient, [f"start {size}"]
+        self.excuses = [checks.Excuse(steps.FAULT, now())]
+        self.clients = Clients(world)
+        self.operator = steps.Operator(world, self.clients, size)
+        self.violations = self.operator.violations
+        self.await_whole()
+        self.level = world.live()[0].resources()
+
+    def play(self, line):
+        self.lines.append(line)
+        self.world.note("operator", line)
+        parts = [part.split() for part in line.split("&")]
+        promises = set().union(*(steps.STEPS[name].excuses for name, *_ in parts))
+        if len(parts) > 1 and promises:  # A member that has to leave during a fault may be unable to store its tenants.
+            promises |= steps.FAULT
+        self.excuses.append(checks.Excuse(promises, now()))
+        self.operator.is_alone = len(parts) == 1 and not self.is_lenient
+        for thread in [in_background(self.take_step, *part) for part in parts]:
+            thread.join()
+        self.await_whole()
+
+    def take_step(self, name, *arguments):
+        try:
+            steps.STEPS[name](self.operator, *arguments)
+        except LookupError:
+            self.world.note("operator", f"{name} has found no pod")
+        except Exception as error:
+            self.violations.append((now(), f"the operator has failed in {name}: {error!r}"))
+
+    def what_is_missing(self, since):
+        """Returns an empty text if the service is whole: its pods are ready, all kinds of requests succeed, and `lifering
+        status` is well. runbook.md: a cluster is well only if "the member has peers"."""
+        pods = self.world.live()
+        if len(self.world.pods) != self.operator.size or pods != self.world.ready():
+            return f"of {self.operator.size} pods, {len(self.world.pods)} exist and {len(self.world.ready())} are ready"
+        recent = [each for each in self.clients.history[-2000:] if each.ended > since]
+        for request in recent:
+            if not request.is_ok:
+                return str(request)
+        if len({(each.verb, each.key[:8]) for each in recent}) < 11:
+            return "some clients are still waiting for their answers"
+        code, output = self.world.random.choice(pods).command("status")
+        return "" if code == 0 or len(pods) == 1 and "present: this member is alone." in output else output
+
+    def await_whole(self):
+        """choosing.md: "A member rejoins by itself after a pause, a partition or a change of its address"."""
+        began = now()
+        limit = 300 if self.is_lenient else LONG_RECOVERY if self.operator.may_need_a_minute else RECOVERY
+        while True:
+            since = now()
+            time.sleep(2)
+            missing = self.what_is_missing(since)
+            if not missing or since > began + limit:
+                break
+        if missing:
+            self.violations.append((now(), f"it is not whole {limit} s after the last step: {missing}"))
+        self.world.note("operator", f"whole after {since - began:.0f} s")
+        self.operator.may_need_a_minute = False
+        self.excuses[-1].ended = now()
+
+    def check_history(self):
+        history, excuses = list(self.clients.history), self.excuses
+        found = [*checks.two_holders(history), *checks.removed_values(history, excuses),
+                 *((now(), text) for text in self.world.crashes)]
+        # On a busy machine any process may stall, which is a fault that no step has announced.
+        if not self.is_lenient:
+            found += [*checks.failed_requests(history, excuses), *checks.lost_updates(history, excuses),
+                      *checks.lost_entries(list(self.world.timeline), excuses)]
+        self.violations += found
+
+    def check_resources(self):
+        self.clients.streams = False
+        time.sleep(12)
+        for pod in self.world.live():
+            lines = sum(source == pod.name and at > now() - 10 and not text.startswith("loaded")
+                        for at, source, text in list(self.world.timeline))
+            self.violations += checks.leaks(pod.name, self.level, pod.resources(), self.operator.size, lines)
+
+    def report(self, title):
+        relative = lambda at: f"{at - self.world.began:7.2f}" if at < math.inf else "    end"
+        if self.violations or arguments.verbose:
+            failures = [(each.ended, "client", str(each)) for each in self.clients.history if not each.is_ok]
+            for at, source, text in sorted(self.world.timeline + failures):
+                print(relative(at), f"{source:9}", text)
+        print("The steps, for --steps:", *self.lines, sep="\n    ")
+        for at, text in sorted(self.violations)[:20]:
+            print(relative(at), "VIOLATION:", text)
+        print(f"{title}: {len(self.clients.history)} requests, {len(self.violations)} violations, load {os.getloadavg()[0]:.0f}")
+
+
+def play_one():
+    chance = random.Random(arguments.seed)
+    if arguments.steps:
+        text = pathlib.Path(arguments.steps).read_text()
+        first, *lines = filter(None, (line.split("#")[0].strip() for line in text.splitlines()))
+    else:
+        first, lines = f"start {chance.choice([2, 3, 3, 4, 5, 5])}", [steps.random_line(chance) for _ in range(100)]
+    with contextlib.ExitStack() as cleanup:
+        programs = pathlib.Path(arguments.bin).resolve()
+        world = World(cleanup, programs / "chaos_service", programs / "lifering", chance)
+        run = Run(world, int(first.split()[1]), arguments.lenient)
+        for line in lines:
+            if run.violations or not arguments.steps and now() > world.began + arguments.seconds:
+                break
+            run.play(line)
+            run.check_history()
+        if not run.violations and not arguments.lenient:
+            run.check_resources()
+        run.report(arguments.steps or f"seed {arguments.seed}")
+        return not run.violations
+
+
+def play_many():
+    first, last = map(int, arguments.seeds.split(".."))
+    os.makedirs(arguments.logs, exist_ok=True)
+
+    def play(seed):
+        log = pathlib.Path(arguments.logs, f"seed-{seed}.log")
+        with log.open("w") as output:
+            code = subprocess.call([sys.executable, "-B", __file__, arguments.bin, f"--seed={seed}",
+                                    f"--seconds={arguments.seconds}"], stdout=output, stderr=output)
+        print(log.read_text().splitlines()[-1], flush=True)
+        return code == 0
+
+    with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool:
+        return all(list(pool.map(play, range(first, last + 1))))
+
+
+parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+parser.add_argument("bin")
+parser.add_argument("--seed", type=int, default=1)
+parser.add_argument("--seeds", help="FIRST..LAST")
+parser.add_argument("--steps", help="a file with `start SIZE`, and then one line of steps after the other")
+parser.add_argument("--seconds", type=int, default=150, help="after this time a random run begins no further step")
+parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="how many of --seeds run at once")
+parser.add_argument("--logs", default="build/chaos", help="the folder for the output of --seeds")
+parser.add_argument("--lenient", action="store_true", help="for a busy machine: check only safety, and allow long times")
+parser.add_argument("--verbose", action="store_true", help="print the timeline of a run that passes too")
+parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
+arguments = parser.parse_args()
+
+if not all(map(shutil.which, ("ip", "nft", "nsenter"))) or subprocess.call([*ISOLATED, "true"]) != 0:
+    sys.exit("SKIPPED: this needs root, iproute2 and nftables")
+if arguments.seeds:
+    sys.exit(0 if play_many() else 1)
+if not arguments.isolated:
+    os.execvp("unshare", [*ISOLATED, sys.executable, "-B", *sys.argv, "--isolated"])
+sys.exit(0 if play_one() else 1)

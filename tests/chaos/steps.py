@@ -1,0 +1,321 @@
+"""What Kubernetes, people and bad luck do to a service. A step is a line such as `pause 2 10`: the name of a method of
+Operator, with dashes, and its arguments. A pod is given by its position among the live ones, the oldest first, modulo
+their number, so that a list of steps stays valid when lines are taken out of it.
+"""
+import contextlib
+import itertools
+import shutil
+import signal
+import time
+from time import monotonic as now
+
+import checks
+from world import Pod, ask
+
+FAULT = {"requests", "updates", "entries"}
+
+# What a rollout may change, by the guide and the headers. The first value of each is the default.
+SETTINGS = {"lease_ms": [4000, 6000, 3000], "replicas": [1, 2], "cache_lease_ms": [1000, 2500], "weight": [1, 2],
+            "warm_up_ms": [0, 5000]}
+
+
+def step(*arguments, excuses=()):
+    """Marks a step. Each argument is a list of values, from which a random one is chosen."""
+    def mark(method):
+        method.arguments, method.excuses = arguments, set(excuses)
+        return method
+    return mark
+
+
+POD = range(15)
+CHANGE = ["-"] + [f"{name}={value}" for name, values in SETTINGS.items() for value in values]
+
+
+class Operator:
+    def __init__(self, world, clients, size):
+        self.world, self.clients = world, clients
+        self.size, self.settings, self.names = size, {}, itertools.count()
+        self.violations = []
+        self.is_alone = True  # No other step is under way, and the machine is quiet enough to judge times.
+        self.may_need_a_minute = False  # After some faults the guide grants that long; see deploying.md.
+        self.fill()
+
+    # Helpers.
+
+    def pod(self, position):
+        live = self.world.live()
+        if not live:
+            raise LookupError
+        return live[int(position) % len(live)]
+
+    def create(self, name=None):
+        return Pod(self.world, name or f"app-{next(self.names)}", dict(self.settings))
+
+    def fill(self):
+        """Does what a ReplicaSet does. It deletes the youngest pods first."""
+        with self.world.lock:
+            live = self.world.live()
+            for pod in live[self.size:]:
+                pod.delete()
+            return [self.create() for _ in range(self.size - len(live))]
+
+    def wait(self, condition, seconds=60):
+        """Gives up silently, as a controller goes on. The check that all is whole finds what is wrong."""
+        deadline = now() + seconds
+        while not condition() and now() < deadline:
+            time.sleep(0.1)
+
+    def wait_until_ready(self, pods):
+        self.wait(lambda: all(pod.is_ready or pod.is_deleted for pod in pods))
+
+    def change(self, assignment):
+        if assignment != "-":
+            name, value = assignment.split("=")
+            self.settings[name] = int(value)
+
+    def replace_by_surge(self, old):
+        """A Deployment starts a quarter more pods, and deletes old ones when those are ready."""
+        batch = max(1, self.size // 4)
+        for first in range(0, len(old), batch):
+            leaving = [pod for pod in old[first:first + batch] if not pod.is_deleted]
+            self.wait_until_ready([self.create() for _ in leaving])
+            for pod in leaving:
+                pod.delete()
+
+    def expect_status_to_name(self, cause, asked):
+        """runbook.md: "`status` exits with 0 only if the cluster is well"."""
+        if self.is_alone and asked:
+            code, output = asked[0].command("status")
+            if code == 0 or cause not in output:
+                self.violations.append((now(), f"lifering status should fail and name '{cause}', but says: {output}"))
+
+    def watch_neighbours(self, bad, seconds):
+        began = now()
+        time.sleep(seconds)
+        if self.is_alone and self.size > 2:
+            self.violations += checks.disturbed_neighbours(list(self.clients.history), bad.name, began + 15, now())
+
+    @contextlib.contextmanager
+    def cutting(self, pairs):
+        self.may_need_a_minute = True
+        self.world.cut(id(pairs), [(source.ip, to.ip) for source, to in pairs])
+        yield
+        self.world.cut(id(pairs), [])
+
+    def run_command(self, position, words):
+        pod = self.pod(position)
+        code, output = pod.command(words)
+        self.world.note("operator", f"lifering {words} at {pod.name}: {output}")
+        if code != 0 and self.is_alone:
+            self.violations.append((now(), f"lifering {words} has failed in a healthy cluster: {output}"))
+        return code == 0
+
+    # Rollouts and size.
+
+    @step(CHANGE)
+    def roll_deployment(self, assignment):
+        self.change(assignment)
+        self.replace_by_surge(self.world.live())
+
+    @step(CHANGE)
+    def roll_stateful_set(self, assignment):
+        self.change(assignment)
+        for old in reversed(self.world.live()):
+            if len(self.world.ready()) < 2:  # Without a surge, the last ready pod can't hand anything over.
+                return self.replace_by_surge([old])
+            if not old.is_deleted:
+                old.delete()
+                self.wait(lambda: old not in self.world.pods)
+                self.wait_until_ready([self.create(old.name)])
+
+    @step(CHANGE)
+    def roll_half_and_back(self, assignment):
+        before, old = dict(self.settings), self.world.live()
+        self.change(assignment)
+        self.replace_by_surge(old[:(len(old) + 1) // 2])
+        self.settings = before
+        self.replace_by_surge([pod for pod in self.world.live() if pod not in old])
+
+    @step([1, 2, 3, 3, 4, 5, 5, 8, 15])
+    def scale(self, size):
+        self.size = int(size)
+        self.wait_until_ready(self.fill())
+
+    @step(excuses={"requests", "entries"})
+    def scale_to_zero_and_back(self):
+        for pod in self.world.live():
+            pod.delete()
+        self.wait(lambda: not self.world.pods)
+        self.wait_until_ready(self.fill())
+
+    # Bad members.
+
+    @step(POD, excuses=FAULT)
+    def kill(self, position):
+        self.pod(position).signal(signal.SIGKILL)
+        time.sleep(2)
+
+    @step([1, 4], [0.2, 2], excuses=FAULT)
+    def crash_at_start(self, count, seconds):
+        """A scale-out with a bad image, which is undone."""
+        bad = [Pod(self.world, f"app-{next(self.names)}", {**self.settings, "crashes_after": float(seconds)})
+               for _ in range(int(count))]
+        self.watch_neighbours(bad[0], 20)
+        for pod in bad:
+            pod.delete(grace=0)
+        self.may_need_a_minute = True
+
+    @step(POD, [1, 3], excuses=FAULT)
+    def crash_loop(self, position, seconds):
+        bad = self.pod(position)
+        bad.crashes_after = float(seconds)
+        self.watch_neighbours(bad, 25)
+        bad.crashes_after = None
+
+    @step(POD, excuses=FAULT)
+    def hang_at_exit(self, position):
+        bad = self.pod(position)
+        ask(bad.ip, "misbehave hangs-at-exit")
+        bad.delete(grace=8)
+        self.wait(lambda: bad not in self.world.pods)
+        self.fill()
+        self.may_need_a_minute = True
+
+    @step(POD, [300, 900], excuses={"requests", "entries"})
+    def throttle(self, position, stopped_ms):
+        bad, end = self.pod(position), now() + 20
+        while now() < end:
+            bad.signal(signal.SIGSTOP)
+            time.sleep(int(stopped_ms) / 1000)
+            bad.signal(signal.SIGCONT)
+            time.sleep(0.1)
+
+    @step(POD, [3, 8, 22], excuses=FAULT)
+    def pause(self, position, seconds):
+        bad = self.pod(position)
+        bad.signal(signal.SIGSTOP)
+        self.watch_neighbours(bad, float(seconds))
+        if float(seconds) > 5 and self.size > 2:
+            self.expect_status_to_name(bad.name, [pod for pod in self.world.ready() if pod is not bad])
+        bad.signal(signal.SIGCONT)
+        self.may_need_a_minute = True
+
+    @step(POD, ["errors", "handlers-fail", "handlers-hang"], excuses={"requests", "entries"})
+    def misbehave(self, position, how):
+        bad = self.pod(position)
+        ask(bad.ip, f"misbehave {how}")
+        time.sleep(20) if how == "handlers-hang" else self.watch_neighbours(bad, 20)
+        ask(bad.ip, "misbehave well")
+
+    # Hosts and network.
+
+    @step("abc", excuses=FAULT)
+    def lose_zone(self, zone):
+        for pod in self.world.live():
+            if pod.zone == zone:
+                pod.vanish()
+        time.sleep(10)
+        self.wait_until_ready(self.fill())
+        self.may_need_a_minute = True
+
+    @step(["whole", "partial", "one-way"], [1, 2], [5, 20, 45], excuses=FAULT | {"removals"})
+    def partition(self, how, count, seconds):
+        live = self.world.live()
+        few, others = live[:int(count)], live[int(count):]
+        pairs = list(itertools.product(few, others[1:] if how == "partial" else others))
+        with self.cutting(pairs + ([] if how == "one-way" else [(b, a) for a, b in pairs])):
+            time.sleep(float(seconds))
+            if how == "whole" and float(seconds) > 10 and len(others) > len(few):
+                self.expect_status_to_name(few[0].name, others)
+
+    @step(["late", "stale"])
+    def spoil_dns(self, how):
+        """One pod is replaced meanwhile, since only a starting pod asks."""
+        if how == "late":
+            self.world.dns_delay = 3
+        else:
+            self.world.stale_addresses = [pod.ip for pod in self.world.live()] + self.world.free_addresses[:3]
+        self.replace_by_surge(self.world.live()[:1])
+        self.world.stale_addresses, self.world.dns_delay = None, 0
+
+    # What the service needs.
+
+    @step([1, 12], excuses={"requests"})
+    def stop_database(self, seconds):
+        self.world.database.stop()
+        time.sleep(float(seconds))
+        if float(seconds) > 10:
+            self.expect_status_to_name("lease store", self.world.ready())
+        self.world.database.start()
+
+    @step([0.1, 0.5], excuses={"requests"})
+    def slow_database(self, seconds):
+        """Each write takes that long."""
+        tables = "lifering_leases", "tenants", "items"
+        self.world.database.query(
+            f"CREATE OR REPLACE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep({seconds}); "
+            "RETURN NULL; END'")
+        for table in tables:
+            self.world.database.query(f"CREATE TRIGGER slow BEFORE UPDATE ON {table} EXECUTE FUNCTION slow()")
+        time.sleep(15)
+        for table in tables:
+            self.world.database.query(f"DROP TRIGGER slow ON {table}")
+
+    @step(["on", "on", "off"])
+    def streams(self, state):
+        self.clients.streams = state == "on"
+        time.sleep(1)
+
+    # The runbook.
+
+    @step(POD)
+    def drain(self, position):
+        pod = self.pod(position)
+        if len(self.world.ready()) > 1:
+            self.run_command(position, "drain --wait")
+            time.sleep(4)
+            pod.command("ready")
+
+    @step(POD)
+    def pin(self, position):
+        pod = self.pod(position)
+        if self.run_command(0, f"pin tenant-0-0 {pod.name}"):
+            time.sleep(3)
+            last = [each for each in self.clients.history if each.key == "tenant-0-0"][-1]
+            if self.is_alone and f" {pod.name} " not in last.answer:
+                self.violations.append((now(), f"three seconds after its pin to {pod.name}, {last}"))
+        self.run_command(0, "unpin tenant-0-0")
+
+    @step(POD)
+    def rotate_key(self, position):
+        """It holds the controllers up, since a pod that starts meanwhile would have the old key."""
+        with self.world.lock:
+            if self.size > 1 and self.run_command(position, "keys rotate --without-left"):
+                shutil.copy(self.pod(position).folder / "key", self.world.secret)
+
+    @step(POD, excuses=FAULT)
+    def lose_host_and_forget(self, position):
+        if self.size > 2:
+            lost = self.pod(position)
+            lost.vanish()
+            self.size -= 1
+            time.sleep(10)
+            self.expect_status_to_name(lost.name, self.world.ready())
+            self.run_command(0, f"forget {lost.name}")
+            self.may_need_a_minute = True
+
+
+STEPS = {name.replace("_", "-"): method for name, method in vars(Operator).items() if hasattr(method, "arguments")}
+
+# One controller changes the set of pods, and one database is there to be harmed, so these don't overlap their kind.
+KINDS = [{"roll-deployment", "roll-stateful-set", "roll-half-and-back", "scale", "scale-to-zero-and-back", "spoil-dns",
+          "hang-at-exit", "lose-zone", "lose-host-and-forget", "crash-at-start", "rotate-key", "drain"},
+         {"stop-database", "slow-database"}]
+
+
+def random_line(random):
+    """One step, or two at once, joined by `&`."""
+    names = random.sample(sorted(STEPS), random.choice([1, 1, 2]))
+    if any(len(kind.intersection(names)) > 1 for kind in KINDS):
+        names.pop()
+    return " & ".join(" ".join([name, *(str(random.choice(values)) for values in STEPS[name].arguments)]) for name in names)
