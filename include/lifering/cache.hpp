@@ -86,7 +86,8 @@ class LIFERING_API cache_node {
   /// not_started, or with name_in_use if the member has a service of that name already.
   explicit cache_node(cluster& members, cache_node_options settings = {});
 
-  /// Destroy the caches first. Call leave() first if other members should take over the entries.
+  /// Destroy the caches first. Call cluster::leave() or leave() first if other members should take
+  /// over the entries.
   ~cache_node();
 
   /// Waits until this member caches, and holds exactly the entries that it should. get() need not

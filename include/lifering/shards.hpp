@@ -148,9 +148,10 @@ class LIFERING_API node {
   result<> wait_balanced(milliseconds timeout);
 
   /// Hands all shards over to the other nodes while it continues to serve requests, and then stops.
-  /// Call cluster::leave() afterwards. At the timeout the node stops anyway, and the result is
-  /// errc::timed_out. It is errc::unreachable if the node is removed meanwhile, and errc::stopped
-  /// if it had already stopped. The entries of the last node of a service are lost.
+  /// cluster::leave() does that too, so call this only to end the node before its member. At the
+  /// timeout the node stops anyway, and the result is errc::timed_out. It is errc::unreachable if
+  /// the node is removed meanwhile, and errc::stopped if it had already stopped. The entries of the
+  /// last node of a service are lost.
   result<> leave(milliseconds timeout);
 
   /// The name of the member that owns the key's shard at the moment, if any.

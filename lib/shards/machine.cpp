@@ -160,7 +160,7 @@ std::optional<condition> machine::report_condition() const {
   if (!founder.used_since() && group_.current().origin == 0 && difference.empty()) return {};
   const status state = describe();
   condition made{.available = state.serving,
-                 .settled = state.balanced,
+                 .settled = state.balanced && !leaving_,  // A leave ends with the node.
                  .summary = std::to_string(state.shards_moving) + " shards moving"};
   if (!state.balanced) made.waiting_for = shards_.waiting_for();
   if (!difference.empty()) made.summary = difference;

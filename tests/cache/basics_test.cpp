@@ -57,7 +57,10 @@ TEST_CASE("two members share their loads, their changes and, when one leaves, it
   REQUIRE(testing::eventually([&] { return loads == 3; }, 1min));  // The load has begun anyway.
   CHECK(b.values->get("later").or_throw() == "3");
 
-  CHECK(a.node->leave(1min));
+  const bool leaves_with_cluster = GENERATE(true, false);
+  CHECK((leaves_with_cluster ? a.member.leave(1min).error : a.node->leave(1min).error) ==
+        std::error_code{});
+  CHECK(a.node->leave(0ms).error == errc::stopped);
   CHECK(b.values->get("key").or_throw() == "given");
   CHECK(a.values->get("other").or_throw() == "4");
   CHECK(a.values->remove("key").error == errc::stopped);

@@ -105,9 +105,21 @@ node_shell::node_shell(cluster& members, store& entries, options given, entry_so
     schedule_turn();
   });
   metrics_ = extension(cluster_).add_collector([this](std::vector<metric>& all) { collect(all); });
+  commands_ = extension(cluster_).on_command([this](service_command) { leave_with_cluster(); });
+}
+
+// A node that has only given its shards away would still be missed by its group when it ends.
+void node_shell::leave_with_cluster() {
+  const base::unique_lock lock(mutex_);
+  if (!machine_) return;
+  asked_to_leave_ = cluster_changed_ = true;
+  // At once, so that cluster::leave() doesn't go by a report from before.
+  extension(cluster_).report_service(settings().name, service_report{});
+  schedule_turn();
 }
 
 node_shell::~node_shell() {
+  commands_.remove();
   metrics_.remove();
   listener_.remove();
   stop();
@@ -126,7 +138,6 @@ result<> node_shell::leave(std::chrono::milliseconds timeout) {
 void node_shell::stop_machine() {
   std::call_once(withdrawn_, [this] {
     static_cast<void>(wait_until(goal::stopped, std::chrono::years{1}));
-    extension(cluster_).report_service(settings().name, std::nullopt);
     publish_address("");
   });
 }
@@ -387,6 +398,7 @@ void node_shell::turn() {
   network_.flush();
   if (stops) {
     network_.stop();
+    extension(cluster_).report_service(settings().name, std::nullopt);
   } else if (maintains) {
     network_.maintain(std::move(addresses), std::move(fingerprints));
   }

@@ -95,6 +95,7 @@ class node_shell final : effects, network::listener {
   void on_fault(const std::string& explanation) override;
 
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
+  void leave_with_cluster();
   void stop_machine();
   void feed(auto input);
   void turn();
@@ -121,6 +122,7 @@ class node_shell final : effects, network::listener {
   endpoint bound_;
   lifering::listener listener_;
   lifering::listener metrics_;
+  lifering::listener commands_;
 
   // Used on our thread only.
   asio::io_context io_{1};
