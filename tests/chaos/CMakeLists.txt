@@ -15,3 +15,10 @@ add_dependencies(chaos_service lifering-cli)
 
 lifering_add_test(chaos.checks_can_fail
   COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/checks_test.py LABELS long)
+
+foreach(list planned faults)
+  lifering_add_test(chaos.${list}
+    COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/chaos.py $<TARGET_FILE_DIR:chaos_service> --lenient
+      --steps ${CMAKE_CURRENT_SOURCE_DIR}/${list}.steps
+    LABELS process long WAITS TIMEOUT 1200 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+endforeach()

@@ -47,6 +47,7 @@ class Run:
         promises = set().union(*(steps.STEPS[name].excuses for name, *_ in parts))
         if len(parts) > 1 and promises:  # A member that has to leave during a fault may be unable to store its tenants.
             promises |= steps.FAULT
+            self.operator.may_need_a_minute = True
         self.excuses.append(checks.Excuse(promises, now()))
         self.operator.is_alone = len(parts) == 1 and not self.is_lenient
         for thread in [in_background(self.take_step, *part) for part in parts]:
@@ -173,7 +174,7 @@ parser.add_argument("--verbose", action="store_true", help="print the timeline o
 parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
 arguments = parser.parse_args()
 
-if not all(map(shutil.which, ("ip", "nft", "nsenter"))) or subprocess.call([*ISOLATED, "true"]) != 0:
+if os.geteuid() != 0 or not all(map(shutil.which, ("ip", "nft"))) or subprocess.call([*ISOLATED, "true"]) != 0:
     sys.exit("SKIPPED: this needs root, iproute2 and nftables")
 if arguments.seeds:
     sys.exit(0 if play_many() else 1)
