@@ -385,7 +385,7 @@ class LIFERING_API ownership {
   ownership& operator=(const ownership&) = delete;
 
   /// Returns a guard for the key, or the member that holds it. For a key that is active here or
-  /// held elsewhere, that takes about 60 ns, allocates nothing, and locks only the key's shard.
+  /// held elsewhere, that takes about 80 ns, allocates nothing, and locks only the key's shard.
   /// Otherwise it waits while the key is being acquired, released or moved, and while its holder is
   /// unreachable. A member without a lease names one that has a lease, which knows the holder.
   /// After cluster::leave() it still names the members that took over, so that late requests
