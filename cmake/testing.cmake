@@ -47,7 +47,8 @@ endfunction()
 
 # lifering_add_cases(<name> <program> <Catch2 filter> <sources> <argument of lifering_add_test>...)
 #
-# The entry <name>.long for the cases of these sources that have the tag [long], and <name> for the others.
+# The entry <name>.long for the cases of these sources that have the tag [long], and <name> for the others. Catch2
+# runs hidden cases, which have the tag [.], as soon as there is any filter, so the filter has to exclude them.
 function(lifering_add_cases name program filter sources)
   set(text "")
   foreach(source IN LISTS sources)
@@ -61,7 +62,7 @@ function(lifering_add_cases name program filter sources)
   set(run COMMAND ${program} --filenames-as-tags)
   set(some_must_run PROPERTIES FAIL_REGULAR_EXPRESSION "No tests ran" SKIP_RETURN_CODE 77)
   if(NOT count EQUAL long_count)
-    lifering_add_test(${name} ${run} "${filter}~[long]" ${some_must_run} ${ARGN})
+    lifering_add_test(${name} ${run} "${filter}~[long]~[.]" ${some_must_run} ${ARGN})
   endif()
   if(long_count GREATER 0)
     lifering_add_test(${name}.long ${run} "${filter}[long]" ${some_must_run} ${ARGN} LABELS long)
