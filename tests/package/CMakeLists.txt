@@ -15,14 +15,15 @@ lifering_add_test(package.include_check_can_fail
 
 # --- The installed copy, static and shared ---
 #
-# Builds run under `nice`: they use every processor that is idle, and delay no other test.
+# Builds run under `nice`: they use every processor that is idle, and delay no other test. On a slow machine they may
+# therefore last as long as all other tests together, which their timeout allows for.
 
 # consumer_test(<name> OPTIONS <cmake argument>... [LABELS <label>...] [PROPERTIES <name> <value>...])
 #
 # Configures, builds and runs consumer/.
 function(consumer_test name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "OPTIONS;LABELS;PROPERTIES")
-  lifering_add_test(package.${name} LABELS ${arg_LABELS} TIMEOUT 1200
+  lifering_add_test(package.${name} LABELS ${arg_LABELS} TIMEOUT 2400
     COMMAND nice ${CMAKE_CTEST_COMMAND} --build-and-test ${here}/consumer ${scratch}/${name}
       --build-noclean --build-target consumer --build-generator ${CMAKE_GENERATOR} --build-options ${arg_OPTIONS}
       --test-command consumer
@@ -52,7 +53,7 @@ endif()
 foreach(kind static shared)
   set(prefix ${scratch}/${kind}/prefix)
 
-  lifering_add_test(package.install_${kind} LABELS ${${kind}_labels} TIMEOUT 1200
+  lifering_add_test(package.install_${kind} LABELS ${${kind}_labels} TIMEOUT 2400
     COMMAND nice ${CMAKE_COMMAND} -D SOURCE=${PROJECT_SOURCE_DIR} -D BUILD=${${kind}_build} -D SCRATCH=${scratch}/${kind}
       "-D OPTIONS=${${kind}_options}" -P ${here}/install_copy.cmake
     PROPERTIES FIXTURES_SETUP installed_${kind})
@@ -73,7 +74,7 @@ consumer_test(fetch_content
   OPTIONS -D LIFERING_SOURCE=${PROJECT_SOURCE_DIR} -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 ${launcher}
   LABELS long)
 
-lifering_add_test(package.newest_dependencies LABELS long TIMEOUT 1200
+lifering_add_test(package.newest_dependencies LABELS long TIMEOUT 2400
   COMMAND nice bash ${here}/newest_dependencies.sh ${scratch}/newest
   PROPERTIES SKIP_RETURN_CODE 77)
 
