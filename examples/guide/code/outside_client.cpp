@@ -22,6 +22,10 @@ int main() {
     members.try_emplace(name, options).first->second.start();
     control_addresses.push_back(options.control.text());
   }
+  // A member's table shows what that member knows, so wait until all three know each other.
+  for (const auto& each : members) {
+    if (!lifering::testing::eventually([&] { return each.second.ring().size() == 3; })) return 1;
+  }
 
   // The front-end, which is no member.
   const lifering::ring_client client({.members = control_addresses, .token = token});
