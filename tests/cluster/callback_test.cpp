@@ -162,9 +162,9 @@ TEST_CASE("on the caller's context every callback may stop or destroy the object
 TEST_CASE("inside a handler on the caller's thread waiting calls are refused, the others work",
           "[callback]") {
   asio::io_context context;
-  cluster member(context, member_options("a"));
   std::error_code waiting;
   bool first = true;
+  cluster member(context, member_options("a"));
   member.on_event([&](const event&) {
     if (std::exchange(first, false)) call_everything(member, waiting);
   });
@@ -178,8 +178,8 @@ TEST_CASE("inside a handler on the caller's thread waiting calls are refused, th
 
 TEST_CASE("an object may be stopped inside its own handler", "[callback]") {
   SECTION("on its own threads") {
-    cluster member(member_options("a"));
     std::promise<void> stopped;
+    cluster member(member_options("a"));
     member.on_event([&](const event& value) {
       member.stop();
       if (std::holds_alternative<lifering::connectivity_event>(value)) stopped.set_value();
@@ -202,8 +202,8 @@ TEST_CASE("an object may be stopped inside its own handler", "[callback]") {
 TEST_CASE("an object may be destroyed inside its own handler", "[callback]") {
   SECTION("on its own threads, also before start() has returned") {
     for (int i = 0; i < 50; ++i) {
-      auto member = std::make_unique<cluster>(member_options("a"));
       std::promise<void> gone;
+      auto member = std::make_unique<cluster>(member_options("a"));
       member->on_event([&](const event&) {
         member.reset();
         gone.set_value();
@@ -221,8 +221,8 @@ TEST_CASE("an object may be destroyed inside its own handler", "[callback]") {
     CHECK_FALSE(member);
   }
   SECTION("in a completion on its own threads") {
-    auto member = std::make_unique<cluster>(member_options("a"));
     std::promise<void> gone;
+    auto member = std::make_unique<cluster>(member_options("a"));
     member->start();
     lifering::async_leave(*member, [&](const lifering::result<>&) {
       member.reset();
@@ -233,8 +233,8 @@ TEST_CASE("an object may be destroyed inside its own handler", "[callback]") {
 }
 
 TEST_CASE("a handler that throws is counted and the next event comes", "[callback]") {
-  cluster first(member_options("a"));
   std::promise<void> joined;
+  cluster first(member_options("a"));
   first.on_event([&](const event& value) {
     const auto* change = std::get_if<member_event>(&value);
     if (change != nullptr && change->kind == event_kind::joined) joined.set_value();
@@ -263,18 +263,9 @@ TEST_CASE("a handler that is stuck holds up neither the membership nor the looku
   options.ring_gather = 0ms;
   event_memory seen;
   cluster first(options);
-  std::uint64_t last_number = 0;
-  std::uint64_t merged = 0;
   first.on_event([&](const event& value) {
     release.wait();
     seen.add(value);
-    if (const auto* change = std::get_if<member_event>(&value)) {
-      CHECK(change->number == last_number + 1);
-      merged += change->merged;
-      last_number = change->number;
-    } else {
-      last_number = std::visit([](const auto& other) { return other.number; }, value);
-    }
   });
   first.start();
   cluster second(member_options("b"));
@@ -292,6 +283,13 @@ TEST_CASE("a handler that is stuck holds up neither the membership nor the looku
   CHECK(seen.has(event_kind::joined, "b"));
   CHECK(eventually([&] { return stat(first, "events_queued") == 0; }));
   CHECK(stat(first, "events_merged") > 0);
+  first.stop();  // Delivers all events.
+  std::uint64_t last_number = 0;
+  for (const event& each : seen.all()) {
+    const auto number = std::visit([](const auto& any) { return any.number; }, each);
+    if (std::holds_alternative<member_event>(each)) CHECK(number == last_number + 1);
+    last_number = number;
+  }
 }
 
 TEST_CASE("while handlers are stuck the member probes, answers and takes what is sent to it",

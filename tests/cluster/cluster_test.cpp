@@ -89,7 +89,7 @@ TEST_CASE("options that are wrong are refused by the constructor, with a message
 }
 
 TEST_CASE("a port in use is said with its number, and another start may follow", "[cluster]") {
-  auto first = std::make_unique<cluster>(member_options("a"));
+  auto first = std::make_unique<cluster>(reserved_port_options("a"));
   first->start();
   auto options = member_options("b");
   options.bind = monitor(*first).local_address().to_string();
@@ -104,7 +104,7 @@ TEST_CASE("a port in use is said with its number, and another start may follow",
 
 TEST_CASE("without an answer from any seed the member serves alone, and finds them later",
           "[cluster]") {
-  cluster late(member_options("late"));
+  cluster late(reserved_port_options("late"));
   late.start();
   const auto address = monitor(late).local_address();
   late.stop();  // Its port is free now, and nobody answers there.
@@ -139,14 +139,14 @@ TEST_CASE("another cluster's members and another placement's are refused with th
   options.cluster = "another";
   cluster foreign(options);
   foreign.start();
-  error = foreign.join(seeds_of(seed), 3s).error;
+  error = foreign.join(seeds_of(seed), patience).error;
   CHECK(error == errc::wrong_cluster);
 
   options = member_options("c");
   options.placement = lifering::placement_options::classic();
   cluster differing(options);
   differing.start();
-  error = differing.join(seeds_of(seed), 3s).error;
+  error = differing.join(seeds_of(seed), patience).error;
   CHECK(error == errc::wrong_placement);
 
   CHECK(seed.members().size() == 1);
@@ -373,11 +373,12 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
   std::atomic<int> inside{0};
   std::atomic<int> lines{0};
   std::atomic<bool> overlapped{false};
+  std::atomic<bool> had_line_end{false};
   auto options = member_options("a");
   options.level = lifering::log_level::debug;
   options.log = [&](lifering::log_level, std::string_view line) {
     if (++inside > 1) overlapped = true;
-    CHECK(line.find('\n') == std::string_view::npos);
+    if (line.find('\n') != std::string_view::npos) had_line_end = true;
     ++lines;
     --inside;
   };
@@ -389,6 +390,7 @@ TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
     CHECK(eventually([&] { return lines > 1; }));
   }
   CHECK_FALSE(overlapped);
+  CHECK_FALSE(had_line_end);
 }
 
 TEST_CASE("a log sink that throws loses its lines and nothing else", "[cluster]") {

@@ -88,7 +88,7 @@ TEST_CASE("with bootstrap_expect no key has an owner until that many have met", 
 TEST_CASE("a refused member knows it, and has the ring of the others", "[connectivity][long]") {
   cluster first(member_options("a"));
   first.start();
-  auto options = member_options("b");
+  auto options = reserved_port_options("b");
   {
     cluster crashes(options);
     crashes.start();

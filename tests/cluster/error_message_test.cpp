@@ -86,11 +86,11 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
   // One accepts and says nothing, the other refuses.
   asio::io_context context;
   using asio::ip::tcp;
-  const tcp::endpoint loopback(asio::ip::address_v4::loopback(), 0);
+  const tcp::endpoint loopback(asio::ip::make_address(own_host()), 0);
   tcp::acceptor silent(context, loopback);
   tcp::acceptor closed(context, loopback);
   const auto address_of = [](const tcp::acceptor& at) {
-    return "127.0.0.1:" + std::to_string(at.local_endpoint().port());
+    return own_host() + ':' + std::to_string(at.local_endpoint().port());
   };
   const std::vector<std::string> seeds{address_of(silent), address_of(closed)};
   closed.close();
@@ -102,7 +102,7 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
   {
     cluster member(options);
     member.start();
-    auto error = member.join(seeds, 300ms).error;
+    auto error = member.join(seeds, 3s).error;
     CHECK(error == errc::no_seed_answered);
   }
   CHECK(log.says("No seed has answered yet ("));

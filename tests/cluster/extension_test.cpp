@@ -16,11 +16,11 @@ using lifering::listener;
 using lifering::metric;
 
 TEST_CASE("a function for commands may remove itself, register another, or throw", "[extension]") {
+  int calls = 0;
+  listener own;
   cluster member(member_options("a"));
   member.start();
   const extension host(member);
-  int calls = 0;
-  listener own;
   own = host.on_command([&](auto) {
     ++calls;
     own.remove();

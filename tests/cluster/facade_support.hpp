@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "support/eventually.hpp"
+#include "support/own_host.hpp"
 #include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
@@ -31,10 +32,16 @@ inline lifering::options member_options(std::string name) {
   options.cluster = "test";
   options.bind = "127.0.0.1:0";
   options.level = lifering::log_level::off;
-  if (is_sanitized) {  // A full-sized ring then takes so long that its member seems to be gone.
-    options.placement.segments = 12;
-    options.protocol.tolerated_outage = 3s;
-  }
+  options.protocol.tolerated_outage = 3s;  // On a busy machine a thread may wait a second or two.
+  // With a sanitizer a full-sized ring takes so long that its member seems to be gone.
+  if (is_sanitized) options.placement.segments = 12;
+  return options;
+}
+
+/// Options of a member whose port no other test takes after it has stopped.
+inline lifering::options reserved_port_options(std::string name) {
+  auto options = member_options(std::move(name));
+  options.bind = own_host() + ":0";
   return options;
 }
 

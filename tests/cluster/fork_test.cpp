@@ -19,7 +19,7 @@ namespace {
 
 /// Evaluates `rule` in a forked child, which is killed if it hangs. `rule` must use no test macros.
 template <class Rule>
-bool holds_in_child(const Rule& rule) {
+bool holds_in_child(const Rule& rule, int attempts = is_sanitized ? 3 : 1) {
   const pid_t child = fork();
   REQUIRE(child >= 0);
   if (child == 0) {
@@ -28,6 +28,9 @@ bool holds_in_child(const Rule& rule) {
   }
   int status = -1;
   REQUIRE(waitpid(child, &status, 0) == child);
+  // A sanitizer's allocator is not made for fork(): the child hangs if another thread was inside.
+  const bool has_hung = WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM;
+  if (has_hung && attempts > 1) return holds_in_child(rule, attempts - 1);
   return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 

@@ -174,10 +174,10 @@ TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes no
 }
 
 TEST_CASE("a reliable message is awaited by any token", "[message]") {
+  std::promise<std::error_code> told;
   company of(2);
   lifering::async_send_reliably(*of.all[1], "n0", "future", asio::use_future).get().or_throw();
   CHECK(of.boxes[0]->await(1).back().payload == "future");
-  std::promise<std::error_code> told;
   lifering::async_send_reliably(*of.all[1], "n0", "callback", [&](const lifering::result<>& sent) {
     told.set_value(sent.error);
   });
@@ -211,7 +211,7 @@ TEST_CASE("a reliable message may be given up", "[message]") {
   own.run();
   REQUIRE(result.has_value());
   // The receiver has no listener, so its refusal may come before the cancellation.
-  CHECK((*result == errc::canceled || *result == errc::busy));
+  CHECK((*result == errc::canceled || *result == errc::not_listening));
 }
 
 TEST_CASE("behind a stuck handler reliable messages are refused, others dropped, all counted",
@@ -263,15 +263,15 @@ TEST_CASE("without a message handler reliable messages are refused", "[message]"
 }
 
 TEST_CASE("a message may be answered as soon as it is heard", "[message]") {
-  cluster first(member_options("a"));
   std::atomic<int> refused{0};
+  mailbox box;
+  cluster first(member_options("a"));
   messenger(first).on_message([&](const message& heard) {
     auto error = messenger(first).send(heard.from, "answer to " + heard.payload).error;
     if (error) ++refused;
   });
   first.start();
   cluster second(member_options("b"));
-  mailbox box;
   box.attach(second);
   second.start();
   second.join(seeds_of(first)).or_throw();

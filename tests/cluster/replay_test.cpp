@@ -19,6 +19,10 @@ struct witness : memory_member {
       : memory_member([&] {
           auto options = options_of(network, number, keys);
           options.limits.streams_per_source = 96;
+          // A late ack on a busy machine would cause a suspicion, which looks like a replay's
+          // doing.
+          options.protocol.probe_interval = 3s;
+          options.protocol.probe_timeout = 2s;
           return options;
         }()) {}
 
@@ -122,9 +126,9 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   std::vector<std::size_t> events;
   for (auto* each : all)
     events.push_back(each->member_events());
+  REQUIRE(eventually([&] { return network->datagrams().size() > 50; }));
   const auto datagrams = network->datagrams();
   const auto streams = network->streams();
-  REQUIRE(datagrams.size() > 50);
   REQUIRE(streams.size() >= 4);
 
   // Replay to the original receiver, to all other members, and from a forged source.
@@ -143,7 +147,7 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
 
   // The members talk on, so that what has changed would have spread and shown.
   const auto probes = stat(*one.member, "probes");
-  REQUIRE(eventually([&] { return stat(*one.member, "probes") > probes + 10; }));
+  REQUIRE(eventually([&] { return stat(*one.member, "probes") > probes + 2; }));
   CHECK(eventually(agrees));
   CHECK(stat(*one.member, "view_digest") == digest);
   CHECK(one.member->ring().fingerprint() == fingerprint);

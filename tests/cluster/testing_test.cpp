@@ -25,10 +25,10 @@ TEST_CASE("a partition takes a member out of the ring, and healing brings it bac
 }
 
 TEST_CASE("lost packets are datagrams, and streams still arrive", "[testing]") {
+  std::vector<std::string> received;
   testing::network network;
   cluster a(network.attach(never_failing_options("a")));
   cluster b(network.attach(never_failing_options("b")));
-  std::vector<std::string> received;
   messenger(a).on_message([&](const lifering::message& got) { received.push_back(got.payload); });
   a.start();
   b.start();

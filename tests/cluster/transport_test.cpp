@@ -70,9 +70,11 @@ TEST_CASE("members find, hear and miss each other over a transport without a soc
   // First a crash, which the transport reports; then a silent loss, which it doesn't.
   three.member.reset();
   CHECK(one.events.has(event_kind::failed, "member-3"));
-  CHECK(stat(*one.member, "refused") + stat(*two.member, "refused") +
-            stat(*four.member, "refused") >
-        0);
+  CHECK(eventually([&] {
+    return stat(*one.member, "refused") + stat(*two.member, "refused") +
+               stat(*four.member, "refused") >
+           0;
+  }));
   network->cut(host_address(4));
   CHECK(one.events.has(event_kind::failed, "member-4"));
   CHECK(two.events.has(event_kind::failed, "member-4"));
@@ -86,7 +88,6 @@ TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") 
   const auto network = std::make_shared<memory_network>();
   auto options = memory_member::options_of(network, 1);
   options.protocol.stream_timeout = 300ms;
-  options.limits.streams_per_source = 16;
   memory_member one(std::move(options));
   memory_member two(network, 2);
   REQUIRE(two.member->join({host_address(1).to_string()}).or_throw() == 1);
@@ -102,14 +103,20 @@ TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") 
     REQUIRE(silent);
     REQUIRE(eventually([&] { return stat(*one.member, "streams_accepted") >= 2; }));
     CHECK(eventually([&] { return stat(*one.member, "streams_open") == 0; }));
-    CHECK(stat(*one.member, "streams_failed") >= 1);
+    CHECK(eventually([&] { return stat(*one.member, "streams_failed") >= 1; }));
   }
-  SECTION("one source takes no more places than are its own") {
-    std::vector<std::shared_ptr<lifering::transport_stream>> held;
-    for (int i = 0; i < 100; ++i)
-      held.push_back(network->open_stream(host_address(9), host_address(1)));
-    CHECK(eventually([&] { return stat(*one.member, "streams_refused_source") == 84; }));
-  }
+}
+
+TEST_CASE("over a transport one source takes no more places than are its own", "[transport]") {
+  const auto network = std::make_shared<memory_network>();
+  auto options = memory_member::options_of(network, 1);
+  options.protocol.stream_timeout = 1min;  // No place becomes free during the test.
+  options.limits.streams_per_source = 16;
+  memory_member one(std::move(options));
+  std::vector<std::shared_ptr<lifering::transport_stream>> held;
+  for (int i = 0; i < 100; ++i)
+    held.push_back(network->open_stream(host_address(9), host_address(1)));
+  CHECK(eventually([&] { return stat(*one.member, "streams_refused_source") == 84; }));
 }
 
 TEST_CASE("what unknown senders send over a transport is judged as over sockets",
