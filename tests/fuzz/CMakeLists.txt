@@ -22,7 +22,7 @@ endif()
 #
 # The program fuzz_<target>, and where sanitizers are on its ctest entry: a few seconds from the recorded inputs, which
 # are in corpus/<target> and in the folder that is named beside it. What it finds is written to the build tree, never to
-# the sources.
+# the sources. The seed is fixed, so that a run fails for the change under test and not by luck.
 function(lifering_fuzz target)
   set(program fuzz_${target})
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "CORPUS" "")
@@ -38,7 +38,7 @@ function(lifering_fuzz target)
     file(MAKE_DIRECTORY ${found})
     math(EXPR timeout "${LIFERING_FUZZ_SECONDS} + 60")
     lifering_add_test(${program}
-      COMMAND ${program} -max_total_time=${LIFERING_FUZZ_SECONDS} -rss_limit_mb=1024 -print_final_stats=1
+      COMMAND ${program} -seed=1 -max_total_time=${LIFERING_FUZZ_SECONDS} -rss_limit_mb=1024 -print_final_stats=1
               -artifact_prefix=${CMAKE_CURRENT_BINARY_DIR}/${target}- ${found} ${arg_CORPUS}
       LABELS long TIMEOUT ${timeout})
   endif()
