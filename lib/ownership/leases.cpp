@@ -324,7 +324,7 @@ void leases::listed(const std::vector<lease_record>& records, time_point now) {
   read_head(records, now);
 
   std::vector<lease_record> sessions = records;
-  std::erase_if(sessions, [](const lease_record& each) { return each.key == head_key; });
+  std::erase_if(sessions, [](const lease_record& each) { return !is_session_key(each.key); });
   const roster::changes changes = roster_.replace(sessions, key_, sent_at_, now);
   if (changes.has_gone_back) went_back("a session that had ended is there again", now);
   for (const auto& [key, other] : roster_.sessions()) {

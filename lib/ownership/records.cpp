@@ -304,4 +304,8 @@ std::string session_key(wall_time now, std::uint64_t random) {
   return 's' + hex(now, 11) + '-' + hex(random);
 }
 
+bool is_session_key(std::string_view key) {
+  return key.starts_with('s');
+}
+
 }  // namespace lifering::ownership_detail

@@ -1,8 +1,8 @@
 // What a member writes to the store and to gossip, and how that is spelled.
 //
 // Each is a line of `name=value` fields, which an operator can read with psql or kubectl. A reader
-// skips fields that it doesn't know, so a later version may add some. A change that an earlier
-// version must not misread raises the field `format`; such a record is then unreadable for it.
+// skips fields that it doesn't know, and records that are neither the head nor a session, so a
+// later version may add both. README.md has the rules for that.
 #pragma once
 
 #include <chrono>
@@ -96,5 +96,8 @@ std::string store_group(std::string_view cluster, std::string_view name);
 
 /// A key for a new session. Keys sort by age, as far as the members' wall clocks agree.
 std::string session_key(wall_time now, std::uint64_t random);
+
+/// Keys that begin with "s" are reserved for sessions, even those whose record we can't read.
+bool is_session_key(std::string_view key);
 
 }  // namespace lifering::ownership_detail

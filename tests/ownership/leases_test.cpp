@@ -138,6 +138,22 @@ TEST_CASE("a rolling restart fails no request, and leaves no key without a holde
   });
 }
 
+TEST_CASE("a later version's fields and records disturb neither its rollout nor the way back") {
+  with_seeds(3, [](simulator& world) {
+    world.start_group(3);
+    world.start_clients(world.jobs, 20ms);
+    const lifering::lease_record added{"quota", "v", "format=2 of=a-later-version"};
+    world.stores[0].records[added.key] = added;
+    restart_in_turn(world, {.is_of_later_version = true});
+    CHECK(world.stores[0].records.at(head_key).value.find("later_field") != std::string::npos);
+    restart_in_turn(world);
+    CHECK(world.take_longest_gap() <= 100ms);
+    CHECK(world.calls(handler_kind::lose) == 0);
+    CHECK(world.clients.errors == std::vector<std::string>{});
+    CHECK(world.stores[0].records.at(added.key).value == added.value);
+  });
+}
+
 TEST_CASE("a rollout may change the lease, and each member is given its own") {
   simulator world(1);
   world.start_group(3);
@@ -405,6 +421,22 @@ TEST_CASE("an unreadable record keeps shards from moving until it has been revok
   CHECK_THAT(other.shards.trouble(world.clock_of(other)),
              Catch::Matchers::ContainsSubstring("unreadable"));
   CHECK(world.settle() < 6s);
+}
+
+TEST_CASE("an unreadable head is left as it is, and keeps shards from moving until it is erased") {
+  simulator world(1);
+  process& member = *world.start_group(2).front();
+  auto& records = world.stores[0].records;
+  records[head_key] = {head_key, "v", "format=2"};
+  process& rolled_back = world.start("rolled_back");
+  world.run_for(30s);
+  CHECK(records.at(head_key).value == "format=2");
+  CHECK(rolled_back.keys.count().acquired == 0);
+  CHECK(world.take_longest_gap() == 0s);
+  CHECK_THAT(member.shards.trouble(world.clock_of(member)),
+             Catch::Matchers::ContainsSubstring("unreadable"));
+  records.erase(head_key);
+  world.settle();  // The simulator checks that the fencing tokens still rise.
 }
 
 /// The most requests that one member makes in one lease, while nothing changes.

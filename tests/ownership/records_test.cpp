@@ -2,6 +2,7 @@
 // recorded ones must stay readable.
 #include "ownership/records.hpp"
 
+#include "ownership/roster.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test::holders {
@@ -26,9 +27,20 @@ TEST_CASE("recorded records are read, and written again in the same way") {
   const std::string head =
       "format=1 store=00000000000000cd shard_bits=10 epoch=1798273370000 digest=00000000000000ef "
       "crashes=app-1:2:9000:1798273360000:s1-2";
-  CHECK(encode(decode_head(head).value()) == head);
+  CHECK(encode(decode_head(head + " later_field=1").value()) == head);
   const std::string announced = "p=00000000000000ab t=1798273360000 s=00000000000000cd e=1 l=1";
-  CHECK(encode(decode_announcement(announced).value()) == announced);
+  CHECK(encode(decode_announcement(announced + " z=1").value()) == announced);
+}
+
+// With another name for the group, two versions would not see each other's leases. With another
+// digest, they would overwrite each other's head for as long as both run.
+TEST_CASE("the name of a group, the key of a session and the digest are as recorded") {
+  CHECK(store_group("shop", "ownership") == "shop-ownership-0665bc0a");
+  CHECK(head_key == "head");
+  CHECK(session_key(0x1a2b3c4d5e6, 0xab) == "s1a2b3c4d5e6-00000000000000ab");
+  roster sessions(4);
+  sessions.replace({{"s1", "v", recorded_session + " later_field=1"}}, "", {}, {});
+  CHECK(sessions.digest() == 0x9b110e9043be5fa6);
 }
 
 TEST_CASE("a record that is malformed or out of range is not read") {
@@ -44,7 +56,6 @@ TEST_CASE("a record that is malformed or out of range is not read") {
 }
 
 TEST_CASE("any cluster and name give a group of their own that every store accepts") {
-  CHECK(store_group("shop", "ownership").starts_with("shop-ownership-"));
   CHECK(store_group("a", "b-c") != store_group("a-b", "c"));
   for (const std::string& odd : {std::string("___"), std::string(64, '\xff'), std::string("A")}) {
     const std::string group = store_group(odd, odd);

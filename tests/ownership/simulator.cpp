@@ -211,7 +211,9 @@ void simulator::spread_gossip() {
 
 // --- The store ---
 
-void simulator::call_store(process& caller, const store_request& request) {
+void simulator::call_store(process& caller, store_request request) {
+  if (caller.options.is_of_later_version && request.what == store_request::kind::write)
+    request.record.value += " later_field=" + std::to_string(now_.count());
   store& at = stores.at(caller.options.store);
   const duration timeout = std::max<duration>(caller.options.lease / 2, 1s);
   const auto some_of = [this](duration time) {

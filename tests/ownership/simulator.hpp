@@ -31,6 +31,7 @@ struct member_options {
   std::size_t store = 0;
   duration idle_timeout{};
   std::uint32_t tenures_per_epoch = keeper::settings().tenures_per_epoch;
+  bool is_of_later_version = false;  ///< Each record that it writes has a further field.
 };
 
 /// What one call of a handler does.
@@ -145,7 +146,7 @@ class simulator {
 
   wall_time wall_of(const member_options& options) const;
   void at_process(process& on, duration delay, std::function<void(time_point)> event);
-  void call_store(process& caller, const store_request& request);
+  void call_store(process& caller, store_request request);
   store_reply perform(store& at, const store_request& request);
   void call_handler(process& on, handler_kind kind, const holding_ptr& held);
   void check_beginning(process& on, handler_kind kind, const holding_ptr& held);
