@@ -10,6 +10,7 @@
 #include "balancer/counter.hpp"
 #include "balancer/messages.hpp"
 #include "support/catch.hpp"
+#include "support/hex.hpp"
 
 namespace machine_test {
 
@@ -53,6 +54,29 @@ struct measured_member {
   std::uint32_t own_segment = 0;
   machine own{"a", {.max_width = 2}, base::rng(1)};
 };
+
+// Members of different versions read each other's messages, so these recordings are never changed.
+TEST_CASE("recorded messages keep their meaning, also with the words of a later version",
+          "[balancer]") {
+  const std::string later = GENERATE("", "a word..and more");
+  const std::string offer = lifering_test::bytes_from_hex(
+      "7011010000000000 0200000000000000 dc05000000000000 2823000000000000");
+  CHECK(encode(offer_message{.segment = 70000, .width = 2, .load = 1.5, .limit = 9}) == offer);
+  CHECK(encode(decode_offer(offer + later).value()) == offer);
+
+  const std::string reply = lifering_test::bytes_from_hex(
+      "c409000000000000 0100000000000000 0000000000000000 0100000000000000 f401000000000000 "
+      "0300000000000000 0100000000000000 0400000000000000 7017000000000000 0100000000000000");
+  CHECK(encode(reply_message{.load = 2.5,
+                             .is_typical = true,
+                             .takes_offers = false,
+                             .has_taken = true,
+                             .large_load = 0.5,
+                             .order = {3, true},
+                             .cost = {4, 6},
+                             .is_warming_up = true}) == reply);
+  CHECK(encode(decode_reply(reply + later).value()) == reply);
+}
 
 TEST_CASE("an offer is taken only if it is valid, fits, and comes from a holder", "[balancer]") {
   measured_member a;

@@ -6,7 +6,7 @@ endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(shards_machine
-    SOURCES framing_test.cpp memory_store_test.cpp simulation_test.cpp simulator.cpp
+    SOURCES framing_test.cpp memory_store_test.cpp simulation_test.cpp simulator.cpp ../cache/record_test.cpp
       ../cache/flights_test.cpp # It shares the simulator, which is compiled only once.
     LAYERS base ring swim wire shards_machine cache_machine)
 endif()

@@ -1,0 +1,66 @@
+// The cache's records and requests, which travel inside the messages of the nodes. Other versions
+// read them, so these recordings are never changed. Neither has room for further fields: a change
+// needs the two releases that lib/shards/README.md describes.
+#include "cache/record.hpp"
+
+#include <string>
+
+#include "cache/cache_store.hpp"
+#include "support/catch.hpp"
+#include "support/hex.hpp"
+
+namespace lifering_test::record_test {
+namespace {
+
+using lifering::cache_detail::cache_store;
+using lifering::cache_detail::instant;
+using lifering::cache_detail::load_failure;
+using lifering::cache_detail::load_token;
+using lifering::cache_detail::record;
+
+const record plain{.answer = record::kind::value, .version = 7, .value = "v"};
+const load_token token{.id = 8, .holder = 9, .deadline = instant(4000)};
+
+TEST_CASE("the cache's recorded records are read, and written again in the same way") {
+  const auto check = [](const record& meant, const std::string& digits) {
+    const std::string recording = bytes_from_hex(digits);
+    CHECK(meant.encode({}) == recording);
+    CHECK(record::decode(recording, {}).encode({}) == recording);
+  };
+  check(plain, "01 0700000000000000 76");
+  check({.answer = record::kind::not_found, .version = 7}, "02 0700000000000000");
+  check({.answer = record::kind::value, .version = 7, .omits_value = true}, "21 0700000000000000");
+
+  record full = plain;
+  full.refresh_at = instant(-1000);
+  full.served_until = instant(2000);
+  full.stale_until = instant(3000);
+  full.token = token;
+  full.failure = load_failure{10, make_error_code(lifering::errc::timed_out), "slow"};
+  check(full,
+        "1d 0700000000000000 "
+        "18fcffffffffffff d007000000000000 b80b000000000000 "  // The times.
+        "0800000000000000 0900000000000000 a00f000000000000 "  // The token.
+        "0a00000000000000 0200000000000000 1b00000000000000 0400000000000000 736c6f77 "  // The
+                                                                                         // failure.
+        "76");
+}
+
+// A loader's error reaches other members as its number. So a new code goes at the end of errc.
+static_assert(static_cast<int>(lifering::errc::not_found) == 19);
+static_assert(static_cast<int>(lifering::errc::keys_lost) == 42);
+
+TEST_CASE("the cache's requests are written as they were recorded") {
+  CHECK(cache_store::look_up(0).empty());
+  CHECK(cache_store::look_up(7) == bytes_from_hex("0700000000000000"));
+  CHECK(cache_store::acquire(7, 6, token) ==
+        bytes_from_hex("61 0700000000000000 0600000000000000 08 0000000000000000 "
+                       "0800000000000000 0900000000000000 a00f000000000000"));
+  CHECK(cache_store::fill(8, plain) ==
+        bytes_from_hex("66 0000000000000000 0800000000000000 01 0700000000000000 76"));
+  CHECK(cache_store::set(plain) ==
+        bytes_from_hex("73 0000000000000000 0000000000000000 01 0700000000000000 76"));
+}
+
+}  // namespace
+}  // namespace lifering_test::record_test
