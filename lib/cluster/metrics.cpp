@@ -7,6 +7,8 @@
 
 #include "base/counter.hpp"
 #include "cluster/measurements.hpp"
+#include "cluster/validation.hpp"
+#include "wire/envelope.hpp"
 
 namespace lifering {
 namespace cluster_detail {
@@ -27,6 +29,10 @@ class metric_table {
   }
   void count(const base::counter& from) {
     add(from.name, from.reason, from.help, true, from.value);
+  }
+  /// A gauge that is always 1, and whose labels carry the information.
+  void info(std::string_view name, std::string_view help, decltype(metric::labels) labels) {
+    rows_.push_back({std::string(name), std::string(help), std::move(labels), false, 1});
   }
 
   std::vector<metric> result() { return std::move(rows_); }
@@ -148,6 +154,8 @@ std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
   add_protocol_gauges(from.protocol_gauges, rows);
   add_counters(from, rows);
   add_facade(from, rows);
+  rows.info("build_info", "The versions of lifering and of its gossip protocol on this member.",
+            {{"version", library_version()}, {"protocol", std::to_string(wire::protocol_version)}});
   return rows.result();
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <charconv>
 #include <cstdint>
+#include <lifering/config.hpp>
 
 #include "net/dns/seed.hpp"
 #include "ring/claims.hpp"
@@ -61,6 +62,11 @@ std::optional<problem> check_own_claims(const options& given, const swim::record
 }
 
 }  // namespace
+
+std::string library_version() {
+  return std::to_string(LIFERING_VERSION_MAJOR) + '.' + std::to_string(LIFERING_VERSION_MINOR) +
+         '.' + std::to_string(LIFERING_VERSION_PATCH);
+}
 
 swim::record_fields initial_record(const options& given) {
   swim::record_fields record;

@@ -13,6 +13,9 @@
 
 namespace lifering::cluster_detail {
 
+/// The version of this build, such as "0.1.0".
+std::string library_version();
+
 /// Our own record as the options describe it.
 swim::record_fields initial_record(const options& given);
 

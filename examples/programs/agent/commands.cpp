@@ -114,6 +114,7 @@ json stats_answer(const lifering::cluster& cluster) {
   constexpr double integer_max = 0x1.fffffffffffffp63;  // The greatest double below 2^64.
   json all;
   for (lifering::metric row : lifering::monitor(cluster).stats()) {
+    if (row.name == "build_info") continue;  // It has only labels. `members` gives the version.
     if (row.name.ends_with(time_suffix)) {
       row.name.replace(row.name.size() - time_suffix.size(), time_suffix.size(), "_microseconds");
       row.value *= 1e6;

@@ -26,6 +26,15 @@ TEST_CASE("every metric has a name of its own and an explanation", "[metrics]") 
   }
 }
 
+TEST_CASE("the versions of the library and of its protocol are labels of a metric", "[metrics]") {
+  const std::string version = std::to_string(LIFERING_VERSION_MAJOR) + '.' +
+                              std::to_string(LIFERING_VERSION_MINOR) + '.' +
+                              std::to_string(LIFERING_VERSION_PATCH);
+  CHECK_THAT(to_prometheus(to_metrics(measurements{}, lifering::ring_snapshot(), {})),
+             Catch::Matchers::ContainsSubstring("\nlifering_build_info{version=\"" + version +
+                                                "\",protocol=\"1\"} 1\n"));
+}
+
 TEST_CASE("no counter of the layers below is left out", "[metrics]") {
   // Each counter gets another value, by its place in its struct, and each value must come out.
   measurements all;
