@@ -7,7 +7,6 @@
 #include <lifering/extension.hpp>
 #include <lifering/messenger.hpp>
 #include <lifering/routing.hpp>
-#include <random>
 #include <thread>
 #include <utility>
 
@@ -15,6 +14,7 @@
 #include "balancer/machine.hpp"
 #include "base/mutex.hpp"
 #include "base/option_checks.hpp"
+#include "base/system.hpp"
 #include "base/text.hpp"
 #include "base/thread.hpp"
 
@@ -39,7 +39,7 @@ class balancer::shell {
         interval_(options.interval),
         max_width_(options.max_width),
         counter_(member.ring().placement()),
-        machine_(name_, options, base::rng(std::random_device{}())) {
+        machine_(name_, options, base::rng(base::random_seed())) {
     listeners_ = {
         messenger(member).on_query(std::string(balancer_detail::topic),
                                    [this](const incoming_query& asked) { answer(asked); }),

@@ -5,11 +5,11 @@
 #include <asio/post.hpp>
 #include <asio/thread_pool.hpp>
 #include <lifering/keyring.hpp>
-#include <random>
 #include <utility>
 
 #include "base/allow_list.hpp"
 #include "base/check.hpp"
+#include "base/system.hpp"
 #include "base/text.hpp"
 #include "cluster/validation.hpp"
 #include "net/advertise.hpp"
@@ -60,11 +60,6 @@ std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
 bool had_keys(const swim::view_row& gone) {
   return !gone.subject->weight.owns_nothing() &&
          (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
-}
-
-std::uint64_t random_seed() {
-  std::random_device device;
-  return (std::uint64_t{device()} << 32U) | device();
 }
 
 /// The placement with its parameters, for the refusal of a member whose placement differs.
@@ -192,7 +187,7 @@ net::driver_options engine::driver_options(std::string_view towards) const {
     return changes_member(asked) && !(keys && keys->mode() == encryption_mode::require);
   };
   result.self = swim::fields_of(*state_.self);
-  result.seed = random_seed();
+  result.seed = base::random_seed();
   result.log = log_;
   return result;
 }

@@ -588,7 +588,7 @@ void keeper::answer_requests(key_state& key, time_point now) {
   }
   if (way.needs_fresh_list && !key.requests.empty()) leases_.refresh();
   if (leases_.has_left()) {
-    answer_all(key, {errc::stopped, "this member has left its group"});
+    answer_all(key, {errc::stopped, has_left_text});
   } else if (home.phase == shard_phase::open && key.tenure && key.tenure->is_stuck) {
     answer_all(key, {errc::timed_out, describe_stuck(key, now)});
   } else if (home.phase == shard_phase::open && key.acquire_error && now < key.retry_at) {

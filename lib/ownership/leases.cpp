@@ -548,7 +548,7 @@ std::string leases::trouble(time_point now) const {
     return "this member reaches fewer than half of its group, and leaves the keys to the others";
   if (acknowledged_.offered.is_on_probation)
     return "this member has lost its lease repeatedly, and leaves the keys to the others for now";
-  if (is_leaving()) return has_left() ? "this member has left its group" : "";
+  if (is_leaving()) return has_left() ? has_left_text : "";
   for (const auto& [key, other] : roster_.sessions()) {
     if (key == key_ || other.record.age < other.record.lease || standing_.peer_of(other)) continue;
     return base::quoted(other.record.member) +

@@ -33,6 +33,9 @@
 
 namespace lifering::ownership_detail {
 
+/// Why a member that has left refuses a call.
+inline constexpr const char* has_left_text = "this member has left its group";
+
 /// One call of a lease_store.
 struct store_request {
   enum class kind : std::uint8_t { list, get, write, erase };

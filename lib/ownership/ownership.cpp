@@ -42,8 +42,7 @@ const std::string& tenure::key() const noexcept {
 }
 
 bool tenure::valid() const noexcept {
-  return held_->is_valid(ownership_detail::boot_time()) &&
-         (!is_of_guard_ || held_->are_guards_valid);
+  return held_->is_valid(base::boot_time()) && (!is_of_guard_ || held_->are_guards_valid);
 }
 
 std::uint64_t tenure::fencing_token() const noexcept {

@@ -1,12 +1,9 @@
 #include "ownership/shell.hpp"
 
-#include <time.h>
-
 #include <algorithm>
 #include <atomic>
 #include <lifering/messenger.hpp>
 #include <lifering/monitor.hpp>
-#include <random>
 #include <set>
 #include <utility>
 
@@ -27,8 +24,7 @@ wall_time wall_clock() {
 }
 
 base::rng fresh_rng() {
-  std::random_device device;
-  return base::rng(std::uint64_t{device()} << 32 | device());
+  return base::rng(base::random_seed());
 }
 
 void sleep_until(std::condition_variable& wakeup, base::unique_lock& lock, time_point deadline) {
@@ -80,12 +76,6 @@ log_level level_of(notice::kind what) {
 }
 
 }  // namespace
-
-time_point boot_time() noexcept {
-  timespec time{};
-  ::clock_gettime(CLOCK_BOOTTIME, &time);
-  return time_point(std::chrono::seconds{time.tv_sec} + duration{time.tv_nsec});
-}
 
 shell::shell(cluster& members, std::shared_ptr<lease_store> store, ownership_handlers handlers,
              const ownership_options& settings)
@@ -218,7 +208,7 @@ void shell::stop() {
   lock.unlock();
 
   for (const auto& [id, done] : waiting)
-    done->complete({{errc::stopped, "this member has left its group"}, {}});
+    done->complete({{errc::stopped, has_left_text}, {}});
   for (const listener& each : listeners_)
     each.remove();
   if (store_hangs) store_thread_.detach();
@@ -232,12 +222,10 @@ void shell::stop() {
 // --- The application's calls ---
 
 void shell::enter(std::string_view key, milliseconds timeout, receiver done) {
-  result<> refusal{errc::stopped, "this member has left its group"};
+  bool is_full = false;
   turn([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    if (receivers_.size() >= waiting_requests_max) {
-      refusal = {errc::busy, "too many requests are waiting; try again later"};
-      return;
-    }
+    is_full = receivers_.size() >= waiting_requests_max;
+    if (is_full) return;
     const request_id id = ++last_request_;
     done->on_cancel([weak = weak_from_this(), id] {
       if (const auto self = weak.lock()) self->cancel(id);
@@ -246,7 +234,11 @@ void shell::enter(std::string_view key, milliseconds timeout, receiver done) {
     keeper_.enter(id, key, now,
                   now + std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1}));
   });
-  if (done) done->complete({refusal, {}});
+  if (is_full) {
+    done->complete({{errc::busy, "too many requests are waiting; try again later"}, {}});
+  } else if (done) {  // The turn was not taken.
+    done->complete({{errc::stopped, has_left_text}, {}});
+  }
 }
 
 void shell::cancel(request_id id) {
@@ -270,7 +262,7 @@ result<> shell::wait_balanced(milliseconds timeout) {
                            [this]() LIFERING_REQUIRES(mutex_) {
                              return leases_.is_leaving() || leases_.is_balanced(boot_time());
                            });
-  if (leases_.is_leaving()) return {errc::stopped, "this member has left its group"};
+  if (leases_.is_leaving()) return {errc::stopped, has_left_text};
   const time_point now = boot_time();
   if (!has_ended) return {errc::timed_out, "not balanced yet: " + to_string(describe(now))};
   report(now);  // So that GET /ready agrees with us from now on.

@@ -17,14 +17,14 @@
 
 #include "base/limited_log.hpp"
 #include "base/mutex.hpp"
+#include "base/system.hpp"
 #include "base/thread_pool.hpp"
 #include "ownership/keeper.hpp"
 #include "ownership/leases.hpp"
 
 namespace lifering::ownership_detail {
 
-/// The time of leases. Unlike the steady clock, it goes on while the host is suspended.
-time_point boot_time() noexcept;
+using base::boot_time;
 
 /// Reaches the private parts of the public classes.
 struct access {

@@ -1,17 +1,16 @@
 // What the lease stores share.
 #pragma once
 
-#include <cstdint>
 #include <lifering/error.hpp>
-#include <random>
 #include <string>
+
+#include "base/system.hpp"
 
 namespace lifering::ownership_detail {
 
 /// A version that no record has had before, even in a store that was restored from a backup.
 inline std::string random_version() {
-  std::random_device device;
-  return std::to_string(std::uint64_t{device()} << 32 | device());
+  return std::to_string(base::random_seed());
 }
 
 /// Ends a call of a store with an error. The stores throw it inside, and return it as a result.

@@ -6,6 +6,8 @@
 #include <cstring>
 #include <functional>
 
+#include "base/system.hpp"
+
 namespace lifering::shards::detail {
 namespace {
 
@@ -23,9 +25,7 @@ constexpr std::size_t idle_buffer_max = 2 << 20;
 }  // namespace
 
 instant clock_now() noexcept {
-  timespec time{};
-  ::clock_gettime(CLOCK_BOOTTIME, &time);
-  return std::chrono::seconds{time.tv_sec} + duration{time.tv_nsec / 1000};
+  return std::chrono::floor<duration>(base::boot_time().time_since_epoch());
 }
 
 instant clock_bound() noexcept {
