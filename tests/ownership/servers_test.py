@@ -79,6 +79,17 @@ class Postgres(StoreTest):
         count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'lifering'"
         servers.wait_until(lambda: self.server.query(count) == "0", "the server has given up too")
 
+    def test_lost_standby_collects_no_connections(self):
+        self.await_answer(self.ask, "ok")
+        self.server.query("ALTER SYSTEM SET synchronous_standby_names = 'lost'")
+        self.server.query("SELECT pg_reload_conf()")
+        count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'lifering'"
+        servers.wait_until(lambda: self.ask("write") != "ok" and self.server.query(count + " AND wait_event = 'SyncRep'") == "1",
+                           "a commit waits for the standby")
+        for _ in range(3):
+            self.assertNotEqual(self.ask("write"), "ok")
+        servers.wait_until(lambda: self.server.query(count) == "1", "only that commit is left")
+
     def test_says_what_is_wrong_but_not_the_password(self):
         self.server.query("CREATE ROLE guest LOGIN")
         guest = self.connect("postgres:" + self.server.address_in(self.server.folder, user="guest"))

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "base/mutex.hpp"
+#include "base/system.hpp"
 #include "base/text.hpp"
 #include "ownership/stores/support.hpp"
 
@@ -67,7 +68,7 @@ class postgres_store final : public lease_store {
     const std::string version = random_version();
     const std::string statement =
         record.version.empty()
-            ? "INSERT INTO " + table_ + " (lease_group, key, version, value) VALUES (" +
+            ? queue_up_ + "INSERT INTO " + table_ + " (lease_group, key, version, value) VALUES (" +
                   literal(group) + ", " + literal(record.key) + ", " + literal(version) + ", " +
                   literal(record.value) + ") ON CONFLICT DO NOTHING"
             : "UPDATE " + table_ + " SET version = " + literal(version) +
@@ -217,6 +218,11 @@ class postgres_store final : public lease_store {
 
   const std::string address_;
   const std::string table_;
+  /// A commit that waits for a lost standby ignores statement_timeout, and keeps its connection. A
+  /// repeated UPDATE queues behind that one's row, where the timeout works. This statement does the
+  /// same for INSERTs, whose keys differ; otherwise they would use up the server's connections.
+  const std::string queue_up_ =
+      "SELECT pg_advisory_xact_lock(" + std::to_string(base::random_seed() >> 1) + "); ";
   base::mutex mutex_;
   std::pair<std::string, std::string> last_server_ LIFERING_GUARDED_BY(mutex_);  ///< Host and port.
   std::unique_ptr<PGconn, decltype(&PQfinish)> link_ LIFERING_GUARDED_BY(mutex_){nullptr, PQfinish};
