@@ -286,6 +286,7 @@ void run_instance(settings given) {
   given.member.service = given.http.to_string();
   given.member.phase = lifering::member_phase::joining;  // Owns no tenant before ready().
   lifering::cluster cluster(given.member);
+  stop_when_superseded(cluster);
   cluster.start();
   instance service(cluster, given);
   boost::asio::io_context io;
@@ -307,6 +308,7 @@ void run_router(settings given) {
   const stop_signals stop;
   given.member.weight = *lifering::weight::from_thousandths(0);  // Sees the ring, owns nothing.
   lifering::cluster cluster(given.member);
+  stop_when_superseded(cluster);
   cluster.start();
   join_or_try_on(cluster, given.seeds);
   {

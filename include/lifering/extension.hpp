@@ -43,6 +43,11 @@ struct service_report {
   /// An error if the service has settled, but could not hand everything over. cluster::leave()
   /// returns it.
   result<> handed_over{};
+
+  /// The service goes on, but not as it should, like a cache that loads without caching. That holds
+  /// up neither readiness nor a drain, but `lifering status` is not well. Give the cause in
+  /// `summary`.
+  bool degraded = false;
 };
 
 /// One key that a service holds on this member, as `lifering held` shows it.

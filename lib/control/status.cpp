@@ -13,7 +13,7 @@
 namespace lifering::control {
 namespace {
 
-/// A member appends this character to its answer if services_are_settled() is false for it.
+/// A member appends this character to its answer if a service of it is unsettled or degraded.
 constexpr char unsettled_mark = '!';
 
 /// An answer names at most this many missing members, so that it fits into any datagram.
@@ -165,7 +165,9 @@ bool services_are_settled(const cluster& member) {
 
 void peer_service::answer_view(const incoming_query& query) {
   auto answer = view_checksum(cluster_.members());
-  if (!services_are_settled(cluster_)) answer += unsettled_mark;
+  const bool is_degraded = std::ranges::any_of(
+      extension(cluster_).service_reports(), [](const auto& each) { return each.second.degraded; });
+  if (is_degraded || !services_are_settled(cluster_)) answer += unsettled_mark;
   const auto missing =
       absent_members(cluster_, query.payload == any_absence ? absence::any : absence::recent);
   for (std::size_t i = 0; i < std::min(missing.size(), missing_told_max); ++i)

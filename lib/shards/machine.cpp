@@ -165,7 +165,7 @@ std::optional<condition> machine::report_condition() const {
   if (!state.balanced) made.waiting_for = shards_.waiting_for();
   if (!difference.empty()) made.summary = difference;
   if (shared_.source == entry_source::loader && !state.serving) {
-    made.available = true;
+    made.available = made.degraded = true;
     made.summary += ", loading without caching";
     // A drain or a leave must not wait for entries that we don't have or can't hand over.
     made.settled = !difference.empty() || group_.stuck_for(shared_.reconnect_time()) ||

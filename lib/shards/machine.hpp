@@ -33,6 +33,7 @@ struct condition {
   bool settled = false;
   std::vector<std::string> waiting_for{};
   std::string summary{};
+  bool degraded = false;
 };
 
 class machine {

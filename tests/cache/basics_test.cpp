@@ -34,6 +34,17 @@ struct caching_member {
   std::optional<cache> values;
 };
 
+TEST_CASE("a cache can be made for a member that has stopped, but not before its start") {
+  testing::network network;
+  cluster member(network.options("a"));
+  CHECK_THROWS_AS(cache_node(member), std::system_error);
+  member.start();
+  member.stop();  // As it does when another process has its name.
+  cache_node node(member);
+  cache values(node, "values", [](const std::string& key) { return key; });
+  CHECK(values.get("key").or_throw() == "key");
+}
+
 TEST_CASE("two members share their loads, their changes and, when one leaves, its entries") {
   testing::network network;
   std::atomic<int> loads = 0;

@@ -295,6 +295,11 @@ TEST_CASE("a mounted handler says when the member is ready") {
   lifering::extension(member).report_service(
       "store", lifering::service_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
+  CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("unsettled":[])"));
+  lifering::extension(member).report_service(
+      "store", {{.settled_in = lifering::member_phase::draining, .degraded = true}});
+  CHECK(drain().status == 200);
+  CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("unsettled":["a"])"));
   CHECK_THAT(readiness().body, Contains("draining"));
   CHECK_THAT(handle({"GET", "/ring"}).body, Contains(R"("a":[0.0,1.0])"));
   CHECK_THAT(handle({"GET", "/events"}).more(agent_patience), Contains(R"(data: {"number":1,)"));

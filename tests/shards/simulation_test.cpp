@@ -503,7 +503,9 @@ TEST_CASE("with a loader the last survivor stays available, and starts afresh at
   CHECK(!survivor.describe().serving);
   CHECK(survivor.report_condition().value().available);
   CHECK(survivor.report_condition().value().settled);
+  CHECK(survivor.report_condition().value().degraded);
   world.run_for(1s);
+  CHECK(!survivor.report_condition().value().degraded);
   CHECK(survivor.describe().shards_owned == 8);
   CHECK(survivor.describe().serving);
   CHECK(world.hosts[2].entries.used().entries == 0);

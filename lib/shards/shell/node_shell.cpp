@@ -21,9 +21,11 @@ constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration fault_log_interval = 10s;
 constexpr int default_port_offset = 1000;
 
-endpoint bind_address(const cluster& members, const options& settings) {
+endpoint bind_address(cluster& members, const options& settings) {
   throw_if(settings.validate());
-  if (!monitor(members).running()) throw std::system_error(errc::not_started);
+  // This throws not_started. It accepts a member that has stopped, which a peer can cause at any
+  // moment, as for a name in use.
+  if (!monitor(members).running()) members.update({});
   if (members.self().services.contains(settings.name)) {
     throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
                                             "' already; give each node a name of its own"});
@@ -449,7 +451,8 @@ void node_shell::report_to_cluster() {
       service_report{.available = now->available,
                      .settled_in = now->settled ? std::optional(phase_) : std::nullopt,
                      .waiting_for = std::move(now->waiting_for),
-                     .summary = std::move(now->summary)});
+                     .summary = std::move(now->summary),
+                     .degraded = now->degraded});
 }
 
 void node_shell::advance_machine(instant now) {
