@@ -499,6 +499,9 @@ route leases::route_of(shard_id id, bool has_lease) const {
 
   if (!has_lease || !standing_.conflict().empty()) {
     if (held_.contains(id) && !may_be_revoked_) return {};
+    // In an outage all leases end together. Until gossip has told us whose have, we would name a
+    // peer that names us.
+    if (known == nullptr && !has_lease && !version_.empty() && !may_be_revoked_) return {};
     // What we know of the store is old or of no use, but a member with a lease knows better.
     if (known == nullptr || has_lease) known = standing_.any_peer(id);
     return {known != nullptr ? known->contact : nullptr};
@@ -532,6 +535,14 @@ bool leases::is_balanced(time_point now) const {
          held_ == roster_.assigned_to_us() && roster_.place_of(0).target != nullptr;
 }
 
+const session* leases::unreached() const {
+  for (const auto& [key, other] : roster_.sessions()) {
+    if (key != key_ && other.record.age >= other.record.lease && !standing_.peer_of(other))
+      return &other;
+  }
+  return nullptr;
+}
+
 std::string leases::trouble(time_point now) const {
   if (!error_.empty()) return error_;
   if (!standing_.conflict().empty()) return standing_.conflict();
@@ -545,13 +556,12 @@ std::string leases::trouble(time_point now) const {
   if (went_back_at_ && now < *went_back_at_ + rollback_shown_for)
     return "the lease store has recently lost acknowledged writes";
   if (acknowledged_.offered.is_cut_off)
-    return "this member reaches fewer than half of its group, and leaves the keys to the others";
+    return "this member reaches only a minority of its group, and leaves the keys to the others";
   if (acknowledged_.offered.is_on_probation)
     return "this member has lost its lease repeatedly, and leaves the keys to the others for now";
   if (is_leaving()) return has_left() ? has_left_text : "";
-  for (const auto& [key, other] : roster_.sessions()) {
-    if (key == key_ || other.record.age < other.record.lease || standing_.peer_of(other)) continue;
-    return base::quoted(other.record.member) +
+  if (const session* other = unreached()) {
+    return base::quoted(other->record.member) +
            " has a lease in the store, but gossip doesn't reach it";
   }
   if (may_take(now)) return {};

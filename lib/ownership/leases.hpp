@@ -162,6 +162,8 @@ class leases {
   bool has_left() const { return is_leaving() && version_.empty() && step_ == step::none; }
   const shard_set& held() const { return held_; }
   const roster& sessions() const { return roster_; }
+  /// A session that is a lease old or more, and whose member gossip doesn't list; or null.
+  const session* unreached() const;
   /// What keeps us from doing our part, or an empty text.
   std::string trouble(time_point now) const;
   const counters& count() const { return counters_; }

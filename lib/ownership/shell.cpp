@@ -497,7 +497,8 @@ void shell::report(time_point now) {
   service_report made{.available = (is_ready_ && !leases_.is_cut_off(now)) || leases_.is_leaving(),
                       .waiting_for = state.waiting_for,
                       .summary = std::to_string(state.active_keys) + " active keys, " +
-                                 std::to_string(state.shards_moving) + " shards moving"};
+                                 std::to_string(state.shards_moving) + " shards moving",
+                      .degraded = !leases_.is_leaving() && leases_.unreached() != nullptr};
   if (!state.trouble.empty()) made.summary += ", " + state.trouble;
 
   const bool is_settled = leases_.is_leaving() ? leases_.has_left()

@@ -91,6 +91,10 @@ std::string standing::find_conflict(const roster& sessions,
     }
   }
   if (senior->store_id != announced_.store_id) {
+    if (senior->store_id == former_store_id_) {
+      return "the lease store has been wiped or replaced, and the older member " +
+             base::quoted(*senior_name) + " still goes by the former one";
+    }
     return "the older member " + base::quoted(*senior_name) +
            " keeps its leases in another store; give all members the same store";
   }
@@ -104,16 +108,21 @@ std::string standing::find_conflict(const roster& sessions,
 
 void standing::count_reach(const roster& sessions, time_point now) {
   std::vector<const session*> others;  // That have renewed their leases, and still do.
-  for (const auto& [key, each] : sessions.sessions()) {
-    if (each.record.process != announced_.process && sessions.is_like_ours(each) &&
-        !each.is_overdue && each.record.age > milliseconds(0))
-      others.push_back(&each);
-  }
+  std::optional<bool> reaches_oldest;  // The keys of sessions begin with their times.
   reach_ = 1;
-  for (const session* each : others) {
-    if (const peer* known = peer_of(*each); known != nullptr && known->is_alive) ++reach_;
+  for (const auto& [key, each] : sessions.sessions()) {
+    const bool is_ours = each.record.process == announced_.process;
+    if (!sessions.is_like_ours(each) || each.is_overdue || each.record.age == milliseconds(0))
+      continue;
+    const peer* known = peer_of(each);
+    const bool is_reached = known != nullptr && known->is_alive;
+    if (!reaches_oldest) reaches_oldest = is_ours || is_reached;
+    if (is_ours) continue;
+    others.push_back(&each);
+    reach_ += is_reached;
   }
-  if (2 * reach_ >= others.size() + 1) {
+  // Of two equal halves only one may go on, since neither can forward requests to the other.
+  if (2 * reach_ + reaches_oldest.value_or(true) > others.size() + 1) {
     minority_since_.reset();
   } else if (!announced_.is_established) {
     minority_since_ =

@@ -248,6 +248,23 @@ TEST_CASE("without pause and resume, an outage ends the tenures, and new ones be
   CHECK(world.settle() < 1s);
 }
 
+TEST_CASE("while the leases of all members run out, requests wait and don't go in circles") {
+  with_seeds(10, [](simulator& world) {
+    const auto group = world.start_group(3, {.can_pause = true});
+    world.start("first-to-lapse", {.lease = 2s, .can_pause = true});
+    world.settle();
+    world.stores[0].is_down = true;
+    for (int i = 0; i < 50; ++i) {
+      world.run_for(100ms);
+      for (const std::string& job : world.jobs)
+        world.request(*group[world.random.below(3)], job);
+    }
+    world.stores[0].is_down = false;
+    world.run_for(3s);
+    CHECK(world.clients.errors == std::vector<std::string>{});
+  });
+}
+
 TEST_CASE("a member that alone can't reach the store forwards its requests, and loses its keys") {
   simulator world(1);
   process& alone = *world.start_group(3, {.can_pause = true}).front();
@@ -281,9 +298,9 @@ TEST_CASE("a store whose every call takes 900 ms keeps the leases, and lets a cr
 
 TEST_CASE("a minority of gossip hands its keys over after 15 s, if anybody is better connected") {
   simulator world(1);
-  const auto group = world.start_group(5);
-  const auto split = [&](std::array<int, 5> sides) {
-    for (std::size_t i = 0; i < 5; ++i)
+  auto group = world.start_group(5);
+  const auto split = [&](const std::vector<int>& sides) {
+    for (std::size_t i = 0; i < group.size(); ++i)
       group[i]->side = sides.at(i);
     world.gossip_soon();
     const auto before = world.calls(handler_kind::release);
@@ -297,6 +314,13 @@ TEST_CASE("a minority of gossip hands its keys over after 15 s, if anybody is be
   };
   SECTION("two against three") {
     CHECK(split({0, 0, 1, 1, 1}) == "--xxx");
+  }
+  SECTION("of two equal halves, that with the oldest member goes on") {
+    world.leave(*group[4]);
+    world.run_for(5s);
+    group.pop_back();
+    const std::string holders = split({0, 0, 1, 1});
+    CHECK((holders == "xx--" || holders == "--xx"));  // They have started in the same millisecond.
   }
   SECTION("no side has half") {
     CHECK(split({0, 1, 1, 2, 2}) == "-xxxx");
@@ -315,16 +339,23 @@ TEST_CASE("a minority of gossip hands its keys over after 15 s, if anybody is be
   CHECK(world.calls(handler_kind::lose) == 0);
 }
 
-TEST_CASE("a newcomer that gossip doesn't reach takes nothing, and the others name it") {
+TEST_CASE("newcomers that gossip doesn't reach take nothing, and the others name one") {
+  const auto [old_size, new_size] = GENERATE(table<int, int>({{2, 1}, {1, 1}, {2, 2}}));
   simulator world(1);
-  process& old = *world.start_group(2).front();
-  process& newcomer = world.start("newcomer");
-  newcomer.side = 1;
+  process& old = *world.start_group(old_size).front();
+  std::vector<process*> newcomers;
+  for (const std::string& name : simulator::numbered("new", new_size)) {
+    newcomers.push_back(&world.start(name));
+    newcomers.back()->side = 1;
+  }
   world.run_for(20s);
-  CHECK(newcomer.keys.count().acquired == 0);
-  CHECK(newcomer.shards.is_cut_off(world.clock_of(newcomer)));
+  for (const process* each : newcomers) {
+    CHECK(each->keys.count().acquired == 0);
+    CHECK(each->shards.is_cut_off(world.clock_of(*each)));
+  }
+  CHECK(old.shards.unreached() != nullptr);
   CHECK_THAT(old.shards.trouble(world.clock_of(old)),
-             Catch::Matchers::ContainsSubstring("\"newcomer\" has a lease"));
+             Catch::Matchers::ContainsSubstring("\" has a lease in the store"));
 }
 
 TEST_CASE("a member that crashes again and again gets no keys, until it has run for longer") {
