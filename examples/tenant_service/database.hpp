@@ -53,7 +53,8 @@ class database {
                                  "keepalives_interval", "dbname",           nullptr};
     const char* const values[] = {"2", "4000", "2", "1", address_.c_str(), nullptr};
     PGconn* const connection = PQconnectdbParams(names, values, 1);
-    PQclear(PQexec(connection, "SET statement_timeout = '5s'"));
+    if (PQstatus(connection) == CONNECTION_OK)  // Otherwise we keep the reason of the failure.
+      PQclear(PQexec(connection, "SET statement_timeout = '5s'"));
     return connection;
   }
 

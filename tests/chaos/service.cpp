@@ -133,11 +133,17 @@ lifering::ownership_handlers handlers_for(const std::shared_ptr<database>& db) {
   return {.acquire = acquire, .release = release, .pause = nothing, .resume = nothing};
 }
 
+lifering::cluster& started(lifering::cluster& member) {
+  stop_when_superseded(member);
+  member.start();
+  return member;
+}
+
 class service {
  public:
   service()
       : cluster_(member_options()),
-        tenants_((cluster_.start(), cluster_), lifering::postgres_lease_store(setting("DATABASE")),
+        tenants_(started(cluster_), lifering::postgres_lease_store(setting("DATABASE")),
                  handlers_for(db_), ownership_options()),
         caches_(cluster_, cache_options()),
         items_(caches_, "items", [this](const std::string& item) { return load(item); }) {}
@@ -188,8 +194,9 @@ class service {
 
   std::string load(const std::string& item) {
     obey_behaviour();
+    const auto version = db_->query("SELECT version FROM items WHERE name = $1", {item});
     if (item.starts_with("stable")) std::printf("loaded %s\n", item.c_str());
-    return db_->query("SELECT version FROM items WHERE name = $1", {item}).value_or("0");
+    return version.value_or("0");
   }
 
   std::string dispatch(const std::string& verb, const std::string& tenant, int hops) {

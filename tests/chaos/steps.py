@@ -4,19 +4,22 @@ their number, so that a list of steps stays valid when lines are taken out of it
 """
 import contextlib
 import itertools
+import resource
 import shutil
 import signal
 import time
 from time import monotonic as now
 
 import checks
-from world import Pod, ask
+from world import NODE, Pod, ask
 
 FAULT = {"requests", "updates", "entries"}
 
 # What a rollout may change, by the guide and the headers. The first value of each is the default.
 SETTINGS = {"lease_ms": [4000, 6000, 3000], "replicas": [1, 2], "cache_lease_ms": [1000, 2500], "weight": [1, 2],
             "warm_up_ms": [0, 5000]}
+
+PORTS = {"cache": 8946, "database": 5432}
 
 
 def step(*arguments, excuses=()):
@@ -102,6 +105,15 @@ class Operator:
         yield
         self.world.cut(id(pairs), [])
 
+    @contextlib.contextmanager
+    def database_setting(self, name, value):
+        query = self.world.database.query
+        query(f"ALTER SYSTEM SET {name} = {value}")
+        query("SELECT pg_reload_conf()")
+        yield
+        query(f"ALTER SYSTEM RESET {name}")
+        query("SELECT pg_reload_conf()")
+
     def run_command(self, position, words):
         pod = self.pod(position)
         code, output = pod.command(words)
@@ -148,7 +160,64 @@ class Operator:
         self.wait(lambda: not self.world.pods)
         self.wait_until_ready(self.fill())
 
+    @step([0.2, 1, 4.2])
+    def scale_out_and_back(self, seconds):
+        """An autoscaler changes its mind while the new pods start, join, or take their first shards."""
+        new = [self.create(), self.create()]
+        time.sleep(float(seconds))
+        for pod in new:
+            pod.delete()
+
+    @step()
+    def start_with_wrong_role(self):
+        """A rollout whose new pod can't use the database. It must stop there, so that the old pods go on."""
+        address = self.world.database.address_in(NODE, user="nobody")
+        bad = Pod(self.world, f"app-{next(self.names)}", {**self.settings, "database": address})
+        time.sleep(10)
+        if bad.is_ready:
+            self.violations.append((now(), f"{bad.name} is ready, although it has never reached the lease store"))
+        self.expect_status_to_name("lease store", self.world.ready())
+        bad.delete()
+
+    @step()
+    def start_with_stale_key(self):
+        """The Secret was forgotten after a rotation, and an autoscaler doubles the pods. The old ones must go on."""
+        old = self.world.ready()
+        with self.world.lock:
+            key = self.world.secret.read_text()
+            self.world.secret.write_text("ab" * 32 + "\n")
+            bad = [self.create() for _ in old[:4]]
+            self.world.secret.write_text(key)
+        time.sleep(15)
+        self.expect_status_to_name("gossip doesn't reach it", old)
+        for pod in bad:
+            pod.delete()
+
+    @step(POD, excuses=FAULT)
+    def force_delete(self, position):
+        """A StatefulSet starts a pod's successor while the pod itself still runs. The successor is refused, and must end."""
+        old = self.pod(position)
+        Pod(self.world, old.name, {**self.settings, "has_namesake": True})
+        time.sleep(5)
+        old.delete()
+
     # Bad members.
+
+    @step(excuses=FAULT)
+    def kill_all(self):
+        for pod in self.world.live():
+            pod.vanish()
+        time.sleep(2)
+        self.wait_until_ready(self.fill())
+
+    @step(POD, excuses=FAULT)
+    def exhaust_descriptors(self, position):
+        pid = self.pod(position).process.pid
+        with contextlib.suppress(ProcessLookupError):  # Another step may end it.
+            limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+            resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+            time.sleep(15)
+            resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
     @step(POD, excuses=FAULT)
     def kill(self, position):
@@ -228,6 +297,45 @@ class Operator:
             if how == "whole" and float(seconds) > 10 and len(others) > len(few):
                 self.expect_status_to_name(few[0].name, others)
 
+    @step(sorted(PORTS), excuses={"requests", "entries"})
+    def forget_connections(self, kind):
+        """A NAT gateway loses its table. It drops the packets of all open connections silently, and passes new ones."""
+        port = PORTS[kind]
+        with contextlib.ExitStack() as firewalls:
+            for pod in self.world.live():
+                lines = pod.in_network(f"ss -Htn state established dport = :{port}").splitlines()
+                ours = [line.split()[2].split(":")[-1] for line in lines]
+                firewalls.enter_context(pod.firewall(*(f"tcp sport {source} tcp dport {to} drop" for each in ours
+                                                       for source, to in ((each, port), (port, each)))))
+            time.sleep(15)
+
+    @step(POD, sorted(PORTS), excuses=FAULT)
+    def block_port(self, position, kind):
+        """A wrong network policy cuts one pod off from the cache or from the database, but not from gossip."""
+        bad = self.pod(position)
+        with bad.firewall(f"tcp dport {PORTS[kind]} drop", f"tcp sport {PORTS[kind]} drop"):
+            time.sleep(15)
+            if kind == "database" or self.size > 2:
+                self.expect_status_to_name("lease store" if kind == "database" else "without caching", self.world.ready())
+
+    @step(POD, excuses=FAULT)
+    def restart_sidecar(self, position):
+        """Meanwhile TCP is refused in both directions, and UDP passes."""
+        with self.pod(position).firewall("tcp flags & rst == 0 reject with tcp reset"):
+            time.sleep(3)
+
+    @step(POD, excuses=FAULT)
+    def terminate_without_network(self, position):
+        """Some network plugins cut a pod off as soon as it is deleted. cluster.hpp: leave() has a timeout, 25 s."""
+        bad = self.pod(position)
+        with bad.firewall("drop"):
+            bad.delete()
+            self.fill()
+            self.wait(lambda: bad not in self.world.pods)
+        if self.is_alone and bad.process.returncode == -signal.SIGKILL:
+            self.violations.append((now(), f"{bad.name} has not ended within its grace period"))
+        self.may_need_a_minute = True
+
     @step(["late", "stale"])
     def spoil_dns(self, how):
         """One pod is replaced meanwhile, since only a starting pod asks."""
@@ -260,6 +368,27 @@ class Operator:
         time.sleep(15)
         for table in tables:
             self.world.database.query(f"DROP TRIGGER slow ON {table}")
+
+    @step(excuses={"requests"})
+    def demote_database(self):
+        """After a switchover the old server keeps its connections, and refuses writes."""
+        with self.database_setting("default_transaction_read_only", "on"):
+            time.sleep(12)
+            self.expect_status_to_name("read-only", self.world.ready())
+
+    @step(excuses={"requests"})
+    def lose_standby(self):
+        """Commits wait for a synchronous replica that is down, and no timeout of the server ends that."""
+        with self.database_setting("synchronous_standby_names", "gone"):
+            time.sleep(12)
+            self.expect_status_to_name("lease store", self.world.ready())
+
+    @step(["head", "member"], excuses=FAULT)
+    def lock_lease(self, record):
+        """Somebody's open transaction locks the head of the lease store, or the record of one member."""
+        comparison = "=" if record == "head" else "<>"
+        self.world.database.query(f"SELECT key FROM lifering_leases WHERE key {comparison} 'head' LIMIT 1 FOR UPDATE; "
+                                  "SELECT pg_sleep(15)")
 
     @step(["on", "on", "off"])
     def streams(self, state):
@@ -309,8 +438,10 @@ STEPS = {name.replace("_", "-"): method for name, method in vars(Operator).items
 
 # One controller changes the set of pods, and one database is there to be harmed, so these don't overlap their kind.
 KINDS = [{"roll-deployment", "roll-stateful-set", "roll-half-and-back", "scale", "scale-to-zero-and-back", "spoil-dns",
-          "hang-at-exit", "lose-zone", "lose-host-and-forget", "crash-at-start", "rotate-key", "drain"},
-         {"stop-database", "slow-database"}]
+          "hang-at-exit", "lose-zone", "lose-host-and-forget", "crash-at-start", "rotate-key", "drain", "kill-all",
+          "scale-out-and-back", "start-with-wrong-role", "start-with-stale-key", "force-delete",
+          "terminate-without-network"},
+         {"stop-database", "slow-database", "demote-database", "lose-standby", "lock-lease"}]
 
 
 def random_line(random):

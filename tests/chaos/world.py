@@ -3,6 +3,7 @@ and probes /ready, and a Service that follows those probes. PostgreSQL and the c
 
 It must run as root, in network and mount namespaces of its own.
 """
+import contextlib
 import ipaddress
 import os
 import pathlib
@@ -88,7 +89,8 @@ class Pod:
                     self.signal(signal.SIGKILL)
                 time.sleep(0.1)
             self.world.note(self.name, f"has ended with {self.process.returncode}")
-            if self.process.returncode not in ((0, 1, -signal.SIGKILL, -signal.SIGTERM) if self.was_signalled else ()):
+            may_end = self.was_signalled or "has_namesake" in self.settings
+            if self.process.returncode not in ((0, 1, -signal.SIGKILL, -signal.SIGTERM) if may_end else ()):
                 self.world.crashes.append(f"{self.name} has ended by itself, with {self.process.returncode}")
             self.is_ready = False
             time.sleep(0.2 if self.is_deleted else 1)
@@ -150,6 +152,22 @@ class Pod:
                 self.is_deleted = True
                 run(f"ip link set p{self.number} down")
                 self.signal(signal.SIGKILL)
+
+    def in_network(self, command, text=None):
+        """Returns the output of a command in this pod's network, or an empty text if that is gone."""
+        done = subprocess.run(["nsenter", f"--net=/run/netns/pod{self.number}", *command.split()], input=text, text=True,
+                              capture_output=True)
+        assert done.returncode == 0 or self.is_deleted, done.stderr
+        return done.stdout
+
+    @contextlib.contextmanager
+    def firewall(self, *rules):
+        """Applies rules of nftables to the packets that this pod sends and receives."""
+        table, body = f"inet t{secrets.token_hex(4)}", "\n".join(rules)
+        chains = "".join(f"chain {hook} {{\ntype filter hook {hook} priority 0\n{body}\n}}\n" for hook in ("input", "output"))
+        self.in_network("nft -f -", f"table {table} {{\n{chains}}}\n")
+        yield
+        self.in_network(f"nft delete table {table}")
 
     def resources(self):
         status = dict(line.split(":") for line in pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
