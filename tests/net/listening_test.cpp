@@ -42,7 +42,8 @@ TEST_CASE("A port in use by either protocol is refused in one message that names
   REQUIRE(found);
   CHECK(found->code == errc::address_in_use);
   CHECK(found->text == "the " + holder + " port of " + address +
-                           " is in use by another process; stop it or bind to another port");
+                           " is in use by another process; stop it, or choose another port with "
+                           "options.bind (--bind)");
   CHECK_FALSE(second);
 }
 

@@ -541,7 +541,7 @@ MHD_Result server::send_table(connection& client) {
 }
 
 std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opened) {
-  const auto failed = [&](errc code, const char* why) {
+  const auto failed = [&](errc code, const std::string& why) {
     return problem{code, "the control address " +
                              base::quoted(monitor(member).settings().control.text()) +
                              " can't be opened: " + why};
@@ -550,8 +550,10 @@ std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opene
     opened = std::make_shared<server>(member);
     return std::nullopt;
   } catch (const std::system_error& error) {
-    const bool in_use = error.code() == std::errc::address_in_use;
-    return failed(in_use ? errc::address_in_use : errc::invalid_address, error.what());
+    if (error.code() != std::errc::address_in_use)
+      return failed(errc::invalid_address, error.what());
+    return failed(errc::address_in_use,
+                  std::string(error.what()) + "; choose another with options.control (--control)");
   } catch (const std::runtime_error& error) {
     return failed(errc::invalid_option, error.what());
   }

@@ -46,8 +46,8 @@ problem explain(const endpoint& at, std::string_view protocol, const std::error_
   const auto address = at.to_string();
   if (error == std::errc::address_in_use) {
     return {errc::address_in_use, "the " + std::string(protocol) + " port of " + address +
-                                      " is in use by another process; stop it or bind to another "
-                                      "port"};
+                                      " is in use by another process; stop it, or choose another "
+                                      "port with options.bind (--bind)"};
   }
   if (error == std::errc::address_not_available) {
     return {errc::invalid_address, "no interface of this host has the address of " + address +

@@ -248,9 +248,12 @@ std::unique_ptr<stream_port> open_port(asio::io_context& io, std::shared_ptr<tra
     return std::make_unique<tcp_port>(io, bind, std::move(accepted));
   } catch (const std::system_error& error) {
     const bool in_use = error.code() == asio::error::address_in_use;
-    throw_if(problem{
-        in_use ? errc::address_in_use : errc::invalid_address,
-        "can't listen for other nodes on " + bind.to_string() + ": " + error.code().message()});
+    throw_if(problem{in_use ? errc::address_in_use : errc::invalid_address,
+                     "can't listen for other nodes on " + bind.to_string() + ": " +
+                         error.code().message() +
+                         "; choose another address with the node's option bind "
+                         "(cache_node_options::node.bind, --peers), whose default is the gossip "
+                         "port plus 1000"});
     throw;
   }
 }
