@@ -1,4 +1,8 @@
-// The commands that change the member.
+// The commands that change a member.
+#include <chrono>
+#include <string>
+#include <thread>
+
 #include "cli.hpp"
 
 namespace cli {
@@ -17,6 +21,35 @@ int change_phase(const invocation& call, const std::string& path) {
                    (wait ? ", and every member has the new ring." : "."));
 }
 
+/// What the member's change of phase is still waiting for, by an answer of /status. Empty if it is
+/// complete. Other faults of the cluster don't count, since members are often drained during one.
+std::string unfinished_part(const json& status, const std::string& name, const std::string& phase) {
+  std::string now = "gone";
+  for (const auto& each : status.at("members"))
+    if (each.at("name") == name) now = each.value("phase", "");
+  if (now != phase) return name + " is " + now;
+  for (const char* list : {"silent", "differing", "unsettled"})
+    if (!status.at(list).empty()) return problems_of(status);
+  return "";
+}
+
+/// Changes the phase of the named member, through the member that we ask.
+int change_phase_of_named(const invocation& call, const std::string& phase) {
+  const auto& name = call.words[0];
+  const auto deadline = std::chrono::steady_clock::now() + call.timeout;
+  const auto answer = call.member.post("/phase", {{"name", name}, {"phase", phase}});
+  if (!call.switches.contains("--wait"))
+    return print(call, answer, name + " has been told to be " + phase + '.');
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
+    const auto reason = unfinished_part(call.member.get("/status"), name, phase);
+    if (reason.empty())
+      return print(call, answer, name + " is " + phase + ", and every member has the new ring.");
+    if (std::chrono::steady_clock::now() >= deadline)
+      throw failure(exit_try_again,
+                    name + " has been told, but at the end of --timeout, " + reason);
+  }
+}
+
 int print_new_owner(const invocation& call, const json& answer, const std::string& change) {
   const auto& owner = answer.at("owner");
   return print(call, answer,
@@ -27,11 +60,12 @@ int print_new_owner(const invocation& call, const json& answer, const std::strin
 }  // namespace
 
 int run_drain(const invocation& call) {
-  return change_phase(call, "/drain");
+  return call.words.empty() ? change_phase(call, "/drain")
+                            : change_phase_of_named(call, "draining");
 }
 
 int run_ready(const invocation& call) {
-  return change_phase(call, "/ready");
+  return call.words.empty() ? change_phase(call, "/ready") : change_phase_of_named(call, "serving");
 }
 
 int run_pin(const invocation& call) {
