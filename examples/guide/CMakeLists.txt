@@ -6,23 +6,6 @@ function(guide_program name)
   set_property(GLOBAL APPEND PROPERTY LIFERING_GUIDE_PROGRAMS ${name})
 endfunction()
 
-# cache.md
-if(LIFERING_SHARDS)
-  guide_program(user_cache LINKS lifering::shards)
-  guide_program(counter_store LINKS lifering::shards)
-endif()
-
-# tenants.md
-guide_program(route_tenants LINKS lifering::balancer)
-
-# pins.md
-guide_program(pins)
-
-# ownership.md
-if(LIFERING_OWNERSHIP)
-  guide_program(hold_tenants LINKS lifering::ownership)
-endif()
-
 # clients.md
 if(LIFERING_CONTROL)
   guide_program(outside_client LINKS lifering::control)
@@ -55,6 +38,28 @@ endif()
 if(LIFERING_CONTROL AND lifering_httplib_FOUND)
   lifering_program(greeter SOURCES greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
 endif()
+
+# guide_service(<name> <target>...): services/<name>.cpp becomes the program <name>, if all of these targets exist.
+# services/CMakeLists.txt is the reader's file.
+function(guide_service name)
+  set(links lifering::control PkgConfig::lifering_httplib ${ARGN})
+  foreach(link IN LISTS links)
+    if(NOT TARGET ${link})
+      message(STATUS "${name} left out: it needs ${link}")
+      return()
+    endif()
+  endforeach()
+  lifering_program(${name} SOURCES services/${name}.cpp LINKS ${links})
+  target_include_directories(${name} PRIVATE .. ../tenant_service)
+endfunction()
+
+find_package(PostgreSQL QUIET)
+guide_service(user_cache lifering::shards)
+guide_service(counter_store lifering::shards)
+guide_service(route_tenants lifering::balancer)
+guide_service(pins)
+guide_service(hold_tenants lifering::postgres PostgreSQL::PostgreSQL)
+guide_service(shop lifering::shards lifering::balancer lifering::postgres PostgreSQL::PostgreSQL)
 
 # The README shows parts of this program, but not its output.
 lifering_program(route_request SOURCES code/route_request.cpp)

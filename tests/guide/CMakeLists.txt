@@ -18,18 +18,36 @@ foreach(program IN LISTS programs)
 endforeach()
 
 lifering_add_test(guide.page_checks_can_fail COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/checks_test.py LABELS long)
+lifering_add_test(guide.every_option_is_listed COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/settings_test.py LABELS long)
 
 if(TARGET greeter)
   lifering_add_test(guide.tutorial COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/tutorial_test.py $<TARGET_FILE:greeter>
     LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 
-  # The reader's folder, with the tutorial's CMakeLists.txt. Configuring it shows that its packages and targets exist.
+  # The reader's folder, with the tutorial's CMakeLists.txt, and with the services if they can be built here. Configuring it shows that
+  # its packages and targets exist.
   lifering_add_test(guide.tutorial_project LABELS long
     COMMAND sh -ec [[
       folder=$(mktemp -d) && trap 'rm -r "$folder"' EXIT
-      ln -s "$1"/examples/guide/greeter/* "$folder" && ln -s "$1" "$folder/lifering"
-      "$0" -S "$folder" -B "$folder/build" -G Ninja]] ${CMAKE_COMMAND} ${PROJECT_SOURCE_DIR})
+      cp "$1"/examples/guide/greeter/* "$folder" && ln -s "$1/examples/guide/services" "$folder" && ln -s "$1" "$folder/lifering"
+      [ "$2" = 0 ] || echo 'add_subdirectory(services)' >> "$folder/CMakeLists.txt"
+      "$0" -S "$folder" -B "$folder/build" -G Ninja
+      grep -q -e ' -O[23] ' "$folder/build/build.ninja"]] ${CMAKE_COMMAND} ${PROJECT_SOURCE_DIR} $<TARGET_EXISTS:shop>)
 endif()
+
+# follow_page(<page> <program>): runs the page's commands with real processes, if its program is built.
+function(follow_page page program)
+  if(TARGET ${program} AND TARGET lifering-cli)
+    lifering_add_test(guide.follow_${page}
+      COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/services_test.py ${page}.md $<TARGET_FILE_DIR:${program}>
+      LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+  endif()
+endfunction()
+follow_page(cache user_cache)
+follow_page(tenants route_tenants)
+follow_page(pins pins)
+follow_page(ownership hold_tenants)
+follow_page(shop shop)
 
 lifering_add_test(guide.readme_example COMMAND route_request LABELS long
   PROPERTIES PASS_REGULAR_EXPRESSION "served user:42.*rejected, since the key has no owner")

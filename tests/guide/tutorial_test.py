@@ -5,7 +5,9 @@
 The tutorial has fixed ports, so this script runs itself in a network namespace of its own.
 """
 
+import concurrent.futures
 import contextlib
+import http.client
 import os
 import pathlib
 import re
@@ -36,12 +38,29 @@ def get(address):
 
 def expect_answers(session, ports):
     """Waits until each of these ports gives the answers of a `console` block."""
-    exchanges = re.findall(r"^\$ curl (\S+)\n(.*)$", session, re.M)
+    exchanges = re.findall(r"^\$ curl -L (\S+)\n(.*)$", session, re.M)
     assert exchanges
     for address, answer in exchanges:
         for port in ports:
             asked = address.replace(":8001/", f":{port}/")
             eventually(lambda: get(asked), answer, asked)
+
+
+def expect_answers_for_many_clients():
+    """Instances that waited for each other, or for idle connections, would run out of threads here."""
+
+    def client(number):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8001 + number % 3, timeout=60)) as kept:
+            for user in (f"user{number}_{request}" for request in range(10)):
+                kept.request("GET", f"/hello/{user}")
+                reply = kept.getresponse()
+                text = reply.read().decode()
+                if reply.status == 307:
+                    text = get(reply.headers["Location"].removeprefix("http://"))
+                assert text.startswith(f"Hello {user},"), f"{user} got {reply.status} {text!r}"
+
+    with concurrent.futures.ThreadPoolExecutor(60) as pool:
+        list(pool.map(client, range(60)))
 
 
 def follow(greeter):
@@ -60,6 +79,7 @@ def follow(greeter):
         third = [start(number) for number in (1, 2, 3)][-1]
         expect_answers(with_three, (8001, 8002, 8003))
         eventually(lambda: "<title>" in get("127.0.0.1:9001/"), True, "the status page")
+        expect_answers_for_many_clients()
 
         third.kill()
         expect_event("greeter-3 failed")

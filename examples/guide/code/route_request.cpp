@@ -21,7 +21,7 @@ void handle(const lifering::cluster& cluster, const std::string& key, bool was_f
   } else if (owner->name == cluster.name() || was_forwarded) {
     serve(key);
   } else {
-    forward_once(key, owner->service);  // Mark the request, so that the receiver serves it.
+    forward_once(key, owner->service);  // Mark the request, and don't block this thread.
   }
 }
 

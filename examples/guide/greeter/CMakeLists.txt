@@ -1,6 +1,10 @@
 cmake_minimum_required(VERSION 3.25)
 project(greeter LANGUAGES CXX)
 
+if(NOT CMAKE_BUILD_TYPE)
+  set(CMAKE_BUILD_TYPE Release)  # Without a build type, CMake doesn't optimise.
+endif()
+
 add_subdirectory(lifering)
 
 find_package(PkgConfig REQUIRED)

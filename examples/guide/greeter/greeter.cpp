@@ -1,12 +1,13 @@
 #include <httplib.h>
 
+#include <chrono>
 #include <csignal>
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <string>
 #include <thread>
 
-// Answers a request here if this instance owns the user, and otherwise forwards it to the owner.
+// Answers a request if this instance owns the user, and otherwise sends the client to the owner.
 void greet(const lifering::cluster& cluster, const httplib::Request& in, httplib::Response& out) {
   const std::string user = in.matches[1];
   const std::string self = cluster.name();
@@ -14,15 +15,24 @@ void greet(const lifering::cluster& cluster, const httplib::Request& in, httplib
 
   if (!owner) {
     out.status = 503;  // No instance owns keys at the moment. The client may try again.
-  } else if (owner->name == self || in.has_header("X-Forwarded-Once")) {
+  } else if (owner->name == self || in.has_param("redirected")) {
     out.set_content("Hello " + user + ", this is " + self + "\n", "text/plain");
-  } else if (auto reply =
-                 httplib::Client(owner->service).Get(in.path, {{"X-Forwarded-Once", "1"}})) {
-    out.status = reply->status;
-    out.set_content(reply->body, "text/plain");
   } else {
-    out.status = 503;  // The owner has just crashed, and the cluster doesn't know it yet.
+    out.set_redirect("http://" + owner->service + in.path + "?redirected=1", 307);
   }
+}
+
+// Opens the HTTP port, with three of cpp-httplib's defaults changed so that it stands load.
+void open_port(httplib::Server& server, int port) {
+  server.set_keep_alive_max_count(1);  // An idle connection would occupy one of its few threads.
+  int listener = -1;
+  server.set_socket_options([&listener, on = 1](int socket) {
+    listener = socket;
+    setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);  // It would share the port.
+  });
+  if (!server.bind_to_port("127.0.0.1", port))
+    throw std::runtime_error("can't listen for HTTP on port " + std::to_string(port));
+  listen(listener, SOMAXCONN);  // It would let only five connections wait.
 }
 
 int main(int argc, char** argv) try {
@@ -39,8 +49,8 @@ int main(int argc, char** argv) try {
   lifering::options options;
   options.name = "greeter-" + number;                    // Unique, and the same after a restart.
   options.cluster = "tutorial";                          // The same for all instances.
-  options.bind = "127.0.0.1:700" + number;               // Where the instances gossip.
-  options.seeds = {"127.0.0.1:7001", "127.0.0.1:7002"};  // Whom to contact first.
+  options.bind = "127.0.0.1:710" + number;               // Where the instances gossip.
+  options.seeds = {"127.0.0.1:7101", "127.0.0.1:7102"};  // Whom to contact first.
   options.service = "127.0.0.1:800" + number;            // Where others send us requests.
   options.control = "127.0.0.1:900" + number;            // The status page.
   lifering::cluster cluster(options);
@@ -51,8 +61,7 @@ int main(int argc, char** argv) try {
   // Open our own port first, because requests arrive as soon as we have joined.
   httplib::Server server;
   server.Get(R"(/hello/(\w+))", [&](const auto& in, auto& out) { greet(cluster, in, out); });
-  if (!server.bind_to_port("127.0.0.1", 8000 + std::stoi(number)))
-    throw std::runtime_error("can't listen on " + options.service);
+  open_port(server, 8000 + std::stoi(number));
   cluster.start();
   std::thread serving([&] { server.listen_after_bind(); });
 
@@ -61,6 +70,7 @@ int main(int argc, char** argv) try {
 
   // Keep serving until the others know that our keys are theirs now.
   if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
+  std::this_thread::sleep_for(std::chrono::seconds(1));  // For clients that were just sent here.
   server.stop();
   serving.join();
 } catch (const std::exception& error) {

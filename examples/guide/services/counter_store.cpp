@@ -1,9 +1,9 @@
 #include <iostream>
 #include <lifering/shards.hpp>
-#include <lifering/testing.hpp>
 #include <string>
 
-using namespace std::chrono_literals;
+#include "http_server.hpp"
+#include "service.hpp"
 
 // A store in which every write adds one to the key's number. Both functions run at the key's owner.
 struct counters : lifering::shards::memory_store {
@@ -17,14 +17,25 @@ struct counters : lifering::shards::memory_store {
   }
 };
 
-int main() {
-  lifering::testing::network network;
-  lifering::cluster cluster(network.options("a"));
+int main() try {
+  const stop_signals signals;
+  lifering::cluster cluster(options_from_environment());
   cluster.start();
 
   counters store;
   lifering::shards::node node(cluster, store, {.replicas = 2});
-  node.wait_balanced(60s).or_throw();
-  for (int i = 0; i < 2; ++i)
-    std::cout << "visit " << node.write("visits", "").or_throw() << '\n';
+
+  http_server http;
+  http.Post(R"(/visits/(\w{1,64}))", [&](const auto& in, auto& out) {
+    reply(out, node.write(in.matches.str(1), "").or_throw());
+  });
+  http.start(cluster.self().service);
+
+  join_seeds(cluster);
+  cluster.ready();
+  wait_for_stop(signals, cluster);
+  return exit_code_of(cluster.leave());  // Hands the counters over to the other instances.
+} catch (const std::exception& error) {
+  std::cerr << "counter_store: " << error.what() << '\n';
+  return 2;
 }

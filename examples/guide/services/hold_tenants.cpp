@@ -1,78 +1,46 @@
-#include <atomic>
 #include <chrono>
-#include <filesystem>
 #include <iostream>
 #include <lifering/ownership.hpp>
-#include <lifering/testing.hpp>
-#include <map>
+#include <lifering/postgres.hpp>
 #include <memory>
-#include <random>
 #include <string>
 
+#include "at_holder.hpp"
+#include "carts.hpp"
+#include "service.hpp"
+
 using namespace std::chrono_literals;
-using counter = std::shared_ptr<std::atomic<int>>;  // A tenant's state in memory.
 
-std::atomic<int> database = 40;  // Stands for the tenant's row in your database.
+int main() try {
+  const stop_signals signals;
+  lifering::cluster cluster(options_from_environment());
+  cluster.start();
 
-// One instance of your service.
-struct instance {
-  instance(const lifering::options& options, const std::string& lease_folder) : cluster(options) {
-    lifering::ownership_handlers handlers;
-    handlers.acquire = [name = options.name](const lifering::tenure& held) {
-      held.state() = std::make_shared<std::atomic<int>>(database.load());
-      std::cout << name << " loads " << held.key() << ": " << database << '\n';
-    };
-    handlers.release = [name = options.name](const lifering::tenure& held) {
-      database = held.get<counter>()->load();
-      std::cout << name << " stores " << held.key() << ": " << database << '\n';
-    };
-    handlers.lose = [](const lifering::tenure&) {};  // Stop the tenant's work, and don't write.
-    handlers.pause = handlers.resume = [](const lifering::tenure&) {};  // Keep it in an outage.
+  const auto db = std::make_shared<database>(variable("DATABASE"));
+  lifering::ownership tenants(
+      cluster, lifering::postgres_lease_store(variable("DATABASE")), cart_handlers(db),
+      {.lease = 1ms * number_variable("LEASE_MS", 4000), .idle_timeout = 10min});
 
-    cluster.start();
-    tenants = std::make_unique<lifering::ownership>(
-        cluster, lifering::file_lease_store(lease_folder), handlers);
-  }
+  const auto put_item = [](const lifering::tenure& held, const auto& in, auto& out) {
+    cart_of(held).set(in.matches.str(1), std::stoi(in.matches.str(2)));
+    reply(out, "ok");
+  };
+  const auto show_cart = [&](const lifering::tenure& held, const auto&, auto& out) {
+    std::string text = cluster.name() + " holds the cart of " + held.key();
+    for (const auto& [product, quantity] : cart_of(held).items())
+      text += '\n' + std::to_string(quantity) + ' ' + product;
+    reply(out, text);
+  };
+  http_server http;
+  http.Put(R"(/cart/(\w{1,64})/(\d{1,6}))", at_holder(tenants, put_item));
+  http.Get("/cart", at_holder(tenants, show_cart));
+  http.start(cluster.self().service);
 
-  lifering::cluster cluster;
-  std::unique_ptr<lifering::ownership> tenants;
-};
-
-std::map<std::string, instance> instances;
-
-// Handles a request that has arrived at one instance. A real service forwards by HTTP or RPC.
-std::string count_visit(const std::string& at, const std::string& tenant, int hops_left = 4) {
-  const auto entered = instances.at(at).tenants->enter(tenant, 60s);
-  if (!entered) return "try again: " + entered.message;
-
-  const auto& [guard, holder] = entered.value;
-  if (holder) return hops_left > 0 ? count_visit(holder->name, tenant, hops_left - 1) : "try again";
-
-  const int visits = ++*guard->get<counter>();
-  return guard->valid() ? at + " counts visit " + std::to_string(visits) : "try again";
-}
-
-int main() {
-  lifering::testing::network network;
-  const auto folder =
-      std::filesystem::temp_directory_path() / ("leases-" + std::to_string(std::random_device{}()));
-  for (const char* name : {"a", "b", "c"}) {
-    auto options = network.options(name);
-    options.protocol.tolerated_outage = 30s;  // The long timeouts are only for a busy machine.
-    instances.try_emplace(name, options, folder);
-  }
-  for (auto& [name, each] : instances)
-    each.tenants->wait_balanced(60s).or_throw();
-
-  std::cout << count_visit("b", "acme") + '\n';
-  std::cout << count_visit("c", "acme") + '\n';
-
-  std::cout << "a leaves\n";
-  instances.at("a").cluster.leave(60s).or_throw();
-  instances.erase("a");
-  std::cout << count_visit("b", "acme") + '\n';
-
-  std::cout << "the others stop\n";
-  instances.clear();
-  std::filesystem::remove_all(folder);
+  join_seeds(cluster);
+  cluster.ready();
+  wait_for_stop(signals, cluster);
+  return exit_code_of(cluster.leave());  // Stores the carts, and hands the tenants over.
+} catch (const std::exception& error) {
+  std::cerr << "hold_tenants: " << error.what() << '\n';
+  return 2;
 }

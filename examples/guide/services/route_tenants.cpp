@@ -1,52 +1,47 @@
-#include <chrono>
 #include <iostream>
 #include <lifering/balancer.hpp>
-#include <lifering/cluster.hpp>
-#include <lifering/testing.hpp>
-#include <map>
-#include <set>
+#include <random>
 #include <string>
 
-using namespace std::chrono_literals;
+#include "http_server.hpp"
+#include "service.hpp"
 
-// One instance of your service. Rounds normally take five seconds; these are shorter for the demo.
-struct instance {
-  explicit instance(const lifering::options& options)
-      : cluster(options), balancer(cluster, {.max_width = 2, .interval = 100ms}) {
-    cluster.start();
-  }
+// The HTTP address of the instance that should get this request. Empty if there is none.
+std::string target_of(const lifering::cluster& cluster, const std::string& tenant) {
+  thread_local std::minstd_rand random(std::random_device{}());
+  const auto ring = cluster.ring();
+  const auto members = cluster.members();
+  const lifering::ring_node* node = ring.route(tenant, random());
+  const lifering::member* target = node ? members.find(node->name) : nullptr;
+  return target ? target->service : "";
+}
 
-  // The cost may be 1 for each request. Here it is the size of the response.
-  void serve(const std::string& tenant) { balancer.count(tenant, 50'000); }
+int main() try {
+  const stop_signals signals;
+  lifering::cluster cluster(options_from_environment());
+  cluster.start();
 
-  lifering::cluster cluster;
-  lifering::balancer balancer;
-};
+  lifering::balancer balancer(
+      cluster, {.max_width = 2, .least_load = 1.0 * number_variable("LEAST_LOAD", 50)});
 
-int main() {
-  lifering::testing::network network;
-  std::map<std::string, instance> instances;
-  for (const char* name : {"a", "b", "c"})
-    instances.try_emplace(name, network.options(name));
+  const std::string here = cluster.self().service;
+  http_server http;
+  http.Get(R"(/tenants/(\w{1,64}))", [&](const auto& in, auto& out) {
+    const std::string tenant = in.matches.str(1);
+    const std::string target = in.has_param("redirected") ? here : target_of(cluster, tenant);
+    if (target.empty()) return reply(out, "no instance takes tenants at the moment", 503);
+    if (target != here)
+      return out.set_redirect("http://" + target + in.path + "?redirected=1", 307);
+    balancer.count(tenant);  // The cost is 1, unless you give another.
+    reply(out, tenant + " is served by " + cluster.name());
+  });
+  http.start(here);
 
-  // Any member can route, also one of weight 0 that serves nothing.
-  const lifering::cluster& router = instances.at("a").cluster;
-  if (!lifering::testing::eventually([&] { return router.ring().size() == 3; }, 2min)) return 1;
-
-  // Sends ten requests of a tenant, and returns how many instances have served them.
-  const auto send_requests = [&](const std::string& tenant) {
-    std::set<std::string> used;
-    const auto ring = router.ring();
-    for (unsigned request = 0; request < 10; ++request) {
-      const lifering::ring_node* target = ring.route(tenant, request);
-      instances.at(target->name).serve(tenant);
-      used.insert(target->name);
-    }
-    return used.size();
-  };
-
-  std::cout << "at first, acme is served by " << send_requests("acme") << " instance\n";
-  if (!lifering::testing::eventually([&] { return send_requests("acme") == 2; }, 2min)) return 1;
-  std::cout << "under load, acme is shared by 2 instances\n";
-  std::cout << "a quiet tenant is served by " << send_requests("zenith") << " instance\n";
+  join_seeds(cluster);
+  cluster.ready();
+  wait_for_stop(signals, cluster);
+  return exit_code_of(cluster.leave());
+} catch (const std::exception& error) {
+  std::cerr << "route_tenants: " << error.what() << '\n';
+  return 2;
 }

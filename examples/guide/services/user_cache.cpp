@@ -1,54 +1,43 @@
+#include <chrono>
 #include <iostream>
 #include <lifering/cache.hpp>
-#include <lifering/testing.hpp>
-#include <optional>
 #include <string>
+
+#include "http_server.hpp"
+#include "service.hpp"
 
 using namespace std::chrono_literals;
 
-// Stands for your database. It is called only for keys that no instance has.
-lifering::loaded query_user(const std::string& id) {
-  std::cout << "  the database is asked for " << id << '\n';
-  if (id == "nobody") return {std::nullopt, 5min};  // "Not found" is cached too.
-  return "the profile of " + id;
-}
+int main() try {
+  const stop_signals signals;
+  lifering::cluster cluster(options_from_environment());
+  cluster.start();
 
-// One instance of your service. The long timeouts are only for running this on a busy machine.
-struct instance {
-  explicit instance(const lifering::options& options) : cluster(options) {
-    cluster.start();
-    const lifering::shards::options generous{
-        .name = "cache", .request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
-    caches.emplace(cluster, lifering::cache_node_options{.node = generous});
-    users.emplace(*caches, "users", query_user,
-                  lifering::cache_options{.expiry = 1h, .load_timeout = 1min});
-  }
+  // Put your database's query here. It is called only for keys that no instance has.
+  const auto query_user = [&](const std::string& id) -> lifering::loaded {
+    if (id == "nobody") return {std::nullopt, 5min};  // "Not found" is cached too.
+    return "the profile of " + id + ", loaded by " + cluster.name();
+  };
+  lifering::cache_node caches(cluster);  // The memory and the port, for any number of caches.
+  lifering::cache users(caches, "users", query_user, {.expiry = 1h});
 
-  void show(const std::string& id) {
-    const auto user = users->get(id);
-    std::cout << cluster.self().name << ": " << (user ? user.value : user.message) << '\n';
-  }
+  http_server http;
+  http.Get(R"(/users/(\w{1,64}))", [&](const auto& in, auto& out) {
+    const auto user = users.get(in.matches.str(1));
+    if (user.error == lifering::errc::not_found) return reply(out, "no such user", 404);
+    reply(out, user.or_throw());
+  });
+  http.Delete(R"(/users/(\w{1,64}))", [&](const auto& in, auto& out) {
+    users.remove(in.matches.str(1)).or_throw();  // Call this after the row has changed.
+    reply(out, "removed from the cache");
+  });
+  http.start(cluster.self().service);
 
-  lifering::cluster cluster;
-  std::optional<lifering::cache_node> caches;  // The memory and the port, for any number of caches.
-  std::optional<lifering::cache> users;
-};
-
-int main() {
-  lifering::testing::network network;  // In production, give each instance an address and seeds.
-  instance a(network.options("a"));
-  instance b(network.options("b"));
-  if (!lifering::testing::eventually([&] { return a.caches->stats().nodes == 2; }, 1min)) return 1;
-  a.caches->wait_balanced(1min).or_throw();
-
-  a.show("ada");
-  b.show("ada");
-  a.show("nobody");
-  b.show("nobody");
-
-  b.users->set("ada", "the new profile of ada").or_throw();
-  a.show("ada");
-
-  a.caches->leave(1min).or_throw();  // Hands its entries over, as before a restart.
-  b.show("ada");
+  join_seeds(cluster);
+  cluster.ready();
+  wait_for_stop(signals, cluster);
+  return exit_code_of(cluster.leave());  // Hands the entries over to the other instances.
+} catch (const std::exception& error) {
+  std::cerr << "user_cache: " << error.what() << '\n';
+  return 2;
 }

@@ -1,0 +1,153 @@
+"""Follows a page of the guide with real processes: runs the commands of its `console` blocks, and compares what they print.
+
+    services_test.py PAGE FOLDER_OF_THE_PROGRAMS
+
+A block is repeated until it prints what the page shows, so its commands must be repeatable. The pages have fixed ports and leave
+processes running, so this script runs itself in namespaces of its own for both.
+"""
+
+import concurrent.futures
+import contextlib
+import http.client
+import itertools
+import os
+import pathlib
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/support"))
+from servers import PATIENCE, Postgres, wait_until
+
+PAGE, PROGRAMS = ROOT / "examples/guide" / sys.argv[1], pathlib.Path(sys.argv[2]).resolve()
+
+# A busy machine must not cost an instance its lease, or keep the page's requests below the balancer's threshold.
+FOR_A_BUSY_MACHINE = {"LEASE_MS": "10000", "LEAST_LOAD": "1"}
+
+
+def shell(command):
+    """Returns the exit code and the output. That goes through a file, since daemons would keep a pipe open."""
+    with tempfile.TemporaryFile("w+") as output:
+        code = subprocess.call(["bash", "-c", command], stdout=output)
+        output.seek(0)
+        return code, output.read()
+
+
+def follow(block):
+    steps = re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", block, re.M)
+    assert steps, block
+
+    def first_difference():
+        for command, shown in steps:
+            if (got := shell(command)) != (0, shown):
+                return f"`{command}` should print {shown!r}, but its exit code and output are {got}"
+        return None
+
+    deadline = time.monotonic() + 2 * PATIENCE
+    while difference := first_difference():
+        print(difference, flush=True)
+        assert time.monotonic() < deadline, difference
+        time.sleep(0.5)
+
+
+def ask_proxy(method, path, tenant):
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8000, timeout=PATIENCE)) as connection:
+        connection.request(method, path, headers={"X-Tenant": tenant})
+        answer = connection.getresponse()
+        text = answer.read().decode()
+    assert answer.status == 200, f"{method} {path} for {tenant} got {answer.status}: {text}"
+    return text
+
+
+@contextlib.contextmanager
+def carts_are_filled():
+    """Stands for the page's wrk, at a gentle rate. No request may fail, and no item may be missing afterwards."""
+    must_end = threading.Event()
+
+    def fill(client):
+        added = {}
+        for number in itertools.count():
+            tenant = f"tenant-{client}-{number % 15}"
+            ask_proxy("PUT", f"/cart/item{number}/1", tenant)
+            added.setdefault(tenant, set()).add(f"1 item{number}")
+            if must_end.wait(0.2):
+                return added
+
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        clients = [pool.submit(fill, client) for client in range(4)]
+        try:
+            yield
+        finally:
+            must_end.set()
+    for client in clients:
+        for tenant, items in client.result().items():
+            assert set(ask_proxy("GET", "/cart", tenant).splitlines()[1:]) == items, f"the cart of {tenant} has lost items"
+
+
+def check_cache_page():
+    # The page's second program. A write that has failed may have counted, so the page can't show its numbers.
+    follow("$ services/run build/counter_store shop-1 shop-2 shop-3\n")
+
+    def counts_up():
+        answers = [shell(f"curl -d '' 127.0.0.{number}:8080/visits/home")[1].strip() for number in (1, 2, 3)]
+        return answers[0].isdigit() and answers == [str(int(answers[0]) + more) for more in range(3)]
+
+    wait_until(counts_up, "all instances count with one counter")
+
+    for port, option in (7946, "options.bind"), (7947, "options.control"), (8946, "node.bind"), (8080, "options.service"):
+        with socket.create_server(("127.0.0.9", port)):
+            code, text = shell("LIFERING_NAME=a LIFERING_CLUSTER=b LIFERING_JOIN=127.0.0.9 INSTANCE_IP=127.0.0.9 build/user_cache 2>&1")
+        assert code == 2 and f"127.0.0.9:{port}" in text and option in text, f"the port {port} is in use, and the program says: {text}"
+
+
+def follow_page():
+    blocks = re.findall(r"^```console\n(.*?)^```", PAGE.read_text(), re.M | re.S)
+    assert blocks
+    for block in blocks:
+        with carts_are_filled() if "lifering rolling" in block else contextlib.nullcontext():
+            follow(block)
+    if PAGE.name == "cache.md":
+        follow("$ services/run stop shop-1 shop-2 shop-3\n")
+        check_cache_page()
+
+
+def follow_in_readers_folder():
+    os.chdir(os.environ["CURL_HOME"])
+    pathlib.Path(".curlrc").write_text(f'silent\nnoproxy = "*"\nmax-time = {PATIENCE}\n')
+    for name, target in ("lifering", ROOT), ("services", ROOT / "examples/guide/services"), ("build", PROGRAMS):
+        os.symlink(target, name)
+    try:
+        follow_page()
+    except BaseException:
+        subprocess.call("tail -n 40 *.log", shell=True)
+        raise
+
+
+def main():
+    namespaces = ["unshare", "--net", "--pid", "--kill-child", *([] if os.geteuid() == 0 else ["--map-root-user"])]
+    namespaces += ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+    if subprocess.run([*namespaces, "true"]).returncode != 0:
+        sys.exit("SKIPPED: this test needs namespaces and iproute2")
+    for program in "curl", "/usr/sbin/haproxy":
+        if program in PAGE.read_text() and not shutil.which(program):
+            sys.exit(f"SKIPPED: {program} is not installed")
+
+    with contextlib.ExitStack() as cleanup:
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("LIFERING_")}
+        environment |= {**FOR_A_BUSY_MACHINE, "PATH": f"{PROGRAMS}:{os.environ['PATH']}", "LIFERING_CONTROL": "127.0.0.1:7947",
+                        "CURL_HOME": cleanup.enter_context(tempfile.TemporaryDirectory())}
+        if 'variable("DATABASE")' in PAGE.read_text():
+            database = Postgres(cleanup)
+            database.query((ROOT / "examples/guide/services/schema.sql").read_text())
+            environment["DATABASE"] = database.address
+        return subprocess.call([*namespaces, sys.executable, "-B", __file__, PAGE.name, PROGRAMS, "--inside"], env=environment)
+
+
+if __name__ == "__main__":
+    sys.exit(follow_in_readers_folder() if sys.argv[-1] == "--inside" else main())
