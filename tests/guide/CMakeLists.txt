@@ -35,15 +35,16 @@ if(TARGET greeter)
       grep -q -e ' -O[23] ' "$folder/build/build.ninja"]] ${CMAKE_COMMAND} ${PROJECT_SOURCE_DIR} $<TARGET_EXISTS:shop>)
 endif()
 
-# follow_page(<page> <program>): runs the page's commands with real processes, if its program is built.
+# follow_page(<page> <program>...): runs the page's commands with real processes, if its first program can be built.
 function(follow_page page program)
   if(TARGET ${program} AND TARGET lifering-cli)
     lifering_add_test(guide.follow_${page}
       COMMAND ${python} ${CMAKE_CURRENT_SOURCE_DIR}/services_test.py ${page}.md $<TARGET_FILE_DIR:${program}>
       LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+    add_dependencies(all_tests lifering-cli ${program} ${ARGN})
   endif()
 endfunction()
-follow_page(cache user_cache)
+follow_page(cache user_cache counter_store)
 follow_page(tenants route_tenants)
 follow_page(pins pins)
 follow_page(ownership hold_tenants)

@@ -72,15 +72,17 @@ inline void join_seeds(lifering::cluster& cluster) {
     joined.or_throw();
 }
 
-// Returns on SIGTERM or Ctrl-C. It also returns if this process is no longer a member, because an
-// operator has run `lifering leave`, or because another process has taken its name.
+// Returns on SIGTERM or Ctrl-C, and when an operator has run `lifering leave`. Throws if another
+// process has taken our name, since this one would never get keys again.
 inline void wait_for_stop(const stop_signals& signals, lifering::cluster& cluster) {
   while (!signals.is_pending() && lifering::monitor(cluster).running() && cluster.self().present())
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
+  if (!lifering::monitor(cluster).running())
+    throw std::runtime_error("another process has taken the name " + cluster.name());
 }
 
 // The exit code for the result of leave(). It is 1 if keys were lost, or not handed over in time.
 inline int exit_code_of(const lifering::result<lifering::leave_report>& left) {
   if (!left) std::cerr << left.message << '\n';
-  return left ? 0 : 1;
+  return left || left.error == lifering::errc::stopped ? 0 : 1;  // `stopped`: we had left before.
 }
