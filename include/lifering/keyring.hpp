@@ -4,7 +4,7 @@
 //     options.keys->add_file("/etc/shop/lifering.keys").or_throw();
 //
 // Everything that a member sends is then encrypted with XChaCha20-Poly1305, under a key that all
-// members share. Without that key nobody can read, forge, change or replay a packet.
+// members share. Without it nobody can read, forge or change a packet. A member takes each once.
 //
 // Encryption has these limits. Any holder of the key can pose as any member. The sizes, times and
 // addresses of packets stay visible, and so does the cluster id. Whoever learns a key can read all
