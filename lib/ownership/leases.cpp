@@ -89,7 +89,9 @@ std::optional<store_request> leases::next(time_point now, wall_time wall) {
   if (is_leaving() && held_.empty())
     return ask(step::quit, {.what = store_request::kind::erase, .record = {key_, version_, ""}});
 
-  if (is_holding_off_ && !version_.empty() && head_ && standing_.conflict().empty() &&
+  // Without the head we could take none of the shards that the others would give us.
+  if (is_holding_off_ && !version_.empty() && head_ && !is_head_failing_ &&
+      standing_.conflict().empty() &&
       is_due_or_wake_at(holds_off_since_ + with_drift(longest_lease_))) {
     is_holding_off_ = false;
     is_ripe_ = true;
@@ -213,6 +215,7 @@ void leases::done(const store_reply& reply, time_point now) {
   LIFERING_CHECK(ended != step::none);
   const bool is_done = reply.what == store_reply::kind::done;
   if (ended == step::revoke) roster_.set_tried(victim_);
+  if (ended == step::write_head) is_head_failing_ = reply.what == store_reply::kind::unknown;
   if (reply.what == store_reply::kind::unknown) return failed(reply.error, now);
   // After a refusal we read our version, so a second one in a row is a fault of the store.
   if (ended == step::renew && std::exchange(was_refused_, !is_done) && !is_done) {
@@ -221,7 +224,7 @@ void leases::done(const store_reply& reply, time_point now) {
   }
   if (std::exchange(is_failing_, false)) note_silence(now - answered_at_, shortest_lease_, now);
   answered_at_ = now;
-  if (ended == step::renew && is_done && !std::exchange(error_, {}).empty())
+  if (ended == step::renew && is_done && !is_head_failing_ && !std::exchange(error_, {}).empty())
     out_.notices.push_back({notice::kind::store_is_back, "The lease store answers again."});
   switch (ended) {
     case step::renew:
@@ -387,8 +390,11 @@ void leases::plan_head_write(const std::vector<session>& revoked, time_point now
   if (!head_ || !roster_.has_session_with(head_->shard_bits))
     proposed_head_.shard_bits = settings_.shard_bits;
   if (!head_ || !free_.empty() || head_->digest != proposed_head_.digest ||
-      head_->shard_bits != proposed_head_.shard_bits)
+      head_->shard_bits != proposed_head_.shard_bits) {
     head_step_ = step::write_head;
+  } else {
+    is_head_failing_ = false;
+  }
 }
 
 void leases::peeked(const std::vector<lease_record>& records, time_point now) {

@@ -229,8 +229,9 @@ class leases {
   bool is_sure_ = false;  ///< Our last write was acknowledged, so no earlier one can still land.
   bool was_refused_ = false;         ///< Our last write was refused.
   bool is_version_unknown_ = false;  ///< And we have not read our record since.
-  bool is_ripe_ = false;             ///< The session has outlasted its first hold-off.
-  bool may_be_revoked_ = false;      ///< The store has failed us until well after our lease.
+  bool is_head_failing_ = false;  ///< Our last write of the head has failed, and is still needed.
+  bool is_ripe_ = false;          ///< The session has outlasted its first hold-off.
+  bool may_be_revoked_ = false;   ///< The store has failed us until well after our lease.
   time_point began_at_{};
   time_point written_at_{};  ///< When our last write was acknowledged.
   time_point renew_at_{};

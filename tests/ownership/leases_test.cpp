@@ -285,6 +285,22 @@ TEST_CASE("a member that alone can't reach the store forwards its requests, and 
   world.settle();
 }
 
+TEST_CASE("while the head is locked, a newcomer takes no keys away, and says why") {
+  simulator world(1);
+  world.start_group(3);
+  world.stores[0].locked_key = head_key;
+  const auto released = world.calls(handler_kind::release);
+  process& newcomer = world.start("newcomer");
+  world.run_for(20s);
+  CHECK(world.calls(handler_kind::release) == released);
+  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(!newcomer.has_noticed(notice::kind::store_is_back));
+  CHECK_THAT(newcomer.shards.trouble(world.clock_of(newcomer)),
+             Catch::Matchers::ContainsSubstring("the lease store fails"));
+  world.stores[0].locked_key.clear();
+  CHECK(world.settle() < 3s);
+}
+
 TEST_CASE("a store whose every call takes 900 ms keeps the leases, and lets a crash be healed") {
   simulator world(1);
   process& victim = *world.start_group(4).front();

@@ -228,7 +228,8 @@ void simulator::call_store(process& caller, store_request request) {
   const store_reply failure{.what = store_reply::kind::unknown, .error = "no answer"};
   caller.is_calling_store = true;
   if (at.is_down) return answer(1ms, failure);
-  if (!caller.reaches_store) return answer(timeout, failure);
+  const bool is_locked = !at.locked_key.empty() && request.record.key == at.locked_key;
+  if (!caller.reaches_store || is_locked) return answer(timeout, failure);
   if (!caller.hears_store || random.chance(at.lost_percent, 100)) {
     if (!caller.hears_store || random.chance(1, 2))
       after(some_of(random.chance(1, 2) ? 10ms : 10s),
