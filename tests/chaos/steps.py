@@ -4,6 +4,7 @@ their number, so that a list of steps stays valid when lines are taken out of it
 """
 import contextlib
 import itertools
+import re
 import resource
 import shutil
 import signal
@@ -417,8 +418,12 @@ class Operator:
 
     @step(POD)
     def rotate_key(self, position):
-        """It holds the controllers up, since a pod that starts meanwhile would have the old key."""
+        """It holds the controllers up, since a pod that starts meanwhile would have the old key. A failed member blocks
+        a rotation, so it first gives up those that no pod stands for, as the runbook says."""
         with self.world.lock:
+            listed = self.pod(position).command("members --all")[1]
+            for name in set(re.findall(r"^(app-\d+) +failed", listed, re.M)) - {pod.name for pod in self.world.pods}:
+                self.run_command(position, f"forget {name}")
             if self.size > 1 and self.run_command(position, "keys rotate --without-left"):
                 shutil.copy(self.pod(position).folder / "key", self.world.secret)
 
