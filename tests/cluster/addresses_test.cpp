@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cluster/facade_support.hpp"
+#include "support/attempts.hpp"
 #include "support/catch.hpp"
 #include "support/name_server.hpp"
 
@@ -85,18 +86,18 @@ TEST_CASE("thirty dead seeds and a good one join in under two seconds", "[cluste
   options.bind = "127.0.0.1:0";
   options.placement = member_options("good").placement;
   options.level = lifering::log_level::off;
-  // Load on the machine may spoil one attempt, but a defect spoils all.
-  std::chrono::steady_clock::duration took = 2s;
-  for (int attempt = 0; attempt < 5 && took >= 2s; ++attempt) {
-    options.name = "joiner " + std::to_string(attempt);
+  int attempts = 0;
+  const auto time_to_join = [&] {
+    options.name = "joiner " + std::to_string(++attempts);
     cluster joiner(options);
     joiner.start();
     const auto begin = std::chrono::steady_clock::now();
     CHECK(joiner.join(seeds, 20s).or_throw() == 1);
-    took = std::chrono::steady_clock::now() - begin;
+    const auto took = std::chrono::steady_clock::now() - begin;
     CHECK(find_member(joiner, "good"));
-  }
-  CHECK(took < 2s);
+    return took;
+  };
+  CHECK(is_once_quicker_than(2s, time_to_join));
 }
 
 TEST_CASE("a service's SRV records are seeds", "[cluster][addresses]") {

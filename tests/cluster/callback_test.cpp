@@ -310,7 +310,7 @@ TEST_CASE("while handlers are stuck the member probes, answers and takes what is
   const auto ours = stat(first, "probes");
   const auto theirs = stat(second, "probes");
   REQUIRE(eventually(
-      [&] { return stat(first, "probes") > ours + 40 && stat(second, "probes") > theirs + 40; }));
+      [&] { return stat(first, "probes") > ours + 16 && stat(second, "probes") > theirs + 16; }));
   // Acknowledged when it is queued.
   auto error = messenger(second).send_reliably("a", "hello").error;
   CHECK_FALSE(error);

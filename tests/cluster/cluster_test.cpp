@@ -442,6 +442,8 @@ TEST_CASE("readers on other threads see whole views while members come and go", 
         if (!owner || all.empty() || first.owners("key", 3).empty()) over = true;
         static_cast<void>(first.owns("key"));
         static_cast<void>(monitor(first).stats());
+        std::this_thread::yield();  // A reader that loses its core under a lock holds up the
+                                    // member.
       }
     });
   }

@@ -32,7 +32,12 @@ inline lifering::options member_options(std::string name) {
   options.cluster = "test";
   options.bind = "127.0.0.1:0";
   options.level = lifering::log_level::off;
-  options.protocol.tolerated_outage = 3s;  // On a busy machine a thread may wait a second or two.
+  // On a busy machine a thread may wait long for a core. That should cause no failure, and seldom
+  // a suspicion: a leave, for one, doesn't wait for the acknowledgement of a suspect.
+  options.protocol.probe_interval = 500ms;
+  options.protocol.probe_timeout = 200ms;
+  options.protocol.suspicion_multiplier = 2;
+  options.protocol.tolerated_outage = 3s;
   // With a sanitizer a full-sized ring takes so long that its member seems to be gone.
   if (is_sanitized) options.placement.segments = 12;
   return options;

@@ -91,7 +91,8 @@ struct dweller : memory_member {
         }()) {}
 
   bool join() {
-    auto error = member->join({host_address(1).to_string(), host_address(2).to_string()}).error;
+    auto error =
+        member->join({host_address(1).to_string(), host_address(2).to_string()}, patience).error;
     return !error;
   }
 
@@ -154,7 +155,8 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
     // One member crashes and restarts at the same address.
     all[2].reset();
     all[2] = std::make_unique<dweller>(network, 3, keys);
-    CHECK(all[2]->join());
+    // The seeds may be so far behind that they miss the answer to their ping, and refuse at first.
+    CHECK(eventually([&] { return all[2]->join(); }));
     CHECK(monitor(*all[2]->member).wait_for(members, patience));
     for (; round < 15; ++round)
       talk(all, round);
@@ -170,9 +172,17 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
         return heard("reliable") && heard("broadcast");
       });
     };
-    CHECK(eventually(are_told));
+    // On a busy machine the streams of so many rounds may time out, so the last one is repeated.
+    auto last_talk = std::chrono::steady_clock::now();
+    CHECK(eventually([&, again = 14]() mutable {
+      if (const auto now = std::chrono::steady_clock::now(); now - last_talk > 10s) {
+        talk(all, again += 100);
+        last_talk = now;
+      }
+      return are_told();
+    }));
     const auto probes = stat(*all[0]->member, "probes");
-    REQUIRE(eventually([&] { return stat(*all[0]->member, "probes") > probes + 15; }));
+    REQUIRE(eventually([&] { return stat(*all[0]->member, "probes") > probes + 8; }));
     for (auto& each : all) {
       INFO(each->member->self().name.substr(0, 1));
       CHECK(each->most_times_heard() == 1);

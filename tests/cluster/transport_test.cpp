@@ -90,7 +90,8 @@ TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") 
   options.protocol.stream_timeout = 300ms;
   memory_member one(std::move(options));
   memory_member two(network, 2);
-  REQUIRE(two.member->join({host_address(1).to_string()}).or_throw() == 1);
+  // On a busy machine the join may need more than the short timeout.
+  REQUIRE(eventually([&] { return two.member->join({host_address(1).to_string()}).value == 1; }));
 
   SECTION("a connection that never comes") {
     REQUIRE(monitor(*one.member).wait_for(2, patience));
