@@ -4,6 +4,7 @@
 #include <atomic>
 #include <chrono>
 #include <deque>
+#include <latch>
 #include <memory>
 #include <thread>
 #include <vector>
@@ -90,6 +91,7 @@ outcome run(std::uint64_t publications) {
     std::atomic<std::uint64_t> reads{0};
     std::atomic<std::uint64_t> unsound{0};
     std::atomic<bool> stop{false};
+    std::latch begun(3);
     std::vector<std::jthread> readers;
     for (int r = 0; r < 3; ++r) {
       readers.emplace_back([&] {
@@ -101,11 +103,12 @@ outcome run(std::uint64_t publications) {
             unsound.fetch_add(1, std::memory_order_relaxed);
           }
           pin.hazard->store(nullptr, std::memory_order_release);
-          ++count;
+          if (++count == 1) begun.count_down();
         }
         reads += count;
       });
     }
+    begun.wait();  // On a busy machine the writer could be done before a reader has run.
     for (std::uint64_t n = 1; n <= publications && unsound.load(std::memory_order_relaxed) == 0;
          ++n) {
       published.publish(birds.make(n));

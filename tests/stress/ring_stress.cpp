@@ -126,13 +126,14 @@ TEST_CASE("snapshots are kept and dropped by many threads while the ring changes
           "[ring][stress]") {
   hash_ring ring{small_slots()};
   std::atomic<bool> stop{false};
+  std::atomic<int> impossible{0};
   std::vector<std::jthread> keepers;
   for (int k = 0; k < 4; ++k) {
     keepers.emplace_back([&] {
       auto kept = ring.snapshot();
       while (!stop) {
         auto newer = ring.view().keep();
-        CHECK(diff(kept, newer).moved() <= std::uint64_t{1} << 32);
+        if (diff(kept, newer).moved() > std::uint64_t{1} << 32) ++impossible;
         kept = std::move(newer);
       }
     });
@@ -141,6 +142,8 @@ TEST_CASE("snapshots are kept and dropped by many threads while the ring changes
     ring.assign({{"a"}, {"b" + std::to_string(i % 7)}});
   }
   stop = true;
+  keepers.clear();
+  CHECK(impossible == 0);
 }
 
 TEST_CASE("a forked child may read the ring, change it and end it, whatever threads it left behind",
