@@ -29,6 +29,9 @@ struct two_caches {
     b.emplace(node_b, "numbers", load, settings);
     REQUIRE(
         eventually([&] { return node_a.node().stats().nodes + node_b.node().stats().nodes == 4; }));
+    // Tests count entries and requests, which a shard that still moves would change.
+    for (auto* each : {&node_a, &node_b, &node_a})
+      REQUIRE(each->node().wait_balanced(patience));
   }
 
   std::atomic<int> loads = 0;
@@ -136,11 +139,11 @@ TEST_CASE("a cache that leaves hands over the value that it was loading") {
 }
 
 TEST_CASE("destroying a cache fails the calls that wait") {
+  std::promise<std::error_code> result;
   two_caches both;
   both.held = true;
   auto loading = async_get(*both.a, "key", asio::use_future);
   REQUIRE(eventually([&] { return both.loads == 1; }));
-  std::promise<std::error_code> result;
   async_get(*both.b, "key", [&](const auto& value) { result.set_value(value.error); });
   both.b.reset();
   CHECK(result.get_future().get() == lifering::errc::stopped);

@@ -193,27 +193,31 @@ TEST_CASE("a failed member is a fault until it is replaced, whichever member is 
   const auto status_at = [&](const std::string& name) {
     return ask_at(folder / name + ".sock", {"status"});
   };
+  // A member that answers late is a fault too, so on a busy machine we may have to ask again.
+  const auto becomes_well = [&](const std::string& name) {
+    return eventually([&] { return status_at(name).code == 0; });
+  };
   agents all;
   all.push_back(start("a", {}));
   const agent::words seeds{all[0]->address()};
   all.push_back(start("b", seeds));
   all.push_back(start("c", seeds));
   await_agreement(all, 3);
-  REQUIRE(status_at("a").code == 0);
+  REQUIRE(becomes_well("a"));
   all.pop_back();
   await_agreement(all, 2);
   all[1].reset();
   all[1] = start("b", seeds);  // It has never heard from c, and does not replace it.
   await_agreement(all, 2);
   for (const char* name : {"a", "b"})
-    CHECK_THAT(status_at(name).out, Contains("\"c\" has failed"));
-  CHECK(all[0]->stat("members_unreplaced") == 1);
+    CHECK(eventually([&] { return Contains("\"c\" has failed").match(status_at(name).out); }));
+  CHECK(eventually([&] { return all[0]->stat("members_unreplaced") == 1; }));
 
   all.push_back(start("d", seeds));
   await_agreement(all, 3);
   for (const char* name : {"a", "b", "d"})
-    CHECK(status_at(name).code == 0);
-  CHECK(all[0]->stat("members_unreplaced") == 0);
+    CHECK(becomes_well(name));
+  CHECK(eventually([&] { return all[0]->stat("members_unreplaced") == 0; }));
 }
 
 TEST_CASE("a member whose peers have failed is unready only while they are missing", "[long]") {

@@ -56,6 +56,7 @@ class http_client {
   bool receives(const std::string& part) {
     for (char buffer[4096]; received.find(part) == received.npos;) {
       const auto size = ::recv(socket_.get(), buffer, sizeof buffer, 0);
+      if (size < 0 && errno == EINTR) continue;  // The process was stopped for a moment.
       if (size <= 0) return false;
       received.append(buffer, static_cast<std::size_t>(size));
     }

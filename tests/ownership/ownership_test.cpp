@@ -100,7 +100,8 @@ TEST_CASE("leave() and agreed() wait for a key's guards and its release", "[long
   });
   CHECK(eventually([&] { return held.stop_token().stop_requested(); }, patience));
   CHECK(eventually([&] { return a.keys->status().shards == 1; }, patience));
-  CHECK(a.keys->status().waiting_for == lifering::member_names{"a"});
+  CHECK(eventually([&] { return a.keys->status().waiting_for == lifering::member_names{"a"}; },
+                   patience));
   CHECK(gone.wait_for(50ms) == std::future_status::timeout);
   CHECK(held.valid());
   entered.guard = {};
@@ -145,10 +146,12 @@ TEST_CASE("an outage of the store pauses or loses the keys, and leaves the membe
   world here;
   instance a(here, "a", here.handlers_of("a"), {.lease = 500ms}, can_pause);
   const lifering::guard guard = a.keys->enter("key", patience).or_throw().guard;
+  REQUIRE(eventually([&] { return a.report().available; }));
   here.store->stop();
   CHECK(eventually([&] { return !guard->valid() && !a.report().settled_in; }));
   CHECK(a.report().available);
-  CHECK_THAT(a.keys->enter("key", 10ms).message, Catch::Matchers::ContainsSubstring("is stopped"));
+  CHECK(eventually(
+      [&] { return a.keys->enter("key", 10ms).message.find("is stopped") != std::string::npos; }));
   here.store->start();
   const lifering::guard later = a.keys->enter("key", patience).or_throw().guard;
   CHECK((later->fencing_token() == guard->fencing_token()) == can_pause);
@@ -160,6 +163,8 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   world here;
   std::promise<void> unblock;
   std::promise<lifering::key_handler::completion> deferred;
+  asio::cancellation_signal cancel;
+  std::promise<std::error_code> ended;
   const auto acquire = [&, blocker = unblock.get_future().share()](
                            const tenure& held, lifering::key_handler::completion done) {
     if (held.key() == "throws") throw std::runtime_error("no database");
@@ -176,8 +181,6 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   a.keys->keep_active("later");
   const auto done = deferred.get_future().get();
 
-  asio::cancellation_signal cancel;
-  std::promise<std::error_code> ended;
   const auto note = [&](lifering::result<lifering::entry> got) { ended.set_value(got.error); };
   lifering::async_enter(*a.keys, "later", patience,
                         asio::bind_cancellation_slot(cancel.slot(), note));

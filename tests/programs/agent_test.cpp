@@ -27,6 +27,18 @@ std::map<std::string, std::string> owners_of_all(agent& by) {
   return result;
 }
 
+/// The event of the ring that the agent has now, after the first `since` lines. An event may be
+/// printed later than an answer that shows its effect.
+json await_current_ring(agent& of, std::size_t since = 0) {
+  const auto is_its_event = [fingerprint = of.fingerprint()](const std::string& line) {
+    return line.starts_with("{\"event\":\"ring\"") &&
+           json::parse(line)["fingerprint"].text() == fingerprint;
+  };
+  const auto line = of.own().wait_for_line(is_its_event, agent_patience, since);
+  REQUIRE(line);
+  return json::parse(*line);
+}
+
 }  // namespace
 
 TEST_CASE("a killed agent's keys alone move, and come back with it", "[agent]") {
@@ -246,12 +258,7 @@ TEST_CASE("events carry what they are about, and rings their fingerprint", "[age
   CHECK(member["epoch"].number() > 0);
   CHECK(member["incarnation"].number() >= 1);
   CHECK(member["state"].text() == "alive");
-  std::string last;
-  for (const auto& line : all[0]->own().lines()) {
-    if (line.starts_with("{\"event\":\"ring\"")) last = line;
-  }
-  const auto ring = json::parse(last);
-  CHECK(ring["fingerprint"].text() == all[0]->fingerprint());
+  const auto ring = await_current_ring(*all[0]);
   CHECK(ring["fingerprint"].text().size() == 16);
   CHECK(ring["members"].number() == 2);
   CHECK(ring["moved"].number() > 0.3);
@@ -289,6 +296,8 @@ TEST_CASE("many that die at once become few rings, the first of them without del
       each->wait_for_event("failed", gone);
   }
   await_agreement(all, 4);
+  for (std::size_t i = 0; i < all.size(); ++i)
+    await_current_ring(*all[i], before[i]);
   double quickest = 1;
   for (std::size_t i = 0; i < all.size(); ++i) {
     std::vector<double> times;

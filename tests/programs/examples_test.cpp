@@ -4,6 +4,7 @@
 #include "support/agent.hpp"
 #include "support/catch.hpp"
 #include "support/key_file.hpp"
+#include "support/own_host.hpp"
 
 using namespace lifering_test;
 
@@ -12,10 +13,10 @@ namespace {
 using words = std::vector<std::string>;
 constexpr std::chrono::seconds patience{60};
 
-/// Ports from which the system gives none away by itself, apart for each run of the tests.
+/// Ports from which the system gives none away by itself, on an address that no other test uses.
 std::string next_address() {
-  static int next = 20000 + static_cast<int>(getpid() % 300) * 40;
-  return "127.0.0.1:" + std::to_string(next++);
+  static int next = 20000;
+  return own_host() + ':' + std::to_string(next++);
 }
 
 /// Writes a line and reads the next.

@@ -1,7 +1,6 @@
 #include "support/agent.hpp"
 
 #include <signal.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <iostream>
@@ -9,6 +8,7 @@
 #include <set>
 #include <stdexcept>
 
+#include "support/own_host.hpp"
 #include "support/sanitized.hpp"
 
 namespace lifering_test {
