@@ -204,6 +204,8 @@ class balancer::shell {
     }
     gauge("balancer_usual_load", "The load of a typical member, or the least load if that is more.",
           machine_.usual_load());
+    gauge("balancer_relative_load", "This member's load divided by what is usual for its weight.",
+          machine_.relative_load());
     gauge("balancer_claims", "Segments that this member claims.",
           static_cast<double>(published_.segments.size()));
     gauge("balancer_shedding", "1 while this member serves only its claims and pins.",

@@ -81,6 +81,8 @@ class machine {
   double load() const { return rounds_ >= 2 ? average_load_ : counted_load_; }
   double move_cost_factor() const { return move_cost_.factor; }
   double usual_load() const { return usual_; }
+  /// Our load divided by what is usual for our weight. It is 0 while we take no part.
+  double relative_load() const { return usual_ > 0 ? average_load_ / (usual_ * capacity_) : 0; }
   std::size_t tracked_segments() const { return held_.size(); }
   std::uint64_t offers_taken() const { return offers_taken_; }
 

@@ -504,17 +504,20 @@ void node_shell::collect(std::vector<metric>& all) {
         {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
   };
   const status state = stats();
+  add("shards_serving", false, state.serving, "1 while this node may answer requests.");
   add("shards_owned", false, state.shards_owned, "Shards that this node owns.");
-  add("shards_moving", false, state.shards_moving, "Shards that have yet to move from or to it.");
-  add("shards_moved_entries", true, state.entries_sent, "Entries that it has sent to new holders.");
+  add("shards_moving", false, state.shards_moving,
+      "Shards that have yet to move from or to this node.");
+  add("shards_moved_entries", true, state.entries_sent,
+      "Entries that this node has sent to new holders.");
   add("shards_lost", true, state.shards_lost,
       "Shards started empty since their holders were gone.");
   add("shards_forwarded", true, state.forwarded, "Requests sent to another node.");
   add("shards_failed", true, state.failed, "Requests that ended with an error.");
   if (const auto* memory = dynamic_cast<const memory_store*>(&store_)) {
     const memory_store::usage used = memory->used();
-    add("shards_entries", false, used.entries, "Entries that it holds as owner or backup.");
-    add("shards_bytes", false, used.bytes, "The size of these entries.");
+    add("shards_entries", false, used.entries, "Entries that this node holds as owner or backup.");
+    add("shards_bytes", false, used.bytes, "The size of the entries that this node holds.");
     add("shards_evictions", true, used.evictions, "Live entries that were dropped to make room.");
   }
 }
