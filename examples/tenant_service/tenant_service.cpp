@@ -34,6 +34,8 @@ using namespace std::chrono_literals;
 constexpr const char* usage =
     R"(usage: tenant_service NAME GOSSIP_IP:PORT GRPC_IP:PORT DATABASE [SEED...] [OPTION...]
   DATABASE        a connection string of libpq, such as "host=db dbname=shop"
+  --cluster ID    the id that all instances share (default tenant_service)
+  --advertise IP  where the others reach this instance, if it listens on [::] or 0.0.0.0
   --control ADDR  serve /ready, /metrics and the lifering command at IP:PORT or a path
   --lease MS      how long an instance may be silent before it loses its tenants (default 4000)
 If LIFERING_KEY_FILE names a key file, lifering's traffic is encrypted with it. gRPC is not.
@@ -187,6 +189,8 @@ bool run(settings given) {
                            &port);
   const auto server = builder.RegisterService(&calls).BuildAndStart();
   if (!server) throw std::runtime_error("can't listen on " + given.grpc_address.to_string());
+  // Nobody can connect to a wildcard, so we publish the IP address that gossip advertises.
+  if (given.grpc_address.is_unspecified()) given.grpc_address = cluster.self().address;
   given.grpc_address.port = static_cast<std::uint16_t>(port);
   cluster.update({.service = given.grpc_address.to_string()});
   std::cout << "gossip " << cluster.self().address.to_string() << " grpc "
@@ -208,6 +212,14 @@ bool run(settings given) {
   return static_cast<bool>(left);
 }
 
+std::chrono::milliseconds read_lease(const std::string& text) {
+  unsigned number = 0;
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  if (error != std::errc{} || *end != '\0')
+    throw std::runtime_error("--lease takes a whole number, not \"" + text + '"');
+  return std::chrono::milliseconds(number);
+}
+
 settings read_settings(const std::vector<std::string>& words) {
   settings result;
   result.member.cluster = "tenant_service";
@@ -226,16 +238,18 @@ settings read_settings(const std::vector<std::string>& words) {
       continue;
     }
     const std::string text = ++i < words.size() ? words[i] : "";
-    if (word == "--control") {
+    if (word == "--cluster") {
+      result.member.cluster = text;
+    } else if (word == "--advertise") {
+      result.member.advertise = text;
+    } else if (word == "--control") {
       result.member.control = text;
-      continue;
+    } else if (word == "--lease") {
+      result.ownership.lease = read_lease(text);
+    } else {
+      throw std::runtime_error(word +
+                               " is unknown; use --cluster, --advertise, --control or --lease");
     }
-    if (word != "--lease") throw std::runtime_error(word + " is unknown; use --control or --lease");
-    unsigned number = 0;
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-    if (error != std::errc{} || *end != '\0')
-      throw std::runtime_error(word + " takes a whole number, not \"" + text + '"');
-    result.ownership.lease = std::chrono::milliseconds(number);
   }
   return result;
 }
