@@ -87,4 +87,7 @@ if(LIFERING_BUILD_TESTS OR LIFERING_BUILD_SIMULATOR OR LIFERING_BUILD_BENCHMARKS
 endif()
 if(LIFERING_INSTALL)
   include(cmake/install.cmake)
+  if(PROJECT_IS_TOP_LEVEL AND NOT BUILD_SHARED_LIBS)
+    include(cmake/packages.cmake)
+  endif()
 endif()

@@ -4,6 +4,8 @@
 #   cmake/install-deps.sh build          the library and its programs
 #   cmake/install-deps.sh build test     and what the short test run needs
 #   cmake/install-deps.sh build test all and what everything else is tested with
+#   cmake/install-deps.sh build package  the Debian packages, with all lease stores
+#   cmake/install-deps.sh release        what tests/release.sh needs
 #
 # With --check it installs nothing, and fails if a package is missing.
 # Where the packages come from elsewhere, LIFERING_DEPS=present makes this script trust that they are there.
@@ -21,7 +23,10 @@ all=(
   doxygen doxygen-awesome-css libsqlite3-dev
   libboost-dev libmemcached-tools memcached python3-pymemcache
   libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
+  python3-yaml
 )
+packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)
+release=(buildah curl debootstrap iproute2 nftables postgresql python3 python3-yaml)
 
 say() { echo "lifering: $*" >&2; }
 
@@ -33,8 +38,10 @@ for group in "$@"; do
     build) wanted+=("${build[@]}") ;;
     test) wanted+=("${test[@]}") ;;
     all) wanted+=("${all[@]}") ;;
+    package) wanted+=("${packaging[@]}") ;;
+    release) wanted+=("${release[@]}") ;;
     *)
-      say "no group of packages is called '$group'; there are 'build', 'test' and 'all'."
+      say "no group of packages is called '$group'; there are 'build', 'test', 'all', 'package' and 'release'."
       exit 2
       ;;
   esac

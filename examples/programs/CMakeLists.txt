@@ -4,7 +4,8 @@ add_subdirectory(common)
 add_subdirectory(agent)
 
 if(LIFERING_INSTALL)
-  install(DIRECTORY ../proxies DESTINATION ${CMAKE_INSTALL_DATADIR}/lifering)
+  install(DIRECTORY ../operations ../proxies DESTINATION ${CMAKE_INSTALL_DATADIR}/lifering COMPONENT programs
+    PATTERN Containerfile EXCLUDE)
 endif()
 
 if(LIFERING_SHARDS)
