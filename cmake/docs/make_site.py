@@ -41,7 +41,7 @@ def links_of(page):
 
 
 def dead_links_in_sources(root):
-    pages = [*root.glob("*.md"), *(page for folder in ("cmake", "examples", "lib", "tests") for page in (root / folder).rglob("*.md"))]
+    pages = [*root.glob("*.md"), *(page for folder in (".github", "cmake", "examples", "lib", "tests") for page in (root / folder).rglob("*.md"))]
     for page in pages:
         for target, file, anchor in links_of(page):
             if not file.exists():

@@ -86,3 +86,167 @@ tests:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[20m]))
         eval_time: 20m
         exp_samples: [{labels: '{alertname="LiferingDecoys"}', value: 1}]
+
+  - name: a long rollout, a restart of the lease store, one crash and a short pause fire nothing
+    interval: 1m
+    input_series:
+      - {series: 'lifering_ownership_serving{job="shop", instance="a", group="ownership"}', values: 1 0 1 1 0 1+0x25}
+      - {series: 'lifering_ownership_serving{job="shop", instance="b", group="ownership"}', values: 1 0 0 1+0x27}
+      - {series: 'lifering_ownership_store_requests_total{job="shop", instance="a", group="ownership"}', values: 0+90x30}
+      - {series: 'lifering_ownership_store_errors_total{job="shop", instance="a", group="ownership"}', values: 0 40+0x29}
+      - {series: 'lifering_ownership_store_rollbacks_total{job="shop", instance="a", group="ownership"}', values: 0+0x30}
+      - {series: 'lifering_ownership_lost_total{job="shop", instance="a", group="ownership"}', values: 7 7 0+0x28}
+      - {series: 'lifering_ownership_stuck_keys{job="shop", instance="a", group="ownership"}', values: 0 1 0+0x28}
+      - {series: 'lifering_ownership_handler_failures_total{job="shop", instance="a", group="ownership"}', values: 0 30+0x29}
+      - {series: 'lifering_ownership_shards_moving{job="shop", instance="a", group="ownership"}', values: 300-10x30}
+      - {series: 'lifering_shards_serving{job="shop", instance="a", service="cache"}', values: 1 0 1+0x28}
+      - {series: 'lifering_shards_moving{job="shop", instance="a", service="cache"}', values: 300-10x30}
+      - {series: 'lifering_shards_failed_total{job="shop", instance="a", service="cache"}', values: 0 500+0x29}
+      - {series: 'lifering_shards_lost_total{job="shop", instance="a", service="cache"}', values: 0 300+0x29}
+      - {series: 'lifering_cache_loads_total{job="shop", instance="a", service="cache", cache="users"}', values: 0+1000x30}
+      - {series: 'lifering_cache_load_failures_total{job="shop", instance="a", service="cache", cache="users"}', values: 0+10x30}
+      - {series: 'lifering_balancer_relative_load{job="shop", instance="a"}', values: 1 4 4 3 1.1+0x26}
+      - {series: 'lifering_balancer_barred{job="shop", instance="a"}', values: 0 1 1 0+0x27}
+      - {series: 'lifering_balancer_paused{job="shop", instance="a"}', values: 1+0x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: []
+
+  - name: the lease store is down
+    interval: 1m
+    input_series:
+      - {series: 'lifering_ownership_serving{job="shop", instance="a", group="ownership"}', values: 0+0x30}
+      - {series: 'lifering_ownership_serving{job="shop", instance="b", group="ownership"}', values: 0+0x30}
+      - {series: 'lifering_ownership_store_requests_total{job="shop", instance="a", group="ownership"}', values: 0+90x30}
+      - {series: 'lifering_ownership_store_errors_total{job="shop", instance="a", group="ownership"}', values: 0+90x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LiferingNoKeyIsServed"}', value: 1}
+          - {labels: '{alertname="LiferingLeaseStoreFailing"}', value: 1}
+
+  - name: one member has no lease
+    interval: 1m
+    input_series:
+      - {series: 'lifering_ownership_serving{job="shop", instance="a", group="ownership"}', values: 1+0x30}
+      - {series: 'lifering_ownership_serving{job="shop", instance="b", group="ownership"}', values: 0+0x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingMemberHasNoLease"}', value: 1}]
+
+  - name: the lease store was restored from a backup
+    interval: 1m
+    input_series:
+      - {series: 'lifering_ownership_store_rollbacks_total{job="shop", instance="a", group="ownership"}', values: 0 0 1+0x28}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingLeaseStoreLostWrites"}', value: 1}]
+
+  - name: a member was paused for longer than its lease
+    interval: 1m
+    input_series:
+      - {series: 'lifering_ownership_lost_total{job="shop", instance="a", group="ownership"}', values: 0 0 25+0x28}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingKeysLost"}', value: 1}]
+
+  - name: a handler hangs
+    interval: 1m
+    input_series:
+      - {series: 'lifering_ownership_stuck_keys{job="shop", instance="a", group="ownership"}', values: 0 1+0x29}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingKeyStuck"}', value: 1}]
+
+  - name: a tenant can't be loaded
+    interval: 1m
+    input_series:
+      - {series: 'lifering_ownership_handler_failures_total{job="shop", instance="a", group="ownership"}', values: 0+5x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingHandlersFailing"}', value: 1}]
+
+  - name: a hand-over stops halfway
+    interval: 1m
+    input_series:
+      - {series: 'lifering_ownership_shards_moving{job="shop", instance="a", group="ownership"}', values: 300 150+0x29}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingHandOverStalled"}', value: 1}]
+
+  - name: a node of the cache is in a minority
+    interval: 1m
+    input_series:
+      - {series: 'lifering_shards_serving{job="shop", instance="a", service="cache"}', values: 1+0x30}
+      - {series: 'lifering_shards_serving{job="shop", instance="b", service="cache"}', values: 0+0x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingCacheNotServing"}', value: 1}]
+
+  - name: a firewall blocks the cache's port
+    interval: 1m
+    input_series:
+      - {series: 'lifering_shards_failed_total{job="shop", instance="a", service="cache"}', values: 0+100x30}
+      - {series: 'lifering_shards_moving{job="shop", instance="a", service="cache"}', values: 340+0x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LiferingCacheRequestsFailing"}', value: 1}
+          - {labels: '{alertname="LiferingCacheMoveStalled"}', value: 1}
+
+  - name: the cache's database fails
+    interval: 1m
+    input_series:
+      - {series: 'lifering_cache_loads_total{job="shop", instance="a", service="cache", cache="users"}', values: 0+1000x30}
+      - {series: 'lifering_cache_load_failures_total{job="shop", instance="a", service="cache", cache="users"}', values: 0+300x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingCacheLoadsFailing"}', value: 1}]
+
+  - name: a node of the cache crashes every five minutes
+    interval: 1m
+    input_series:
+      - {series: 'lifering_shards_lost_total{job="shop", instance="a", service="cache"}', values: 0+0x4 300+0x4 600+0x4 900+0x4 1200+0x10}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingCacheKeepsLosingEntries"}', value: 1}]
+
+  - name: a tenant is too large for one member
+    interval: 1m
+    input_series:
+      - {series: 'lifering_balancer_relative_load{job="shop", instance="a"}', values: 2+0x30}
+      - {series: 'lifering_balancer_relative_load{job="shop", instance="b"}', values: 0.9+0x30}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingMemberOverloaded"}', value: 1}]
+
+  - name: a broken member is barred for ever longer
+    interval: 1m
+    input_series:
+      - {series: 'lifering_balancer_barred{job="shop", instance="a"}', values: 0 1 0 1 1 0 1+0x3 0 1+0x7 0 1+0x10}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="LiferingLoadDoesNotArrive"}', value: 1}]
+
+  - name: somebody has forgotten to resume the balancer
+    interval: 1m
+    input_series:
+      - {series: 'lifering_balancer_paused{job="shop", instance="a"}', values: 1+0x300}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[5h]))
+        eval_time: 5h
+        exp_samples: [{labels: '{alertname="LiferingBalancerPaused"}', value: 1}]

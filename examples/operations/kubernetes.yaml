@@ -1,4 +1,4 @@
-# Set the image to one of yours with lifering-agent and lifering, then:
+# Five members that are only lifering-agent. Build the image with the Containerfile beside this file, put its name below, and then:
 #
 #   lifering-agent keygen | kubectl create secret generic lifering --from-file=cluster.key=/dev/stdin
 #   kubectl apply -f kubernetes.yaml
@@ -32,13 +32,27 @@ spec:
     matchLabels: {app: lifering}
   template:
     metadata:
-      labels: {app: lifering}
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7947"}
+      labels: {app: lifering, app.kubernetes.io/part-of: lifering}
     spec:
       # SIGTERM drains and leaves within 5 s, so no preStop hook is needed.
       terminationGracePeriodSeconds: 10
       enableServiceLinks: false
-      securityContext: {runAsNonRoot: true, runAsUser: 7946, runAsGroup: 7946, fsGroup: 7946}
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 7946
+        runAsGroup: 7946
+        fsGroup: 7946
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {app: lifering}}
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {app: lifering}}
       containers:
         - name: lifering
           image: lifering
@@ -62,6 +76,8 @@ spec:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            # Empty, which means no zone, unless the cluster copies this label from the node (PodTopologyLabelsAdmission).
+            - {name: LIFERING_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: LIFERING_CONTROL, value: "127.0.0.1:7947"}
           ports:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
@@ -91,5 +107,26 @@ metadata:
   name: lifering
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app: lifering}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: lifering
+spec:
+  podSelector:
+    matchLabels: {app: lifering}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector: {matchLabels: {app: lifering}}
+      ports:
+        - {port: 7946, protocol: UDP}
+        - {port: 7946, protocol: TCP}
+    # Name the namespace of your Prometheus here. The kubelet's probes need no rule.
+    - from:
+        - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
+      ports:
+        - {port: 7947}

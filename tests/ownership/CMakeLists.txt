@@ -25,6 +25,6 @@ foreach(case Postgres Kubernetes)
     lifering_add_test(ownership.${store}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/servers_test.py
         $<TARGET_FILE:store_client> ${PROJECT_BINARY_DIR}/kubernetes ${case}
-      LABELS process long TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+      LABELS process long TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: " RESOURCE_LOCK ${store})
   endif()
 endforeach()

@@ -18,6 +18,7 @@ import tempfile
 import time
 
 PATIENCE = 120  # Seconds to wait for anything.
+OPERATIONS = pathlib.Path(__file__).resolve().parents[2] / "examples/operations"
 
 
 def wait_until(condition, what):
@@ -33,6 +34,15 @@ def start(cleanup, words, stop_signal=signal.SIGKILL, **options):
     cleanup.callback(process.wait)
     cleanup.callback(process.send_signal, stop_signal)
     return process
+
+
+def read_manifest(name):
+    """The objects of a file in examples/operations."""
+    try:
+        import yaml
+    except ImportError:
+        sys.exit("SKIPPED: python3-yaml is not installed")
+    return list(yaml.safe_load_all((OPERATIONS / name).read_text()))
 
 
 class Postgres:
@@ -142,20 +152,25 @@ class Kubernetes:
         finally:
             connection.close()
 
+    def create(self, description, namespace="default"):
+        """Posts an object, which must have no unknown field."""
+        version, kind = description["apiVersion"], description["kind"].lower()
+        plural = kind[:-1] + "ies" if kind.endswith("y") else kind + "s"
+        group = "apis" if "/" in version else "api"
+        return self.call("POST", f"/{group}/{version}/namespaces/{namespace}/{plural}?fieldValidation=Strict", description)
+
     def replace_account(self):
         """Makes all earlier tokens invalid."""
-        self.call("DELETE", f"{self.ACCOUNT}/service")
-        assert self.call("POST", self.ACCOUNT, {"metadata": {"name": "service"}})[0] == 201
+        self.call("DELETE", f"{self.ACCOUNT}/lifering-leases")
+        assert self.call("POST", self.ACCOUNT, {"metadata": {"name": "lifering-leases"}})[0] == 201
 
     def mount_token(self):
-        answer = self.call("POST", f"{self.ACCOUNT}/service/token", {"spec": {}})[1]
+        answer = self.call("POST", f"{self.ACCOUNT}/lifering-leases/token", {"spec": {}})[1]
         (self.folder / "token.new").write_text(json.loads(answer)["status"]["token"])
         (self.folder / "token.new").rename(self.folder / "token")
 
     def grant_leases(self):
-        """Gives the account the role that <lifering/kubernetes.hpp> asks for."""
-        rbac, named = "/apis/rbac.authorization.k8s.io/v1/namespaces/default", {"metadata": {"name": "leases"}}
-        self.call("POST", f"{rbac}/roles", {**named, "rules": [
-            {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["get", "list", "create", "update", "delete"]}]})
-        self.call("POST", f"{rbac}/rolebindings", {**named, "roleRef": {"kind": "Role", "name": "leases"}, "subjects": [
-            {"kind": "ServiceAccount", "name": "service", "namespace": "default"}]})
+        """Gives the account its role, by the manifest that users apply."""
+        for each in read_manifest("kubernetes-leases.yaml"):
+            if each["kind"] != "ServiceAccount":
+                assert self.create(each)[0] == 201

@@ -1,0 +1,83 @@
+// Two members that use every part of lifering, and keep doing what makes each metric appear, until
+// the process is killed. The timeouts are long, because the machine may be busy.
+//
+//   all_parts CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B
+#include <chrono>
+#include <iostream>
+#include <lifering/lifering.hpp>
+#include <lifering/testing.hpp>
+#include <memory>
+#include <string>
+#include <thread>
+#include <vector>
+
+namespace {
+
+using namespace std::chrono_literals;
+
+lifering::ownership_handlers idle_handlers() {
+  const auto nothing = [](const lifering::tenure&) {};
+  return {.acquire = nothing, .release = nothing, .pause = nothing, .resume = nothing};
+}
+
+struct instance {
+  instance(const lifering::options& options, std::shared_ptr<lifering::lease_store> leases)
+      : cluster(options),
+        tenants((cluster.start(), cluster), std::move(leases), idle_handlers(), {.lease = 15s}),
+        balancer(cluster, {.interval = 200ms}),
+        caches(cluster),
+        users(caches, "users", [](const std::string& id) { return "the profile of " + id; }) {}
+
+  lifering::cluster cluster;
+  lifering::ownership tenants;
+  lifering::balancer balancer;
+  lifering::cache_node caches;
+  lifering::cache users;
+};
+
+lifering::options options_of(const char* name, const char* control) {
+  lifering::options options{.name = name, .cluster = "shop"};
+  options.bind = "127.0.0.1:0";
+  options.control = control;
+  options.protocol.tolerated_outage = 60s;
+  return options;
+}
+
+void serve_for_a_while(instance& at) {
+  for (int request = 0; request < 20; ++request) {
+    const std::string key = "tenant-" + std::to_string(request % 5);
+    at.balancer.count(key);
+    static_cast<void>(at.users.get(key));
+    std::this_thread::sleep_for(50ms);
+  }
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  if (argc != 3) {
+    std::cerr << "usage: all_parts CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B\n";
+    return 2;
+  }
+  const auto leases = std::make_shared<lifering::testing::memory_lease_store>();
+  instance a(options_of("a", argv[1]), leases->connect());
+  auto options = options_of("b", argv[2]);
+  options.seeds = {a.cluster.self().address.to_string()};
+  instance b(options, leases->connect());
+
+  while (!lifering::routing(a.cluster).pin("a large tenant", "a") ||
+         !lifering::extension(a.cluster).claim("spare", {1}, true))
+    std::this_thread::sleep_for(100ms);
+
+  // While b drains, its guards keep the move of their shards waiting.
+  for (;;) {
+    std::vector<decltype(b.tenants.enter(""))> guards;
+    for (int key = 0; key < 10; ++key)
+      guards.push_back(b.tenants.enter("tenant-" + std::to_string(key), 200ms));
+    b.cluster.drain();
+    serve_for_a_while(a);
+    guards.clear();
+    b.cluster.ready();
+    serve_for_a_while(a);
+  }
+}

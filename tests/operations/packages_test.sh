@@ -1,0 +1,55 @@
+#!/usr/bin/env bash
+# Installs the Debian packages, and follows the tutorial with them. tests/release.sh runs this in a container that has a bare Debian,
+# and in /lifering the packages, examples and tests, but neither the library's sources nor its headers.
+set -euo pipefail
+
+install() { DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends "$@" >/dev/null; }
+apt-get update -qq
+
+# Each package must bring what it needs, so each is tried before anything else could bring that.
+install /lifering/packages/lifering_*.deb
+for program in lifering lifering-agent lifering-cache; do
+  "$program" --version
+done
+test -f /usr/share/lifering/operations/alerts.yml
+test -f /usr/share/lifering/proxies/lifering/haproxy.lua
+
+install /lifering/packages/liblifering-dev_*.deb g++ cmake make pkg-config
+mkdir /parts && cd /parts
+cat >CMakeLists.txt <<'END'
+cmake_minimum_required(VERSION 3.25)
+project(parts LANGUAGES CXX)
+set(parts balancer compat control kubernetes ownership postgres shards)
+find_package(lifering REQUIRED COMPONENTS ${parts})
+list(TRANSFORM parts PREPEND lifering::)
+add_executable(parts parts.cpp)
+target_link_libraries(parts PRIVATE ${parts})
+END
+cat >parts.cpp <<'END'
+#include <lifering/lifering.hpp>
+
+int main() {
+  const auto in_postgres = lifering::postgres_lease_store("dbname=shop");
+  const auto in_kubernetes =
+      lifering::kubernetes_lease_store({.server = "https://localhost", .lease_namespace = "shop"});
+  return in_postgres && in_kubernetes ? 0 : 1;
+}
+END
+cmake -B build
+cmake --build build
+build/parts
+
+# The tutorial's project, with the one line changed that examples/guide/deploying.md names.
+install libcpp-httplib-dev iproute2 python3
+cp -r /lifering/examples/guide/greeter /greeter && cd /greeter
+sed -i 's/^add_subdirectory(lifering.*/find_package(lifering REQUIRED)/' CMakeLists.txt
+cmake -B build
+cmake --build build
+python3 -B /lifering/tests/guide/tutorial_test.py /greeter/build/greeter | tee said
+if grep -q SKIPPED said; then exit 1; fi
+
+apt-get purge -qq lifering liblifering-dev >/dev/null
+if find /usr -name '*lifering*' | grep .; then
+  echo "The packages have left these files behind."
+  exit 1
+fi

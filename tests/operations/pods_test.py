@@ -1,0 +1,259 @@
+"""Runs the pods of a manifest of examples/operations as processes, and replaces one as a rollout does.
+
+Each has the manifest's command, arguments, environment and user, a network of its own with the NetworkPolicy as its firewall, the key
+behind a secret's symbolic links, and the kubelet's resolv.conf. It needs root.
+
+With --image, the machine is taken to be quiet. Then all pods are replaced, each must end well within its grace period, and what was
+written before must have survived.
+"""
+import argparse
+import contextlib
+import itertools
+import os
+import pathlib
+import re
+import secrets
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import servers
+from metrics_page import get
+from servers import PATIENCE, wait_until
+
+ISOLATED = ["unshare", "--net", "--mount", "sh", "-c", 'mount -t tmpfs none /run && exec "$@"', "sh"]
+NODE = "10.9.0.254"  # The bridge's own address, from which the kubelet, the clients and Prometheus come.
+NAMESPACE = "shop"
+DATABASE = {"PGHOST": NODE, "PGDATABASE": "postgres", "PGUSER": "test", "PGPASSWORD": "a password"}
+
+
+def run(command, text=None):
+    return subprocess.run(command.split(), input=text, text=True, check=True, stdout=subprocess.PIPE).stdout
+
+
+def ports_of(entries, field="port"):
+    return {(entry.get("protocol", "TCP").lower(), entry[field]) for entry in entries}
+
+
+class Workload:
+    """What a manifest describes, and what Kubernetes would give its pods."""
+
+    def __init__(self, cleanup, manifest, root):
+        objects = servers.read_manifest(manifest)
+        (stateful_set,) = (each for each in objects if each["kind"] == "StatefulSet")
+        (self.policy,) = (each["spec"] for each in objects if each["kind"] == "NetworkPolicy")
+        self.services = {each["metadata"]["name"]: each["spec"] for each in objects if each["kind"] == "Service"}
+        self.names = [f"{stateful_set['metadata']['name']}-{number}" for number in range(stateful_set["spec"]["replicas"])]
+        template = stateful_set["spec"]["template"]
+        self.labels, self.spec = template["metadata"]["labels"], template["spec"]
+        (self.container,) = self.spec["containers"]
+        self.cleanup, self.root, self.pods, self.numbers = cleanup, root, {}, itertools.count(1)
+
+        run("ip -batch -", f"link set lo up\nlink add hub address 02:00:00:00:00:fe up type bridge\naddress add {NODE}/24 dev hub\n")
+        self.mount_files()
+        name_server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        name_server.bind((NODE, 53))
+        threading.Thread(target=self.serve_names, args=[name_server], daemon=True).start()
+
+    def mount_files(self):
+        """Replaces /etc by a copy that has resolv.conf and the secret."""
+        run(f"cp -a {self.root}/etc /run/etc")
+        resolver = pathlib.Path("/run/etc/resolv.conf")
+        resolver.unlink(missing_ok=True)
+        resolver.write_text(f"search {NAMESPACE}.svc.cluster.local svc.cluster.local cluster.local\nnameserver {NODE}\noptions ndots:5\n")
+        (mount,), (volume,) = self.container["volumeMounts"], self.spec["volumes"]
+        folder = pathlib.Path("/run" + mount["mountPath"])
+        shutil.rmtree(folder, ignore_errors=True)
+        (folder / "..1").mkdir(parents=True)
+        key = folder / "..1/cluster.key"
+        key.write_text(secrets.token_hex(32) + "\n")
+        key.chmod(volume["secret"]["defaultMode"])
+        os.chown(key, 0, self.spec["securityContext"]["fsGroup"])
+        (folder / "..data").symlink_to("..1")
+        (folder / "cluster.key").symlink_to("..data/cluster.key")
+        if self.root == "/":
+            run("mount --bind /run/etc /etc")
+        else:
+            run(f"mount --bind {self.root} {self.root}")
+            run(f"mount -o remount,bind,ro {self.root}")
+            for source, target in ("/run/etc", "etc"), ("/dev", "dev"), ("/proc", "proc"):
+                run(f"mount --rbind {source} {self.root}/{target}")
+
+    def serve_names(self, server):
+        """Knows only the full names of the headless Services that publish their pods before they are ready."""
+        known = [b"".join(bytes([len(part)]) + part.encode() for part in (name, NAMESPACE, "svc", "cluster", "local", ""))
+                 for name, spec in self.services.items() if spec.get("clusterIP") == "None" and spec.get("publishNotReadyAddresses")]
+        while True:
+            query, client = server.recvfrom(512)
+            question = query[12:query.index(0, 12) + 5]
+            is_known = question[:-4].lower() in known
+            rows = [pod.ip for pod in list(self.pods.values())] if is_known and question[-4:-2] == b"\0\1" else []
+            server.sendto(query[:2] + struct.pack("!5H", 0x8180 if is_known else 0x8183, 1, len(rows), 0, 0) + question + b"".join(
+                struct.pack("!3HIH", 0xc00c, 1, 1, 5, 4) + socket.inet_aton(ip) for ip in rows), client)
+
+    def firewall(self):
+        """The NetworkPolicy for nftables. The node stands for all who are not the workload's own pods."""
+        rules = ""
+        for rule in self.policy["ingress"]:
+            (source,) = rule["from"]
+            is_for_peers = "podSelector" in source and source["podSelector"]["matchLabels"].items() <= self.labels.items()
+            for protocol, port in ports_of(rule["ports"]):
+                rules += f"ip saddr {'!=' if is_for_peers else '=='} {NODE} {protocol} dport {port} accept\n"
+        return ("table inet pod {\nchain input {\ntype filter hook input priority 0; policy drop\n"
+                "iif lo accept\nct state established,related accept\n" + rules + "}\n}\n")
+
+    def client_port(self):
+        (service,) = (spec for spec in self.services.values() if "clusterIP" not in spec)
+        return service["ports"][0]["port"]
+
+
+class Pod:
+    def __init__(self, workload, name):
+        number = next(workload.numbers)
+        self.workload, self.name, self.ip = workload, name, f"10.9.0.{number}"
+        self.in_network = f"nsenter --net=/run/netns/pod{number}"
+        run("ip -batch -", f"netns add pod{number}\nlink add p{number} up master hub type veth peer name eth0 netns pod{number}\n")
+        run(f"{self.in_network} ip -batch -", f"link set lo up\nlink set eth0 up\naddress add {self.ip}/24 dev eth0\n")
+        run(f"{self.in_network} nft -f -", workload.firewall())
+        workload.pods[name] = self
+
+        container = workload.container
+        fields = {"metadata.name": name, "metadata.namespace": NAMESPACE, "status.podIP": self.ip,
+                  "metadata.labels['topology.kubernetes.io/zone']": ""}
+        self.environment = {"PATH": "/run/bin:/usr/sbin:/usr/bin:/sbin:/bin", **(DATABASE if "envFrom" in container else {})}
+        for each in container["env"]:
+            self.environment[each["name"]] = each["value"] if "value" in each else fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
+        words = [re.sub(r"\$\((\w+)\)", lambda found: self.environment[found[1]], word) for word in container["command"] + container["args"]]
+        self.process = servers.start(workload.cleanup, self.inside(words), env=self.environment, stdin=subprocess.DEVNULL,
+                                     stdout=subprocess.DEVNULL)
+
+    def inside(self, words):
+        user = "{runAsUser}:{runAsGroup}".format(**self.workload.spec["securityContext"])
+        return [*self.in_network.split(), "chroot", f"--userspec={user}", "--groups=", self.workload.root, *words]
+
+    def execute(self, *words):
+        """Returns the exit code of a command in the container."""
+        return subprocess.call(self.inside(words), env=self.environment, stdout=subprocess.DEVNULL)
+
+    def is_ready(self):
+        assert self.process.poll() is None, f"{self.name} has ended with {self.process.returncode}"
+        probe = self.workload.container["readinessProbe"]["httpGet"]
+        (port,) = (each["containerPort"] for each in self.workload.container["ports"] if each["name"] == probe["port"])
+        return get(f"http://{self.ip}:{port}{probe['path']}") != ""
+
+    def open_ports(self):
+        return {(line.split()[0], int(line.split()[4].rpartition(":")[2])) for line in run(f"{self.in_network} ss -Hltun").splitlines()}
+
+    def stop(self):
+        """Returns the exit code, and how many seconds the pod has taken."""
+        began = time.monotonic()
+        if hooks := self.workload.container.get("lifecycle"):
+            assert self.execute(*hooks["preStop"]["exec"]["command"]) == 0
+        self.process.terminate()
+        return self.process.wait(PATIENCE), time.monotonic() - began
+
+
+class CacheClient:
+    @staticmethod
+    def ask(pod, request):
+        with contextlib.suppress(OSError), socket.create_connection((pod.ip, pod.workload.client_port()), 30) as connection:
+            connection.sendall(request.encode() + b"\r\nquit\r\n")
+            return connection.makefile().read()
+        return ""
+
+    def write(self, pod, key):
+        return "STORED" in self.ask(pod, f"set {key} 0 0 5\r\nanvil")
+
+    def has(self, pod, key):
+        return "anvil" in self.ask(pod, f"get {key}")
+
+
+class TenantClient:
+    @staticmethod
+    def call(pod, method, *texts):
+        """A call of gRPC whose message has these short texts in its first fields."""
+        message = b"".join(bytes([number << 3 | 2, len(text)]) + text.encode() for number, text in enumerate(texts, 1))
+        return subprocess.run(["curl", "-q", "-s", "--noproxy", "*", "--max-time", "30", "--http2-prior-knowledge", "--data-binary", "@-",
+                               "-H", "content-type: application/grpc", "-H", "te: trailers",
+                               f"http://{pod.ip}:{pod.workload.client_port()}/tenants.Tenants/{method}"],
+                              input=struct.pack("!BI", 0, len(message)) + message, stdout=subprocess.PIPE).stdout
+
+    def write(self, pod, key):
+        return b"tenant-service-" in self.call(pod, "Add", key, "anvil")
+
+    def has(self, pod, key):
+        return b"anvil" in self.call(pod, "List", key)
+
+
+def start_database(cleanup):
+    database = servers.Postgres(cleanup, "-h", NODE)
+    pathlib.Path(database.folder, "data/pg_hba.conf").write_text("local all all trust\nhost all all all scram-sha-256\n")
+    database.query(f"ALTER ROLE test PASSWORD '{DATABASE['PGPASSWORD']}'; SELECT pg_reload_conf();"
+                   + (servers.OPERATIONS.parent / "tenant_service/schema.sql").read_text())
+
+
+def wait_until_well(workload):
+    """Checks four times a second at most, since each check starts a process."""
+    pods = list(workload.pods.values())
+    wait_until(lambda: time.sleep(0.2) or all(pod.is_ready() for pod in pods), "all pods are ready")
+    member_count = re.compile(rf"^lifering_members_alive {len(pods)}$", re.M)
+    wait_until(lambda: time.sleep(0.2) or member_count.search(get(f"http://{pods[0].ip}:7947/metrics")), "they are one cluster")
+    wait_until(lambda: time.sleep(0.2) or pods[0].execute("lifering", "status") == 0, "lifering status is well")
+
+
+def check(workload, client, is_quiet):
+    for name in workload.names:
+        Pod(workload, name)
+    wait_until_well(workload)
+
+    first = workload.pods[workload.names[0]]
+    declared = ports_of(workload.container["ports"], "containerPort")
+    wait_until(lambda: first.open_ports() == declared, f"the open ports are the declared ones, {declared}")
+    assert ports_of(port for service in workload.services.values() for port in service["ports"]) == declared
+
+    # Each key is read at every pod, so requests pass between the pods, through the firewall.
+    keys = [f"key-{number}" for number in range(6)] if client else []
+    for key in keys:
+        wait_until(lambda: client.write(first, key) and all(client.has(pod, key) for pod in workload.pods.values()), f"all have {key}")
+
+    for name in reversed(workload.names if is_quiet else workload.names[-1:]):
+        code, seconds = workload.pods[name].stop()
+        print(f"{name} has ended with {code} after {seconds:.1f} s", flush=True)
+        assert code in (0, 1)  # On a busy machine, a hand-over may miss its deadline.
+        assert not is_quiet or code == 0 and seconds < workload.spec["terminationGracePeriodSeconds"]
+        Pod(workload, name)
+        wait_until_well(workload)
+    assert not is_quiet or all(client.has(workload.pods[workload.names[0]], key) for key in keys), "the rollout has lost data"
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("manifest", help="the name of a file in examples/operations")
+    source = parser.add_mutually_exclusive_group(required=True)
+    source.add_argument("--image", metavar="FOLDER", help="the root folder of the image")
+    source.add_argument("--programs", nargs="+", default=[], help="the programs that the image would have")
+    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
+    arguments = parser.parse_args()
+    if not arguments.isolated:
+        if os.geteuid() != 0 or not all(map(shutil.which, ["ip", "nft", "curl"])) or subprocess.call([*ISOLATED, "true"]) != 0:
+            sys.exit("SKIPPED: this test needs root, namespaces, iproute2, nftables and curl")
+        os.execvp("unshare", [*ISOLATED, sys.executable, "-B", *sys.argv, "--isolated"])
+
+    os.umask(0o022)
+    os.mkdir("/run/bin")  # The pods' user may not be allowed into the build tree.
+    for program in arguments.programs:
+        os.chmod(shutil.copy(program, "/run/bin"), 0o755)
+    with contextlib.ExitStack() as cleanup:
+        workload = Workload(cleanup, arguments.manifest, arguments.image or "/")
+        if "envFrom" in workload.container:
+            start_database(cleanup)
+        clients = {"lifering-agent": None, "lifering-cache": CacheClient(), "tenant_service": TenantClient()}
+        check(workload, clients[workload.container["command"][0]], is_quiet=bool(arguments.image))
+
+
+main()

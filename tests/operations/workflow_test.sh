@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# Checks the workflows of .github with actionlint.
+#
+#   workflow_test.sh FOLDER
+#
+# If actionlint isn't on the PATH, it is installed from conda-forge into FOLDER.
+set -euo pipefail
+
+PATH=$PATH:$1/bin
+if ! command -v actionlint >/dev/null && command -v micromamba >/dev/null; then
+  micromamba create -qy -p "$1" -c conda-forge actionlint || true
+fi
+if ! command -v actionlint >/dev/null; then
+  echo "SKIPPED: actionlint is not installed, and micromamba can't fetch it"
+  exit
+fi
+
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+actionlint .github/workflows/*.yml
+if sed 's/runs-on:/run-on:/' .github/workflows/tests.yml | actionlint - >/dev/null; then
+  echo "actionlint has missed a misspelt key"
+  exit 1
+fi

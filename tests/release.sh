@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# Makes the container images and the Debian packages from nothing, and tries them. Run it as root before a release.
+#
+#   bash tests/release.sh
+#
+# It leaves the images `lifering` and `tenant-service` in buildah's storage, and the packages in build/packages. They are built on a
+# Debian 12 that debootstrap makes, or on the image that LIFERING_BASE names.
+set -euo pipefail
+
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+cd "$root"
+if ((EUID != 0)); then
+  echo "tests/release.sh needs root, for debootstrap and for the pods' networks." >&2
+  exit 1
+fi
+
+heading() { printf '\n--- %s, after %d s ---\n' "$1" "$SECONDS"; }
+
+export BUILDAH_ISOLATION=${BUILDAH_ISOLATION:-chroot} # It needs no container runtime, and so works inside a container too.
+scratch=$(mktemp -d)
+containers=()
+finish() {
+  if ((${#containers[@]} > 0)); then buildah rm "${containers[@]}" >/dev/null; fi
+  rm -rf --one-file-system "$scratch"
+}
+trap finish EXIT
+
+# new_container IMAGE: sets `container` to its name, and `files` to its root folder.
+new_container() {
+  container=$(buildah from --pull-never "$1")
+  containers+=("$container")
+  files=$(buildah mount "$container")
+}
+
+# build_image NAME CONTAINERFILE [argument of buildah...]
+build_image() {
+  buildah build --layers --pull-never --build-arg "BASE=$base" --tag "$1" --file "$2" "${@:3}" .
+}
+
+heading "Tools"
+bash cmake/install-deps.sh release
+
+base=${LIFERING_BASE:-lifering-base}
+if [[ -z ${LIFERING_BASE:-} ]] && ! buildah inspect --type image "$base" &>/dev/null; then
+  heading "The base image"
+  debootstrap --variant=minbase bookworm "$scratch/base"
+  rm "$scratch"/base/var/cache/apt/archives/*.deb
+  new_container scratch
+  cp -a "$scratch/base/." "$files"
+  buildah commit "$container" "$base"
+fi
+
+heading "The images"
+build_image lifering examples/operations/Containerfile
+build_image tenant-service examples/tenant_service/Containerfile
+
+heading "The packages"
+build_image lifering-build examples/operations/Containerfile --target build
+new_container lifering-build
+rm -rf build/packages && mkdir -p build/packages
+cp "$files"/src/build/release/*.deb build/packages
+
+heading "The packages in a clean system"
+new_container "$base"
+mkdir "$files/lifering"
+cp -r build/packages examples tests "$files/lifering"
+buildah run --cap-add CAP_SYS_ADMIN,CAP_NET_ADMIN "$container" bash /lifering/tests/operations/packages_test.sh
+
+heading "The manifests' pods, from the images"
+new_container lifering
+python3 -B tests/operations/pods_test.py --image "$files" kubernetes.yaml
+python3 -B tests/operations/pods_test.py --image "$files" kubernetes-cache.yaml
+new_container tenant-service
+python3 -B tests/operations/pods_test.py --image "$files" kubernetes-tenant-service.yaml
+
+heading "All is well"
+ls build/packages/*
