@@ -177,6 +177,7 @@ bool run(settings given) {
   const auto db = std::make_shared<database>(given.database_address);
   given.member.phase = lifering::member_phase::joining;  // Holds no tenant before ready().
   lifering::cluster cluster(given.member);
+  stop_when_superseded(cluster);
   cluster.start();
   lifering::ownership keys(cluster, lifering::postgres_lease_store(given.database_address),
                            handlers_for(db), given.ownership);

@@ -193,6 +193,12 @@ class TenantService(unittest.TestCase):
         instance.process.terminate()
         self.assertEqual(instance.process.wait(PATIENCE), 0)
 
+    def test_instance_whose_name_is_taken_ends(self):
+        first = self.start("a")
+        first.wait_until_ready()
+        self.start("a", first.gossip).process.wait(PATIENCE)
+        self.assertIsNone(first.process.poll())
+
     def test_rolling_restart_fails_no_call_and_loses_no_update(self):
         instances = self.start_three()
         load = Load(instances)
