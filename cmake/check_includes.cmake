@@ -90,6 +90,7 @@ set(rules
   "tests/wire                    : std impure system value base swim wire local support catch protobuf sodium"
   "tests/net                     : std impure system value base swim wire net local support catch asio"
   "tests/chaos                   : std impure system public local"
+  "tests/operations              : std impure system public"
   "tests/ownership               : std impure system public base ownership local support catch asio"
   "tests/cache                   : std impure system public base shards cache local support catch asio"
   "tests/shards                  : std impure system public base shards local support catch asio"
