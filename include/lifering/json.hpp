@@ -30,6 +30,7 @@ void to_json(Json& object, const member& subject) {
   object["service"] = subject.service;
   object["phase"] = to_string(subject.phase);
   object["services"] = subject.services;
+  object["version"] = subject.version;
 }
 
 }  // namespace lifering

@@ -105,6 +105,10 @@ struct member {
   /// whether the member is `dedicated`, and that applies to all rings.
   claim_map claims{};
 
+  /// The version of lifering that the member runs, such as "0.1.0"; up to 32 bytes. It is there for
+  /// operators, and the library decides nothing by it. Your own version belongs into `metadata`.
+  std::string version{};
+
   /// The claims with which the member takes part in a named ring, or in the main ring.
   LIFERING_API ring_claims claims_on(std::string_view ring = {}) const;
 

@@ -78,6 +78,7 @@ swim::record_fields initial_record(const options& given) {
   record.service = given.service;
   record.services = given.services;
   record.metadata = given.metadata;
+  record.version = library_version();
   for (const pinned_key& pin : given.pins)
     record.claims[pin.ring].pins[pin.key] = 0;
   if (given.dedicated) record.claims[""].dedicated = true;

@@ -37,6 +37,8 @@ constexpr text_accessors accessors_of(swim::text_field field) noexcept {
       return {&pb::Record::metadata, &pb::Record::mutable_metadata};
     case swim::text_field::claims:
       return {&pb::Record::claims, &pb::Record::mutable_claims};
+    case swim::text_field::version:
+      return {&pb::Record::version, &pb::Record::mutable_version};
   }
   return {};
 }

@@ -122,6 +122,11 @@ TEST_CASE("the agent and its control address print a member in the same form") {
   const auto fields = line.value().substr(start.size(), line->rfind("}]}") - start.size());
   CHECK_THAT(fields, Contains(R"("weight":1,)") && Contains(R"("services":{"http":"h:80"})"));
   CHECK_THAT(ask_at(folder / "a.sock", {"members", "--json"}).out, Contains(fields));
+
+  const std::string said = run_to_end({LIFERING_AGENT, "--version"}).out;
+  const std::string version = said.substr(said.find(' ') + 1);  // With the end of the line.
+  CHECK_THAT(ask_at(folder / "a.sock", {"members"}).out,
+             Contains("  VERSION\n") && Contains("  " + version));
 }
 
 TEST_CASE("lifering ring diff needs no member") {

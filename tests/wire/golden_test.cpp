@@ -150,6 +150,20 @@ swim::packet flapping() {
   return made;
 }
 
+/// A record with further services, pins, claims and the library's version.
+swim::record_ptr record_e() {
+  swim::record_fields made;
+  made.name = "e";
+  made.epoch = 0x1'0003;
+  made.address = endpoint::v4({10, 0, 0, 5}, 7946);
+  made.broadcasts = 9;
+  made.services = {{"db", "e:5432"}, {"http", "e:80"}};
+  made.claims = {{"", {.pins = {{"big", 258}, {"small", 0}}, .dedicated = true}},
+                 {"db", {.segments = {7, 70000}, .claims_only = true, .segment_bits = 18}}};
+  made.version = "0.1.0";
+  return swim::make_record(made);
+}
+
 const std::vector<std::pair<std::string, swim::packet>>& packets() {
   const swim::view_rows rows{
       {{record_b(), 301, member_state::suspect}, {record_c(), 0, member_state::left}}, true};
@@ -186,6 +200,8 @@ const std::vector<std::pair<std::string, swim::packet>>& packets() {
       {"v1-inspect-reply", with_body(swim::inspect_reply{300, endpoint::v4({10, 0, 0, 2}, 7946),
                                                          true, "slots", "none"})},
       {"v1-sync-reply-without-address", with_body(swim::sync_reply{9})},
+      {"v1-pins-and-claims",
+       with_body(swim::view_delta{{{record_e(), 9, member_state::alive}}, {}})},
   };
   return all;
 }

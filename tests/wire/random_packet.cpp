@@ -117,6 +117,7 @@ class maker {
     if (random_.chance(1, 3)) made.services = {{"http", text(200)}, {"rpc" + text(40), text(200)}};
     made.metadata = text(size_ == extent::small ? 64 : swim::metadata_max);
     if (random_.chance(1, 4)) made.broadcasts = number();
+    if (random_.chance(1, 2)) made.version = text(swim::version_max);
     made.unknown_fields = unknown_fields();
     return swim::make_record(made);
   }

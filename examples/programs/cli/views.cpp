@@ -47,8 +47,8 @@ int run_members(const invocation& call) {
       call.member.get("/members", {{"all", call.switches.contains("--all") ? "1" : "0"}});
   if (call.as_json) return print(call, view, "");
   const std::map<std::string, std::vector<double>> shares = call.member.get("/ring").at("shares");
-  std::vector<std::vector<std::string>> rows{
-      {"NAME", "STATE", "PHASE", "KEYS", "ADDRESS", "ZONE", "SERVICE", "SINCE", "RTT", "RING"}};
+  std::vector<std::vector<std::string>> rows{{"NAME", "STATE", "PHASE", "KEYS", "ADDRESS", "ZONE",
+                                              "SERVICE", "SINCE", "RTT", "RING", "VERSION"}};
   for (const auto& each : view.at("members")) {
     const auto known = [&](const char* key) { return !each.at(key).is_null(); };
     const auto text = [&](const char* key) { return known(key) ? each.value(key, "") : ""; };
@@ -60,7 +60,8 @@ int run_members(const invocation& call) {
          text("zone"), text("service"),
          known("since") ? age_text(view.value("now", 0.0) - each.value("since", 0.0)) : "",
          known("rtt") ? decimal(each.value("rtt", 0.0) / 1000, 1, "ms") : "",
-         text("name") == view.value("self", "") ? "self" : text("ring")});
+         text("name") == view.value("self", "") ? "self" : text("ring"),
+         each.value("version", "")});
   }
   print_table(rows);
   return 0;

@@ -17,6 +17,7 @@ const columns = [
   { title: 'Keys', value: m => percent(m.share), style: 'number' },
   { title: 'Zone', value: m => m.zone, common: true },
   { title: 'Weight', value: m => String(m.weight), style: 'number', common: true },
+  { title: 'Version', value: m => m.version, common: true },
   { title: 'Address', value: m => m.address },
   { title: 'Service', value: m => m.service },
   { title: 'Since', value: (m, now) => m.since && duration(now - m.since), style: 'number' },

@@ -26,6 +26,7 @@ inline constexpr std::size_t services_max = 512;
 inline constexpr std::size_t metadata_max = 512;
 /// The limit for the encoded claims on all rings together; `claim_map` says how they are counted.
 inline constexpr std::size_t claims_max = 1000;
+inline constexpr std::size_t version_max = 32;
 inline constexpr std::size_t unknown_fields_max = 1024;
 static_assert(services_max < unknown_fields_max, "older members relay it as an unknown field");
 
@@ -42,7 +43,7 @@ struct record_fields : member {
 // computing sizes all loop over this description. If you add a field to `member`, for_each_text()
 // stops compiling until it lists the field, and wire/record.cpp until wire/record.proto has it.
 
-enum class text_field : std::uint8_t { name, zone, service, services, metadata, claims };
+enum class text_field : std::uint8_t { name, zone, service, services, metadata, claims, version };
 
 struct text_description {
   text_field field;
@@ -58,19 +59,20 @@ inline constexpr std::array text_descriptions{
     text_description{text_field::services, services_max, 17},
     text_description{text_field::metadata, metadata_max, 9},
     text_description{text_field::claims, claims_max, 18},
+    text_description{text_field::version, version_max, 19},
 };
 
 /// Calls `visit(description, value)` for each text field of a `member` or a `const member`.
 template <class Member, class Visit>
 void for_each_text(Member& of, Visit visit) {
   [[maybe_unused]] auto& [name, epoch, incarnation, state, phase, address, weight, service,
-                          services, zone, metadata, claims] = of;
+                          services, zone, metadata, claims, version] = of;
   const auto visit_all = [&](auto&... values) {
     static_assert(sizeof...(values) == text_descriptions.size());
     auto description = text_descriptions.begin();
     (visit(*description++, values), ...);
   };
-  visit_all(name, zone, service, services, metadata, claims);
+  visit_all(name, zone, service, services, metadata, claims, version);
 }
 
 /// Sets a field from the text in which it is stored and sent. False if the text is malformed.
@@ -88,7 +90,7 @@ bool within_limits(const service_map& services) noexcept;
 /// incarnation, so name, epoch and incarnation together identify the content.
 ///
 /// Every member holds a record of every other, so records are compact: one allocation holds the
-/// object and, directly after it, the bytes of all texts. That takes 72 bytes plus the texts, where
+/// object and, directly after it, the bytes of all texts. That takes 80 bytes plus the texts, where
 /// a shared `record_fields` would take 300.
 class record {
  public:

@@ -19,6 +19,7 @@ record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service
   if (service != 0) made.services = {{std::string(service, 'k'), made.service}};
   made.metadata.assign(metadata, 'm');
   if (metadata != 0) made.claims = {{"", {.pins = {{"key", 1}}, .segments = {7, 70000}}}};
+  if (zone != 0) made.version.assign(version_max, 'v');
   made.unknown_fields.assign(unknown, 'u');
   return made;
 }
