@@ -9,9 +9,16 @@ namespace lifering::shards::detail {
 namespace {
 
 constexpr std::size_t copies_max = 32;
-constexpr std::size_t batch_bytes = 64 << 10;
-/// Copying pauses at this backlog, so that requests on the same connection aren't held up.
-constexpr std::size_t copy_window = 1 << 20;
+constexpr std::size_t batch_bytes = 32 << 10;
+
+/// The backlog at which copying pauses. Requests, responses and assignments on the same connection
+/// wait until the receiver has stored all of it, so it is small. It grows only where a distant or
+/// busy receiver would otherwise get less than 32 MB a second.
+std::size_t copy_window(duration round_trip) {
+  constexpr std::int64_t bytes_per_microsecond = 32;
+  const std::int64_t on_the_way = round_trip.count() * bytes_per_microsecond;
+  return static_cast<std::size_t>(std::clamp<std::int64_t>(on_the_way, 128 << 10, 1 << 20));
+}
 
 bool has(const session_list& ids, session_id id) {
   return std::ranges::find(ids, id) != ids.end();
@@ -251,7 +258,8 @@ std::optional<session_list> replicator::next_holders(shard_id id) {
 // Sends as much as the limits allow. True when all of it has arrived.
 bool replicator::copy_to(shard_id id, session_id to) {
   const auto may_send = [&] {
-    return keys_.allows() && bytes_.allows() && group_.channel_to(to)->backlog() < copy_window;
+    return keys_.allows() && bytes_.allows() &&
+           group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
   };
   auto& job = shards_[id].outgoing;
   if (!job) {

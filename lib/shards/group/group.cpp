@@ -154,6 +154,7 @@ bool group::accept(session_id from, const message& incoming) {
   if (sender.route.has_answered || (sender.link.is_open() && sender.route.relay == 0))
     sender.awaited_since.reset();
   if (answer != nullptr) {
+    sender.note_round_trip(shared_.now - instant(answer->sent_at));
     lease_.on_pong(sender, *answer);
   } else if (const auto* receipt = std::get_if<ack>(&incoming.body)) {
     sender.link.on_ack(receipt->sequence);

@@ -95,6 +95,8 @@ class group {
   /// Whether waiting for that session is pointless for now.
   bool silent(session_id id) const;
   bool congested(session_id id) const;
+  /// How long a ping takes to a member other than ourselves, and back.
+  duration round_trip(session_id id) const { return peers_.at(id).round_trip; }
   bool all_acknowledged() const;
   /// The addresses to which connections are needed.
   std::set<std::string> addresses() const;

@@ -1,6 +1,7 @@
 // What a node knows about each other member of its view. Each part of the group has its own fields.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <map>
 #include <optional>
@@ -21,11 +22,17 @@ struct peer {
     return awaited_since && now >= *awaited_since + time;
   }
 
+  /// The estimate falls at once but only doubles, so that one late pong changes little.
+  void note_round_trip(duration measured) {
+    round_trip = std::clamp<duration>(measured, {}, 2 * round_trip + std::chrono::milliseconds{1});
+  }
+
   channel link;
   std::string address;
   instant added;
   instant heard;
   std::optional<instant> awaited_since{};  ///< The first ping since it was last heard.
+  duration round_trip{};  ///< Of recent pings, which don't queue behind other messages.
 
   /// For `routes`.
   struct route_state {
