@@ -308,6 +308,9 @@ namespace lifering::shards::detail {
 LIFERING_API async_detail::request<result<std::string>> read_request(
     node& through, std::string key, std::string request,
     std::optional<std::chrono::milliseconds> timeout);
+LIFERING_API async_detail::request<std::vector<result<std::string>>> read_many_request(
+    node& through, std::vector<std::pair<std::string, std::string>> reads,
+    std::optional<std::chrono::milliseconds> timeout);
 LIFERING_API async_detail::request<result<std::string>> write_request(
     node& through, std::string key, std::string request,
     std::optional<std::chrono::milliseconds> timeout);
@@ -387,6 +390,21 @@ template <class Token>
 auto async_read(node& through, std::string key, std::string request, Token&& token) {
   return shards::async_read(through, std::move(key), std::move(request), std::nullopt,
                             std::forward<Token>(token));
+}
+
+/// Asynchronous node::read_many(). Completes with `node::results`.
+template <class Token>
+auto async_read_many(node& through, std::vector<std::pair<std::string, std::string>> reads,
+                     std::optional<std::chrono::milliseconds> timeout, Token&& token) {
+  return async_detail::initiate(detail::cluster_of(through),
+                                detail::read_many_request(through, std::move(reads), timeout),
+                                std::forward<Token>(token));
+}
+template <class Token>
+auto async_read_many(node& through, std::vector<std::pair<std::string, std::string>> reads,
+                     Token&& token) {
+  return shards::async_read_many(through, std::move(reads), std::nullopt,
+                                 std::forward<Token>(token));
 }
 
 /// Asynchronous node::write(). Completes with `result<std::string>`.

@@ -72,6 +72,8 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
+#include <vector>
 
 namespace lifering::shards {
 
@@ -85,8 +87,8 @@ struct node_access;
 ///
 /// Threads. Every function may be called from any thread, except from within the store or the log
 /// sink. The node runs one thread of its own, "lifering-shards". <lifering/asio.hpp> has the
-/// asynchronous forms of read(), write() and clear(). Requests can't be canceled, and requests
-/// that overlap in time may be executed in any order.
+/// asynchronous forms of read(), read_many(), write() and clear(). Requests can't be canceled, and
+/// requests that overlap in time may be executed in any order.
 ///
 /// Errors. An empty key throws std::system_error with errc::empty_key. A key above `key_size_max`
 /// or a request above `value_size_max` throws errc::message_too_large. The `async_` functions throw
@@ -102,6 +104,8 @@ class LIFERING_API node {
  public:
   /// The unit of all timeouts.
   using milliseconds = std::chrono::milliseconds;
+  /// One result for each read of read_many(), in the same order.
+  using results = std::vector<result<std::string>>;
 
   /// Opens the node's TCP port and publishes its address in member::services. The cluster must have
   /// been started and the store must be empty. Both must outlive the node.
@@ -126,6 +130,13 @@ class LIFERING_API node {
   /// request. The timeout is at most an hour, and `options::request_timeout` if none is given.
   result<std::string> read(std::string key, std::string request,
                            std::optional<milliseconds> timeout = {});
+
+  /// Does a read() for each pair of a key and a request, and returns when all have ended. Up to 256
+  /// keys of one owner share a message, which takes much less processor time than separate reads,
+  /// and counts once towards `options::requests_max`. Each read succeeds or fails by itself, and
+  /// together they are no snapshot. The timeout is as for read(), and is for the whole call.
+  results read_many(std::vector<std::pair<std::string, std::string>> reads,
+                    std::optional<milliseconds> timeout = {});
 
   /// Calls store::write() at the key's owner, and returns its response as soon as all backups have
   /// the changed entry. If a holder or the majority doesn't answer, it waits until its timeout,

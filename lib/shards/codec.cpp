@@ -147,20 +147,33 @@ struct reader {
   static bool valid(const response& m) { return m.body.size() <= value_size_max; }
 };
 
+/// The riders of a request or a response, and null for any other message.
+auto* riders_of(auto& body) {
+  auto* asked = std::get_if<request>(&body);
+  auto* answer = std::get_if<response>(&body);
+  return asked != nullptr ? &asked->riders : answer != nullptr ? &answer->riders : nullptr;
+}
+
 }  // namespace
 
 void encode(const message& what, std::string& out) {
   writer sink{out};
   sink.put(what);
-  sink.put(std::string_view());  // The fields of later versions.
+  std::string added_fields;
+  const entry_batch* riders = riders_of(what.body);
+  if (riders != nullptr && !riders->bytes.empty()) writer{added_fields}.put(*riders);
+  sink.put(added_fields);
 }
 
 std::optional<message> decode(std::string_view& bytes, const options& settings) {
   reader source{bytes, settings.shard_bits};
   message result;
   source.get(result);
-  source.get_bytes(bytes.size());  // The fields of later versions.
-  if (!source.good) return std::nullopt;
+  std::string_view added_fields = source.get_bytes(bytes.size());
+  reader added{added_fields};
+  entry_batch* riders = riders_of(result.body);
+  if (riders != nullptr && !added_fields.empty()) added.get(*riders);
+  if (!source.good || !added.good) return std::nullopt;
   return result;
 }
 

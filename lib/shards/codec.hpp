@@ -1,6 +1,7 @@
 // Messages as bytes. Integers are LEB128; strings and lists have their length in front, optional
 // values a flag, and a payload the index of its type. Each message ends with a string that holds
-// the fields of later versions, and which this version skips.
+// the fields that have been added since version 4, of which a reader skips those that it doesn't
+// know. So far, these are the riders of a request or a response.
 #pragma once
 
 #include <optional>

@@ -36,6 +36,11 @@ void machine::submit(request asked) {
   router_.submit(std::move(asked));
 }
 
+void machine::submit_many(call_id id, read_list reads, std::uint32_t timeout_ms) {
+  note_use();
+  router_.submit_many(id, std::move(reads), timeout_ms);
+}
+
 void machine::leave() {
   if (std::exchange(leaving_, true)) return;
   note_use();

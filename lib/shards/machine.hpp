@@ -15,10 +15,6 @@
 
 namespace lifering::shards::detail {
 
-inline shard_id shard_of(std::string_view key, const options& settings) noexcept {
-  return hashed_key(key).shard(settings.shard_bits);
-}
-
 /// What a session passes on to the next one of the same node.
 struct inheritance {
   key_log erasures{};  ///< Keys that the next session has to erase in the group that it joins.
@@ -54,6 +50,8 @@ class machine {
   /// The application wants the node to serve, so it may found a group. A request says so too.
   void note_use() { group_.founder().note_use(shared_.now); }
   void submit(request asked);
+  /// At least one read. They end together, with effects::complete_many().
+  void submit_many(call_id id, read_list reads, std::uint32_t timeout_ms);
   /// Needs no advance() afterwards.
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
   /// Begins to hand all shards over.
@@ -78,7 +76,7 @@ class machine {
   /// Nothing before the node has a group or has been used. A request founds the group, and a load
   /// balancer would never send it if we reported ourselves unavailable until then.
   std::optional<condition> report_condition() const;
-  bool owns(shard_id shard) const { return table()[shard].owner() == group_.self(); }
+  bool owns(shard_id shard) const { return shards_.owners()[shard] == group_.self(); }
   /// Until then, the shards that we own may be read without asking the machine.
   instant readable_until() const {
     return closed_ || group_.must_rejoin() ? instant{} : group_.lease_until();

@@ -28,6 +28,8 @@ using session_list = std::vector<session_id>;
 using call_id = std::uint64_t;
 /// Keys with their shards. An empty key stands for all keys of the shard.
 using key_log = std::set<std::pair<shard_id, std::string>>;
+/// Keys, each with its request for store::read().
+using read_list = std::vector<std::pair<std::string, std::string>>;
 
 inline constexpr std::size_t nodes_max = 1024;
 inline constexpr std::size_t tombstones_max = 1024;
@@ -161,7 +163,7 @@ struct begin_copy {
   static auto fields(auto& m) { return std::tie(m.current); }
 };
 
-/// Saved entries in their wire format, so that a copy of a shard allocates nothing for each.
+/// Keys and values in their wire format, so that a message with many allocates nothing for each.
 struct entry_batch {
   struct entry {
     std::string_view key;
@@ -209,8 +211,13 @@ struct request {
   std::string body{};
   /// Waits until its deadline for a silent node or a lease. Otherwise it fails at `peer_timeout`.
   bool waits_for_deadline = false;
+  /// Further reads that travel with a read, as keys and requests. The receiver answers those that
+  /// it can answer at once, which may be none; see multi_reads.hpp. Since version 5.
+  entry_batch riders{};
 
-  std::size_t size() const { return key.size() + body.size(); }
+  static constexpr std::size_t riders_max = 255;
+
+  std::size_t size() const { return key.size() + body.size() + riders.bytes.size(); }
   static auto fields(auto& m) {
     return std::tie(m.id, m.kind, m.shard, m.term, m.timeout_ms, m.key, m.body,
                     m.waits_for_deadline);
@@ -232,6 +239,9 @@ struct response {
   call_id id = 0;
   outcome result = outcome::done;
   std::string body{};
+  /// The responses to the first riders, in their order and without their keys. A rider that was not
+  /// answered has no value. Since version 5.
+  entry_batch riders{};
 
   static auto fields(auto& m) { return std::tie(m.id, m.result, m.body); }
 };
@@ -269,6 +279,8 @@ class effects {
   /// Appends to our connection to that session. If that breaks, any suffix may be lost.
   virtual void send(session_id to, const message& what) = 0;
   virtual void complete(call_id id, outcome result, std::string body) = 0;
+  /// Ends a machine::submit_many(), with one response for each of its reads.
+  virtual void complete_many(call_id id, std::vector<response> responses) = 0;
   /// The shard's assignment is about to change. No other node has been told yet.
   virtual void reassigned(shard_id) {}
 

@@ -44,6 +44,7 @@ replicator::replicator(context& shared, group& members)
     : shared_(shared),
       group_(members),
       ring_(placement_options::slots(shared.settings.shard_bits)),
+      owners_(shared.shard_count()),
       shards_(shared.shard_count()) {
   for (shard_id id = 0; id < shared.shard_count(); ++id)
     table_.push_back({.shard = id});
@@ -66,6 +67,7 @@ void replicator::install(const assignment& next) {
   const bool has_entries = state.receiving || has(table_[id].holders, group_.self());
   if (has_entries && !has(next.holders, group_.self())) shared_.entries.clear(id);
   table_[id] = next;
+  owners_[id] = next.owner();
   end_copy(id);
   state.receiving = state.paused = false;
   state.announcement.clear();

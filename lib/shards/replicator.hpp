@@ -62,6 +62,9 @@ class replicator {
   progress check(const barrier& marks);
 
   const std::vector<assignment>& table() const { return table_; }
+  /// The owners in table(). Each request looks one up, and these fit into the processor's cache.
+  const session_list& owners() const { return owners_; }
+  /// If not, no shard that we own has a move or an unreplicated write.
   bool busy() const { return !active_.empty(); }
   /// Fills in the numbers of shards, and `balanced`.
   void describe(status& out) const;
@@ -110,6 +113,7 @@ class replicator {
   group& group_;
   hash_ring ring_;
   std::vector<assignment> table_;
+  session_list owners_;
   std::vector<shard> shards_;
   std::set<shard_id> active_;  ///< Owned shards with a move or a write under way.
   unsigned replicas_ = 1;      ///< The most that any member of the last settled view asks for.

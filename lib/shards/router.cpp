@@ -7,7 +7,7 @@ namespace lifering::shards::detail {
 void router::submit(request asked) {
   if (calls_.size() >= shared_.settings.requests_max ||
       bytes_ > shared_.settings.request_bytes_max) {
-    return shared_.out.complete(asked.id, outcome::busy, {});
+    return complete(asked, {.result = outcome::busy});
   }
   add(std::move(asked));
 }
@@ -25,10 +25,16 @@ void router::start_erasures() {
   }
 }
 
-void router::complete(const request& asked, outcome result, std::string body) {
-  if (asked.id < first_erasure_id) return shared_.out.complete(asked.id, result, std::move(body));
-  --erasures_under_way_;
-  if (result != outcome::done) erasures_.emplace(asked.shard, asked.key);
+void router::complete(const request& asked, response answer) {
+  if (asked.id < multi_reads::first_request_id) {
+    shared_.out.complete(asked.id, answer.result, std::move(answer.body));
+  } else if (asked.id < first_erasure_id) {
+    answer.id = asked.id;
+    multi_reads_.on_end(std::move(answer));
+  } else {
+    --erasures_under_way_;
+    if (answer.result != outcome::done) erasures_.emplace(asked.shard, asked.key);
+  }
 }
 
 void router::add(request asked) {
@@ -41,7 +47,7 @@ void router::add(request asked) {
 }
 
 void router::start(call& next) {
-  if (next.asked.kind == operation::read) {
+  if (next.asked.kind == operation::read && next.asked.riders.bytes.empty()) {
     call& leader = *leaders_.emplace(next.asked.key, &next).first->second;
     next.leads = &leader == &next;
     if (!next.leads && leader.asked.body == next.asked.body) {
@@ -67,11 +73,11 @@ void router::dispatch(call& next) {
   const assignment& current = shards_.table()[next.asked.shard];
   const session_id to = destination(next.asked);
   if (const std::string_view reason = group_.founder().incompatibility(); !reason.empty())
-    return finish(next, outcome::unavailable, std::string(reason));
+    return finish(next, {.result = outcome::unavailable, .body = std::string(reason)});
   const bool gives_up = to == 0 && !next.asked.waits_for_deadline &&
                         (group_.silent(current.owner()) || group_.lease_is_overdue());
   if (next.hops == hops_max || shared_.now >= next.deadline || gives_up) {
-    return finish(next, outcome::unavailable);
+    return finish(next, {.result = outcome::unavailable});
   }
   if (to == 0 || group_.congested(to)) {
     group_.watch(current.owner());
@@ -90,9 +96,7 @@ void router::dispatch(call& next) {
 void router::on_response(session_id from, response answer) {
   call* pending = find(answer.id);
   if (pending == nullptr || pending->sent_to != from) return;
-  if (answer.result != outcome::moved) {
-    return finish(*pending, answer.result, std::move(answer.body));
-  }
+  if (answer.result != outcome::moved) return finish(*pending, std::move(answer));
   ++shared_.counters.redirected;
   pending->sent_to = 0;
   unsent_.push_back(answer.id);
@@ -108,41 +112,46 @@ void router::advance() {
     }
   }
   start_erasures();
-  for (const call_id id : std::exchange(unsent_, {})) {
-    if (call* next = find(id)) dispatch(*next);
-  }
+  do {  // A request that fails at once leaves a request for each of its riders.
+    for (request& each : multi_reads_.take_requests())
+      submit(std::move(each));
+    for (const call_id id : std::exchange(unsent_, {})) {
+      if (call* next = find(id)) dispatch(*next);
+    }
+  } while (multi_reads_.has_requests());
 }
 
 void router::supervise(call& pending) {
   const session_id at = pending.sent_to;
-  if (shared_.now >= pending.deadline) return finish(pending, outcome_if_dropped(pending));
+  if (shared_.now >= pending.deadline)
+    return finish(pending, {.result = outcome_if_dropped(pending)});
   if (at == 0 || at == group_.self()) return;
   group_.watch(at);
   const bool given_up =
       !group_.contains(at) || (!pending.asked.waits_for_deadline && group_.silent(at));
   if (pending.asked.kind != operation::read) {
-    if (given_up) finish(pending, outcome::unknown);
+    if (given_up) finish(pending, {.result = outcome::unknown});
   } else if (given_up || (!group_.channel_to(at)->is_open() && destination(pending.asked) != 0)) {
     pending.sent_to = 0;
     unsent_.push_back(pending.asked.id);
   }
 }
 
-void router::finish(call& done, outcome result, std::string body) {
+void router::finish(call& done, response answer) {
   const call_id id = done.asked.id;
   if (done.leads) leaders_.erase(done.asked.key);
   std::vector<call_id> again = std::move(done.latecomers);
   for (const call_id sharer : done.sharers) {
-    if (result != outcome::done && shared_.now >= done.deadline) {
+    if (answer.result != outcome::done && shared_.now >= done.deadline) {
       again.push_back(sharer);  // Its own deadline may be later.
-    } else if (calls_.erase(sharer) != 0) {
+    } else if (const auto served = calls_.extract(sharer)) {
       bytes_ -= done.asked.size();
       ++shared_.counters.shared_reads;
-      shared_.out.complete(sharer, result, body);
+      complete(served.mapped().asked, answer);
     }
   }
   bytes_ -= done.asked.size();
-  complete(done.asked, result, std::move(body));
+  complete(done.asked, std::move(answer));
   calls_.erase(id);
   for (const call_id each : again) {
     if (call* next = find(each)) start(*next);
@@ -153,7 +162,11 @@ void router::abort() {
   leaders_.clear();
   unsent_.clear();
   for (const auto& [id, each] : std::exchange(calls_, {}))
-    complete(each.asked, outcome_if_dropped(each), {});
+    complete(each.asked, {.result = outcome_if_dropped(each)});
+  while (multi_reads_.has_requests()) {
+    for (const request& each : multi_reads_.take_requests())
+      complete(each, {.result = outcome::unavailable});
+  }
 }
 
 outcome router::outcome_if_dropped(const call& pending) const {

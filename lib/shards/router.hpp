@@ -8,6 +8,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "shards/multi_reads.hpp"
 #include "shards/server.hpp"
 #include "shards/store/key_hash.hpp"
 
@@ -20,13 +21,16 @@ class router {
   router(context& shared, group& members, const replicator& shards, server& local)
       : shared_(shared), group_(members), shards_(shards), local_(local) {}
 
-  /// `asked.id` must be unique and below 2^63. The outcome goes to effects::complete().
+  /// `asked.id` must be unique and below 2^62. The outcome goes to effects::complete().
   void submit(request asked);
+  void submit_many(call_id id, read_list reads, std::uint32_t timeout_ms) {
+    multi_reads_.add(id, std::move(reads), timeout_ms, shards_.owners());
+  }
   void on_response(session_id from, response answer);
   void advance();
   /// Fails every request.
   void abort();
-  bool busy() const { return !calls_.empty(); }
+  bool busy() const { return !calls_.empty() || multi_reads_.has_requests(); }
 
   /// Keys that the router erases by requests of its own, which it repeats until they succeed.
   key_log& erasures() { return erasures_; }
@@ -52,12 +56,12 @@ class router {
 
   void add(request asked);
   void start_erasures();
-  void complete(const request& asked, outcome result, std::string body);
+  void complete(const request& asked, response answer);
   void start(call& next);
   session_id destination(const request& asked) const;
   void dispatch(call& next);
   void supervise(call& pending);
-  void finish(call& done, outcome result, std::string body = {});
+  void finish(call& done, response answer);
   outcome outcome_if_dropped(const call& pending) const;
   call* find(call_id id);
 
@@ -70,6 +74,7 @@ class router {
   std::unordered_map<std::string_view, call*, key_hash> leaders_;  ///< Reads under way, by key.
   std::vector<call_id> unsent_;
   instant supervised_{};
+  multi_reads multi_reads_{shared_};
   key_log erasures_;
   std::size_t erasures_under_way_ = 0;
   call_id next_erasure_id_ = first_erasure_id;

@@ -2,12 +2,16 @@
 
 #include <algorithm>
 
+#include "shards/store/key_hash.hpp"
+
 namespace lifering::shards::detail {
 namespace {
 
 /// The writes of one node wait while this much of them is on its way to the backups. That leaves
 /// room in the channels for the writes of other nodes.
 constexpr std::size_t replication_window = channel::backlog_max / 4;
+/// A frame has room for this beside the largest response.
+constexpr std::size_t rider_responses_max = 512 << 10;
 
 }  // namespace
 
@@ -88,9 +92,28 @@ bool server::serve(const queued_request& next) {
   } else if (const barrier* marks = shards_.unreplicated(asked.shard, asked.key)) {
     held.marks = *marks;
   }
+  if (reads) held.answer.riders = answer_riders(asked.riders);
   if (!owns) ++shared_.counters.backup_reads;
   release_or_hold(std::move(held));
   return true;
+}
+
+entry_batch server::answer_riders(const entry_batch& riders) {
+  entry_batch answers;
+  std::size_t count = 0;
+  for (const auto& [key, body] : riders.unpack()) {
+    if (key.empty() || !body || ++count > request::riders_max) break;
+    ++executed_;
+    const auto answer = try_read(shard_of(key, shared_.settings), key, *body);
+    if (!answer || answer->result != outcome::done) {
+      answers.add({});
+    } else if (answers.bytes.size() + answer->body.size() <= rider_responses_max) {
+      answers.add({.key = {}, .value = answer->body});
+    } else {
+      break;
+    }
+  }
+  return answers;
 }
 
 void server::release_or_hold(held_response held) {
@@ -109,9 +132,9 @@ void server::release_or_hold(held_response held) {
 
 std::optional<response> server::try_read(shard_id shard, std::string_view key,
                                          std::string_view body) {
-  if (shards_.table()[shard].owner() != group_.self()) return std::nullopt;
+  if (shards_.owners()[shard] != group_.self()) return std::nullopt;
   group_.need_lease();
-  if (!group_.has_lease() || shards_.unreplicated(shard, key) != nullptr) {
+  if (!group_.has_lease() || (shards_.busy() && shards_.unreplicated(shard, key) != nullptr)) {
     return std::nullopt;
   }
   return execute(operation::read, shard, key, body);

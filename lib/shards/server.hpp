@@ -27,7 +27,7 @@ class server {
   void begin_turn() { executed_ = 0; }
   void advance();
   /// Whether requests may be waiting only for the next turn.
-  bool turn_is_full() const { return executed_ == executions_per_turn; }
+  bool turn_is_full() const { return executed_ >= executions_per_turn; }
 
   /// Executes a read if we own the shard and nothing has to be waited for.
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
@@ -57,6 +57,7 @@ class server {
   };
 
   bool serve(const queued_request& next);
+  entry_batch answer_riders(const entry_batch& riders);
   void release_or_hold(held_response held);
   response execute(operation kind, shard_id shard, std::string_view key, std::string_view body);
   void respond(session_id to, response answer);

@@ -92,6 +92,8 @@ class Instances(dict):
 
 def protocol():
     big = "x" * (1 << 20)
+    many = {f"m{n}": str(n) * (3000 if n % 70 == 9 else 1) for n in range(300) if n % 10}
+    wanted = [f"m{n % 290}" for n in (1, *range(300))]
     dialogues = [
         ("set a 7 0 1|1|incr a 9|gat 100 a b|touch a -1|get a|", "STORED|10|VALUE a 7 2|10|END|TOUCHED|END|"),
         (f"set a 0 0 20|{2**64 - 1}|incr a 2|decr a 5|", "STORED|1|0|"),
@@ -102,6 +104,9 @@ def protocol():
         ("set a 0 0 1|xyz", "CLIENT_ERROR bad data chunk|"),
         (f"set a 0 0 {len(big)}|{big}|" + "get a|" * 8, "STORED|" + f"VALUE a 0 {len(big)}|{big}|END|" * 8),
         (f"set a 0 0 {len(big) + 1}|{big}x|get a|", "SERVER_ERROR object too large for cache|END|"),
+        # A multi-get of more keys than run at once: with misses, a repeated key, and values that need more room.
+        ("".join(f"set {key} 0 0 {len(value)} noreply|{value}|" for key, value in many.items()) + f"get {' '.join(wanted)}|",
+         "".join(f"VALUE {key} 0 {len(many[key])}|{many[key]}|" for key in wanted if key in many) + "END|"),
         ("set a 0 0 1 noreply|x|flush_all noreply|get a|", "END|"),
     ]
     with Instances() as instances:

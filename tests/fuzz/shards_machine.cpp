@@ -19,6 +19,9 @@ struct checked_effects final : effects {
   void complete(call_id id, outcome, std::string) override {
     LIFERING_CHECK(pending.erase(id) == 1);
   }
+  void complete_many(call_id id, std::vector<response>) override {
+    LIFERING_CHECK(pending.erase(id) == 1);
+  }
 
   std::set<session_id> connections;
   std::set<call_id> pending;
@@ -78,6 +81,10 @@ void run(bytes_view input) {
         break;
       case 4:
         out.pending.insert(rest.size());
+        if (step >> 6 == 1) {
+          node.submit_many(rest.size(), {{"0", ""}, {"1", ""}, {"2", ""}, {"3", "throw"}}, 500);
+          break;
+        }
         node.submit({rest.size(), step < 128 ? operation::read : operation::write, number, 0, 500,
                      std::to_string(number), "value", step >= 128});
         break;

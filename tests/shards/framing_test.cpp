@@ -141,7 +141,12 @@ std::vector<message> every_message() {
   return {{0, report{{7, 1, 4, {member}},
                      {{9, 3, removal_state::ended, 1000}},
                      {held},
-                     true, true, true, true, true, true}},
+                     true,
+                     true,
+                     true,
+                     true,
+                     true,
+                     true}},
           {0, ping{1, true}},
           {0, pong{1, 2}},
           {0, ack{300}},
@@ -166,10 +171,10 @@ constexpr std::string_view recorded_hello =
     "0b00000000000000"
     "73686f702f736861726473";
 constexpr std::string_view recorded_messages =
-"000007010401070161047a6f6e650d31302e302e302e313a38393436e8070201010674656e616e740300000001"
-"02dc0b63056c6174657201090301e80701050602070801010101010100000101010000020102000003ac020001"
-"040506020708000205050602070800030605060105016b01017601010004070103020304016b02767601000508"
-"010104626f6479000009070805627974657300";
+    "000007010401070161047a6f6e650d31302e302e302e313a38393436e8070201010674656e616e740300000001"
+    "02dc0b63056c6174657201090301e80701050602070801010101010100000101010000020102000003ac020001"
+    "040506020708000205050602070800030605060105016b01017601010004070103020304016b02767601000508"
+    "010104626f6479000009070805627974657300";
 
 TEST_CASE("recorded frames keep their meaning, also with the fields of a later version") {
   std::string greeting = from_hex(recorded_greeting);
@@ -184,7 +189,7 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
 
   SECTION("as they were sent") {}
   SECTION("from a later version that we can read") {
-    greeting[15] = 5;
+    greeting[15] = 6;
     hello += "more";
     messages.replace(messages.size() - 1, 1, "\4more");
   }
@@ -203,6 +208,32 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
   for (const message& each : two_ends::deliver(framed(messages), acceptor))
     encode(each, again);
   CHECK(again == ours);
+}
+
+// Version 5 has added riders. They are in the string that ends a message, which version 4 skips.
+TEST_CASE("recorded riders keep their meaning, also with the fields of a later version") {
+  request asked{1, operation::read, 2, 3, 4, "k", "r"};
+  asked.riders.add({"l", "s"});
+  response answer{1, outcome::done, "v"};
+  answer.riders.add({});
+  answer.riders.add({"", "w"});
+  const std::string recorded = from_hex(
+      "01070100020304016b017200"
+      "0605016c010173"
+      "020801000176"
+      "070600000001"
+      "0177");
+  std::string ours;
+  encode({1, asked}, ours);
+  encode({2, answer}, ours);
+  CHECK(ours == recorded);
+
+  std::string received = recorded + "more";
+  received[recorded.size() - 8] = 7 + 4;  // The size of that string.
+  std::string_view rest = received;
+  CHECK(std::get<request>(decode(rest, {}).value().body).riders.bytes == asked.riders.bytes);
+  CHECK(std::get<response>(decode(rest, {}).value().body).riders.bytes == answer.riders.bytes);
+  CHECK(rest.empty());
 }
 
 TEST_CASE("a batch tells erased entries from empty ones, and yields no entry that is cut short") {
@@ -230,6 +261,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
   struct counting final : effects {
     void send(session_id, const message&) override {}
     void complete(call_id, outcome, std::string) override { ++completed; }
+    void complete_many(call_id, std::vector<response>) override { ++completed; }
     int completed = 0;
   } out;
   const options settings{.replicas = 2, .shard_bits = 2};
@@ -244,6 +276,8 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
       {3, begin_copy{{2, 1, {2}}}},
       {4, assignment{1, 2, {1, 2}}},
       {5, response{1, outcome::moved}},
+      {6, request{2, operation::read, 0, 1, 100, "k", "", false, {"\1l\1\1v"}}},
+      {7, response{multi_reads::first_request_id, outcome::done, "v", {"\1k\1\1v"}}},
       {0, ack{99}}};
   base::rng random(1);
   constexpr int runs = 1000;
@@ -253,6 +287,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
     machine node({settings, entries, out, counters}, self);
     node.members().connected(2);
     node.submit({1, operation::read, 1, 0, 100, "k"});
+    node.submit_many(2, {{"k", ""}, {"l", ""}, {"m", ""}, {"n", ""}, {"o", ""}}, 100);
     for (const message& each : dialogue) {
       std::string bytes;
       encode(each, bytes);
@@ -264,7 +299,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
     }
     node.end();
   }
-  CHECK(out.completed == runs);
+  CHECK(out.completed == 2 * runs);
 }
 
 }  // namespace

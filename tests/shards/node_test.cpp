@@ -94,6 +94,31 @@ TEST_CASE("requests are linearizable while members join, drain, leave and rotate
     CHECK(history_checker(history, loss::forbidden).linearizable());
 }
 
+TEST_CASE("read_many() gives each key its own result, in the order of the keys") {
+  service a("a", nullptr);
+  service b("b", &a);
+  REQUIRE(a.node.wait_balanced(patience));
+  std::vector<std::pair<std::string, std::string>> reads;
+  for (int i = 0; i < 60; ++i) {
+    reads.emplace_back(std::to_string(i % 50), i % 7 == 0 ? "throw" : "");
+    a.node.write(reads.back().first, "of " + reads.back().first).or_throw();
+  }
+  const auto results = shards::async_read_many(a.node, reads, asio::use_future).get();
+  const auto at_once = a.node.read_many(reads, std::chrono::milliseconds{0});
+  REQUIRE(results.size() == reads.size());
+  REQUIRE(at_once.size() == reads.size());
+  for (std::size_t i = 0; i < reads.size(); ++i) {
+    const auto& [key, request] = reads[i];
+    CHECK(results[i].value == (request.empty() ? "of " + key : ""));
+    CHECK((results[i].error == std::errc::io_error) == !request.empty());
+    if (a.node.owner(key) == "b") CHECK(at_once[i].error == errc::timed_out);
+  }
+  CHECK(a.node.read_many({}).empty());
+  CHECK_THROWS_AS(a.node.read_many({{"key", ""}, {"", ""}}), std::system_error);
+  REQUIRE(b.node.leave(patience));
+  CHECK(b.node.read_many(reads).back().error == errc::stopped);
+}
+
 TEST_CASE("a backup takes over from a member that stops, even the largest entry") {
   service a("a", nullptr, generous(2));
   service b("b", &a, generous(2));

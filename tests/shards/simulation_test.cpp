@@ -432,8 +432,9 @@ void rolling_options(std::uint64_t seed) {
     world.heal();
     world.run_until_balanced();
   }
-  require(world.hosts[0].node->table()[0].holders.size() == replicas, "replicas has not changed");
   world.verify(loss::allowed);
+  // Only now has every node heard of the last assignment of a shard that it doesn't hold.
+  require(world.hosts[0].node->table()[0].holders.size() == replicas, "replicas has not changed");
 }
 
 /// A separately founded group changes ten keys and fills ten others, and then loses.
@@ -899,6 +900,113 @@ TEST_CASE("concurrent reads of a key share requests") {
   world.run_for(200ms);
   CHECK(asker.counters.forwarded == 2);
   CHECK(asker.counters.shared_reads == 98);
+}
+
+TEST_CASE("a read of many keys takes one request for each owner, and more only if it has to") {
+  shard_simulator world(1, simulated(2), 3);
+  std::size_t count = 100;
+  std::size_t value_size = 10;
+  std::uint64_t requests_min = 3;
+  std::uint64_t requests_max = 100;
+  std::function<void()> fault = [] {};
+  SECTION("as a rule") {
+    requests_min = requests_max = 2;
+  }
+  SECTION("more keys than a request takes") {
+    count = 2000;
+    requests_max = 8;
+  }
+  SECTION("more bytes than a response takes") {
+    count = 16;
+    value_size = 100'000;
+    world.hosts[0].weight = world.hosts[2].weight = 0;
+    world.run_for(500ms);
+  }
+  SECTION("an owner of the version before") {
+    world.hosts[1].ignores_riders = true;
+  }
+  SECTION("a frozen owner, for which several backups answer") {
+    fault = [&] {
+      world.gossip_works = false;
+      world.hosts[1].frozen = true;
+    };
+  }
+  std::vector<std::string> keys;
+  const auto value_of = [&](const std::string& key) { return key + std::string(value_size, 'v'); };
+  for (std::size_t i = 0; i < count; ++i) {
+    keys.push_back(std::to_string(i));
+    world.submit(0, keys.back(), value_of(keys.back()));
+  }
+  world.run_for(500ms);
+  REQUIRE(all_succeeded(world));
+
+  fault();
+  const std::uint64_t before = world.hosts[0].counters.forwarded;
+  world.submit_many(0, keys);
+  world.run_for(400ms);
+  CHECK(std::ranges::count_if(world.calls, [&](const auto& call) {
+          return !call.writes && call.seen.saw == value_of(call.key);
+        }) == std::ssize(keys));
+  CHECK(world.hosts[0].counters.forwarded - before >= requests_min);
+  CHECK(world.hosts[0].counters.forwarded - before <= requests_max);
+}
+
+TEST_CASE("a read of many keys ends at its deadline or with its node, and keeps what it has got") {
+  auto settings = simulated(1);
+  settings.peer_timeout = 1h;
+  shard_simulator world(1, settings, 2);
+  const std::vector<std::string> keys{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"};
+  const auto own = std::ranges::count(keys, 0U, [&](auto& key) { return world.owner_of(key); });
+  REQUIRE((own >= 2 && own + 2 <= std::ssize(keys)));
+  world.hosts[1].frozen = true;
+  world.gossip_works = false;
+  world.submit_many(0, keys);
+  world.run_for(1990ms);
+  CHECK(!world.calls.front().result);
+  if (GENERATE(false, true)) {
+    world.hosts[0].node->end();
+  } else {
+    world.run_for(20ms);
+  }
+  CHECK(std::ranges::all_of(world.calls, [](auto& call) { return call.result.has_value(); }));
+  CHECK(std::ranges::count(world.calls, outcome::done, &shard_simulator::call::result) == own);
+}
+
+/// Host 0 has 1.5 MB, and is about to give all of it to host 1.
+void begin_a_large_move(shard_simulator& world) {
+  world.hosts[1].weight = 0;
+  world.run_for(500ms);
+  for (int i = 0; i < 1500; ++i)
+    world.submit(0, std::to_string(i), std::string(1000, 'v'));
+  world.run_for(500ms);
+  std::swap(world.hosts[0].weight, world.hosts[1].weight);
+}
+
+TEST_CASE("a read doesn't wait long behind the entries of a move") {
+  shard_simulator world(1, simulated(1), 2);
+  world.step_time = 200us;
+  begin_a_large_move(world);
+  world.bytes_per_second = 20 << 20;  // The move takes 75 ms.
+  detail::duration slowest{};
+  for (int i = 0; world.hosts[0].entries.used().entries != 0; ++i) {
+    const detail::instant began = world.now;
+    const auto& read = world.submit(1, std::to_string(i));
+    do {
+      world.run_for(world.step_time);
+    } while (!read.result);
+    slowest = std::max(slowest, world.now - began);
+  }
+  CHECK(all_succeeded(world));
+  CHECK(slowest / 1ms < 15);
+}
+
+TEST_CASE("a move to a distant node has more entries on their way") {
+  shard_simulator world(1, simulated(1), 2);
+  world.step_time = 20ms;
+  begin_a_large_move(world);
+  while (world.hosts[0].counters.entries_sent == 0)
+    world.run_for(world.step_time);
+  CHECK(world.hosts[0].counters.entries_sent > 500);
 }
 
 TEST_CASE("a request ends at its deadline, and those over the limit at once") {

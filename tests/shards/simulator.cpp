@@ -10,7 +10,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr detail::duration step_time = 5ms;
 /// A connection that is cut ends after this many leases, as by TCP_USER_TIMEOUT.
 constexpr int connection_timeout_leases = 3;
 constexpr std::uint64_t workload_keys = 12;
@@ -49,6 +48,12 @@ void shard_simulator::host::complete(detail::call_id id, detail::outcome result,
   } else if (result != detail::outcome::unknown) {
     done.seen.wrote.reset();  // So the checker objects if its value is ever read.
   }
+}
+
+void shard_simulator::host::complete_many(detail::call_id id,
+                                          std::vector<detail::response> responses) {
+  for (detail::response& each : responses)
+    complete(id++, each.result, std::move(each.body));
 }
 
 shard_simulator::shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
@@ -132,6 +137,20 @@ const shard_simulator::call& shard_simulator::submit(std::size_t index, std::str
   return calls.back();
 }
 
+void shard_simulator::submit_many(std::size_t index, const std::vector<std::string>& keys) {
+  host& at = hosts[index];
+  const detail::call_id id = calls.size();
+  detail::read_list reads;
+  for (const std::string& key : keys) {
+    calls.push_back({key, false, at.has_joined, {.began = ++events_}});
+    reads.emplace_back(key, "");
+  }
+  at.node->set_time(now);
+  at.node->submit_many(id, std::move(reads),
+                       static_cast<std::uint32_t>(settings.request_timeout.count()));
+  at.has_input = true;
+}
+
 void shard_simulator::submit_with(std::size_t index, detail::request asked, response_handler done) {
   host& at = hosts[index];
   asked.id = next_unrecorded_id_++;
@@ -145,9 +164,14 @@ void shard_simulator::submit_with(std::size_t index, detail::request asked, resp
 void shard_simulator::submit_random() {
   host& at = hosts[random.below(host_count)];
   if (!runs(at) || at.leaving) return;
+  const auto any_key = [&] {
+    return std::to_string(random.below(1 + random.below(workload_keys)));
+  };
+  if (random.chance(1, 16))
+    return submit_many(at.index, {any_key(), any_key(), any_key(), any_key()});
   std::optional<std::string> value;
   if (random.chance(1, 3)) value = random.chance(1, 8) ? "" : std::to_string(calls.size());
-  const std::string key = std::to_string(random.below(1 + random.below(workload_keys)));
+  const std::string key = any_key();
   int pending = 0;
   for (host& each : hosts)
     pending += each.pending_writes[key];
@@ -181,7 +205,7 @@ void shard_simulator::carry(connection& link) {
   if (receiver_gone) link.in_flight = link.pings = {};
   if (!passes || to.frozen) return;
   if (link.in_flight.empty()) link.bytes_sent = 0;
-  link.bytes_sent += bytes_per_second / (1s / step_time);
+  link.bytes_sent += bytes_per_second / static_cast<std::size_t>(1s / step_time);
   // What is left of a broken connection may arrive after its successor's messages.
   if (!random.chance(link.open ? 7 : 2, 10)) return;
   while (!link.pings.empty())
@@ -198,7 +222,10 @@ void shard_simulator::carry(connection& link) {
 void shard_simulator::deliver(connection& link, std::deque<std::string>& messages) {
   host& to = hosts[link.to];
   std::string_view bytes = messages.front();
-  to.node->receive(link.sender, detail::decode(bytes, settings).value());
+  detail::message incoming = detail::decode(bytes, settings).value();
+  if (auto* asked = std::get_if<detail::request>(&incoming.body); asked && to.ignores_riders)
+    asked->riders = {};
+  to.node->receive(link.sender, std::move(incoming));
   to.has_input = true;
   messages.pop_front();
 }

@@ -37,6 +37,7 @@ class shard_simulator {
   struct host final : detail::effects {
     void send(detail::session_id to, const detail::message& what) override;
     void complete(detail::call_id id, detail::outcome result, std::string body) override;
+    void complete_many(detail::call_id id, std::vector<detail::response> responses) override;
 
     shard_simulator* world = nullptr;
     std::size_t index = 0;
@@ -50,8 +51,9 @@ class shard_simulator {
     bool leaving = false;
     bool frozen = false;
     bool has_input = false;
-    bool has_joined = false;  ///< Its session has had a lease.
-    bool firewalled = false;  ///< No connection to it works, but it connects and gossips.
+    bool has_joined = false;      ///< Its session has had a lease.
+    bool firewalled = false;      ///< No connection to it works, but it connects and gossips.
+    bool ignores_riders = false;  ///< As version 4 of the protocol does.
     std::array<bool, host_count> cut_towards{};
     detail::gossip_view gossip;
     bool has_seeds = true;  ///< All other hosts.
@@ -88,6 +90,8 @@ class shard_simulator {
   void heal();
   /// A read, or with a value an exchange.
   const call& submit(std::size_t index, std::string key, std::optional<std::string> value = {});
+  /// Reads the keys by one call of the machine. Each gets its own element at the end of `calls`.
+  void submit_many(std::size_t index, const std::vector<std::string>& keys);
   /// Any request, which is not recorded. The handler must not call the machine.
   void submit_with(std::size_t index, detail::request asked, response_handler done);
   std::size_t owner_of(std::string_view key);
@@ -106,6 +110,7 @@ class shard_simulator {
   std::array<host, host_count> hosts;
   std::deque<call> calls;
   detail::instant now = std::chrono::seconds{1};
+  detail::duration step_time = std::chrono::milliseconds{5};  ///< A message takes a step or a few.
   bool workload = false;         ///< Random requests through random hosts.
   detail::instant idle_until{};  ///< The workload pauses until then.
   bool needs_leases = false;     ///< Every node acts as if requests needed its lease all the time.

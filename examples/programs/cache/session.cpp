@@ -5,12 +5,13 @@
 #include <asio/defer.hpp>
 #include <bit>
 #include <cstring>
+#include <functional>
 #include <utility>
 
 namespace memcache {
 namespace {
 
-constexpr std::size_t operations_max = 64;
+constexpr std::size_t operations_max = 128;
 constexpr std::size_t work_ahead_max = 512 << 10;  ///< A session that holds this much waits.
 /// Any number of slow clients may be ahead of a command that waits for memory.
 constexpr std::chrono::seconds borrowing_time_max{10};
@@ -32,6 +33,10 @@ void count_progress(session::time_point& since, std::size_t bytes) {
   if (since == session::time_point::max()) return;
   const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / transfer_rate_min);
   since = std::min(since + earned, std::chrono::steady_clock::now());
+}
+
+bool concerns_all_keys(verb name) {
+  return name == verb::flush || name == verb::stats;
 }
 
 /// The answer to a command that the cluster couldn't execute.
@@ -88,6 +93,7 @@ void session::proceed() {
     for (last = reading_ ? step::blocked : step::taken; last == step::taken;)
       last = next_command();
   } while (write() && last == step::blocked);
+  send_reads();
   wait_for_room();
   if (operations_.empty() && (reading_ || last == step::needs_input))
     borrowing_deadline_ = time_point::max();
@@ -123,19 +129,28 @@ session::step session::next_command() {
   }
   if (work_done_ >= work_per_turn) return step::has_had_its_turn;
   if (!may_start(*parsed_) || !try_reserve(small_operation)) return step::blocked;
+  if (operations_.empty()) keys_in_use_.reset();
+  if (concerns_all_keys(parsed_->name)) keys_in_use_.set();
+  keys_in_use_.set(bit_of(parsed_->key));
   operations_.push_back({.asked = *std::exchange(parsed_, {}), .reserved = small_operation});
   start(operations_.back());
   return step::taken;
 }
 
 bool session::may_start(const command& asked) const {
-  const auto concerns_all = [](verb name) { return name == verb::flush || name == verb::stats; };
+  if (operations_.empty()) return true;
+  if (operations_.size() >= operations_max) return false;
+  if (asked.has_key() && !keys_in_use_[bit_of(asked.key)]) return true;
   const auto conflicts = [&](const operation& earlier) {
     return earlier.at != stage::done &&
-           (concerns_all(asked.name) || concerns_all(earlier.asked.name) ||
+           (concerns_all_keys(asked.name) || concerns_all_keys(earlier.asked.name) ||
             earlier.asked.key == asked.key);
   };
-  return operations_.size() < operations_max && std::ranges::none_of(operations_, conflicts);
+  return std::ranges::none_of(operations_, conflicts);
+}
+
+std::size_t session::bit_of(const std::string& key) const {
+  return std::hash<std::string>()(key) % keys_in_use_.size();
 }
 
 void session::start(operation& next) {
@@ -173,8 +188,9 @@ void session::administer(operation& next) {
     server_.schedule_flush(std::chrono::seconds{delay});
     if (delay == 0) {
       auto done = [self = shared_from_this(), &next](const lifering::result<>& cleared) {
-        self->complete_and_proceed(
-            next, cleared ? encode(answer{}) : cluster_failure(next.asked, cleared.error));
+        self->complete(next,
+                       cleared ? encode(answer{}) : cluster_failure(next.asked, cleared.error));
+        self->resume();
       };
       return lifering::shards::async_clear(
           server_.node(), asio::bind_executor(socket_.get_executor(), std::move(done)));
@@ -213,24 +229,30 @@ session::step session::receive_data() {
 
 void session::submit(operation& next, std::string request) {
   next.at = stage::running;
-  const bool only_reads = next.asked.name == verb::get;
-  if (only_reads) {
+  if (next.asked.name == verb::get) {
     auto bytes = server_.node().try_read(next.asked.key, request);
     if (bytes) return complete(next, *std::move(bytes));
+    unsent_reads_.emplace_back(next.asked.key, std::move(request));
+    return unsent_readers_.push_back(&next);
   }
-  auto done = asio::bind_executor(
-      socket_.get_executor(),
-      [self = shared_from_this(), &next](lifering::result<std::string> response) {
-        self->complete_and_proceed(next, response ? std::move(response.value)
-                                                  : cluster_failure(next.asked, response.error));
-      });
-  if (only_reads) {
-    lifering::shards::async_read(server_.node(), next.asked.key, std::move(request),
-                                 std::move(done));
-  } else {
-    lifering::shards::async_write(server_.node(), next.asked.key, std::move(request),
-                                  std::move(done));
-  }
+  auto done = [self = shared_from_this(), &next](lifering::result<std::string> response) {
+    self->take_response(next, std::move(response));
+    self->resume();
+  };
+  lifering::shards::async_write(server_.node(), next.asked.key, std::move(request),
+                                asio::bind_executor(socket_.get_executor(), std::move(done)));
+}
+
+void session::send_reads() {
+  if (unsent_reads_.empty()) return;
+  auto done = [self = shared_from_this(), readers = std::exchange(unsent_readers_, {})](
+                  lifering::shards::node::results responses) {
+    for (std::size_t i = 0; i < readers.size(); ++i)
+      self->take_response(*readers[i], std::move(responses[i]));
+    self->resume();
+  };
+  lifering::shards::async_read_many(server_.node(), std::exchange(unsent_reads_, {}),
+                                    asio::bind_executor(socket_.get_executor(), std::move(done)));
 }
 
 // May destroy `finished`.
@@ -264,10 +286,15 @@ void session::complete(operation& finished, std::string bytes) {
   }
 }
 
-void session::complete_and_proceed(operation& finished, std::string bytes) {
-  complete(finished, std::move(bytes));
+void session::take_response(operation& finished, lifering::result<std::string>&& response) {
+  complete(finished,
+           response ? std::move(response.value) : cluster_failure(finished.asked, response.error));
+}
+
+void session::resume() {
   // Waiting for the whole window makes one packet of its replies, and of the next requests.
-  if (operations_.empty() || operations_.front().at != stage::running) proceed();
+  if (operations_.empty() || operations_.front().at != stage::running) return proceed();
+  send_reads();  // Those that are repeated with more room.
 }
 
 bool session::try_reserve(std::size_t bytes) {

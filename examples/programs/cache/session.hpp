@@ -9,11 +9,14 @@
 
 #include <array>
 #include <asio/ip/tcp.hpp>
+#include <bitset>
 #include <chrono>
 #include <deque>
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "protocol.hpp"
 #include "server.hpp"
@@ -55,15 +58,18 @@ class session : public std::enable_shared_from_this<session> {
   step next_command();
   step receive_data();
   bool may_start(const command& asked) const;
+  std::size_t bit_of(const std::string& key) const;
   void start(operation& next);
   void refuse(operation& next);
   void administer(operation& next);
   void execute(operation& next);
   void submit(operation& next, std::string request);
+  void send_reads();
 
   // From an answer to the output.
   void complete(operation& finished, std::string bytes);
-  void complete_and_proceed(operation& finished, std::string bytes);
+  void take_response(operation& finished, lifering::result<std::string>&& response);
+  void resume();
 
   // Memory.
   bool try_reserve(std::size_t bytes);
@@ -86,6 +92,11 @@ class session : public std::enable_shared_from_this<session> {
   std::size_t to_receive_ = 0;        ///< The rest of the data of the last operation.
   std::optional<command> parsed_;     ///< A command that can't start yet.
   std::deque<operation> operations_;  ///< In the order of replies. The first isn't done.
+  /// Has the bit of each operation's key, and maybe others. Few commands then need a search.
+  std::bitset<2048> keys_in_use_;
+  /// Gets for other instances, and their operations. They are sent together, in the same turn.
+  std::vector<std::pair<std::string, std::string>> unsent_reads_;
+  std::vector<operation*> unsent_readers_;
   std::string output_;
 
   std::size_t held_ = 0;         ///< Bytes for the operations and the output.

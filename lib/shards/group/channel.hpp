@@ -74,7 +74,7 @@ class channel {
     if (const auto* asked = std::get_if<request>(&body)) {
       bytes += asked->size();
     } else if (const auto* answer = std::get_if<response>(&body)) {
-      bytes += answer->body.size();
+      bytes += answer->body.size() + answer->riders.bytes.size();
     } else if (const auto* change = std::get_if<update>(&body)) {
       bytes += change->entries.bytes.size();
     }

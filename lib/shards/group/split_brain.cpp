@@ -41,7 +41,8 @@ bool split_brain::yields_to(session_id from, const report& theirs, bool written)
 }
 
 // Of two groups that were founded separately, one that has entries wins against an empty one. Next,
-// several nodes win against a single one, and then the older group wins.
+// several nodes win against a single one, and then the older group wins. Loaded entries count too:
+// otherwise one newcomer that has removed a key would empty a cache that has only been read.
 //
 // Nobody yields to a group without a lease, for that may be the remains of a cluster that has been
 // restarted, with old values. Such a group gets some time to regain its lease, and then it yields.

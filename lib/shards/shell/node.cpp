@@ -51,6 +51,16 @@ async_detail::request<result<std::string>> read_request(
   };
 }
 
+async_detail::request<node::results> read_many_request(
+    node& through, read_list reads, std::optional<std::chrono::milliseconds> timeout) {
+  for (const auto& [key, request] : reads)
+    check_request(key, request);
+  return [&shell = node_access::shell_of(through), reads = std::move(reads),
+          timeout](multi_reply done) mutable {
+    shell.submit_many(std::move(reads), timeout, std::move(done));
+  };
+}
+
 async_detail::request<result<std::string>> write_request(
     node& through, std::string key, std::string request,
     std::optional<std::chrono::milliseconds> timeout) {
@@ -94,6 +104,11 @@ result<std::string> node::read(std::string key, std::string request,
   return base::wait_for_result(
              detail::read_request(*this, std::move(key), std::move(request), timeout))
       .value();
+}
+
+node::results node::read_many(std::vector<std::pair<std::string, std::string>> reads,
+                              std::optional<milliseconds> timeout) {
+  return base::wait_for_result(detail::read_many_request(*this, std::move(reads), timeout)).value();
 }
 
 result<std::string> node::write(std::string key, std::string request,

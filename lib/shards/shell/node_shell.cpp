@@ -67,6 +67,12 @@ result<std::string> has_stopped() {
   return {{errc::stopped, "the node has stopped"}, {}};
 }
 
+void deliver(auto& completions) {
+  for (auto& [done, ended] : completions)
+    done->complete(std::move(ended));
+  completions.clear();
+}
+
 session_id new_session_id() {
   const auto seconds = std::chrono::system_clock::now().time_since_epoch() / 1s;
   return static_cast<session_id>(seconds) << 32 | random_number() >> 32 | 1;
@@ -200,19 +206,50 @@ void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> 
     std::exchange(done, reply_to([](const auto&) {}))->complete(result_of(outcome::unknown, {}));
     timeout.reset();
   }
-  asked.timeout_ms = static_cast<std::uint32_t>(
-      std::clamp(timeout.value_or(settings().request_timeout), 1ms, 3'600'000ms).count());
+  asked.timeout_ms = timeout_ms(timeout);
 
   base::unique_lock lock(mutex_);
-  const bool is_closed = !machine_ || machine_->is_closed();
-  if (is_closed || inbox_.size() >= settings().requests_max) {
+  if (auto refused = refusal()) {
     ++counters_.failed;
     lock.unlock();
-    return done->complete(is_closed ? has_stopped() : result_of(outcome::busy, {}));
+    return done->complete(*std::move(refused));
   }
   note_use();
   inbox_.emplace_back(std::move(asked), std::move(done));
   schedule_turn();
+}
+
+void node_shell::submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
+                             multi_reply done) {
+  if (reads.empty() || (timeout && *timeout <= 0ms)) {
+    node::results ended;
+    for (const auto& [key, body] : reads) {
+      auto found = try_read(key, body);
+      ended.push_back(result_of(found ? outcome::done : outcome::unknown, found.value_or("")));
+    }
+    return done->complete(std::move(ended));
+  }
+  base::unique_lock lock(mutex_);
+  if (const auto refused = refusal()) {
+    counters_.failed += reads.size();
+    lock.unlock();
+    return done->complete(node::results(reads.size(), *refused));
+  }
+  note_use();
+  multi_inbox_.push_back({std::move(reads), timeout_ms(timeout), std::move(done)});
+  schedule_turn();
+}
+
+std::uint32_t node_shell::timeout_ms(std::optional<std::chrono::milliseconds> given) const {
+  return static_cast<std::uint32_t>(
+      std::clamp(given.value_or(settings().request_timeout), 1ms, 3'600'000ms).count());
+}
+
+/// The error for a new request, if we can't take one.
+std::optional<result<std::string>> node_shell::refusal() const {
+  if (!machine_ || machine_->is_closed()) return has_stopped();
+  if (inbox_.size() + multi_inbox_.size() < settings().requests_max) return std::nullopt;
+  return result_of(outcome::busy, {});
 }
 
 std::optional<std::string> node_shell::try_read(std::string_view key, std::string_view body) {
@@ -296,6 +333,16 @@ void node_shell::complete(call_id id, outcome ended, std::string body) {
                             result_of(ended, std::move(body)));
 }
 
+void node_shell::complete_many(call_id id, std::vector<response> responses) {
+  node::results ended;
+  ended.reserve(responses.size());
+  for (response& each : responses) {
+    if (each.result != outcome::done) ++counters_.failed;
+    ended.push_back(result_of(each.result, std::move(each.body)));
+  }
+  multi_completions_.emplace_back(std::move(multi_replies_.extract(id).mapped()), std::move(ended));
+}
+
 void node_shell::feed(auto input) {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
@@ -343,7 +390,8 @@ void node_shell::warn(const std::string& explanation) const {
 // has run are handled together, so their messages share packets.
 void node_shell::schedule_turn() {
   if (std::exchange(turn_scheduled_, true)) return;
-  const bool gathers = !inbox_.empty() && io_.get_executor().running_in_this_thread();
+  const bool has_requests = !inbox_.empty() || !multi_inbox_.empty();
+  const bool gathers = has_requests && io_.get_executor().running_in_this_thread();
   if (!gathers) return asio::post(io_, [this] { turn(); });
   // The application serves clients on our thread. Posting twice lets the context poll their sockets
   // once more, which about doubles the requests in a packet, and delays none if no client is ready.
@@ -405,9 +453,8 @@ void node_shell::turn() {
     network_.maintain(std::move(addresses), std::move(fingerprints));
   }
   if (rejoins) warn("other nodes have served without us, so we dropped our entries and join anew");
-  for (auto& [done, ended] : completions_)
-    done->complete(std::move(ended));
-  completions_.clear();
+  deliver(completions_);
+  deliver(multi_completions_);
 }
 
 void node_shell::observe_cluster() {
@@ -465,6 +512,11 @@ void node_shell::advance_machine(instant now) {
     machine_->submit(std::move(asked));
   }
   inbox_.clear();
+  for (waiting_reads& each : multi_inbox_) {
+    multi_replies_.emplace(++last_call_, std::move(each.done));
+    machine_->submit_many(last_call_, std::move(each.reads), each.timeout_ms);
+  }
+  multi_inbox_.clear();
   machine_->advance();
 }
 

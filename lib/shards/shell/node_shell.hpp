@@ -27,6 +27,7 @@
 namespace lifering::shards::detail {
 
 using reply = std::shared_ptr<async_detail::completion<result<std::string>>>;
+using multi_reply = std::shared_ptr<async_detail::completion<node::results>>;
 
 /// A `reply` that calls the function.
 template <class Function>
@@ -52,6 +53,8 @@ class node_shell final : effects, network::listener {
 
   /// Fills in the request's id, its timeout and, if it has a key, its shard.
   void submit(request asked, std::optional<std::chrono::milliseconds> timeout, reply done);
+  void submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
+                   multi_reply done);
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
   /// From now on, try_read() opens the gate for shards that may be read without the lock. The gate
   /// is closed before that right ends.
@@ -84,8 +87,16 @@ class node_shell final : effects, network::listener {
     std::uint64_t resets;  ///< The node's count when the wait began.
   };
 
+  struct waiting_reads {
+    read_list reads;
+    std::uint32_t timeout_ms;
+    multi_reply done;
+  };
+
   void send(session_id to, const message& what) override { network_.send(to, what); }
   void complete(call_id id, outcome ended, std::string body) override LIFERING_REQUIRES(mutex_);
+  void complete_many(call_id id, std::vector<response> responses) override
+      LIFERING_REQUIRES(mutex_);
   void reassigned(shard_id shard) override LIFERING_REQUIRES(mutex_);
   void on_connected(session_id to) override;
   void on_disconnected(session_id to) override;
@@ -95,6 +106,7 @@ class node_shell final : effects, network::listener {
   void on_fault(const std::string& explanation) override;
 
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
+  std::uint32_t timeout_ms(std::optional<std::chrono::milliseconds> given) const;
   void leave_with_cluster();
   void stop_machine();
   void feed(auto input);
@@ -107,6 +119,7 @@ class node_shell final : effects, network::listener {
   void collect(std::vector<metric>& all);
 
   void schedule_turn() LIFERING_REQUIRES(mutex_);
+  std::optional<result<std::string>> refusal() const LIFERING_REQUIRES(mutex_);
   void note_use() LIFERING_REQUIRES(mutex_);
   void limit_readers() LIFERING_REQUIRES(mutex_);
   void start_session(inheritance before) LIFERING_REQUIRES(mutex_);
@@ -137,8 +150,10 @@ class node_shell final : effects, network::listener {
   std::uint32_t maintained_round_ = 0;
   instant next_fault_log_{};
   std::unordered_map<call_id, reply> replies_;
+  std::unordered_map<call_id, multi_reply> multi_replies_;
   call_id last_call_ = 0;
   std::vector<std::pair<reply, result<std::string>>> completions_;
+  std::vector<std::pair<multi_reply, node::results>> multi_completions_;
 
   base::mutex mutex_;
   status counters_ LIFERING_GUARDED_BY(mutex_);
@@ -146,6 +161,7 @@ class node_shell final : effects, network::listener {
   /// Empty once stopped. Only our thread makes it cause effects.
   std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
   std::vector<std::pair<request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<waiting_reads> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
   bool turn_scheduled_ LIFERING_GUARDED_BY(mutex_) = false;
   bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;

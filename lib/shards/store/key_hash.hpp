@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <lifering/hash.hpp>
+#include <lifering/store.hpp>
 #include <string_view>
 
 namespace lifering::shards::detail {
@@ -29,6 +30,10 @@ struct hashed_key {
   std::string_view rest;
   std::uint32_t token;
 };
+
+inline shard_id shard_of(std::string_view key, const options& settings) noexcept {
+  return hashed_key(key).shard(settings.shard_bits);
+}
 
 /// SipHash with a random secret of this object's own. With std::hash, anybody can compute keys that
 /// all fall into one bucket, which makes each lookup linear. The order of a table differs from run
