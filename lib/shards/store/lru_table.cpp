@@ -40,6 +40,7 @@ lru_table::item* lru_table::find(shard_id shard, const hashed_key& key) {
     // The key and the value lie in the next cache lines, which thus arrive together with the first.
     __builtin_prefetch(reinterpret_cast<const char*>(at) + 64);
     __builtin_prefetch(reinterpret_cast<const char*>(at) + 128);
+    __builtin_prefetch(reinterpret_cast<const char*>(at) + 192);
     if (at->hash == hash && key == at->key()) break;
   }
   return at;
