@@ -3,8 +3,8 @@
 # All that needs no socket and no thread. The simulator links this alone.
 lifering_layer(shards_machine
   SOURCES codec.cpp framing.cpp machine.cpp multi_reads.cpp options.cpp replicator.cpp router.cpp server.cpp
-    group/failure_detector.cpp group/founding.cpp group/group.cpp group/lease.cpp group/roster.cpp group/routes.cpp
-    group/split_brain.cpp store/key_hash.cpp store/lru_table.cpp store/memory_store.cpp
+    group/admission.cpp group/failure_detector.cpp group/founding.cpp group/group.cpp group/lease.cpp group/roster.cpp
+    group/routes.cpp group/split_brain.cpp store/key_hash.cpp store/lru_table.cpp store/memory_store.cpp
   LINKS lifering::sodium)
 
 lifering_layer(shards

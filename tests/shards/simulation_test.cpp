@@ -362,6 +362,30 @@ void crash_loop(std::uint64_t seed) {
   world.verify(loss::allowed);
 }
 
+/// More hosts than there are healthy ones crash soon after each start, as with a bad image.
+void crashing_scale_out(std::uint64_t seed) {
+  shard_simulator world(seed, simulated(1 + seed % 2), 2);
+  world.workload = true;
+  for (int turn = 0; turn < 10; ++turn) {
+    for (std::size_t i = 2; i < 5; ++i)
+      world.start(i);
+    for (int step = 0; step < 10; ++step) {
+      world.run_for(turn < 3 ? 100ms : 30ms);
+      require(turn < 4 || first_hosts_serve_all(world, 2),
+              "the healthy hosts don't serve all shards");
+    }
+    for (std::size_t i = 2; i < 5; ++i) {
+      world.crash(i);
+      world.run_for(turn < 3 ? 4 * world.settings.lease : 10ms);
+    }
+  }
+  world.start(2);  // It is admitted once it stays up.
+  await(
+      world, 10 * world.settings.lease, [&] { return world.hosts[0].node->describe().nodes == 3; },
+      "the mended host is not admitted");
+  world.verify(loss::allowed);
+}
+
 /// A host reaches only one of the five others, and another one vanishes.
 void few_links(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), host_count);
@@ -463,7 +487,7 @@ void loser_erases_changes(std::uint64_t seed) {
 }
 
 TEST_CASE("one bad node never stops the others") {
-  sweep(0, 2, {crash_loop, few_links, failed_scale_out});
+  sweep(0, 2, {crash_loop, crashing_scale_out, few_links, failed_scale_out});
 }
 
 TEST_CASE("newcomers found no group while they haven't heard from the members") {
@@ -478,8 +502,9 @@ TEST_CASE("a separately founded group that loses erases the keys that it changed
   sweep(0, 2, {loser_erases_changes});
 }
 
-TEST_CASE("bad nodes and rollouts do no harm in five hundred more runs", "[long]") {
-  sweep(2, 50, {crash_loop, few_links, failed_scale_out, late_links, rolling_options});
+TEST_CASE("bad nodes and rollouts do no harm in hundreds of further runs", "[long]") {
+  sweep(2, 50,
+        {crash_loop, crashing_scale_out, few_links, failed_scale_out, late_links, rolling_options});
 }
 
 TEST_CASE("a node that has just started needs only a majority") {

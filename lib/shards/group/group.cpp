@@ -195,7 +195,7 @@ bool group::advance() {
 
   const bool is_first_view = !roster_.has_quorum_sets();
   if (!roster_.settle()) return false;
-  admission_.on_settled();
+  admission_.advance();
   if (is_first_view) lease_.expect_loan();
   lease_.count_votes();
   return true;

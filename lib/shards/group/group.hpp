@@ -119,7 +119,7 @@ class group {
   lease lease_{shared_, peers_, routes_, roster_};
   failure_detector failures_{shared_, peers_, gossip_, roster_, lease_};
   founding founding_{shared_, gossip_, routes_, roster_};
-  admission admission_{routes_, roster_};
+  admission admission_{shared_, routes_, roster_};
   split_brain split_brain_{shared_, peers_, routes_, roster_, lease_, failures_};
 
   std::optional<instant> announced_at_;  ///< The last change that not all peers have been told of.
