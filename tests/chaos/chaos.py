@@ -14,6 +14,7 @@ import math
 import os
 import pathlib
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -64,7 +65,8 @@ class Run:
 
     def what_is_missing(self, since):
         """Returns an empty text if the service is whole: its pods are ready, all kinds of requests succeed, and `lifering
-        status` is well. runbook.md: a cluster is well only if "the member has peers"."""
+        status` is well. runbook.md: a cluster is well only if "the member has peers", and the last survivor "stays
+        isolated until another member joins"."""
         pods = self.world.live()
         if len(self.world.pods) != self.operator.size or pods != self.world.ready():
             return f"of {self.operator.size} pods, {len(self.world.pods)} exist and {len(self.world.ready())} are ready"
@@ -75,7 +77,8 @@ class Run:
         if len({(each.verb, each.key[:8]) for each in recent}) < 11:
             return "some clients are still waiting for their answers"
         code, output = self.world.random.choice(pods).command("status")
-        return "" if code == 0 or len(pods) == 1 and "present: this member is alone." in output else output
+        is_alone = len(pods) == 1 and re.search(r"present: this member is (alone\.|isolated;)", output)
+        return "" if code == 0 or is_alone else output
 
     def await_whole(self):
         """choosing.md: "A member rejoins by itself after a pause, a partition or a change of its address"."""
