@@ -37,11 +37,12 @@
 //     become invalid, and `lose` is called, or `pause` if you have given that handler.
 //   - A new member waits for the longest lease in the group before it takes shards, and GET /ready
 //     fails until then. So restarting the only member leaves a gap that long.
-//   - A member that for 15 s reaches only a minority of the group by gossip hands its keys to
-//     better-connected members, if there are any, and is not ready meanwhile. Of two equal halves,
-//     the one without the oldest member counts as the minority. A member whose lease was revoked
-//     twice, after crashes or pauses, in a quarter of an hour gets no keys until it has run twice
-//     as long as before, for 10 minutes at most, unless most of the group is in that state.
+//   - A member that reaches only a minority of the group by gossip for 15 s, or for a lease if that
+//     is longer, hands its keys to better-connected members, if there are any, and is not ready
+//     meanwhile. Of two equal halves, the one without the oldest member counts as the minority. A
+//     member whose lease was revoked twice, after crashes or pauses, in a quarter of an hour gets
+//     no keys until it has run twice as long as before, for 10 minutes at most, unless most of the
+//     group is in that state.
 //
 // Limits:
 //   - While the store is down, every key waits. An outage of more than half a lease can end all

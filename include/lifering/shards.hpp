@@ -133,8 +133,9 @@ class LIFERING_API node {
 
   /// Does a read() for each pair of a key and a request, and returns when all have ended. Up to 256
   /// keys of one owner share a message, which takes much less processor time than separate reads,
-  /// and counts once towards `options::requests_max`. Each read succeeds or fails by itself, and
-  /// together they are no snapshot. The timeout is as for read(), and is for the whole call.
+  /// and counts once towards `options::requests_max`. Keys that the owner can't answer at once, as
+  /// during a move, are asked for singly. Each read succeeds or fails by itself, and together they
+  /// are no snapshot. The timeout is as for read(), and is for the whole call.
   results read_many(std::vector<std::pair<std::string, std::string>> reads,
                     std::optional<milliseconds> timeout = {});
 

@@ -13,8 +13,10 @@
 namespace lifering::control {
 namespace {
 
-/// A member appends this character to its answer if a service of it is unsettled or degraded.
+/// A member appends this character to its answer if services_are_settled() is false for it.
 constexpr char unsettled_mark = '!';
+/// It appends this one if one of its services is degraded.
+constexpr char degraded_mark = '?';
 
 /// An answer names at most this many missing members, so that it fits into any datagram.
 constexpr std::size_t missing_told_max = 16;
@@ -112,8 +114,10 @@ cluster_status survey_once(cluster& asker, absence counted) {
     if (silent && !silent->weight.owns_nothing() && !std::ranges::binary_search(found.failed, name))
       found.silent.push_back(name);
   }
-  for (auto& [name, view] : replies.answers)
+  for (auto& [name, view] : replies.answers) {
     if (std::erase(view, unsettled_mark) > 0) found.unsettled.push_back(name);
+    if (std::erase(view, degraded_mark) > 0) found.degraded.push_back(name);
+  }
   const auto our_view = view_checksum(found.members);
   for (const auto& peer : rings.peers) {
     if (std::ranges::binary_search(replies.silent, peer.name)) continue;
@@ -165,9 +169,10 @@ bool services_are_settled(const cluster& member) {
 
 void peer_service::answer_view(const incoming_query& query) {
   auto answer = view_checksum(cluster_.members());
-  const bool is_degraded = std::ranges::any_of(
-      extension(cluster_).service_reports(), [](const auto& each) { return each.second.degraded; });
-  if (is_degraded || !services_are_settled(cluster_)) answer += unsettled_mark;
+  if (!services_are_settled(cluster_)) answer += unsettled_mark;
+  const auto is_degraded = [](const auto& each) { return each.second.degraded; };
+  if (std::ranges::any_of(extension(cluster_).service_reports(), is_degraded))
+    answer += degraded_mark;
   const auto missing =
       absent_members(cluster_, query.payload == any_absence ? absence::any : absence::recent);
   for (std::size_t i = 0; i < std::min(missing.size(), missing_told_max); ++i)
@@ -218,6 +223,7 @@ std::vector<std::string> cluster_status::problems() const {
   add(silent, " does not answer", " do not answer");
   add(differing, " has another view than this member", " have other views than this member");
   add(unsettled, " is moving data or can't serve it", " are moving data or can't serve it");
+  add(degraded, " has a degraded service", " have degraded services");
   if (blocked) {
     all.push_back(blocked->protocol + " is blocked between " + base::quoted(blocked->from) +
                   " and " + base::quoted(blocked->to));
@@ -252,6 +258,7 @@ response get_status(context& on, const request& asked) {
                 {"silent", found.silent},
                 {"differing", found.differing},
                 {"unsettled", found.unsettled},
+                {"degraded", found.degraded},
                 {"services", describe_services(on.cluster, found)},
                 {"balancer", describe_balancers(on.cluster, std::move(answering))},
                 {"blocked", found.blocked ? json::array({found.blocked->to, found.blocked->from})

@@ -28,7 +28,8 @@ struct cluster_status {
   std::vector<std::string> left;
   std::map<std::string, std::chrono::milliseconds> held_down;  ///< See monitor::hold_downs().
   std::size_t expected = 0;                                    ///< `options::bootstrap_expect`.
-  std::vector<std::string> unsettled;  ///< Members with a service that is unsettled or degraded.
+  std::vector<std::string> unsettled;  ///< Members for which services_are_settled() is false.
+  std::vector<std::string> degraded;   ///< See service_report::degraded.
 
   /// A path on which a member that answers queries cannot be reached by UDP or by TCP.
   struct blocked_path {

@@ -110,6 +110,7 @@ void standing::count_reach(const roster& sessions, time_point now) {
   std::vector<const session*> others;  // That have renewed their leases, and still do.
   std::optional<bool> reaches_oldest;  // The keys of sessions begin with their times.
   reach_ = 1;
+  patience_ = cut_off_after;
   for (const auto& [key, each] : sessions.sessions()) {
     const bool is_ours = each.record.process == announced_.process;
     if (!sessions.is_like_ours(each) || each.is_overdue || each.record.age == milliseconds(0))
@@ -120,13 +121,14 @@ void standing::count_reach(const roster& sessions, time_point now) {
     if (is_ours) continue;
     others.push_back(&each);
     reach_ += is_reached;
+    patience_ = std::max<duration>(patience_, each.record.lease);
   }
   // Of two equal halves only one may go on, since neither can forward requests to the other.
   if (2 * reach_ + reaches_oldest.value_or(true) > others.size() + 1) {
     minority_since_.reset();
   } else if (!announced_.is_established) {
-    minority_since_ =
-        now - cut_off_after;  // A newcomer has no keys that waiting would spare a move.
+    // A newcomer has no keys that waiting would spare a move.
+    minority_since_ = now - patience_;
   } else if (!minority_since_) {
     minority_since_ = now;
   }
@@ -137,7 +139,7 @@ void standing::count_reach(const roster& sessions, time_point now) {
 }
 
 bool standing::is_cut_off(time_point now) const {
-  return minority_since_ && now >= *minority_since_ + cut_off_after && knows_better_connected_;
+  return minority_since_ && now >= *minority_since_ + patience_ && knows_better_connected_;
 }
 
 offer standing::offered(duration age, time_point now, wall_time wall) const {

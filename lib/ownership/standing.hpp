@@ -89,6 +89,8 @@ class standing {
   std::optional<crash_history> crashes_;
   std::uint64_t reach_ = 1;
   std::optional<time_point> minority_since_;
+  /// cut_off_after, or the others' longest lease. Within that time we learn whether they are dead.
+  duration patience_ = cut_off_after;
   bool knows_better_connected_ = false;
 };
 

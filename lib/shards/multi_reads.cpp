@@ -69,6 +69,9 @@ void multi_reads::on_end(response answer) {
     if (rider < riders.size() && riders[rider].value) {
       whole.responses[position].body = *riders[rider].value;
       --whole.unanswered;
+    } else if (answer.result == outcome::busy) {  // More requests would only add to the overload.
+      whole.responses[position].result = outcome::busy;
+      --whole.unanswered;
     } else {
       make_request({ended.whole, {position}});
     }

@@ -1,8 +1,8 @@
 // Reads of many keys that end together. Each owner gets one ordinary read, with the other keys that
 // it owns as *riders*. It answers a rider only if it can do so at once, as it would a local read.
 //
-// A rider that comes back without an answer, for whatever reason, is asked for again by a request
-// of its own. So riders need no rules for moves, failures or older versions.
+// A rider that comes back without an answer, for any reason but an overload, is asked for again by
+// a request of its own. So riders need no rules for moves, failures or older versions.
 #pragma once
 
 #include <cstdint>

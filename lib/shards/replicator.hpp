@@ -64,7 +64,7 @@ class replicator {
   const std::vector<assignment>& table() const { return table_; }
   /// The owners in table(). Each request looks one up, and these fit into the processor's cache.
   const session_list& owners() const { return owners_; }
-  /// If not, no shard that we own has a move or an unreplicated write.
+  /// Whether a shard that we own has a move or an unreplicated write.
   bool busy() const { return !active_.empty(); }
   /// Fills in the numbers of shards, and `balanced`.
   void describe(status& out) const;

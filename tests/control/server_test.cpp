@@ -296,11 +296,13 @@ TEST_CASE("a mounted handler says when the member is ready") {
   lifering::extension(member).report_service(
       "store", lifering::service_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
-  CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("unsettled":[])"));
+  CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("degraded":[])"));
   lifering::extension(member).report_service(
       "store", {{.settled_in = lifering::member_phase::draining, .degraded = true}});
   CHECK(drain().status == 200);
-  CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("unsettled":["a"])"));
+  const auto status = handle({"GET", "/status"}).body;
+  CHECK_THAT(status, Contains(R"("unsettled":[])"));  // For which `lifering drain NAME` waits.
+  CHECK_THAT(status, Contains("has a degraded service"));
   CHECK_THAT(readiness().body, Contains("draining"));
   CHECK_THAT(handle({"GET", "/ring"}).body, Contains(R"("a":[0.0,1.0])"));
   CHECK_THAT(handle({"GET", "/events"}).more(agent_patience), Contains(R"(data: {"number":1,)"));

@@ -240,8 +240,10 @@ def main():
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if not arguments.isolated:
-        if os.geteuid() != 0 or not all(map(shutil.which, ["ip", "nft", "curl"])) or subprocess.call([*ISOLATED, "true"]) != 0:
-            sys.exit("SKIPPED: this test needs root, namespaces, iproute2, nftables and curl")
+        tracks_connections = ["nft", "add table inet t; add chain inet t c; add rule inet t c ct state established accept"]
+        if (os.geteuid() != 0 or not all(map(shutil.which, ["ip", "nft", "curl"])) or not os.path.exists("/proc/net/if_inet6")
+                or subprocess.call([*ISOLATED, *tracks_connections]) != 0):
+            sys.exit("SKIPPED: this test needs root, namespaces, IPv6, iproute2, nftables with connection tracking, and curl")
         os.execvp("unshare", [*ISOLATED, sys.executable, "-B", *sys.argv, "--isolated"])
 
     os.umask(0o022)

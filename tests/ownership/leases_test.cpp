@@ -355,6 +355,20 @@ TEST_CASE("a minority of gossip hands its keys over after 15 s, if anybody is be
   CHECK(world.calls(handler_kind::lose) == 0);
 }
 
+TEST_CASE("with a long lease, a survivor doesn't step back for members that have died") {
+  with_seeds(4, [](simulator& world) {
+    process& older = world.start("older", {.lease = 60s});
+    world.run_for(1s);
+    process& survivor = world.start("survivor", {.lease = 60s});
+    world.run_for(80s + duration(world.random.below(20'000'000'000)));
+    world.kill(older);
+    for (int second = 0; second < 60; ++second) {
+      world.run_for(1s);
+      REQUIRE(!survivor.shards.is_cut_off(world.clock_of(survivor)));
+    }
+  });
+}
+
 TEST_CASE("newcomers that gossip doesn't reach take nothing, and the others name one") {
   const auto [old_size, new_size] = GENERATE(table<int, int>({{2, 1}, {1, 1}, {2, 2}}));
   simulator world(1);

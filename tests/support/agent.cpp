@@ -53,13 +53,7 @@ bool is_suspicion(const std::string& kind) {
 }  // namespace
 
 std::string any_port() {
-#if defined(__linux__)
-  const auto number = static_cast<unsigned>(::getpid());  // 127/8 is loopback as a whole.
-  return "127.0." + std::to_string(1 + number / 254 % 254) + '.' +
-         std::to_string(1 + number % 254) + ":0";
-#else
-  return "127.0.0.1:0";
-#endif
+  return own_host() + ":0";
 }
 
 agent::agent(const std::string& name, const words& seeds, const words& more,

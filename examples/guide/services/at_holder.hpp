@@ -4,6 +4,7 @@
 #include <chrono>
 #include <cstddef>
 #include <lifering/ownership.hpp>
+#include <optional>
 #include <regex>
 #include <semaphore>
 #include <stdexcept>
@@ -12,12 +13,23 @@
 
 #include "http_server.hpp"
 
+// Lets a request wait for another instance. If all threads could do so, none might be left to
+// answer that instance, or the tenants that are here. Throws if half of them are waiting already.
+class permit_to_wait {
+ public:
+  permit_to_wait() {
+    if (!free_.try_acquire()) throw std::runtime_error("too many requests are being forwarded");
+  }
+  permit_to_wait(const permit_to_wait&) = delete;
+  ~permit_to_wait() { free_.release(); }
+
+ private:
+  static inline std::counting_semaphore<> free_{http_server::threads / 2};
+};
+
 // Passes the request on. Returns false if there is no answer, or if the answer is "try again".
 inline bool forward(const std::string& address, const httplib::Request& in,
                     httplib::Response& out) {
-  // If all threads could wait for other instances, none might be left to answer those instances.
-  static std::counting_semaphore<> free_threads(http_server::threads / 2);
-
   httplib::Request onward;
   onward.method = in.method;
   onward.path = in.target;
@@ -30,10 +42,7 @@ inline bool forward(const std::string& address, const httplib::Request& in,
   client.set_connection_timeout(std::chrono::seconds(1));
   client.set_read_timeout(std::chrono::seconds(3));  // A frozen holder never answers.
 
-  if (!free_threads.try_acquire())
-    throw std::runtime_error("too many requests are being forwarded");
   const auto answer = client.send(onward);
-  free_threads.release();
   if (!answer || answer->status == 503) return false;
   out.status = answer->status;
   out.set_content(answer->body, answer->get_header_value("Content-Type"));
@@ -51,15 +60,16 @@ httplib::Server::Handler at_holder(lifering::ownership& tenants, auto handle) {
 
     const std::size_t hops = in.get_header_value_count("X-Hop");
     const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(15);
+    std::optional<permit_to_wait> permit;
     for (;; std::this_thread::sleep_for(std::chrono::milliseconds(50))) {
       const auto entered = tenants.enter(tenant);  // Waits while the tenant is moving.
       const auto& [guard, holder] = entered.value;
       if (guard) {
         handle(*guard, in, out);
         if (guard->valid()) return;
-      } else if (holder && hops < 4 && forward(holder->service, in, out)) {
-        return;
       }
+      if (!permit) permit.emplace();
+      if (holder && hops < 4 && forward(holder->service, in, out)) return;
       // Only the instance that the client has called repeats, so that attempts don't multiply.
       if (hops > 0 || std::chrono::steady_clock::now() > deadline)
         return reply(out, entered ? "the tenant's holder is changing" : entered.message, 503);

@@ -65,7 +65,9 @@ int run_status(const invocation& call) {
   for (const auto& sentence : status.value("balancer", json::array()))
     explanation += ' ' + sentence.get<std::string>();
   // If only services are at fault, the table below says why.
-  const bool has_suspect = suspect != status.value("self", "") || status.at("unsettled").empty();
+  const bool services_are_well =
+      status.at("unsettled").empty() && status.value("degraded", json::array()).empty();
+  const bool has_suspect = suspect != status.value("self", "") || services_are_well;
   if (!well && has_suspect) explanation += " Try: " + why_command(suspect);
   print(call, status, explanation);
   if (!call.as_json && !status.value("services", json::array()).empty()) {

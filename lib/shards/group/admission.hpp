@@ -6,7 +6,8 @@
 //   - A newcomer asks for admission only when it has connections to most of the members. Relays can
 //     bridge the rest. It takes the group's view only when that lists it.
 //   - Members admit newcomers only into a settled view.
-//   - A newcomer whose name has lately crashed twice must first stay up for reconnect_time().
+//   - A member that has lately seen a name go twice without leaving admits that name only once it
+//     has stayed up for reconnect_time(). A member that has joined since may admit it sooner.
 //
 // Invariant: between two settled views, the members grow by at most the newcomers that were waiting
 // at the first. So the quorum sets never fill up with the sessions of a node in a crash loop.

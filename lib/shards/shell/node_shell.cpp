@@ -21,11 +21,15 @@ constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration fault_log_interval = 10s;
 constexpr int default_port_offset = 1000;
 
+/// Throws not_started, as update() does. It accepts a member that has stopped, which a peer can
+/// cause at any moment, as for a name in use.
+void require_started(cluster& members) {
+  if (!monitor(members).running()) members.update({});
+}
+
 endpoint bind_address(cluster& members, const options& settings) {
   throw_if(settings.validate());
-  // This throws not_started. It accepts a member that has stopped, which a peer can cause at any
-  // moment, as for a name in use.
-  if (!monitor(members).running()) members.update({});
+  require_started(members);
   if (members.self().services.contains(settings.name)) {
     throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
                                             "' already; give each node a name of its own"});
