@@ -198,6 +198,7 @@ class Operator:
     def force_delete(self, position):
         """A StatefulSet starts a pod's successor while the pod itself still runs. The successor is refused, and must end."""
         old = self.pod(position)
+        old.settings["has_namesake"] = True  # If another step kills it, it is the one that is refused.
         Pod(self.world, old.name, {**self.settings, "has_namesake": True})
         time.sleep(5)
         old.delete()
