@@ -488,6 +488,7 @@ void loser_erases_changes(std::uint64_t seed) {
 
 TEST_CASE("one bad node never stops the others") {
   sweep(0, 2, {crash_loop, crashing_scale_out, few_links, failed_scale_out});
+  sweep(1059, 1, {few_links});  // The bad node's gossip gives up three of its four peers at once.
 }
 
 TEST_CASE("newcomers found no group while they haven't heard from the members") {

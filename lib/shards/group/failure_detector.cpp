@@ -41,11 +41,23 @@ std::vector<tombstone> failure_detector::failed() {
     if (absent) allowed = shared_.settings.lease;
     if (absent && other.evidence.refused_at) {
       found.push_back({id, round, removal_state::ended});
-    } else if (other.silent_for(allowed, now) && may_remove && !lease_.is_cut_off()) {
+    } else if (other.silent_for(allowed, now) && may_remove && !lease_.is_cut_off() &&
+               hears_majority()) {
       found.push_back({id, round, removal_state::silent});
     }
   }
   return found;
+}
+
+// A node that borrows its lease pings hardly anybody, so the lease doesn't show that it reaches
+// most members. If it has not heard from them lately, it asks now. Otherwise a node that reaches
+// only the lender could remove all the others.
+bool failure_detector::hears_majority() {
+  const instant lately = shared_.now - shared_.settings.lease;
+  if (roster_.has_majority([&](const peer& other) { return other.heard > lately; })) return true;
+  for (auto& [id, other] : peers_)
+    lease_.watch(id, other);
+  return false;
 }
 
 session_list failure_detector::lost_majority() {

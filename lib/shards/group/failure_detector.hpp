@@ -20,7 +20,7 @@ namespace lifering::shards::detail {
 class failure_detector {
  public:
   failure_detector(context& shared, peer_map& peers, const discovery& gossip, const roster& members,
-                   const lease& ours)
+                   lease& ours)
       : shared_(shared), peers_(peers), gossip_(gossip), roster_(members), lease_(ours) {}
 
   /// The host refused a connection attempt that began at `dialed`.
@@ -40,11 +40,13 @@ class failure_detector {
   instant next_deadline() const;
 
  private:
+  bool hears_majority();
+
   context& shared_;
   peer_map& peers_;
   const discovery& gossip_;
   const roster& roster_;
-  const lease& lease_;
+  lease& lease_;
   std::optional<instant> stuck_since_;
   instant no_removal_until_{};
 };
