@@ -180,9 +180,10 @@ class Operator:
         self.expect_status_to_name("lease store", self.world.ready())
         bad.delete()
 
-    @step()
+    @step(excuses={"removals"})
     def start_with_stale_key(self):
-        """The Secret was forgotten after a rotation, and an autoscaler doubles the pods. The old ones must go on."""
+        """The Secret was forgotten after a rotation, and an autoscaler doubles the pods. The old ones must go on. If one of
+        those fails meanwhile, the new ones serve too; settings.md: each "has a cache of its own"."""
         old = self.world.ready()
         with self.world.lock:
             key = self.world.secret.read_text()
