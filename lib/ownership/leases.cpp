@@ -549,6 +549,12 @@ const session* leases::unreached() const {
   return nullptr;
 }
 
+bool leases::is_degraded() const {
+  const auto is_unreadable = [](const auto& each) { return each.second.record.shard_bits == 0; };
+  return !is_leaving() && (unreached() != nullptr || (!head_ && !head_version_.empty()) ||
+                           std::ranges::any_of(roster_.sessions(), is_unreadable));
+}
+
 std::string leases::trouble(time_point now) const {
   if (!error_.empty()) return error_;
   if (!standing_.conflict().empty()) return standing_.conflict();

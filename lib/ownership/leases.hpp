@@ -162,8 +162,8 @@ class leases {
   bool has_left() const { return is_leaving() && version_.empty() && step_ == step::none; }
   const shard_set& held() const { return held_; }
   const roster& sessions() const { return roster_; }
-  /// A session that is a lease old or more, and whose member gossip doesn't list; or null.
-  const session* unreached() const;
+  /// Whether a record is unreadable or a holder is out of reach, although we may be balanced.
+  bool is_degraded() const;
   /// What keeps us from doing our part, or an empty text.
   std::string trouble(time_point now) const;
   const counters& count() const { return counters_; }
@@ -196,6 +196,8 @@ class leases {
   void check_own_record(time_point now);
   void plan_head_write(const std::vector<session>& revoked, time_point now);
   void take(std::uint64_t epoch);
+  /// A session that is a lease old or more, and whose member gossip doesn't list; or null.
+  const session* unreached() const;
   void review(time_point now);
   void hold_off(time_point now);
   void went_back(const std::string& evidence, time_point now);

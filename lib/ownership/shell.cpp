@@ -498,7 +498,7 @@ void shell::report(time_point now) {
                       .waiting_for = state.waiting_for,
                       .summary = std::to_string(state.active_keys) + " active keys, " +
                                  std::to_string(state.shards_moving) + " shards moving",
-                      .degraded = !leases_.is_leaving() && leases_.unreached() != nullptr};
+                      .degraded = leases_.is_degraded()};
   if (!state.trouble.empty()) made.summary += ", " + state.trouble;
 
   const bool is_settled = leases_.is_leaving() ? leases_.has_left()

@@ -383,7 +383,7 @@ TEST_CASE("newcomers that gossip doesn't reach take nothing, and the others name
     CHECK(each->keys.count().acquired == 0);
     CHECK(each->shards.is_cut_off(world.clock_of(*each)));
   }
-  CHECK(old.shards.unreached() != nullptr);
+  CHECK(old.shards.is_degraded());
   CHECK_THAT(old.shards.trouble(world.clock_of(old)),
              Catch::Matchers::ContainsSubstring("\" has a lease in the store"));
 }
@@ -481,7 +481,9 @@ TEST_CASE("an unreadable record keeps shards from moving until it has been revok
   CHECK(!world.is_whole());
   CHECK_THAT(other.shards.trouble(world.clock_of(other)),
              Catch::Matchers::ContainsSubstring("unreadable"));
+  CHECK(other.shards.is_degraded());
   CHECK(world.settle() < 6s);
+  CHECK(!other.shards.is_degraded());
 }
 
 TEST_CASE("an unreadable head is left as it is, and keeps shards from moving until it is erased") {
