@@ -508,6 +508,8 @@ route leases::route_of(shard_id id, bool has_lease) const {
     // In an outage all leases end together. Until gossip has told us whose have, we would name a
     // peer that names us.
     if (known == nullptr && !has_lease && !version_.empty() && !may_be_revoked_) return {};
+    // The same holds for a wipe, which each member finds out with its own next request.
+    if (went_back_at_ && listed_at_ < *went_back_at_ + lease() / 2 && !may_be_revoked_) return {};
     // What we know of the store is old or of no use, but a member with a lease knows better.
     if (known == nullptr || has_lease) known = standing_.any_peer(id);
     return {known != nullptr ? known->contact : nullptr};
@@ -549,15 +551,7 @@ const session* leases::unreached() const {
   return nullptr;
 }
 
-bool leases::is_degraded() const {
-  const auto is_unreadable = [](const auto& each) { return each.second.record.shard_bits == 0; };
-  return !is_leaving() && (unreached() != nullptr || (!head_ && !head_version_.empty()) ||
-                           std::ranges::any_of(roster_.sessions(), is_unreadable));
-}
-
-std::string leases::trouble(time_point now) const {
-  if (!error_.empty()) return error_;
-  if (!standing_.conflict().empty()) return standing_.conflict();
+std::string leases::unreadable_record() const {
   if (!head_ && !head_version_.empty())
     return "the record \"head\" in the lease store is unreadable; upgrade this member, or erase it";
   for (const auto& [key, other] : roster_.sessions()) {
@@ -565,6 +559,17 @@ std::string leases::trouble(time_point now) const {
     return "the record " + base::quoted(key) +
            " in the lease store is unreadable, so no shard can move here; upgrade this member";
   }
+  return {};
+}
+
+bool leases::is_degraded() const {
+  return !is_leaving() && (unreached() != nullptr || !unreadable_record().empty());
+}
+
+std::string leases::trouble(time_point now) const {
+  if (!error_.empty()) return error_;
+  if (!standing_.conflict().empty()) return standing_.conflict();
+  if (std::string unreadable = unreadable_record(); !unreadable.empty()) return unreadable;
   if (went_back_at_ && now < *went_back_at_ + rollback_shown_for)
     return "the lease store has recently lost acknowledged writes";
   if (acknowledged_.offered.is_cut_off)

@@ -198,6 +198,8 @@ class leases {
   void take(std::uint64_t epoch);
   /// A session that is a lease old or more, and whose member gossip doesn't list; or null.
   const session* unreached() const;
+  /// Names a record that we can't read and says what to do, or is empty.
+  std::string unreadable_record() const;
   void review(time_point now);
   void hold_off(time_point now);
   void went_back(const std::string& evidence, time_point now);

@@ -461,6 +461,23 @@ TEST_CASE("a store that is wiped or goes back is reported, and the group recover
   });
 }
 
+TEST_CASE("while the members find out one by one that the store was wiped, requests wait") {
+  with_seeds(10, [](simulator& world) {
+    const auto group = world.start_group(4, {.can_pause = world.random.chance(1, 2)});
+    world.run_for(duration(world.random.below(2'000'000'000)));
+    world.stores[0].records.clear();
+    world.tolerates_two_holders_until = world.now() + 2s;
+    for (int i = 0; i < 100; ++i) {
+      world.run_for(30ms);
+      for (process* each : group)
+        world.request(*each, world.jobs[world.random.below(world.jobs.size())]);
+    }
+    world.run_for(10s);
+    CHECK(world.clients.most_hops <= 3);
+    CHECK(world.is_whole());
+  });
+}
+
 TEST_CASE("after a wipe the others go on, although the oldest member can't reach the store") {
   simulator world(1);
   process& oldest = *world.start_group(3).front();
