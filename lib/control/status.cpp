@@ -1,7 +1,11 @@
 // GET /status, and POST /phase, by which a rolling restart drains other members.
 #include "control/status.hpp"
 
+#include <sys/eventfd.h>
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
 #include <lifering/extension.hpp>
 #include <lifering/hash.hpp>
 #include <map>
@@ -17,6 +21,17 @@ namespace {
 constexpr char unsettled_mark = '!';
 /// It appends this one if one of its services is degraded.
 constexpr char degraded_mark = '?';
+/// And this one if its process can't open a file descriptor.
+constexpr char exhausted_mark = '#';
+
+/// Such a process still gossips, but accepts no connection. Its peers can't tell that from a
+/// firewall.
+bool is_out_of_descriptors() {
+  const int opened = ::eventfd(0, EFD_CLOEXEC);
+  if (opened < 0) return errno == EMFILE || errno == ENFILE;
+  ::close(opened);
+  return false;
+}
 
 /// An answer names at most this many missing members, so that it fits into any datagram.
 constexpr std::size_t missing_told_max = 16;
@@ -117,6 +132,7 @@ cluster_status survey_once(cluster& asker, absence counted) {
   for (auto& [name, view] : replies.answers) {
     if (std::erase(view, unsettled_mark) > 0) found.unsettled.push_back(name);
     if (std::erase(view, degraded_mark) > 0) found.degraded.push_back(name);
+    if (std::erase(view, exhausted_mark) > 0) found.exhausted.push_back(name);
   }
   const auto our_view = view_checksum(found.members);
   for (const auto& peer : rings.peers) {
@@ -173,6 +189,7 @@ void peer_service::answer_view(const incoming_query& query) {
   const auto is_degraded = [](const auto& each) { return each.second.degraded; };
   if (std::ranges::any_of(extension(cluster_).service_reports(), is_degraded))
     answer += degraded_mark;
+  if (is_out_of_descriptors()) answer += exhausted_mark;
   const auto missing =
       absent_members(cluster_, query.payload == any_absence ? absence::any : absence::recent);
   for (std::size_t i = 0; i < std::min(missing.size(), missing_told_max); ++i)
@@ -224,6 +241,8 @@ std::vector<std::string> cluster_status::problems() const {
   add(differing, " has another view than this member", " have other views than this member");
   add(unsettled, " is moving data or can't serve it", " are moving data or can't serve it");
   add(degraded, " has a degraded service", " have degraded services");
+  add(exhausted, " is out of file descriptors, so raise its limit or restart it",
+      " are out of file descriptors, so raise their limits or restart them");
   if (blocked) {
     all.push_back(blocked->protocol + " is blocked between " + base::quoted(blocked->from) +
                   " and " + base::quoted(blocked->to));
@@ -259,6 +278,7 @@ response get_status(context& on, const request& asked) {
                 {"differing", found.differing},
                 {"unsettled", found.unsettled},
                 {"degraded", found.degraded},
+                {"exhausted", found.exhausted},
                 {"services", describe_services(on.cluster, found)},
                 {"balancer", describe_balancers(on.cluster, std::move(answering))},
                 {"blocked", found.blocked ? json::array({found.blocked->to, found.blocked->from})

@@ -30,6 +30,7 @@ struct cluster_status {
   std::size_t expected = 0;                                    ///< `options::bootstrap_expect`.
   std::vector<std::string> unsettled;  ///< Members for which services_are_settled() is false.
   std::vector<std::string> degraded;   ///< See service_report::degraded.
+  std::vector<std::string> exhausted;  ///< Members whose process can't open a file descriptor.
 
   /// A path on which a member that answers queries cannot be reached by UDP or by TCP.
   struct blocked_path {

@@ -215,11 +215,13 @@ class Operator:
 
     @step(POD, excuses=FAULT)
     def exhaust_descriptors(self, position):
-        pid = self.pod(position).process.pid
+        victim = self.pod(position)
+        pid = victim.process.pid
         with contextlib.suppress(ProcessLookupError):  # Another step may end it.
             limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
             resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))
             time.sleep(15)
+            self.expect_status_to_name("out of file descriptors", [pod for pod in self.world.live() if pod is not victim])
             resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
     @step(POD, excuses=FAULT)

@@ -1,4 +1,5 @@
 // The `lifering` program against agents.
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <csignal>
@@ -188,6 +189,30 @@ TEST_CASE("JSON that is nested deeply is an error, whoever reads it") {
     ::send(connection.get(), answer.data(), answer.size(), MSG_NOSIGNAL);
     CHECK(eventually([&] { return reader.errors().find("nested too deeply") != answer.npos; }));
   }
+}
+
+TEST_CASE("status names a member that is out of file descriptors, and blames no firewall") {
+  const scratch_folder folder;
+  const auto at = folder / "a.sock";
+  agent first("a", {}, {"--control", at, "--tolerated-outage", "60000"});
+  agent second("b", {first.address()},
+               {"--control", folder / "b.sock", "--tolerated-outage", "60000"});
+  const auto is_well = [&] { return ask_at(at, {"status"}).code == 0; };
+  REQUIRE(eventually(is_well));
+
+  rlimit usual{};
+  REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, nullptr, &usual) == 0);
+  const rlimit none{3, usual.rlim_max};
+  REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, &none, nullptr) == 0);
+  CHECK(eventually([&] {
+    return ask_at(at, {"status"})
+        .out.starts_with(
+            "Not well, with 2 present: \"b\" is out of file descriptors, so raise its limit or "
+            "restart it.\n");
+  }));
+
+  REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, &usual, nullptr) == 0);
+  CHECK(eventually(is_well));
 }
 
 TEST_CASE("a failed member is a fault until it is replaced, whichever member is asked", "[long]") {

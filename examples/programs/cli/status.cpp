@@ -64,10 +64,11 @@ int run_status(const invocation& call) {
     if (status.contains(list) && !status.at(list).empty()) suspect = status.at(list).front();
   for (const auto& sentence : status.value("balancer", json::array()))
     explanation += ' ' + sentence.get<std::string>();
-  // If only services are at fault, the table below says why.
-  const bool services_are_well =
-      status.at("unsettled").empty() && status.value("degraded", json::array()).empty();
-  const bool has_suspect = suspect != status.value("self", "") || services_are_well;
+  // `why` has nothing to add to these. For services, the table below gives the reason.
+  bool is_explained = false;
+  for (const char* list : {"unsettled", "degraded", "exhausted"})
+    is_explained = is_explained || !status.value(list, json::array()).empty();
+  const bool has_suspect = suspect != status.value("self", "") || !is_explained;
   if (!well && has_suspect) explanation += " Try: " + why_command(suspect);
   print(call, status, explanation);
   if (!call.as_json && !status.value("services", json::array()).empty()) {
