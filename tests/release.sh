@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Makes the container images and the Debian packages from nothing, and tries them. Run it as root before a release.
+# Looks for the warnings of a release build, makes the container images and the Debian packages from nothing, and tries them. Run it as
+# root before a release.
 #
 #   bash tests/release.sh
 #
@@ -38,7 +39,11 @@ build_image() {
 }
 
 heading "Tools"
-bash cmake/install-deps.sh release
+bash cmake/install-deps.sh build release
+
+heading "The warnings that only -O3 finds"
+cmake --preset release -D LIFERING_WERROR=ON
+cmake --build --preset release --parallel "$(nproc)" --target lifering-agent
 
 base=${LIFERING_BASE:-lifering-base}
 if [[ -z ${LIFERING_BASE:-} ]] && ! buildah inspect --type image "$base" &>/dev/null; then

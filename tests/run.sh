@@ -2,7 +2,7 @@
 # Installs what is missing, builds, and runs tests through one ctest, whose closing lines end the run.
 #
 #   bash tests/run.sh [ctest argument...]        one tree, and every layer's tests but the long ones: minutes
-#   bash tests/run.sh all [ctest argument...]    everything there is, in five trees
+#   bash tests/run.sh all [ctest argument...]    everything there is, in four trees
 #
 # CMakePresets.json says with what each tree is built; a warning stops the build in each of them. tests/README.md is the
 # map, and says what each part costs.
@@ -30,8 +30,7 @@ if [[ ${1:-} == all ]]; then
   build dev "all all_verify_interface_header_sets" -D LIFERING_BUILD_BENCHMARKS=ON
   build asan "all_tests all_verify_interface_header_sets"
   build tsan all_tests
-  build release lifering-agent -D LIFERING_WERROR=ON # For the warnings that only -O3 finds.
-  build demo lifering-agent                          # So that the demo's test doesn't build beside the other tests.
+  build demo lifering-agent # So that the demo's test doesn't build beside the other tests.
   trees=(dev asan tsan)
   chosen=()
 else
