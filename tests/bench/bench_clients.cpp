@@ -121,19 +121,25 @@ void measure(pid_t server, std::size_t client_count, std::size_t member_count) {
   std::vector<std::string> keys;
   for (int i = 0; i < 4096; ++i)
     keys.push_back("tenant-" + std::to_string(i));
-  const auto time_lookups = [&](const char* who, const auto& source) {
+  const auto time_lookups = [&](const char* what, const auto& has_owner) {
     constexpr std::size_t lookups = 20'000'000;
     std::size_t owned = 0;
     const auto start = steady_clock::now();
-    for (std::size_t i = 0; i < lookups; ++i) {
-      const auto ring = source.ring();
-      if (ring.owner(keys[i % 4096]) != nullptr) ++owned;
-    }
-    std::printf("a view and a lookup take %.1f ns in a %s\n",
-                milliseconds_since(start) * 1e6 / static_cast<double>(owned), who);
+    for (std::size_t i = 0; i < lookups; ++i)
+      if (has_owner(keys[i % 4096])) ++owned;
+    std::printf("%s: %.1f ns\n", what,
+                milliseconds_since(start) * 1e6 / static_cast<double>(owned));
   };
-  time_lookups("member", changing);
-  time_lookups("client", clients.front());
+  const auto in_ring_of = [](const auto& source) {
+    return [&source](const std::string& key) {
+      const auto ring = source.ring();
+      return ring.owner(key) != nullptr;
+    };
+  };
+  time_lookups("a view and a lookup in a client", in_ring_of(clients.front()));
+  time_lookups("a view and a lookup in a member", in_ring_of(changing));
+  time_lookups("cluster::owner()",
+               [&](const std::string& key) { return static_cast<bool>(changing.owner(key)); });
 }
 
 }  // namespace
