@@ -34,8 +34,8 @@ class cluster;    // <lifering/cluster.hpp>
 class keyring;    // <lifering/keyring.hpp>
 class transport;  // <lifering/transport.hpp>
 
-/// The timing of the protocol. Give all members the same values, because each member judges its
-/// peers by its own settings.
+/// The timing of the protocol. Give all members the same values, except during a rollout, because
+/// each member judges its peers by its own settings.
 struct protocol_options {
   /// Once in each interval, every member probes one other member, in a shuffled order. On average
   /// a dead member is therefore probed within one interval, whatever the size of the cluster.

@@ -45,13 +45,12 @@ enum class placement_kind : std::uint8_t {
 
   /// Like `classic`, but mix32() is applied to the hash of every label and of every key. The points
   /// are then spread as if they were random. With 150 points for each node, the busiest of 100
-  /// nodes gets about a quarter more than its share.
+  /// nodes gets about a fifth more than its share.
   mixed,
 
   /// Weighted rendezvous hashing over a fixed number of slots, with the winners kept in a table.
-  /// This is the default of a cluster and of a hash_ring. Shares are even to within a few per cent,
-  /// and a lookup is
-  /// one hash and one table read. It works as follows:
+  /// This is the default of a cluster and of a hash_ring. The busiest of 100 nodes gets about 3 %
+  /// more than its share, and a lookup is one hash and one table read. It works as follows:
   ///
   ///   1. The circle is cut into 2^`segments` equal slots, called segments. A key's token is
   ///      `mix32(crc32(key))`, and the top `segments` bits of the token are its segment's number.

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Measures every row of README.md in this folder, in about 15 minutes. Needs root and an otherwise idle machine.
+# Measures the sections "A cluster", "The ring" and "Balance" of README.md in this folder, in about 15 minutes. Needs root
+# and an otherwise idle machine.
 #
 #   tests/bench/measure_all.sh [BUILD TREE [OUTPUT FOLDER]]     default build/release and its subfolder measurements
 #
