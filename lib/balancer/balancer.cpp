@@ -85,8 +85,31 @@ class balancer::shell {
     double load;
   };
 
+  /// Asks for the operator's order as soon as we have peers. A rollout can replace all members
+  /// before the first of them has had a round, and a pause would then end with the last old one.
+  void fetch_order(std::chrono::steady_clock::time_point first_round) {
+    constexpr std::chrono::milliseconds retry_after{100};
+    base::unique_lock lock(mutex_);
+    const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
+    while (std::chrono::steady_clock::now() + retry_after < first_round) {
+      std::vector<std::string> peers;
+      for (const member& each : cluster_.members())
+        if (each.name != name_) peers.push_back(each.name);
+      if (!peers.empty()) {
+        question asked = machine_.ask_for_order(std::move(peers));
+        lock.unlock();
+        const auto replies =
+            messenger(cluster_).query(std::move(asked), balancer_detail::question_timeout);
+        lock.lock();
+        if (machine_.learn_order(replies.value)) return;
+      }
+      if (wake_.wait_for(lock, retry_after, is_stopping)) return;
+    }
+  }
+
   void run() {
     auto began = std::chrono::steady_clock::now();
+    fetch_order(began + interval_);
     base::unique_lock lock(mutex_);
     const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
     while (!wake_.wait_until(lock, began + interval_, is_stopping)) {

@@ -382,6 +382,23 @@ std::optional<question> machine::poll(const ring_table& ring) {
   return asked;
 }
 
+question machine::ask_for_order(std::vector<std::string> peers) {
+  random_.shuffle(std::span(peers));
+  peers.resize(std::min(peers.size(), peers_polled));
+  return {std::string(topic), "", std::move(peers)};
+}
+
+bool machine::learn_order(const query_result& replies) {
+  bool has_learned = false;
+  for (const auto& [name, payload] : replies.answers) {
+    const auto reply = decode_reply(payload);
+    if (!reply) continue;
+    order_ = std::max(order_, reply->order);
+    has_learned = true;
+  }
+  return has_learned;
+}
+
 void machine::learn_loads(const ring_table& ring, const query_result& replies) {
   peers_.clear();
   std::vector<double> levels;  // Loads divided by capacities.
@@ -390,7 +407,6 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
     const ring_node* node = ring.find(name);
     if (!reply || node == nullptr) continue;
     peer_loads_[name] = reply->load;
-    order_ = std::max(order_, reply->order);
     move_cost_ = std::max(move_cost_, reply->cost);
     if (!takes_part(node)) continue;
     if (reply->is_typical) levels.push_back(reply->load / capacity_of(*node));
@@ -420,6 +436,7 @@ std::optional<question> machine::resume(const ring_table& ring, const query_resu
   if (asked_) {
     note_reply(replies);
   } else {
+    learn_order(replies);
     learn_loads(ring, replies);
     if (!peers_.empty() && !is_paused()) plan(ring);
     if (!steps_.empty() && is_probing()) ++probing_rounds_;

@@ -51,6 +51,12 @@ class machine {
  public:
   machine(std::string name, const balancer_options& options, base::rng random);
 
+  /// The question by which a member that has just started learns the operator's order from a few
+  /// of these peers, of which there must be one at least.
+  question ask_for_order(std::vector<std::string> peers);
+  /// Takes the operator's order from the replies to any question. Returns whether one had it.
+  bool learn_order(const query_result& replies);
+
   /// Takes the loads of the round that has just ended, and returns the question to some peers.
   std::optional<question> begin_round(const ring_table& ring, std::span<const segment_load> loads);
 

@@ -89,6 +89,23 @@ TEST_CASE("the operator's pause reaches a balancer that starts later", "[balance
   CHECK(order("nonsense", "a").answers.empty());
 }
 
+TEST_CASE("a new member learns of a pause before its first round, as a fast rollout needs",
+          "[balancer]") {
+  struct instance {
+    instance(testing::network& network, const std::string& name)
+        : member(with_few_segments(network.options(name))), load(member, {.interval = 10min}) {
+      member.start();
+    }
+    cluster member;
+    balancer load;
+  };
+  testing::network network;
+  instance old(network, "old");
+  messenger(old.member).query({"lifering.balancer.operator", "pause", {"old"}}, 120s).or_throw();
+  instance next(network, "new");
+  CHECK(testing::eventually([&] { return value_of(next.member, "balancer_paused") == 1.0; }, 120s));
+}
+
 TEST_CASE("a balancer may outlast its member's stop, or see no start", "[balancer]") {
   testing::network network;
   cluster member(with_few_segments(network.options("a")));
