@@ -246,7 +246,7 @@ class LIFERING_API cluster {
   ring_view ring(std::string_view service) const;
 
   /// The member that owns a key, with its addresses. The view is empty for an empty key, and when
-  /// no member owns keys, as before start(). It takes no lock, and costs two or three lookups in
+  /// no member owns keys, as before start(). It takes no lock, and costs about two lookups in
   /// ring(). It allocates only when it names a member for the first time since members()
   /// changed.
   member_view owner(std::string_view key) const;

@@ -27,8 +27,9 @@
 //     keeps what it has acknowledged and the rates of the members' clocks differ by less than 6 %.
 //     That holds through crashes, pauses and partitions, whatever gossip believes.
 //   - Any number of members may fail, and any one that reaches the store goes on. The keys of a
-//     member that has crashed, frozen or lost the store move within one and a half of its leases.
-//     That takes two if several fail together, and up to three just after an outage of the store.
+//     member that has crashed, frozen or lost the store move within one and a half of its leases
+//     after its last write has reached the store. That takes two if several fail together, and up
+//     to three just after an outage of the store.
 //   - In a planned move the key's guards end first, then `release` runs to its end, and only then
 //     can `acquire` begin on the next holder. A few shards move at a time, and a request waits only
 //     for its own. cluster::leave(), cluster::agreed() after drain(), `lifering drain --wait` and
@@ -386,11 +387,11 @@ class LIFERING_API ownership {
   ownership& operator=(const ownership&) = delete;
 
   /// Returns a guard for the key, or the member that holds it. For a key that is active here or
-  /// held elsewhere, that allocates nothing and locks only the key's shard. It takes about 100 ns,
-  /// and some hundreds among thousands of active keys. Otherwise it waits while the key is being
-  /// acquired, released or moved, and while its holder is unreachable. A member without a lease
-  /// names one that has a lease, which knows the holder. After cluster::leave() it still names the
-  /// members that took over, so that late requests succeed.
+  /// held elsewhere, that allocates nothing and locks only the key's shard. It takes about 80 ns,
+  /// and at least twice that among thousands of active keys. Otherwise it waits while the key is
+  /// being acquired, released or moved, and while its holder is unreachable. A member without a
+  /// lease names one that has a lease, which knows the holder. After cluster::leave() it still
+  /// names the members that took over, so that late requests succeed.
   ///
   /// A request that has a guard may enter other keys, here or on other members. A shard whose
   /// guards don't end promptly lets requests in again from time to time, so such calls don't block
