@@ -509,7 +509,8 @@ route leases::route_of(shard_id id, bool has_lease) const {
     // peer that names us.
     if (known == nullptr && !has_lease && !version_.empty() && !may_be_revoked_) return {};
     // The same holds for a wipe, which each member finds out with its own next request.
-    if (went_back_at_ && listed_at_ < *went_back_at_ + lease() / 2 && !may_be_revoked_) return {};
+    const bool has_just_gone_back = went_back_at_ && looked_at_ < *went_back_at_ + lease() / 2;
+    if (has_just_gone_back && !may_be_revoked_ && !has_left()) return {};
     // What we know of the store is old or of no use, but a member with a lease knows better.
     if (known == nullptr || has_lease) known = standing_.any_peer(id);
     return {known != nullptr ? known->contact : nullptr};

@@ -474,8 +474,21 @@ TEST_CASE("while the members find out one by one that the store was wiped, reque
     }
     world.run_for(10s);
     CHECK(world.clients.most_hops <= 3);
-    CHECK(world.is_whole());
+    CHECK(world.clients.errors == std::vector<std::string>{});
+    CHECK(world.clients.served == 400);
   });
+}
+
+TEST_CASE("a member that leaves just after a rollback still names a peer for late requests") {
+  simulator world(1);
+  process& leaver = *world.start_group(3).front();
+  const auto backup = world.stores[0].records;
+  world.run_for(2s);
+  world.stores[0].records = backup;
+  world.run_until([&] { return leaver.has_noticed(notice::kind::store_went_back); });
+  world.leave(leaver);
+  world.run_until([&] { return leaver.shards.has_left(); });
+  CHECK(leaver.shards.route_of(0, false).to != nullptr);
 }
 
 TEST_CASE("after a wipe the others go on, although the oldest member can't reach the store") {
