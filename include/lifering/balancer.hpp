@@ -101,6 +101,8 @@ class LIFERING_API balancer {
  public:
   /// Starts balancing. Throws std::system_error with errc::invalid_option if `options.validate()`
   /// finds a problem, and with errc::invalid_placement unless the cluster's placement is `slots`.
+  /// Construct it shortly before or after cluster::start(), so that it learns at once whether the
+  /// operator has paused the cluster's balancers. Otherwise it learns that within one `interval`.
   explicit balancer(cluster& member, balancer_options options = {});
 
   /// Gives up this member's claims, so their keys go by the hash again. May wait half a second for

@@ -77,6 +77,7 @@ class balancer::shell {
   }
 
  private:
+  using clock = std::chrono::steady_clock;
   static constexpr std::size_t hottest_shown = 10;
 
   struct tenant {
@@ -87,11 +88,11 @@ class balancer::shell {
 
   /// Asks for the operator's order as soon as we have peers. A rollout can replace all members
   /// before the first of them has had a round, and a pause would then end with the last old one.
-  void fetch_order(std::chrono::steady_clock::time_point first_round) {
-    constexpr std::chrono::milliseconds retry_after{100};
+  void fetch_order(clock::time_point first_round) {
+    std::chrono::milliseconds retry_after{100};
     base::unique_lock lock(mutex_);
     const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
-    while (std::chrono::steady_clock::now() + retry_after < first_round) {
+    while (clock::now() < first_round) {
       std::vector<std::string> peers;
       for (const member& each : cluster_.members())
         if (each.name != name_) peers.push_back(each.name);
@@ -102,18 +103,20 @@ class balancer::shell {
             messenger(cluster_).query(std::move(asked), balancer_detail::question_timeout);
         lock.lock();
         if (machine_.learn_order(replies.value)) return;
+        retry_after *= 2;  // Perhaps no peer has a balancer.
       }
-      if (wake_.wait_for(lock, retry_after, is_stopping)) return;
+      if (wake_.wait_until(lock, std::min(clock::now() + retry_after, first_round), is_stopping))
+        return;
     }
   }
 
   void run() {
-    auto began = std::chrono::steady_clock::now();
+    auto began = clock::now();
     fetch_order(began + interval_);
     base::unique_lock lock(mutex_);
     const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
     while (!wake_.wait_until(lock, began + interval_, is_stopping)) {
-      const auto now = std::chrono::steady_clock::now();
+      const auto now = clock::now();
       const std::chrono::duration<double> elapsed = now - std::exchange(began, now);
       auto counted = counter_.collect(elapsed.count());
       if (follow_default_ring()) continue;

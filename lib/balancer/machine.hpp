@@ -54,7 +54,7 @@ class machine {
   /// The question by which a member that has just started learns the operator's order from a few
   /// of these peers, of which there must be one at least.
   question ask_for_order(std::vector<std::string> peers);
-  /// Takes the operator's order from the replies to any question. Returns whether one had it.
+  /// Takes the operator's order from any replies. Returns whether a balancer has answered.
   bool learn_order(const query_result& replies);
 
   /// Takes the loads of the round that has just ended, and returns the question to some peers.
