@@ -388,10 +388,10 @@ class LIFERING_API ownership {
 
   /// Returns a guard for the key, or the member that holds it. For a key that is active here or
   /// held elsewhere, that allocates nothing and locks only the key's shard. It takes about 80 ns,
-  /// and at least twice that among thousands of active keys. Otherwise it waits while the key is
-  /// being acquired, released or moved, and while its holder is unreachable. A member without a
-  /// lease names one that has a lease, which knows the holder. After cluster::leave() it still
-  /// names the members that took over, so that late requests succeed.
+  /// and at least twice that among thousands of active keys. For any other key it waits while the
+  /// key is being acquired, released or moved, and while its holder is unreachable. A member
+  /// without a lease names one that has a lease, which knows the holder. After cluster::leave() it
+  /// still names the members that took over, so that late requests succeed.
   ///
   /// A request that has a guard may enter other keys, here or on other members. A shard whose
   /// guards don't end promptly lets requests in again from time to time, so such calls don't block
