@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Looks for the warnings of a release build, makes the container images and the Debian packages from nothing, and tries them. Run it as
-# root before a release.
+# Makes the container images and the Debian packages from nothing, and tries them. Run it as root before a release. A warning of the
+# compiler stops it, since some are found only with the -O3 of these builds.
 #
 #   bash tests/release.sh
 #
@@ -35,15 +35,11 @@ new_container() {
 
 # build_image NAME CONTAINERFILE [argument of buildah...]
 build_image() {
-  buildah build --layers --pull-never --build-arg "BASE=$base" --tag "$1" --file "$2" "${@:3}" .
+  buildah build --layers --pull-never --build-arg "BASE=$base" --build-arg WERROR=ON --tag "$1" --file "$2" "${@:3}" .
 }
 
 heading "Tools"
-bash cmake/install-deps.sh build release
-
-heading "The warnings that only -O3 finds"
-cmake --preset release -D LIFERING_WERROR=ON
-cmake --build --preset release --parallel "$(nproc)" --target lifering-agent
+bash cmake/install-deps.sh release
 
 base=${LIFERING_BASE:-lifering-base}
 if [[ -z ${LIFERING_BASE:-} ]] && ! buildah inspect --type image "$base" &>/dev/null; then
