@@ -311,8 +311,7 @@ def play_isolated(name):
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
 parser.add_argument("holder")
 parser.add_argument("scenarios", nargs="*", default=list(SCENARIOS), help=", ".join(SCENARIOS))
-parser.add_argument("--kubernetes", type=os.path.abspath,
-                    help="use Kubernetes as the store; the folder has bin/kube-apiserver and bin/etcd")
+parser.add_argument("--kubernetes", help="use Kubernetes as the store; the folder has bin/kube-apiserver and bin/etcd")
 parser.add_argument("--logs", help="an existing folder for the events and the log of each scenario")
 parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
 arguments = parser.parse_intermixed_args()

@@ -105,6 +105,7 @@ class Kubernetes:
 
     def __init__(self, cleanup, programs, ip="127.0.0.1"):
         """`programs` is a folder for the servers of conda-forge, which is filled if they are not on the PATH."""
+        programs = os.path.abspath(programs)  # The servers run in another folder.
         path = f"{os.environ['PATH']}:{programs}/bin"
         is_installed = lambda: all(shutil.which(name, path=path) for name in ("etcd", "kube-apiserver", "openssl"))
         if not is_installed() and shutil.which("micromamba"):
