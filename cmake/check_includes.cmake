@@ -14,7 +14,7 @@
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
 #   ares asio protobuf spdlog sodium xxhash cli11    the libraries from outside
-#   programs  what the programs share, examples/programs/common
+#   programs  what the programs share, lib/programs/common
 #   support sim catch benchmark        what only tests may see
 #   local     the file's own folder, where that isn't a layer
 cmake_minimum_required(VERSION 3.25)
@@ -70,9 +70,9 @@ set(rules
   "lib/net/dns/questions.cpp     : std impure system value base net asio ares"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
-  "examples/programs/common/command_line.cpp : std system value programs cli11"
-  "examples/programs             : std impure system public asio local programs"
-  "examples/tenant_service       : std impure system public local protobuf"
+  "lib/programs/common/command_line.cpp : std system value programs cli11"
+  "lib/programs             : std impure system public asio local programs"
+  "examples/services/tenant_service       : std impure system public local protobuf"
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure system public asio"
   "tests/support/named_store.hpp : std public"
@@ -166,7 +166,7 @@ function(kinds_allowed_in file out)
     if(is_about)
       if("public" IN_LIST kinds)
         list(APPEND kinds value)
-        if(NOT file MATCHES "^lib/")
+        if(NOT file MATCHES "^lib/" OR file MATCHES "^lib/programs/")
           list(APPEND kinds compat_api)
         endif()
       endif()

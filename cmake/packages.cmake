@@ -1,7 +1,7 @@
 # The Debian packages that the target `package` makes with cpack. tests/release.sh tries them in a clean system.
 #
 #   liblifering-dev   the static libraries, their headers, and the files for CMake and pkg-config
-#   lifering          the programs, and the files of examples/operations and examples/proxies
+#   lifering          the programs, and the files of examples/deploy and lib/proxies
 #
 # Until 1.0 each minor version is another binary interface, so there is no package of a shared library.
 

@@ -1,23 +1,36 @@
-# Short programs to read and copy. README.md says what each of them shows.
+# Programs to read and copy. README.md says what each of them shows.
 
-lifering_program(hello_cluster SOURCES hello_cluster.cpp)
+add_subdirectory(basics)
 
-if(LIFERING_COMPAT)
-  lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat)
+# tutorial.md, which has a test of its own. services/greeter/CMakeLists.txt is the reader's file.
+if(LIFERING_CONTROL AND lifering_httplib_FOUND)
+  lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
 endif()
 
-add_subdirectory(tenant_router)
+# guide_service(<name> <target>...): services/<name>.cpp becomes the program <name>, if all of these targets exist.
+# services/CMakeLists.txt is the reader's file.
+function(guide_service name)
+  set(links lifering::control PkgConfig::lifering_httplib ${ARGN})
+  foreach(link IN LISTS links)
+    if(NOT TARGET ${link})
+      message(STATUS "${name} left out: it needs ${link}")
+      return()
+    endif()
+  endforeach()
+  lifering_program(${name} SOURCES services/${name}.cpp LINKS ${links})
+endfunction()
 
-find_package(nlohmann_json QUIET)
-if(lifering_httplib_FOUND AND nlohmann_json_FOUND)
-  lifering_program(ring_from_consul SOURCES ring_from_consul.cpp LINKS PkgConfig::lifering_httplib nlohmann_json::nlohmann_json)
-else()
-  message(STATUS "ring_from_consul left out: it needs pkg-config, cpp-httplib and nlohmann-json")
-endif()
+find_package(PostgreSQL QUIET)
+guide_service(user_cache lifering::shards)
+guide_service(counter_store lifering::shards)
+guide_service(route_tenants lifering::balancer)
+guide_service(pins)
+guide_service(hold_tenants lifering::postgres PostgreSQL::PostgreSQL)
+guide_service(shop lifering::shards lifering::balancer lifering::postgres PostgreSQL::PostgreSQL)
+
+add_subdirectory(services/tenant_router)
 
 # gRPC's libraries aren't built with sanitizers, and its classes differ in a program that is.
 if(TARGET lifering::postgres AND LIFERING_CONTROL AND NOT LIFERING_SANITIZE)
-  add_subdirectory(tenant_service)
+  add_subdirectory(services/tenant_service)
 endif()
-
-add_subdirectory(guide)

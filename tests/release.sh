@@ -52,11 +52,11 @@ if [[ -z ${LIFERING_BASE:-} ]] && ! buildah inspect --type image "$base" &>/dev/
 fi
 
 heading "The images"
-build_image lifering examples/operations/Containerfile
-build_image tenant-service examples/tenant_service/Containerfile
+build_image lifering examples/deploy/Containerfile
+build_image tenant-service examples/services/tenant_service/Containerfile
 
 heading "The packages"
-build_image lifering-build examples/operations/Containerfile --target build
+build_image lifering-build examples/deploy/Containerfile --target build
 new_container lifering-build
 rm -rf build/packages && mkdir -p build/packages
 cp "$files"/src/build/release/*.deb build/packages

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs bench_balancer, prints the tables of README.md, and draws balancer.svg beside this script.
+"""Runs bench_balancer, prints the tables of examples/guide/measurements.md, and draws balancer.svg beside that page.
 
     python3 tests/bench/bench_balancer.py build/release/bin/bench_balancer [SEED]
 """
@@ -82,4 +82,4 @@ print("|---|" + "--:|" * len(results))
 for label, scheme, name in ROWS:
     print(f"| {label} |", " | ".join(result[scheme][name] for result in results), "|")
 print_hardships(hardships.result())
-pathlib.Path(__file__).with_name("balancer.svg").write_text(plot(results[1]))
+(pathlib.Path(__file__).resolve().parents[2] / "examples/guide/balancer.svg").write_text(plot(results[1]))

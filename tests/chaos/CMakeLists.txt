@@ -10,7 +10,7 @@ endif()
 find_package(PostgreSQL REQUIRED)
 lifering_program(chaos_service SOURCES service.cpp
   LINKS lifering::balancer lifering::control lifering::postgres lifering::shards PostgreSQL::PostgreSQL)
-target_include_directories(chaos_service PRIVATE ${PROJECT_SOURCE_DIR}/examples ${PROJECT_SOURCE_DIR}/examples/tenant_service)
+target_include_directories(chaos_service PRIVATE ${PROJECT_SOURCE_DIR}/examples/services)
 add_dependencies(chaos_service lifering-cli)
 
 lifering_add_test(chaos.checks_can_fail

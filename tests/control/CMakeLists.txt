@@ -12,9 +12,9 @@ lifering_test(control
   LABELS process long
   WAITS)
 
-# The files of examples/operations.
+# The files of examples/deploy.
 if(NOT LIFERING_SANITIZE)
-  set(files ${PROJECT_SOURCE_DIR}/examples/operations)
+  set(files ${PROJECT_SOURCE_DIR}/examples/deploy)
   lifering_add_test(control.runbook
     COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/runbook.sh ${PROJECT_SOURCE_DIR}/examples/guide/runbook.md ${PROJECT_SOURCE_DIR}/lib)
   find_program(LIFERING_PROMTOOL promtool)
@@ -32,7 +32,7 @@ endif()
 
 if(NOT LIFERING_SANITIZE)
   lifering_add_test(control.python_client
-    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/ring_client_test.py ${PROJECT_SOURCE_DIR}/examples
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/ring_client_test.py ${PROJECT_SOURCE_DIR}/examples/basics
     LABELS process long WAITS)
   lifering_add_test(control.page
     COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/page_test.py $<TARGET_FILE:lifering-agent>

@@ -1,6 +1,6 @@
 """Takes the picture of the status page for README.md.
 
-    python3 -B tests/control/draw_page.py build/release/bin/lifering-agent examples/page.png
+    python3 -B tests/control/draw_page.py build/release/bin/lifering-agent examples/guide/page.png
 """
 import sys
 import time

@@ -29,7 +29,7 @@ if(TARGET greeter)
   lifering_add_test(guide.tutorial_project LABELS long
     COMMAND sh -ec [[
       folder=$(mktemp -d) && trap 'rm -r "$folder"' EXIT
-      cp "$1"/examples/guide/greeter/* "$folder" && ln -s "$1/examples/guide/services" "$folder" && ln -s "$1" "$folder/lifering"
+      cp "$1"/examples/services/greeter/* "$folder" && ln -s "$1/examples/services" "$folder" && ln -s "$1" "$folder/lifering"
       [ "$2" = 0 ] || echo 'add_subdirectory(services)' >> "$folder/CMakeLists.txt"
       "$0" -S "$folder" -B "$folder/build" -G Ninja
       grep -q -e ' -O[23] ' "$folder/build/build.ninja"]] ${CMAKE_COMMAND} ${PROJECT_SOURCE_DIR} $<TARGET_EXISTS:shop>)

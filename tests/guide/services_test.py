@@ -120,7 +120,7 @@ def follow_page():
 def follow_in_readers_folder():
     os.chdir(os.environ["CURL_HOME"])
     pathlib.Path(".curlrc").write_text(f'silent\nnoproxy = "*"\nmax-time = {PATIENCE}\n')
-    for name, target in ("lifering", ROOT), ("services", ROOT / "examples/guide/services"), ("build", PROGRAMS):
+    for name, target in ("lifering", ROOT), ("services", ROOT / "examples/services"), ("build", PROGRAMS):
         os.symlink(target, name)
     try:
         follow_page()
@@ -144,7 +144,7 @@ def main():
                         "CURL_HOME": cleanup.enter_context(tempfile.TemporaryDirectory())}
         if 'variable("DATABASE")' in PAGE.read_text():
             database = Postgres(cleanup)
-            database.query((ROOT / "examples/guide/services/schema.sql").read_text())
+            database.query((ROOT / "examples/services/schema.sql").read_text())
             environment["DATABASE"] = database.address
         return subprocess.call([*namespaces, sys.executable, "-B", __file__, PAGE.name, PROGRAMS, "--inside"], env=environment)
 

@@ -13,7 +13,7 @@ if(TARGET lifering-cli)
   find_program(LIFERING_PROMTOOL promtool)
   target_sources(hosts_test PRIVATE operations_test.cpp)
   target_compile_definitions(hosts_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>"
-    LIFERING_PROMTOOL="${LIFERING_PROMTOOL}" LIFERING_ALERTS="${PROJECT_SOURCE_DIR}/examples/operations/alerts.yml")
+    LIFERING_PROMTOOL="${LIFERING_PROMTOOL}" LIFERING_ALERTS="${PROJECT_SOURCE_DIR}/examples/deploy/alerts.yml")
   add_dependencies(hosts_test lifering-cli)
 endif()
 

@@ -1,4 +1,4 @@
-// The commands and alerts of examples/operations, on agents that have real faults.
+// The commands and alerts of examples/deploy, on agents that have real faults.
 #include <csignal>
 #include <deque>
 #include <filesystem>

@@ -1,10 +1,10 @@
-# The files of examples/operations, with the software that reads them. tests/release.sh runs packages_test.sh, and runs the pods once
+# The files of examples/deploy, with the software that reads them. tests/release.sh runs packages_test.sh, and runs the pods once
 # more, from their images.
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(NOT LIFERING_PYTHON OR NOT TARGET lifering-cli OR NOT TARGET lifering-cache OR NOT LIFERING_CONTROL OR NOT LIFERING_OWNERSHIP
     OR LIFERING_SANITIZE)
-  message(STATUS "Tests of examples/operations left out: they need Python and all of lifering, without sanitizers")
+  message(STATUS "Tests of examples/deploy left out: they need Python and all of lifering, without sanitizers")
   return()
 endif()
 

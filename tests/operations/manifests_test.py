@@ -1,4 +1,4 @@
-"""The manifests of examples/operations against a real kube-apiserver, in a namespace that enforces the standard `restricted`.
+"""The manifests of examples/deploy against a real kube-apiserver, in a namespace that enforces the standard `restricted`.
 
     python3 manifests_test.py FOLDER_FOR_KUBERNETES
 

@@ -86,7 +86,7 @@ def start_members(cleanup, all_parts, lifering_cache):
 
     wait_until(lambda: all(map(scrape, SERVICE_TARGETS)) and OCCASIONAL <= metrics.keys(), "the occasional metrics have appeared")
     wait_until(lambda: "lifering_cache_clients" in scrape(CACHE_TARGET), "lifering-cache runs")
-    for name, meaning in re.findall(r'gauge\("(\w+)", "(.*)", function', (EXAMPLES / "proxies/lifering/follower.lua").read_text()):
+    for name, meaning in re.findall(r'gauge\("(\w+)", "(.*)", function', (EXAMPLES.parent / "lib/proxies/lifering/follower.lua").read_text()):
         metrics[name] = Metric("gauge", meaning, {"backend"})
     return metrics
 

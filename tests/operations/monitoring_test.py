@@ -18,9 +18,9 @@ from metrics_page import CACHE_TARGET, EXAMPLES, IP, SERVICE_TARGETS, get, label
 from servers import start, wait_until
 
 PROGRAMS = sys.argv[1:3]
-ALERTS = (EXAMPLES / "operations/alerts.yml").read_text()
-ALERTS_TEST = (EXAMPLES / "operations/alerts_test.yml").read_text()
-DASHBOARD = json.loads((EXAMPLES / "operations/dashboard.json").read_text())
+ALERTS = (EXAMPLES / "deploy/alerts.yml").read_text()
+ALERTS_TEST = (EXAMPLES / "deploy/alerts_test.yml").read_text()
+DASHBOARD = json.loads((EXAMPLES / "deploy/dashboard.json").read_text())
 PANELS = [panel for panel in DASHBOARD["panels"] if panel["type"] != "row"]
 PROMETHEUS = f"{IP}:17953"
 
@@ -56,7 +56,7 @@ class Monitoring(unittest.TestCase):
         cls.metrics = metrics_page.start_members(cleanup, *PROGRAMS)
         (folder / "prometheus.yml").write_text(json.dumps({
             "global": {"scrape_interval": "3s", "evaluation_interval": "3s"},
-            "rule_files": [str(EXAMPLES / "operations/alerts.yml")],
+            "rule_files": [str(EXAMPLES / "deploy/alerts.yml")],
             "scrape_configs": [{"job_name": "service", "static_configs": [{"targets": SERVICE_TARGETS}]},
                                {"job_name": "cache", "static_configs": [{"targets": [CACHE_TARGET]}]}]}))
         start(cleanup, ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=error",

@@ -11,7 +11,7 @@ install /lifering/packages/lifering_*.deb
 for program in lifering lifering-agent lifering-cache; do
   "$program" --version
 done
-test -f /usr/share/lifering/operations/alerts.yml
+test -f /usr/share/lifering/deploy/alerts.yml
 test -f /usr/share/lifering/proxies/lifering/haproxy.lua
 
 install /lifering/packages/liblifering-dev_*.deb g++ cmake make pkg-config
@@ -41,7 +41,7 @@ build/parts
 
 # The tutorial's project, with the one line changed that examples/guide/deploying.md names.
 install libcpp-httplib-dev iproute2 python3
-cp -r /lifering/examples/guide/greeter /greeter && cd /greeter
+cp -r /lifering/examples/services/greeter /greeter && cd /greeter
 sed -i 's/^add_subdirectory(lifering.*/find_package(lifering REQUIRED)/' CMakeLists.txt
 cmake -B build
 cmake --build build

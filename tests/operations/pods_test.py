@@ -1,4 +1,4 @@
-"""Runs the pods of a manifest of examples/operations as processes, and replaces one as a rollout does.
+"""Runs the pods of a manifest of examples/deploy as processes, and replaces one as a rollout does.
 
 Each has the manifest's command, arguments, environment and user, a network of its own with the NetworkPolicy as its firewall, the key
 behind a secret's symbolic links, and the kubelet's resolv.conf. It needs root.
@@ -233,7 +233,7 @@ def check(workload, client, is_quiet):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("manifest", help="the name of a file in examples/operations")
+    parser.add_argument("manifest", help="the name of a file in examples/deploy")
     source = parser.add_mutually_exclusive_group(required=True)
     source.add_argument("--image", metavar="FOLDER", help="the root folder of the image")
     source.add_argument("--programs", nargs="+", default=[], help="the programs that the image would have")

@@ -56,7 +56,7 @@ if(TARGET tenant_router AND TARGET PkgConfig::lifering_httplib AND NOT LIFERING_
     if(LIFERING_CONTROL AND TARGET lifering-cli)
       lifering_add_test(tenant_router.balancer_command
         COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/balancer_command_test.py
-          $<TARGET_FILE:tenant_router> $<TARGET_FILE:lifering-cli> ${PROJECT_SOURCE_DIR}/examples
+          $<TARGET_FILE:tenant_router> $<TARGET_FILE:lifering-cli> ${PROJECT_SOURCE_DIR}/examples/basics
         LABELS process long WAITS)
     endif()
   endif()
@@ -75,7 +75,7 @@ if(TARGET tenant_service)
   if(LIFERING_PYTHON)
     lifering_add_test(tenant_service
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/tenant_service_test.py
-        $<TARGET_FILE:tenant_service> ${PROJECT_BINARY_DIR}/examples/tenant_service
+        $<TARGET_FILE:tenant_service> ${PROJECT_BINARY_DIR}/examples/services/tenant_service
       TIMEOUT 900 ${may_be_skipped})
   endif()
 endif()

@@ -1,4 +1,4 @@
-// examples/tenant_router as processes, asked by HTTP while its instances restart, die and freeze.
+// examples/services/tenant_router as processes, asked by HTTP while its instances restart, die and freeze.
 #include <httplib.h>
 #include <signal.h>
 #include <sys/wait.h>

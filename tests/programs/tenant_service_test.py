@@ -1,4 +1,4 @@
-"""examples/tenant_service as three processes, with a PostgreSQL server of their own.
+"""examples/services/tenant_service as three processes, with a PostgreSQL server of their own.
 
     python3 tenant_service_test.py PROGRAM FOLDER_OF_GENERATED_MODULES [CASE...]
 
@@ -23,7 +23,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 from servers import PATIENCE, Postgres, wait_until
 
 PROGRAM, MODULES = sys.argv[1:3]
-SOURCES = pathlib.Path(__file__).resolve().parents[2] / "examples/tenant_service"
+SOURCES = pathlib.Path(__file__).resolve().parents[2] / "examples/services/tenant_service"
 TENANTS = [f"tenant-{number}" for number in range(60)]
 
 sys.path.insert(0, MODULES)

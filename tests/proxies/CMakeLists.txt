@@ -1,4 +1,4 @@
-# The scripts of examples/proxies in the real HAProxy and nginx. A test prints "SKIPPED: " where its proxy isn't installed.
+# The scripts of lib/proxies in the real HAProxy and nginx. A test prints "SKIPPED: " where its proxy isn't installed.
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(NOT LIFERING_PYTHON OR NOT LIFERING_CONTROL OR NOT TARGET lifering-agent OR LIFERING_SANITIZE)

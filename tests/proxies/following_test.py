@@ -12,7 +12,7 @@ import unittest
 from proxies import EXAMPLES, HOST, PROXIES, TOKEN, Processes, ask, eventually, skip_without
 from table_server import Table, TableServer, hostile_answers, response, series_of_tables
 
-sys.path.insert(0, str(EXAMPLES))
+sys.path.insert(0, str(EXAMPLES / "basics"))
 import ring_client
 
 Proxy, AGENT = PROXIES[sys.argv.pop(1)], sys.argv.pop(1)

@@ -1,4 +1,4 @@
-"""HAProxy and nginx with the configurations of examples/proxies, and the processes that stand behind them."""
+"""HAProxy and nginx with the configurations of examples/deploy, and the processes that stand behind them."""
 import contextlib
 import http.client
 import os
@@ -84,8 +84,8 @@ class Proxy(Processes):
 
     def __init__(self, members, edits=(), token=TOKEN):
         super().__init__()
-        shutil.copytree(EXAMPLES / "proxies/lifering", self.folder / "lifering")
-        self.text = (EXAMPLES / "proxies" / self.file).read_text()
+        shutil.copytree(EXAMPLES.parent / "lib/proxies/lifering", self.folder / "lifering")
+        self.text = (EXAMPLES / "deploy" / self.file).read_text()
         self.text = re.sub(r"(?s)" + self.members_pattern, self.list_of(members), self.text)
         for old, new in [("/usr/local/share/lifering/proxies", str(self.folder)), ("127.0.0.1:8000", self.address),
                          ("127.0.0.1:8001", self.metrics_address),

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# examples/ring_from_consul beside Consul itself: instances come, go and change weight while it runs, and each change is its
+# examples/basics/ring_from_consul beside Consul itself: instances come, go and change weight while it runs, and each change is its
 # ring's, as `lifering ring` names the owners.
 #
 #   consul_test.sh RING_FROM_CONSUL LIFERING WORK_FOLDER

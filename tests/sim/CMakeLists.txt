@@ -8,7 +8,7 @@ endforeach()
 
 find_package(nlohmann_json 3.10 REQUIRED)
 if(NOT TARGET lifering_command_line)
-  add_subdirectory(${PROJECT_SOURCE_DIR}/examples/programs/common command_line)
+  add_subdirectory(${PROJECT_SOURCE_DIR}/lib/programs/common command_line)
 endif()
 
 add_library(lifering_sim OBJECT

@@ -18,7 +18,7 @@ import tempfile
 import time
 
 PATIENCE = 120  # Seconds to wait for anything.
-OPERATIONS = pathlib.Path(__file__).resolve().parents[2] / "examples/operations"
+OPERATIONS = pathlib.Path(__file__).resolve().parents[2] / "examples/deploy"
 
 
 def wait_until(condition, what):
@@ -37,7 +37,7 @@ def start(cleanup, words, stop_signal=signal.SIGKILL, **options):
 
 
 def read_manifest(name):
-    """The objects of a file in examples/operations."""
+    """The objects of a file in examples/deploy."""
     try:
         import yaml
     except ImportError:

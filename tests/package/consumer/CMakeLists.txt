@@ -1,4 +1,4 @@
-# A user's project, as cmake/README.md shows it.
+# A user's project, as examples/guide/building.md shows it.
 cmake_minimum_required(VERSION 3.25)
 project(consumer LANGUAGES CXX)
 

@@ -4,8 +4,8 @@ add_subdirectory(common)
 add_subdirectory(agent)
 
 if(LIFERING_INSTALL)
-  install(DIRECTORY ../operations ../proxies DESTINATION ${CMAKE_INSTALL_DATADIR}/lifering COMPONENT programs
-    PATTERN Containerfile EXCLUDE)
+  install(DIRECTORY ../proxies ${PROJECT_SOURCE_DIR}/examples/deploy DESTINATION ${CMAKE_INSTALL_DATADIR}/lifering
+    COMPONENT programs PATTERN Containerfile EXCLUDE)
 endif()
 
 if(LIFERING_SHARDS)

@@ -1,5 +1,5 @@
 # Three instances of tenant_service, at tenant-service:9000. It is the pattern for a service of your own that uses ownership. Build the
-# image with ../tenant_service/Containerfile, put its name below, load ../tenant_service/schema.sql into a PostgreSQL database, and then:
+# image with ../services/tenant_service/Containerfile, put its name below, load ../services/tenant_service/schema.sql into a PostgreSQL database, and then:
 #
 #   lifering-agent keygen | kubectl create secret generic tenant-service --from-file=cluster.key=/dev/stdin
 #   kubectl create secret generic tenant-service-database --from-env-file=database.env

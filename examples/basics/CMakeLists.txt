@@ -1,0 +1,52 @@
+# Programs of one file. tests/guide runs those that a page of the guide shows, and compares their output with the page.
+
+# guide_program(<name> [LINKS <target>...]): <name>.cpp becomes the program <name> and the test guide.<name>.
+function(guide_program name)
+  lifering_program(${name} SOURCES ${name}.cpp ${ARGN})
+  set_property(GLOBAL APPEND PROPERTY LIFERING_GUIDE_PROGRAMS ${name})
+endfunction()
+
+# clients.md
+if(LIFERING_CONTROL)
+  guide_program(outside_client LINKS lifering::control)
+endif()
+
+# testing.md
+guide_program(service_test)
+
+# embedding.md
+guide_program(on_your_asio)
+
+# security.md
+guide_program(encrypted)
+
+# other-uses.md
+guide_program(rack_replicas)
+guide_program(one_hop_dht)
+if(LIFERING_COMPAT)
+  guide_program(cdn_origin LINKS lifering::compat)
+endif()
+find_package(SQLite3 QUIET)
+if(SQLite3_FOUND)
+  lifering_program(reshard SOURCES reshard.cpp LINKS SQLite::SQLite3)
+  set_property(GLOBAL APPEND PROPERTY LIFERING_GUIDE_PROGRAMS reshard)
+else()
+  message(STATUS "reshard left out: it needs SQLite")
+endif()
+
+# The README shows parts of this program, but not its output.
+lifering_program(route_request SOURCES route_request.cpp)
+
+lifering_program(hello_cluster SOURCES hello_cluster.cpp)
+
+if(LIFERING_COMPAT)
+  lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat)
+  target_include_directories(proxy_upstreams PRIVATE ../services)
+endif()
+
+find_package(nlohmann_json QUIET)
+if(lifering_httplib_FOUND AND nlohmann_json_FOUND)
+  lifering_program(ring_from_consul SOURCES ring_from_consul.cpp LINKS PkgConfig::lifering_httplib nlohmann_json::nlohmann_json)
+else()
+  message(STATUS "ring_from_consul left out: it needs pkg-config, cpp-httplib and nlohmann-json")
+endif()
