@@ -53,8 +53,8 @@ function(lifering_companion name)
   string(TOUPPER LIFERING_${name} macro)
   add_library(lifering-${name} $<TARGET_OBJECTS:lifering_${name}>)
   add_library(lifering::${name} ALIAS lifering-${name})
-  target_sources(lifering-${name} PUBLIC FILE_SET HEADERS
-    BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${PROJECT_SOURCE_DIR}/include/lifering/${name}.hpp)
+  file(GLOB header ${PROJECT_SOURCE_DIR}/include/lifering/${name}.hpp ${PROJECT_SOURCE_DIR}/include/lifering/ownership/${name}.hpp)
+  target_sources(lifering-${name} PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${header})
   target_compile_definitions(lifering-${name} INTERFACE ${macro})
   target_link_libraries(lifering-${name} PUBLIC lifering PRIVATE ${arg_LINKS} $<BUILD_INTERFACE:lifering_development>)
   set_target_properties(lifering-${name} PROPERTIES

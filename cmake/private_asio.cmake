@@ -31,7 +31,7 @@ if(NOT BUILD_SHARED_LIBS AND NOT LIFERING_SANITIZE AND CMAKE_OBJCOPY AND linker_
     COMMAND_EXPAND_LISTS VERBATIM)
 endif()
 
-# Definitions for the version checks in <lifering/asio.hpp> and <lifering/config.hpp>.
+# Definitions for the version checks in <lifering/asio.hpp> and <lifering/detail/config.hpp>.
 file(STRINGS ${LIFERING_ASIO_INCLUDE_DIR}/asio/version.hpp asio_version REGEX "#define ASIO_VERSION ")
 string(REGEX MATCH "[0-9]+" asio_version "${asio_version}")
 set(asio_definitions LIFERING_ASIO_VERSION=${asio_version})

@@ -23,8 +23,10 @@ foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
 endforeach()
 
-foreach(header asio claims cluster config endpoint error event extension hash json keyring lease_store lifering member
-    message messenger metrics monitor operation options placement ring ring_client routing testing transport weight)
+foreach(header asio cluster error lifering ring ring_client testing
+    cluster/endpoint cluster/event cluster/json cluster/keyring cluster/member cluster/message cluster/messenger cluster/metrics
+    cluster/monitor cluster/options cluster/routing cluster/transport detail/config detail/extension detail/operation
+    ownership/lease_store ring/claims ring/hash ring/placement ring/weight)
   list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/${header}.hpp)
 endforeach()
 target_sources(lifering PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${public_headers})

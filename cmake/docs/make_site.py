@@ -50,6 +50,17 @@ def dead_links_in_sources(root):
                 yield f"{page}: the link to {target} names no heading"
 
 
+def headers_of(root):
+    return sorted((root / "include/lifering").rglob("*.hpp"))
+
+
+def page_of_header(root, header):
+    """The file that Doxygen makes of a header. It names the folder only if two headers have one name."""
+    is_unique = sum(other.name == header.name for other in headers_of(root)) == 1
+    name = header.stem if is_unique else f"{header.parent.name}/{header.stem}"
+    return name.replace("_", "__").replace("/", "_2") + "_8hpp.html"
+
+
 class Pages:
     """Prepares the guide, in the order in which its index names the pages, and the examples that it links to."""
 
@@ -75,8 +86,8 @@ class Pages:
             return f"![]({file.name})"
         if file in self.ids:
             return f'<a href="{self.ids[file]}.html{"#" + self.ids[file] + "_" + anchor if anchor else ""}">{text}</a>'
-        if file.parent == self.root / "include/lifering":
-            return f'<a href="{file.stem.replace("_", "__")}_8hpp.html">{text}</a>'
+        if file in headers_of(self.root):
+            return f'<a href="{page_of_header(self.root, file)}">{text}</a>'
         if file.is_dir() or file.suffix == ".md":
             return f"{text} (`{file.relative_to(self.root)}` in the source)"
         self.sources[file] = self.id_of(file)
@@ -235,8 +246,10 @@ def make_site(root, output, version, stylesheet):
         (prepared / folder).mkdir()
     pages = Pages(root, prepared)
     pages.write()
-    for header in (root / "include/lifering").glob("*.hpp"):
-        (prepared / "lifering" / header.name).write_text(doxygen_header(header.name, header.read_text()))
+    for header in headers_of(root):
+        name = header.relative_to(root / "include")
+        (prepared / name).parent.mkdir(exist_ok=True)
+        (prepared / name).write_text(doxygen_header(name, header.read_text()))
 
     environment = os.environ | {"LIFERING_VERSION": version, "LIFERING_STYLESHEET": stylesheet}
     doxygen = subprocess.run(["doxygen"], cwd=prepared, env=environment, stderr=subprocess.PIPE, text=True)

@@ -2,7 +2,7 @@
 #include <chrono>
 #include <iostream>
 #include <lifering/cluster.hpp>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <lifering/testing.hpp>
 #include <memory>
 #include <string>

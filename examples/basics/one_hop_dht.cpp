@@ -1,6 +1,6 @@
 #include <iostream>
 #include <lifering/cluster.hpp>
-#include <lifering/messenger.hpp>
+#include <lifering/cluster/messenger.hpp>
 #include <lifering/testing.hpp>
 #include <map>
 #include <optional>

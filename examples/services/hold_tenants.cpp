@@ -1,7 +1,7 @@
 #include <chrono>
 #include <iostream>
 #include <lifering/ownership.hpp>
-#include <lifering/postgres.hpp>
+#include <lifering/ownership/postgres.hpp>
 #include <memory>
 #include <string>
 

@@ -4,7 +4,7 @@
 #include <cstdlib>
 #include <iostream>
 #include <lifering/cluster.hpp>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <memory>
 #include <string>
 #include <vector>

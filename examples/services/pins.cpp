@@ -1,5 +1,5 @@
 #include <iostream>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/routing.hpp>
 #include <string>
 
 #include "http_server.hpp"

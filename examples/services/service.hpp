@@ -7,8 +7,8 @@
 #include <cstdlib>
 #include <iostream>
 #include <lifering/cluster.hpp>
-#include <lifering/keyring.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <memory>
 #include <optional>
 #include <sstream>

@@ -3,7 +3,7 @@
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
 #include <lifering/ownership.hpp>
-#include <lifering/postgres.hpp>
+#include <lifering/ownership/postgres.hpp>
 #include <memory>
 #include <string>
 

@@ -43,8 +43,8 @@
 #include <cstddef>
 #include <functional>
 #include <lifering/cluster.hpp>
-#include <lifering/message.hpp>
-#include <lifering/operation.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/detail/operation.hpp>
 #include <memory>
 #include <optional>
 #include <string>

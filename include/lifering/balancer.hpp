@@ -13,8 +13,8 @@
 //
 // There is no coordinator. In each round a member asks eight peers for their load. If it is well
 // above them, it offers segments of the ring to the coolest. A peer that has room accepts by
-// *claiming* the segment in its own record, which gossip spreads; see <lifering/claims.hpp>. So the
-// ring remains a function of the view, and a member's claims end with the member.
+// *claiming* the segment in its own record, which gossip spreads; see <lifering/ring/claims.hpp>.
+// So the ring remains a function of the view, and a member's claims end with the member.
 //
 // What you can rely on:
 //   - Loads are compared in proportion to the members' weights. The members that share a tenant get
@@ -37,7 +37,7 @@
 
 #include <chrono>
 #include <cstdint>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
 #include <memory>
 #include <optional>

@@ -38,11 +38,11 @@
 // member at a time, use <lifering/ownership.hpp>.
 //
 // Other headers:
-//   <lifering/messenger.hpp>  messages and queries between members
-//   <lifering/monitor.hpp>    metrics, health, connectivity and tools for operators
-//   <lifering/routing.hpp>    pins, dedicated members, and the events of named rings
+//   <lifering/cluster/messenger.hpp>  messages and queries between members
+//   <lifering/cluster/monitor.hpp>    metrics, health, connectivity and tools for operators
+//   <lifering/cluster/routing.hpp>    pins, dedicated members, and the events of named rings
 //   <lifering/asio.hpp>       running on your io_context, and asynchronous operations
-//   <lifering/extension.hpp>  for libraries that are built on a cluster
+//   <lifering/detail/extension.hpp>  for libraries that are built on a cluster
 //   <lifering/testing.hpp>    a network in memory, for the tests of your service
 //   <lifering/error.hpp>      which errors are returned and which are thrown
 //
@@ -52,11 +52,11 @@
 #include <chrono>
 #include <cstddef>
 #include <functional>
-#include <lifering/config.hpp>
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/cluster/options.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
-#include <lifering/event.hpp>
-#include <lifering/member.hpp>
-#include <lifering/options.hpp>
 #include <lifering/ring.hpp>
 #include <memory>
 #include <optional>
@@ -136,8 +136,8 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// handles none.
 ///
 /// Listeners are called one at a time, never under a lock, and in the order that
-/// <lifering/event.hpp> describes. A slow listener delays later events, but not the protocol. If a
-/// listener throws, the exception is caught, logged and counted.
+/// <lifering/cluster/event.hpp> describes. A slow listener delays later events, but not the
+/// protocol. If a listener throws, the exception is caught, logged and counted.
 ///
 /// Errors. Besides the errors that each function lists:
 ///   - Before start(), functions that act on the cluster throw errc::not_started.

@@ -47,10 +47,10 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
-#include <lifering/placement.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring/placement.hpp>
 #include <optional>
 #include <span>
 #include <string>

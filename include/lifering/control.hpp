@@ -31,10 +31,10 @@
 
 #include <chrono>
 #include <functional>
-#include <lifering/config.hpp>
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
-#include <lifering/event.hpp>
-#include <lifering/member.hpp>
 #include <map>
 #include <memory>
 #include <string>

@@ -18,7 +18,7 @@
 // Malformed packets are not reported as errors. They are dropped and counted; see metrics.hpp.
 #pragma once
 
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <optional>
 #include <string>
 #include <string_view>

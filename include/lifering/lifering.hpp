@@ -4,28 +4,28 @@
 // Most programs need only <lifering/cluster.hpp>, and those without a network <lifering/ring.hpp>.
 #pragma once
 
-#include <lifering/claims.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/config.hpp>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/metrics.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/cluster/options.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/cluster/transport.hpp>
+#include <lifering/detail/config.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/error.hpp>
-#include <lifering/event.hpp>
-#include <lifering/extension.hpp>
-#include <lifering/hash.hpp>
-#include <lifering/keyring.hpp>
-#include <lifering/lease_store.hpp>
-#include <lifering/member.hpp>
-#include <lifering/message.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/metrics.hpp>
-#include <lifering/monitor.hpp>
-#include <lifering/options.hpp>
-#include <lifering/placement.hpp>
+#include <lifering/ownership/lease_store.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring/claims.hpp>
+#include <lifering/ring/hash.hpp>
+#include <lifering/ring/placement.hpp>
+#include <lifering/ring/weight.hpp>
 #include <lifering/ring_client.hpp>
-#include <lifering/routing.hpp>
-#include <lifering/transport.hpp>
-#include <lifering/weight.hpp>
 
 // Defined for programs that link lifering::compat.
 #if defined(LIFERING_COMPAT)
@@ -47,10 +47,10 @@
 #include <lifering/ownership.hpp>
 #endif
 #if defined(LIFERING_KUBERNETES)
-#include <lifering/kubernetes.hpp>
+#include <lifering/ownership/kubernetes.hpp>
 #endif
 #if defined(LIFERING_POSTGRES)
-#include <lifering/postgres.hpp>
+#include <lifering/ownership/postgres.hpp>
 #endif
 
 // Likewise for lifering::shards.

@@ -8,7 +8,7 @@
 //     if (const auto* node = view.owner("user:12345")) send_to(node->name);
 //
 // Every key is hashed to a 32-bit number, its token. The tokens form a circle, and the ring's
-// placement (<lifering/placement.hpp>) divides that circle among the nodes.
+// placement (<lifering/ring/placement.hpp>) divides that circle among the nodes.
 //
 // A `hash_ring` holds the set of nodes. Each change builds a new immutable state, which replaces
 // the previous state in one atomic step. You query a state through the functions of `ring_table`,
@@ -36,11 +36,11 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/claims.hpp>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
-#include <lifering/placement.hpp>
-#include <lifering/weight.hpp>
+#include <lifering/ring/claims.hpp>
+#include <lifering/ring/placement.hpp>
+#include <lifering/ring/weight.hpp>
 #include <memory>
 #include <optional>
 #include <span>
@@ -69,7 +69,7 @@ struct ring_node {
   /// leaves the fingerprint as it is, but it does make a new state, and diff() reports the restart.
   std::uint64_t epoch = 0;
 
-  ring_claims claims{};  ///< Its exceptions to the hash; see <lifering/claims.hpp>.
+  ring_claims claims{};  ///< Its exceptions to the hash; see <lifering/ring/claims.hpp>.
 
   friend bool operator==(const ring_node&, const ring_node&) = default;
 };
@@ -186,7 +186,8 @@ class LIFERING_API ring_table {
   /// Whether the node of that name owns the key.
   bool owns(std::string_view name, std::string_view key) const noexcept;
 
-  // Pins and claims; see <lifering/claims.hpp>. All other functions take them into account too.
+  // Pins and claims; see <lifering/ring/claims.hpp>. All other functions take them into account
+  // too.
 
   /// Returns the node to which a request for this key should go. That is owner(), unless several
   /// nodes share the key's segment. Then it is the claimant at position `request_number` modulo

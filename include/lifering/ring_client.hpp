@@ -24,9 +24,9 @@
 #include <chrono>
 #include <cstdint>
 #include <functional>
-#include <lifering/config.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
-#include <lifering/member.hpp>
 #include <memory>
 #include <optional>
 #include <span>

@@ -54,7 +54,7 @@
 //
 // A shard is a segment of the service's named ring, `cluster.ring(options::name)`. Once all moves
 // have ended, node::owner(), that ring and `lifering owner --ring NAME` name the same member. A pin
-// on that ring (<lifering/routing.hpp>) moves the key's whole shard, with its entries.
+// on that ring (<lifering/cluster/routing.hpp>) moves the key's whole shard, with its entries.
 //
 // Every node connects to every other, which suits clusters of up to about a hundred members. Up to
 // five nodes ping each other all the time. With more, an idle node sends about ten packets a

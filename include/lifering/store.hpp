@@ -5,9 +5,9 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/config.hpp>
+#include <lifering/cluster/options.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
-#include <lifering/options.hpp>
 #include <memory>
 #include <optional>
 #include <string>

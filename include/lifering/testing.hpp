@@ -20,9 +20,9 @@
 
 #include <chrono>
 #include <functional>
-#include <lifering/config.hpp>
-#include <lifering/lease_store.hpp>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
+#include <lifering/detail/config.hpp>
+#include <lifering/ownership/lease_store.hpp>
 #include <memory>
 #include <string>
 #include <vector>
@@ -104,11 +104,11 @@ class LIFERING_API memory_lease_store final : public lease_store {
   std::shared_ptr<link> link_;
 };
 
-/// Tests whether a store keeps the rules of <lifering/lease_store.hpp>, and returns a message for
-/// each rule that it breaks, so an empty list if it passes. `connect` must return a new client of
-/// the same store each time. The test makes about 2000 calls, on up to four threads, in groups with
-/// random names, and erases its records afterwards. It doesn't restart the store, so it can't tell
-/// whether acknowledged writes are durable.
+/// Tests whether a store keeps the rules of <lifering/ownership/lease_store.hpp>, and returns a
+/// message for each rule that it breaks, so an empty list if it passes. `connect` must return a new
+/// client of the same store each time. The test makes about 2000 calls, on up to four threads, in
+/// groups with random names, and erases its records afterwards. It doesn't restart the store, so it
+/// can't tell whether acknowledged writes are durable.
 ///
 ///     for (const auto& fault : lifering::testing::check_lease_store([] { return my_store(); }))
 ///       std::cerr << fault << '\n';

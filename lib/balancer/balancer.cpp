@@ -4,9 +4,9 @@
 #include <functional>
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/extension.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/detail/extension.hpp>
 #include <thread>
 #include <utility>
 

@@ -18,8 +18,8 @@
 #include <bit>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/hash.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring/hash.hpp>
 #include <map>
 #include <string>
 #include <string_view>

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <functional>
-#include <lifering/claims.hpp>
+#include <lifering/ring/claims.hpp>
 #include <tuple>
 #include <utility>
 

@@ -10,7 +10,7 @@
 #include <cstdint>
 #include <deque>
 #include <lifering/balancer.hpp>
-#include <lifering/message.hpp>
+#include <lifering/cluster/message.hpp>
 #include <lifering/ring.hpp>
 #include <map>
 #include <optional>

@@ -2,7 +2,7 @@
 // opens uses this class, so that the option means the same on all of them.
 #pragma once
 
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <lifering/error.hpp>
 #include <optional>
 #include <string>

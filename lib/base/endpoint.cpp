@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <cstring>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 
 #include "base/text.hpp"
 

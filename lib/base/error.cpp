@@ -1,5 +1,5 @@
 #include <lifering/error.hpp>
-#include <lifering/weight.hpp>
+#include <lifering/ring/weight.hpp>
 #include <memory>
 #include <sstream>
 #include <utility>

@@ -3,7 +3,7 @@
 
 #include <atomic>
 #include <chrono>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <memory>
 #include <string>
 #include <string_view>

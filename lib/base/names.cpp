@@ -1,8 +1,8 @@
 // The words for the public enumerations, as events, logs and the agent print them.
-#include <lifering/event.hpp>
-#include <lifering/member.hpp>
-#include <lifering/message.hpp>
-#include <lifering/options.hpp>
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/cluster/options.hpp>
 
 namespace lifering {
 namespace {

@@ -1,7 +1,7 @@
 #include "base/text.hpp"
 
 #include <algorithm>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 
 namespace lifering::base {
 namespace {

@@ -1,9 +1,9 @@
-// The blocking form of every operation; see <lifering/operation.hpp>.
+// The blocking form of every operation; see <lifering/detail/operation.hpp>.
 #pragma once
 
 #include <chrono>
 #include <future>
-#include <lifering/operation.hpp>
+#include <lifering/detail/operation.hpp>
 #include <memory>
 #include <optional>
 #include <utility>

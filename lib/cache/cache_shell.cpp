@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <asio/post.hpp>
 #include <future>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 #include <utility>
 
 namespace lifering::cache_detail {

@@ -10,7 +10,7 @@
 #include <condition_variable>
 #include <functional>
 #include <lifering/cache.hpp>
-#include <lifering/metrics.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <memory>
 #include <optional>
 #include <set>

@@ -18,7 +18,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <lifering/operation.hpp>
+#include <lifering/detail/operation.hpp>
 #include <map>
 #include <memory>
 #include <optional>

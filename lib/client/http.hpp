@@ -3,7 +3,7 @@
 #pragma once
 
 #include <chrono>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <lifering/error.hpp>
 #include <string>
 #include <string_view>

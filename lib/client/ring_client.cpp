@@ -6,7 +6,7 @@
 #include <cinttypes>
 #include <condition_variable>
 #include <cstdio>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <lifering/ring_client.hpp>
 #include <map>
 #include <thread>

@@ -1,7 +1,7 @@
 #include "client/table.hpp"
 
 #include <algorithm>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <stdexcept>
 
 #include "base/bytes.hpp"

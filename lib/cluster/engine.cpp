@@ -4,7 +4,7 @@
 #include <asio/io_context.hpp>
 #include <asio/post.hpp>
 #include <asio/thread_pool.hpp>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <utility>
 
 #include "base/allow_list.hpp"

@@ -10,8 +10,8 @@
 #include <functional>
 #include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/extension.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <map>
 #include <memory>
 #include <optional>

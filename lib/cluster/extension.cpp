@@ -1,6 +1,6 @@
 #include <algorithm>
 #include <lifering/asio.hpp>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 #include <map>
 
 #include "cluster/request.hpp"

@@ -1,7 +1,7 @@
 // Smooths the application's health reports, so that a short hiccup does not move keys.
 #pragma once
 
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <utility>
 
 #include "base/time.hpp"

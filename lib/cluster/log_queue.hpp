@@ -4,7 +4,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <memory>
 #include <string>
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/metrics.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <vector>
 
 #include "cluster/events/dispatcher.hpp"

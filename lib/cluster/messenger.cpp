@@ -1,5 +1,5 @@
 #include <lifering/asio.hpp>
-#include <lifering/messenger.hpp>
+#include <lifering/cluster/messenger.hpp>
 
 #include "cluster/request.hpp"
 #include "cluster/validation.hpp"

@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
-#include <lifering/metrics.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <utility>
 
 #include "base/counter.hpp"

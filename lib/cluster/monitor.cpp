@@ -1,4 +1,4 @@
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
 
 #include "cluster/request.hpp"
 

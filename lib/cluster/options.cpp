@@ -1,7 +1,7 @@
 // The presets and the checks of `options`. Every check answers with one message that names the
 // option and its value, and says what would be right.
 #include <algorithm>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 
 #include "base/allow_list.hpp"
 #include "base/option_checks.hpp"

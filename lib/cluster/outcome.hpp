@@ -3,7 +3,7 @@
 
 #include <cstddef>
 #include <lifering/cluster.hpp>
-#include <lifering/message.hpp>
+#include <lifering/cluster/message.hpp>
 #include <string>
 #include <system_error>
 #include <type_traits>

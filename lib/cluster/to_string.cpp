@@ -1,7 +1,7 @@
 // The public structs as text for people, such as `{name: "a", state: alive}`.
-#include <lifering/extension.hpp>
-#include <lifering/message.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <sstream>
 
 #include "base/text.hpp"

@@ -3,7 +3,7 @@
 
 #include <cstddef>
 #include <lifering/cluster.hpp>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <optional>
 #include <string>
 #include <string_view>

@@ -3,7 +3,7 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <lifering/weight.hpp>
+#include <lifering/ring/weight.hpp>
 
 #include "base/time.hpp"
 

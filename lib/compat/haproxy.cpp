@@ -1,8 +1,8 @@
 // The placement of HAProxy's `hash-type consistent`. Function names in the comments refer to
 // HAProxy's files lb_chash.c and hash.c.
 #include <algorithm>
-#include <lifering/endpoint.hpp>
-#include <lifering/hash.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/ring/hash.hpp>
 
 #include "base/check.hpp"
 #include "base/text.hpp"

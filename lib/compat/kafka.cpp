@@ -1,7 +1,7 @@
 // The placement `kafka`. It maps a key to a partition as Kafka's producers do, and assigns the
 // partitions to nodes as Kafka's consumer groups do.
 #include <algorithm>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 
 #include "compat/even_slots.hpp"
 #include "compat/hashes/murmur.hpp"

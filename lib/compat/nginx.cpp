@@ -1,7 +1,7 @@
 // The placement of nginx's `hash` directive (its file ngx_http_upstream_hash_module.c), which is
 // compatible with Perl's Cache::Memcached::Fast.
 #include <algorithm>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 
 #include "compat/even_slots.hpp"
 #include "compat/servers.hpp"

@@ -1,6 +1,6 @@
 // The routes that change this member.
 #include <algorithm>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 #include <sstream>
 #include <thread>
 

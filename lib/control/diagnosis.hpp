@@ -3,8 +3,8 @@
 #pragma once
 
 #include <chrono>
-#include <lifering/member.hpp>
-#include <lifering/metrics.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <map>
 #include <optional>
 #include <string>

@@ -1,8 +1,8 @@
 // The table of routes, their parameters, and the translation of errors into statuses.
 #include <algorithm>
 #include <charconv>
-#include <lifering/extension.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <utility>
 
 #include "base/text.hpp"

@@ -1,7 +1,7 @@
 #include "control/history.hpp"
 
 #include <algorithm>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
 
 namespace lifering::control {
 

@@ -3,8 +3,8 @@
 
 #include <chrono>
 #include <cstdint>
+#include <lifering/cluster/json.hpp>
 #include <lifering/control.hpp>
-#include <lifering/json.hpp>
 #include <nlohmann/json.hpp>
 #include <string>
 

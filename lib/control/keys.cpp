@@ -27,7 +27,7 @@
 #include <algorithm>
 #include <array>
 #include <cstring>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <map>
 #include <set>
 #include <utility>

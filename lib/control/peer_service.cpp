@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <functional>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 
 #include "base/text.hpp"
 

@@ -3,8 +3,8 @@
 
 #include <chrono>
 #include <lifering/cluster.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <span>
 #include <string>
 #include <vector>

@@ -1,9 +1,9 @@
 // The routes for pins, dedicated members and held keys, and the parameter that selects a named
 // ring.
 #include <algorithm>
-#include <lifering/extension.hpp>
-#include <lifering/monitor.hpp>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/detail/extension.hpp>
 #include <set>
 
 #include "base/text.hpp"

@@ -6,8 +6,8 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <lifering/extension.hpp>
-#include <lifering/hash.hpp>
+#include <lifering/detail/extension.hpp>
+#include <lifering/ring/hash.hpp>
 #include <map>
 #include <thread>
 

@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
-#include <lifering/hash.hpp>
-#include <lifering/monitor.hpp>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/ring/hash.hpp>
 #include <unordered_map>
 
 #include "base/bytes.hpp"

@@ -1,7 +1,7 @@
 // The routes that only read.
 #include <algorithm>
-#include <lifering/extension.hpp>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/detail/extension.hpp>
 
 #include "control/routes.hpp"
 

@@ -5,7 +5,7 @@
 #include <asio/ip/address.hpp>
 #include <asio/ip/basic_endpoint.hpp>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 
 #include "base/socket_address.hpp"
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <lifering/error.hpp>
 #include <optional>
 #include <span>

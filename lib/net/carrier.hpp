@@ -6,9 +6,9 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/cluster/transport.hpp>
 #include <lifering/error.hpp>
-#include <lifering/transport.hpp>
 #include <memory>
 #include <optional>
 #include <span>

@@ -3,7 +3,7 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <memory>
 #include <span>
 #include <system_error>

@@ -23,7 +23,7 @@ struct counters {
                                        "Streams refused because too many came from one source."};
   base::counter accept_errors{"accept_errors", "Accepts that lacked descriptors or memory."};
 
-  // Datagrams and frames that were dropped. <lifering/metrics.hpp> explains the reasons.
+  // Datagrams and frames that were dropped. <lifering/cluster/metrics.hpp> explains the reasons.
   base::counter dropped_not_ours = base::dropped("not_ours");
   base::counter dropped_malformed = base::dropped("malformed");
   base::counter dropped_over_limit = base::dropped("over_limit");

@@ -8,9 +8,9 @@
 #include <asio/any_io_executor.hpp>
 #include <cstdint>
 #include <functional>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/cluster/transport.hpp>
 #include <lifering/error.hpp>
-#include <lifering/transport.hpp>
 #include <memory>
 #include <optional>
 #include <set>

@@ -8,7 +8,7 @@
 // can change.
 #pragma once
 
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <optional>
 #include <span>
 #include <string_view>

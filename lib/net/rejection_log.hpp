@@ -4,7 +4,7 @@
 
 #include <algorithm>
 #include <cstddef>
-#include <lifering/metrics.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <utility>
 #include <vector>
 

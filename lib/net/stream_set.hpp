@@ -4,7 +4,7 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <map>
 #include <memory>
 #include <system_error>

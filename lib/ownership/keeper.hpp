@@ -13,8 +13,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <lifering/detail/extension.hpp>
 #include <lifering/error.hpp>
-#include <lifering/extension.hpp>
 #include <map>
 #include <memory>
 #include <optional>

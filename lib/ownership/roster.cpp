@@ -1,7 +1,7 @@
 #include "ownership/roster.hpp"
 
 #include <algorithm>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <set>
 #include <string_view>
 

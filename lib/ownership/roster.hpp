@@ -5,7 +5,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/lease_store.hpp>
+#include <lifering/ownership/lease_store.hpp>
 #include <lifering/ring.hpp>
 #include <map>
 #include <string>

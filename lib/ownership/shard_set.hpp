@@ -5,7 +5,7 @@
 #include <bit>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <string_view>
 #include <vector>
 

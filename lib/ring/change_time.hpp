@@ -4,7 +4,7 @@
 
 #include <chrono>
 #include <cstddef>
-#include <lifering/placement.hpp>
+#include <lifering/ring/placement.hpp>
 
 namespace lifering::ring_detail {
 

@@ -1,4 +1,4 @@
-// Pins and claims, whose rules are in <lifering/claims.hpp>.
+// Pins and claims, whose rules are in <lifering/ring/claims.hpp>.
 //
 // The placement builds its table from names and weights alone, and knows nothing of claims. A
 // snapshot that has claims looks keys up in a copy of that table, in which the claimed segments are

@@ -1,6 +1,6 @@
 // The list of all kinds of placement, and the functions of placement_options, most of which forward
 // to the placement_rule of the selected kind.
-#include <lifering/placement.hpp>
+#include <lifering/ring/placement.hpp>
 
 #include "base/check.hpp"
 #include "ring/change_time.hpp"

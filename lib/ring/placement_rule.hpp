@@ -1,15 +1,15 @@
 // The interface between the ring and a placement.
 //
 // Each placement implements `placement_rule` and `owner_table` in one file: virtual_nodes.cpp,
-// slots.cpp or foreign.cpp. A new one also needs an enumerator in <lifering/placement.hpp> and a
-// row in placement.cpp. Snapshots, zones, bounded loads and diffs use only this interface, so they
-// work with every placement.
+// slots.cpp or foreign.cpp. A new one also needs an enumerator in <lifering/ring/placement.hpp> and
+// a row in placement.cpp. Snapshots, zones, bounded loads and diffs use only this interface, so
+// they work with every placement.
 #pragma once
 
 #include <algorithm>
 #include <array>
 #include <cstdint>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <memory>
 #include <optional>
 #include <string>

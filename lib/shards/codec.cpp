@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <concepts>
 #include <lifering/ring.hpp>
-#include <lifering/weight.hpp>
+#include <lifering/ring/weight.hpp>
 #include <limits>
 #include <type_traits>
 

@@ -13,7 +13,7 @@
 #pragma once
 
 #include <array>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <memory>
 #include <span>
 #include <string>

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
-#include <lifering/claims.hpp>
+#include <lifering/ring/claims.hpp>
 #include <lifering/store.hpp>
 #include <optional>
 #include <set>

@@ -1,4 +1,4 @@
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <lifering/store.hpp>
 
 #include "base/option_checks.hpp"

@@ -1,5 +1,5 @@
-// The conformance test for lease stores. Each case checks one rule of <lifering/lease_store.hpp>,
-// in a group of its own.
+// The conformance test for lease stores. Each case checks one rule of
+// <lifering/ownership/lease_store.hpp>, in a group of its own.
 #include <algorithm>
 #include <atomic>
 #include <future>

@@ -1,7 +1,7 @@
 // The network in memory: a `transport` whose packets are function calls.
 #include <algorithm>
+#include <lifering/cluster/transport.hpp>
 #include <lifering/testing.hpp>
-#include <lifering/transport.hpp>
 #include <map>
 #include <mutex>
 #include <random>

@@ -2,7 +2,7 @@
 #include <google/protobuf/io/coded_stream.h>
 
 #include <algorithm>
-#include <lifering/weight.hpp>
+#include <lifering/ring/weight.hpp>
 
 #include "base/check.hpp"
 #include "wire/body.hpp"

@@ -2,10 +2,10 @@
 #include <algorithm>
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/extension.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/lifering.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/monitor.hpp>
 #include <lifering/testing.hpp>
 #include <limits>
 #include <optional>

@@ -1,5 +1,5 @@
 // Addresses as text: what is read, what it means, how it is written, and what is refused.
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <string>
 
 #include "support/catch.hpp"

@@ -1,9 +1,9 @@
 // What people read: error messages and the words for states, phases, events and levels.
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/cluster/options.hpp>
 #include <lifering/error.hpp>
-#include <lifering/event.hpp>
-#include <lifering/member.hpp>
-#include <lifering/message.hpp>
-#include <lifering/options.hpp>
 #include <set>
 #include <string>
 #include <string_view>

@@ -6,8 +6,8 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include <lifering/hash.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring/hash.hpp>
 #include <string>
 #include <thread>
 #include <vector>

@@ -2,7 +2,7 @@
 #include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
 #include <future>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
 #include <map>
 #include <thread>

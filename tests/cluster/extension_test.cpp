@@ -1,6 +1,6 @@
-// What <lifering/extension.hpp> promises to the libraries on a cluster.
+// What <lifering/detail/extension.hpp> promises to the libraries on a cluster.
 #include <future>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"

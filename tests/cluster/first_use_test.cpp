@@ -1,7 +1,7 @@
 // What a user types first must compile, and do what it looks like.
 #include <cmath>
 #include <future>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 #include <sstream>
 
 #include "cluster/facade_support.hpp"

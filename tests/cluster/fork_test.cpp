@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include <asio/io_context.hpp>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 #include <memory>
 #include <thread>
 

@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdint>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <memory>
 #include <mutex>
 #include <optional>

@@ -3,8 +3,8 @@
 #pragma once
 
 #include <functional>
+#include <lifering/cluster/transport.hpp>
 #include <lifering/testing.hpp>
-#include <lifering/transport.hpp>
 #include <map>
 #include <memory>
 #include <mutex>

@@ -5,10 +5,10 @@
 #include <filesystem>
 #include <fstream>
 #include <future>
-#include <lifering/extension.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/monitor.hpp>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
 #include <memory>
 #include <mutex>

@@ -4,7 +4,7 @@
 #include <asio/io_context.hpp>
 #include <atomic>
 #include <filesystem>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <thread>
 
 #include "cluster/memory_member.hpp"

@@ -3,9 +3,9 @@
 #include <array>
 #include <atomic>
 #include <functional>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/cluster/transport.hpp>
 #include <lifering/testing.hpp>
-#include <lifering/transport.hpp>
 #include <map>
 #include <memory>
 #include <span>

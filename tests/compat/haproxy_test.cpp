@@ -1,6 +1,6 @@
 // HAProxy: 2.6 with all hashes and runtime changes, 3.5 with all hash keys, and bounded loads.
 #include <lifering/compat.hpp>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 
 #include "ring/oracle_rows.hpp"
 

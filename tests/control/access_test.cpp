@@ -2,7 +2,7 @@
 #include "control/server/access.hpp"
 
 #include <chrono>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <string>
 
 #include "support/catch.hpp"

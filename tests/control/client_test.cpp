@@ -4,11 +4,11 @@
 
 #include <atomic>
 #include <fstream>
-#include <lifering/extension.hpp>
-#include <lifering/hash.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/detail/extension.hpp>
+#include <lifering/ring/hash.hpp>
 #include <lifering/ring_client.hpp>
-#include <lifering/routing.hpp>
 #include <lifering/testing.hpp>
 #include <list>
 #include <mutex>
@@ -319,8 +319,9 @@ TEST_CASE("both clients name the members' owners through joins, a pin and crashe
   auto given = following("bcd");
   given.ring = service;
   const lifering::ring_client client(given);
-  process python({"/usr/bin/env", "python3", "-B", LIFERING_FOLLOW_RING, LIFERING_EXAMPLES "/basics",
-                  read_token, service, control_of('b'), control_of('c'), control_of('d')});
+  process python({"/usr/bin/env", "python3", "-B", LIFERING_FOLLOW_RING,
+                  LIFERING_EXAMPLES "/basics", read_token, service, control_of('b'),
+                  control_of('c'), control_of('d')});
   const auto compare = [&](std::size_t size) {
     // On a busy machine a healthy member may be declared failed for a moment, so this tries again.
     REQUIRE(eventually([&] {
@@ -397,8 +398,9 @@ TEST_CASE("both clients turn from the smaller side of a partition to the larger"
     all.start(all.options(name));
   all.await_rings_of(5);
   const lifering::ring_client client(following("abcde")), of_minority(following("ab"));
-  process python({"/usr/bin/env", "python3", "-B", LIFERING_FOLLOW_RING, LIFERING_EXAMPLES "/basics",
-                  read_token, "", control_of('a'), control_of('b'), control_of('c')});
+  process python({"/usr/bin/env", "python3", "-B", LIFERING_FOLLOW_RING,
+                  LIFERING_EXAMPLES "/basics", read_token, "", control_of('a'), control_of('b'),
+                  control_of('c')});
   REQUIRE(eventually([&] { return client.ring().members().size() == 5; }));
   all.network.partition({"a", "b"});
   REQUIRE(eventually([&] {

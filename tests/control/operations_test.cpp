@@ -4,8 +4,8 @@
 #include <filesystem>
 #include <fstream>
 #include <future>
+#include <lifering/cluster/keyring.hpp>
 #include <lifering/control.hpp>
-#include <lifering/keyring.hpp>
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"

@@ -5,8 +5,8 @@
 #include <fstream>
 #include <future>
 #include <lifering/asio.hpp>
-#include <lifering/extension.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <list>
 
 #include "base/descriptor.hpp"

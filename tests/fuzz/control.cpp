@@ -6,9 +6,9 @@
 
 #include <array>
 #include <lifering/cluster.hpp>
-#include <lifering/keyring.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <string>
 
 #include "base/descriptor.hpp"

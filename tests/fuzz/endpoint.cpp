@@ -1,5 +1,5 @@
 // Any text as an address: what is read prints as what is read back.
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 
 #include "fuzz/fuzz_target.hpp"
 

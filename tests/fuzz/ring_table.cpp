@@ -1,5 +1,5 @@
 // Any bytes as the ring table that a member sends to a client.
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <string>
 
 #include "client/table.hpp"

@@ -8,7 +8,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 # For each part of the table, the headers and the structs that it covers.
 PARTS = {
-    "lifering::options": [("options", name) for name in ("options", "protocol_options", "limit_options", "health_options")],
+    "lifering::options": [("cluster/options", name) for name in ("options", "protocol_options", "limit_options", "health_options")],
     "ownership_options": [("ownership", "ownership_options")],
     "cache_node_options": [("cache", "cache_node_options"), ("store", "options")],
     "cache_options": [("cache", "cache_options")],

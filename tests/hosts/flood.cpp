@@ -11,7 +11,7 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <lifering/placement.hpp>
+#include <lifering/ring/placement.hpp>
 #include <system_error>
 
 namespace lifering_test {

@@ -3,7 +3,7 @@
 
 #include <chrono>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <string>
 #include <vector>
 

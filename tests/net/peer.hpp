@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <asio/io_context.hpp>
 #include <functional>
-#include <lifering/event.hpp>
+#include <lifering/cluster/event.hpp>
 #include <map>
 #include <memory>
 #include <string>

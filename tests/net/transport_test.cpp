@@ -1,5 +1,5 @@
 // A transport of the application that answers twice, too late or never.
-#include <lifering/transport.hpp>
+#include <lifering/cluster/transport.hpp>
 
 #include "net/peer.hpp"
 #include "support/catch.hpp"

@@ -36,7 +36,7 @@ These are all metrics that a member's [control address](http.md) serves at `/met
 
 # A heading, the names that belong under it, and a first paragraph. A metric goes to the last section that matches.
 SECTIONS = [
-    ("Every member", "", "[metrics.hpp](../../include/lifering/metrics.hpp) explains the reasons for which input is dropped."),
+    ("Every member", "", "[metrics.hpp](../../include/lifering/cluster/metrics.hpp) explains the reasons for which input is dropped."),
     ("Pins and claims", "lifering_routing_", "These have one series for each [pin](pins.md), claim or dedicated member of the cluster."),
     ("Ownership", "lifering_ownership_", "A member has these for each [ownership](ownership.md) object. `group` is that object's name."),
     ("The cache", "lifering_(cache|shards)_",

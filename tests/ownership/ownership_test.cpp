@@ -10,7 +10,7 @@
 #include <asio/cancellation_signal.hpp>
 #include <future>
 #include <lifering/asio.hpp>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 #include <mutex>

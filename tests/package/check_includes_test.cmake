@@ -10,7 +10,7 @@ set(rows
   "include/lifering/ring.hpp    | <sys/types.h>           | must not include <sys/types.h> (system)"
   "include/lifering/ring.hpp    | <lifering/cluster.hpp>  | must not include <lifering/cluster.hpp> (public)"
   "include/lifering/ring.hpp    | \"base/check.hpp\"      | must not include \"base/check.hpp\" (base)"
-  "include/lifering/member.hpp  | <asio.hpp>              | must not include <asio.hpp> (asio)"
+  "include/lifering/cluster/member.hpp  | <asio.hpp>              | must not include <asio.hpp> (asio)"
   "include/lifering/asio.hpp    | <asio/io_context.hpp>   | "
   "include/lifering/cluster.hpp | <asio/io_context.hpp>   | must not include <asio/io_context.hpp> (asio)"
   "include/lifering/cluster.hpp | <spdlog/spdlog.h>       | must not include <spdlog/spdlog.h> (spdlog)"

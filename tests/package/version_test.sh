@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The version is written once, in <lifering/config.hpp>; whatever else names it must say the same. So must the change log,
+# The version is written once, in <lifering/detail/config.hpp>; whatever else names it must say the same. So must the change log,
 # of the version and of the protocol that its members speak.
 #
 #   version_test.sh SOURCE_TREE PROJECT_VERSION AGENT [PREFIX_OF_A_SHARED_COPY]

@@ -4,9 +4,9 @@
 #include <boost/beast/core/tcp_stream.hpp>
 #include <boost/beast/http.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/extension.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 

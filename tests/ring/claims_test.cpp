@@ -1,4 +1,4 @@
-// Pins, claims and dedicated nodes, compared with the rules in <lifering/claims.hpp>.
+// Pins, claims and dedicated nodes, compared with the rules in <lifering/ring/claims.hpp>.
 #include <algorithm>
 #include <lifering/ring.hpp>
 #include <map>

@@ -1,5 +1,5 @@
 // CRC-32: known values, and every way to compute it against the plainest one.
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <memory>
 
 #include "ring/hashing/crc32.hpp"

@@ -1,6 +1,6 @@
 // Parameters of a placement: their check and their id.
-#include <lifering/placement.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring/placement.hpp>
 #include <set>
 
 #include "ring_support.hpp"

@@ -1,6 +1,6 @@
 // The tables against reference models: the same rules, written as plainly as they can be.
 #include <cmath>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <map>
 #include <utility>
 #include <vector>

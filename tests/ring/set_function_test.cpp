@@ -1,6 +1,6 @@
 // The ring is a function of the set of nodes: over many random sets and every placement, whatever
 // the order and the steps by which the set came about.
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <map>
 
 #include "ring_support.hpp"

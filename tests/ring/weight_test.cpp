@@ -1,5 +1,5 @@
 // Weights: what they hold, and their text.
-#include <lifering/weight.hpp>
+#include <lifering/ring/weight.hpp>
 
 #include "support/catch.hpp"
 

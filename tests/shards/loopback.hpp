@@ -1,7 +1,7 @@
 // Members on loopback, with timeouts that a loaded machine doesn't reach.
 #pragma once
 
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <lifering/shards.hpp>
 
 namespace lifering_test {

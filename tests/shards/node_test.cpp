@@ -8,8 +8,8 @@
 #include <asio/write.hpp>
 #include <atomic>
 #include <lifering/asio.hpp>
-#include <lifering/keyring.hpp>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/routing.hpp>
 #include <map>
 #include <mutex>
 #include <sstream>

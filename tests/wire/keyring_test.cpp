@@ -5,7 +5,7 @@
 #include <atomic>
 #include <filesystem>
 #include <fstream>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <string>
 #include <system_error>
 #include <thread>

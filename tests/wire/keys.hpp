@@ -3,7 +3,7 @@
 
 #include <array>
 #include <cstdint>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <memory>
 #include <string>
 #include <vector>

@@ -27,7 +27,7 @@
 #include <iostream>
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <map>
 #include <mutex>
 #include <random>

@@ -12,7 +12,7 @@
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/ownership.hpp>
-#include <lifering/postgres.hpp>
+#include <lifering/ownership/postgres.hpp>
 #include <memory>
 #include <mutex>
 #include <set>

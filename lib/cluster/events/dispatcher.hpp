@@ -7,9 +7,9 @@
 #include <cstdint>
 #include <exception>
 #include <functional>
-#include <lifering/event.hpp>
-#include <lifering/message.hpp>
-#include <lifering/options.hpp>
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/cluster/options.hpp>
 #include <list>
 #include <map>
 #include <memory>

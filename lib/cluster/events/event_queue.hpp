@@ -3,7 +3,7 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/event.hpp>
+#include <lifering/cluster/event.hpp>
 #include <list>
 #include <map>
 #include <optional>

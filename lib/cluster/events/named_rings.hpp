@@ -4,7 +4,7 @@
 #include <array>
 #include <atomic>
 #include <cstddef>
-#include <lifering/event.hpp>
+#include <lifering/cluster/event.hpp>
 #include <list>
 #include <memory>
 #include <string_view>

@@ -4,7 +4,7 @@
 
 #include <atomic>
 #include <cstddef>
-#include <lifering/event.hpp>
+#include <lifering/cluster/event.hpp>
 #include <memory>
 #include <optional>
 #include <string>

@@ -1,5 +1,6 @@
-// Publishes the changes of one protocol step in the order that lifering/event.hpp guarantees: the
-// ring, the member list, the member events, the ring event, and last the completions of operations.
+// Publishes the changes of one protocol step in the order that lifering/cluster/event.hpp
+// guarantees: the ring, the member list, the member events, the ring event, and last the
+// completions of operations.
 #pragma once
 
 #include <asio/any_io_executor.hpp>
@@ -9,7 +10,7 @@
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <memory>
 #include <optional>
 #include <vector>

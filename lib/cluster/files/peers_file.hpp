@@ -3,7 +3,7 @@
 #pragma once
 
 #include <atomic>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <span>
 #include <string>
 #include <string_view>

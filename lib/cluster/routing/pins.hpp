@@ -4,8 +4,8 @@
 
 #include <cstdint>
 #include <functional>
-#include <lifering/claims.hpp>
-#include <lifering/message.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/ring/claims.hpp>
 #include <memory>
 #include <optional>
 #include <string>

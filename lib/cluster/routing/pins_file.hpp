@@ -2,7 +2,7 @@
 #pragma once
 
 #include <functional>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <string>
 
 #include "base/log.hpp"

@@ -1,8 +1,8 @@
 // The functions of lifering::routing. Only a member itself writes its record, so the functions for
 // pins send a query to that member, whose pin_keeper answers it. pins.hpp has the rules.
 #include <algorithm>
-#include <lifering/messenger.hpp>
-#include <lifering/routing.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/routing.hpp>
 
 #include "cluster/request.hpp"
 #include "cluster/routing/pins.hpp"

@@ -2,7 +2,7 @@
 #include "compat/hashes/haproxy_hash.hpp"
 
 #include <bit>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <limits>
 
 namespace lifering::compat {

@@ -3,7 +3,7 @@
 #include "compat/hashes/memcached_hash.hpp"
 
 #include <bit>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 
 #include "base/check.hpp"
 #include "compat/hashes/crc16.hpp"

@@ -4,8 +4,8 @@
 #include <array>
 #include <chrono>
 #include <cstdint>
+#include <lifering/cluster/options.hpp>
 #include <lifering/control.hpp>
-#include <lifering/options.hpp>
 #include <optional>
 #include <string>
 #include <string_view>

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <system_error>
 
 #include "base/socket_address.hpp"

@@ -14,8 +14,8 @@
 #include <cerrno>
 #include <csignal>
 #include <functional>
-#include <lifering/extension.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <list>
 #include <map>
 #include <thread>

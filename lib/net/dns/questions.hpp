@@ -7,7 +7,7 @@
 
 #include <atomic>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <optional>
 #include <string>
 #include <system_error>

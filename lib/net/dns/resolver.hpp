@@ -3,7 +3,7 @@
 
 #include <cstddef>
 #include <functional>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <map>
 #include <memory>
 #include <set>

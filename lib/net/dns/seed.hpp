@@ -4,7 +4,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <optional>
 #include <string>
 #include <string_view>

@@ -3,7 +3,7 @@
 #pragma once
 
 #include <functional>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <memory>
 #include <system_error>
 

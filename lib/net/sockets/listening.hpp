@@ -1,7 +1,7 @@
 // Opens the two sockets that make up a member's address: UDP and TCP on one port.
 #pragma once
 
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <lifering/error.hpp>
 #include <optional>
 

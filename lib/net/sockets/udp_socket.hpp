@@ -5,7 +5,7 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <optional>
 #include <span>
 #include <system_error>

@@ -2,9 +2,9 @@
 #pragma once
 
 #include <lifering/cluster.hpp>
-#include <lifering/keyring.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <string_view>
 
 #include "json.hpp"

@@ -3,9 +3,9 @@
 
 #include <chrono>
 #include <cstdint>
-#include <lifering/event.hpp>
-#include <lifering/json.hpp>
-#include <lifering/message.hpp>
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/json.hpp>
+#include <lifering/cluster/message.hpp>
 #include <string>
 #include <string_view>
 

@@ -1,7 +1,7 @@
 // Generates encryption keys, and changes those of a running agent. Only `keygen` ever prints a key.
 #pragma once
 
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <optional>
 #include <string_view>
 

@@ -11,10 +11,10 @@
 #include <latch>
 #include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/extension.hpp>
-#include <lifering/keyring.hpp>
-#include <lifering/messenger.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <memory>
 #include <optional>
 #include <span>

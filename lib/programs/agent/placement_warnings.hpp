@@ -1,8 +1,8 @@
 // Warnings about members that the placement handles badly.
 #pragma once
 
-#include <lifering/placement.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring/placement.hpp>
 #include <string>
 #include <utility>
 #include <vector>

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <cstddef>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <lifering/store.hpp>
 #include <optional>
 #include <span>

@@ -2,9 +2,9 @@
 #include <signal.h>
 #include <unistd.h>
 
-#include <lifering/extension.hpp>
-#include <lifering/keyring.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/shards.hpp>
 
 #include "arguments.hpp"

@@ -9,7 +9,7 @@
 #include <asio/post.hpp>
 #include <ctime>
 #include <future>
-#include <lifering/extension.hpp>
+#include <lifering/detail/extension.hpp>
 
 #include "session.hpp"
 

@@ -8,8 +8,8 @@
 #include <atomic>
 #include <deque>
 #include <lifering/asio.hpp>
-#include <lifering/extension.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/shards.hpp>
 #include <optional>
 #include <string>

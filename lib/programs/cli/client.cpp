@@ -5,7 +5,7 @@
 
 #include <cstdlib>
 #include <filesystem>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 
 #include "cli.hpp"
 

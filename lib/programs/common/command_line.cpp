@@ -9,8 +9,8 @@
 #include <cstdlib>
 #include <fstream>
 #include <iostream>
-#include <lifering/config.hpp>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/detail/config.hpp>
 #include <map>
 #include <sstream>
 #include <utility>

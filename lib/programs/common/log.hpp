@@ -2,7 +2,7 @@
 #pragma once
 
 #include <chrono>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <string>
 #include <string_view>
 

@@ -1,8 +1,8 @@
 // The flags that describe a member of a cluster. Every program that runs a member has all of them.
 #pragma once
 
-#include <lifering/keyring.hpp>
-#include <lifering/options.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/options.hpp>
 #include <optional>
 #include <string>
 #include <vector>

@@ -8,7 +8,7 @@
 #include <csignal>
 #include <cstddef>
 #include <cstdlib>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <string>
 
 #include "common/exit_codes.hpp"

@@ -1,7 +1,7 @@
 #include "arguments.hpp"
 
 #include <fstream>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <utility>
 
 #include "common/member_flags.hpp"

@@ -3,7 +3,7 @@
 
 #include <array>
 #include <atomic>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 
 #include "ring/hashing/crc32_table.hpp"
 

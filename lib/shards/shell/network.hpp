@@ -10,7 +10,7 @@
 #pragma once
 
 #include <asio/io_context.hpp>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <list>
 #include <map>
 #include <memory>

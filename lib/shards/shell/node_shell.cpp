@@ -2,8 +2,8 @@
 
 #include <algorithm>
 #include <asio/post.hpp>
-#include <lifering/extension.hpp>
-#include <lifering/monitor.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <map>
 #include <set>
 

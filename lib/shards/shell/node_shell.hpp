@@ -6,8 +6,8 @@
 #include <asio/io_context.hpp>
 #include <asio/steady_timer.hpp>
 #include <chrono>
-#include <lifering/metrics.hpp>
-#include <lifering/operation.hpp>
+#include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/operation.hpp>
 #include <lifering/shards.hpp>
 #include <memory>
 #include <mutex>

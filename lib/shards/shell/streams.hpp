@@ -5,8 +5,8 @@
 
 #include <asio/io_context.hpp>
 #include <functional>
-#include <lifering/endpoint.hpp>
-#include <lifering/transport.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/cluster/transport.hpp>
 #include <memory>
 #include <span>
 #include <string_view>

@@ -5,7 +5,7 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <lifering/store.hpp>
 #include <string_view>
 

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <lifering/event.hpp>
+#include <lifering/cluster/event.hpp>
 #include <optional>
 #include <string_view>
 #include <vector>

@@ -4,7 +4,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <optional>
 #include <string>
 

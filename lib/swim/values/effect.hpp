@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/event.hpp>
-#include <lifering/message.hpp>
-#include <lifering/metrics.hpp>
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <span>
 #include <string>
 #include <system_error>

@@ -3,7 +3,7 @@
 
 #include <compare>
 #include <cstdint>
-#include <lifering/member.hpp>
+#include <lifering/cluster/member.hpp>
 
 namespace lifering::swim {
 

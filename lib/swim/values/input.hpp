@@ -3,10 +3,10 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/endpoint.hpp>
-#include <lifering/event.hpp>
-#include <lifering/member.hpp>
-#include <lifering/message.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/cluster/event.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/cluster/message.hpp>
 #include <optional>
 #include <string>
 #include <system_error>

@@ -4,8 +4,8 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
-#include <lifering/member.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/cluster/member.hpp>
 #include <string>
 #include <string_view>
 #include <system_error>

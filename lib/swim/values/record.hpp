@@ -5,9 +5,9 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
-#include <lifering/member.hpp>
-#include <lifering/weight.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/ring/weight.hpp>
 #include <string>
 #include <string_view>
 

@@ -8,7 +8,7 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <list>
 #include <vector>
 

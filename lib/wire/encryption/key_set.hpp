@@ -1,7 +1,7 @@
 // The content of a lifering::keyring at one moment.
 #pragma once
 
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <string>
 #include <vector>
 

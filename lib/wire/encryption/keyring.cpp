@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <lifering/keyring.hpp>
+#include <lifering/cluster/keyring.hpp>
 #include <system_error>
 #include <utility>
 

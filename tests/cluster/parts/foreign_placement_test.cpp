@@ -1,6 +1,6 @@
 // Options with another system's placement.
+#include <lifering/cluster/options.hpp>
 #include <lifering/compat.hpp>
-#include <lifering/options.hpp>
 
 #include "support/catch.hpp"
 

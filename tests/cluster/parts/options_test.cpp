@@ -1,6 +1,6 @@
 // The checks of options: every fault is one message that names the value.
 #include <functional>
-#include <lifering/options.hpp>
+#include <lifering/cluster/options.hpp>
 #include <string>
 #include <vector>
 

@@ -1,7 +1,7 @@
 // The roster: immutable member lists, and which changes affect the ring.
 #include "cluster/events/roster.hpp"
 
-#include <lifering/member.hpp>
+#include <lifering/cluster/member.hpp>
 
 #include "support/catch.hpp"
 

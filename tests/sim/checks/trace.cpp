@@ -1,7 +1,7 @@
 #include "sim/checks/trace.hpp"
 
 #include <cstdio>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 
 #include "ring/hashing/mix64.hpp"
 

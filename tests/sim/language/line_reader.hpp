@@ -2,7 +2,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/weight.hpp>
+#include <lifering/ring/weight.hpp>
 #include <string>
 #include <string_view>
 #include <vector>

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <lifering/error.hpp>
-#include <lifering/hash.hpp>
+#include <lifering/ring/hash.hpp>
 #include <utility>
 
 #include "base/check.hpp"

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
 #include <map>
 #include <memory>
 #include <span>

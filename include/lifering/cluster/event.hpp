@@ -22,8 +22,8 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/config.hpp>
-#include <lifering/member.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/ring.hpp>
 #include <string>
 #include <string_view>

@@ -7,7 +7,7 @@
 
 #include <compare>
 #include <cstdint>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <optional>
 #include <string>
 #include <string_view>

@@ -17,11 +17,11 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/claims.hpp>
-#include <lifering/config.hpp>
+#include <lifering/cluster/member.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
-#include <lifering/member.hpp>
 #include <lifering/ring.hpp>
+#include <lifering/ring/claims.hpp>
 #include <memory>
 #include <optional>
 #include <string>
@@ -31,8 +31,8 @@
 namespace lifering {
 
 class cluster;    // <lifering/cluster.hpp>
-class keyring;    // <lifering/keyring.hpp>
-class transport;  // <lifering/transport.hpp>
+class keyring;    // <lifering/cluster/keyring.hpp>
+class transport;  // <lifering/cluster/transport.hpp>
 
 /// The timing of the protocol. Give all members the same values, except during a rollout, because
 /// each member judges its peers by its own settings.
@@ -249,9 +249,9 @@ struct LIFERING_API options {
   /// except for GET /ready. Empty: every network.
   std::vector<std::string> allow{};
 
-  /// Carries packets and streams instead of the library's sockets; see lifering/transport.hpp. The
-  /// transport decides our address and takes `bind` as a hint. Seeds, `advertise` and `allow` refer
-  /// to its addresses. Null: sockets.
+  /// Carries packets and streams instead of the library's sockets; see
+  /// lifering/cluster/transport.hpp. The transport decides our address and takes `bind` as a hint.
+  /// Seeds, `advertise` and `allow` refer to its addresses. Null: sockets.
   std::shared_ptr<lifering::transport> transport{};
 
   /// `IP:PORT` (IPv4) of the name server to ask for the names of seeds and for SRV records. Without
@@ -261,9 +261,9 @@ struct LIFERING_API options {
 
   // Encryption and authentication.
 
-  /// The keys with which packets are encrypted; see <lifering/keyring.hpp>. If null, nothing is
-  /// encrypted, and encrypted packets are dropped. With a keyring, every datagram reserves room for
-  /// encryption even in mode `off`, so that the mode can be changed at run time.
+  /// The keys with which packets are encrypted; see <lifering/cluster/keyring.hpp>. If null,
+  /// nothing is encrypted, and encrypted packets are dropped. With a keyring, every datagram
+  /// reserves room for encryption even in mode `off`, so that the mode can be changed at run time.
   std::shared_ptr<keyring> keys{};
 
   // What peers learn about us.
@@ -284,7 +284,7 @@ struct LIFERING_API options {
   std::chrono::milliseconds warm_up{0};
 
   /// The keys that are pinned to this member from its start, such as `{{"big-tenant"}}`; see
-  /// <lifering/claims.hpp>. routing::pin() and unpin() can change them while the process runs.
+  /// <lifering/ring/claims.hpp>. routing::pin() and unpin() can change them while the process runs.
   /// They apply again at every start, except for a key that has been pinned to another member.
   std::vector<pinned_key> pins{};
 
@@ -321,8 +321,8 @@ struct LIFERING_API options {
   /// found a cluster each. 0 (off) to `limits.members`.
   unsigned bootstrap_expect = 0;
 
-  /// The algorithm that assigns keys to members; see <lifering/placement.hpp>. It must be the same
-  /// on all members. A seed refuses a member with another placement.
+  /// The algorithm that assigns keys to members; see <lifering/ring/placement.hpp>. It must be the
+  /// same on all members. A seed refuses a member with another placement.
   placement_options placement = placement_options::slots();
 
   protocol_options protocol{};  ///< Intervals and timeouts.

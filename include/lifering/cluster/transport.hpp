@@ -26,8 +26,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/config.hpp>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
 #include <memory>
 #include <span>

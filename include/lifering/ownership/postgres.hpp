@@ -4,8 +4,8 @@
 //                                 handlers);
 #pragma once
 
-#include <lifering/config.hpp>
-#include <lifering/lease_store.hpp>
+#include <lifering/detail/config.hpp>
+#include <lifering/ownership/lease_store.hpp>
 #include <memory>
 #include <string>
 

@@ -13,8 +13,8 @@
 #include <cstdint>
 #include <functional>
 #include <lifering/cluster.hpp>
-#include <lifering/message.hpp>
-#include <lifering/metrics.hpp>
+#include <lifering/cluster/message.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <map>
 #include <optional>
 #include <string>
@@ -158,8 +158,8 @@ class LIFERING_API extension {
   /// Writes a line to this member's log, if its level is enabled. Never waits for the log's sink.
   void log(log_level level, std::string_view line) const;
 
-  // Claims; see <lifering/claims.hpp>. `ring` names a service, or is empty for the main ring. Both
-  // functions change this member, and return when cluster::update() would. They return
+  // Claims; see <lifering/ring/claims.hpp>. `ring` names a service, or is empty for the main ring.
+  // Both functions change this member, and return when cluster::update() would. They return
   // too_many_claims, and change nothing, if our record would become too large. They throw
   // invalid_claim for a value outside its range.
 

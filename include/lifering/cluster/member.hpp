@@ -5,10 +5,10 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/claims.hpp>
-#include <lifering/config.hpp>
-#include <lifering/endpoint.hpp>
-#include <lifering/weight.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/detail/config.hpp>
+#include <lifering/ring/claims.hpp>
+#include <lifering/ring/weight.hpp>
 #include <map>
 #include <memory>
 #include <optional>
@@ -101,8 +101,8 @@ struct member {
   /// other members ask for the rest with a query.
   std::string metadata;
 
-  /// The member's pins and claims; see <lifering/claims.hpp>. Only the entry of the main ring says
-  /// whether the member is `dedicated`, and that applies to all rings.
+  /// The member's pins and claims; see <lifering/ring/claims.hpp>. Only the entry of the main ring
+  /// says whether the member is `dedicated`, and that applies to all rings.
   claim_map claims{};
 
   /// The version of lifering that the member runs, such as "0.1.0"; up to 32 bytes. It is there for

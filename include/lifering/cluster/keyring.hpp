@@ -13,7 +13,7 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
 #include <memory>
 #include <mutex>

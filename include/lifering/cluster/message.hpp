@@ -1,12 +1,13 @@
-// The values that <lifering/messenger.hpp> sends and receives: messages, questions and answers.
+// The values that <lifering/cluster/messenger.hpp> sends and receives: messages, questions and
+// answers.
 #pragma once
 
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/config.hpp>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/detail/config.hpp>
 #include <map>
 #include <string>
 #include <string_view>

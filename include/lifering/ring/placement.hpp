@@ -9,7 +9,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
 #include <memory>
 #include <optional>

@@ -11,7 +11,7 @@
 #include <cstdint>
 #include <functional>
 #include <lifering/cluster.hpp>
-#include <lifering/metrics.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <map>
 #include <optional>
 #include <string>

@@ -1,12 +1,12 @@
-// The values that <lifering/monitor.hpp> returns: counters and gauges, whether peers agree on the
-// ring, and what is known about processes that are not members.
+// The values that <lifering/cluster/monitor.hpp> returns: counters and gauges, whether peers agree
+// on the ring, and what is known about processes that are not members.
 #pragma once
 
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
-#include <lifering/config.hpp>
-#include <lifering/endpoint.hpp>
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/detail/config.hpp>
 #include <optional>
 #include <span>
 #include <string>

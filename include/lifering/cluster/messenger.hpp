@@ -10,7 +10,7 @@
 #include <chrono>
 #include <functional>
 #include <lifering/cluster.hpp>
-#include <lifering/message.hpp>
+#include <lifering/cluster/message.hpp>
 #include <string>
 #include <string_view>
 

@@ -7,7 +7,7 @@
 // nlohmann-json, and needs no library to be linked.
 #pragma once
 
-#include <lifering/member.hpp>
+#include <lifering/cluster/member.hpp>
 
 namespace lifering {
 

@@ -3,7 +3,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <string_view>
 
 namespace lifering {

@@ -1,7 +1,7 @@
 // The store in which lifering::ownership keeps its leases. lifering comes with four:
 //
-//   postgres_lease_store()        <lifering/postgres.hpp>     link lifering::postgres
-//   kubernetes_lease_store()      <lifering/kubernetes.hpp>   link lifering::kubernetes
+//   postgres_lease_store()        <lifering/ownership/postgres.hpp>     link lifering::postgres
+//   kubernetes_lease_store()      <lifering/ownership/kubernetes.hpp>   link lifering::kubernetes
 //   file_lease_store()            <lifering/ownership.hpp>    for members on one host
 //   testing::memory_lease_store   <lifering/testing.hpp>      for tests, with outages
 //
@@ -10,7 +10,7 @@
 #pragma once
 
 #include <chrono>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
 #include <optional>
 #include <string>

@@ -6,7 +6,7 @@
 #pragma once
 
 #include <functional>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <memory>
 
 namespace lifering::async_detail {

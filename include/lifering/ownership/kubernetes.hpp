@@ -10,8 +10,8 @@
 //       verbs: [get, list, create, update, delete]
 #pragma once
 
-#include <lifering/config.hpp>
-#include <lifering/lease_store.hpp>
+#include <lifering/detail/config.hpp>
+#include <lifering/ownership/lease_store.hpp>
 #include <memory>
 #include <string>
 

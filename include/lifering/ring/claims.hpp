@@ -14,13 +14,14 @@
 //
 // Pins and claims are part of the node that makes them. They count only while that node is in the
 // ring with a weight above 0, and when it goes, its segments fall back to the next rule. The ring
-// thus remains a function of its nodes. <lifering/routing.hpp> sets them in a running cluster.
+// thus remains a function of its nodes. <lifering/cluster/routing.hpp> sets them in a running
+// cluster.
 #pragma once
 
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/config.hpp>
+#include <lifering/detail/config.hpp>
 #include <map>
 #include <string>
 #include <vector>

@@ -7,15 +7,15 @@
 //     lifering::routing history(cluster, "history");  // The members that offer this service.
 //     if (const auto owner = history.owner(key)) send_to(owner->services.at("history"));
 //
-// <lifering/claims.hpp> has the rules for pins, and cluster::ring() describes named rings.
+// <lifering/ring/claims.hpp> has the rules for pins, and cluster::ring() describes named rings.
 #pragma once
 
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <lifering/claims.hpp>
 #include <lifering/cluster.hpp>
+#include <lifering/ring/claims.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
