@@ -29,7 +29,6 @@ set(rules
   "include/lifering/cluster/messenger.hpp : std public"
   "include/lifering/cluster/monitor.hpp  : std public"
   "include/lifering/cluster/keyring.hpp  : std impure value"
-  "include/lifering/lifering.hpp : std public"
   "include/lifering/ring.hpp     : std impure value"
   "include/lifering/ring_client.hpp : std impure value"
   "include/lifering/cluster/routing.hpp  : std public"

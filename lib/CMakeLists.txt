@@ -23,7 +23,7 @@ foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
 endforeach()
 
-foreach(header asio cluster error lifering ring ring_client testing
+foreach(header asio cluster error ring ring_client testing
     cluster/endpoint cluster/event cluster/json cluster/keyring cluster/member cluster/message cluster/messenger cluster/metrics
     cluster/monitor cluster/options cluster/routing cluster/transport detail/config detail/extension detail/operation
     ownership/lease_store ring/claims ring/hash ring/placement ring/weight)

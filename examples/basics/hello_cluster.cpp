@@ -1,6 +1,7 @@
 #include <cstdlib>
 #include <iostream>
-#include <lifering/lifering.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/keyring.hpp>
 
 int main(int argc, char** argv) try {
   if (argc < 3) throw std::invalid_argument("give NAME IP:PORT [SEED...]");

@@ -16,8 +16,8 @@
 #include <cstdio>
 #include <cstdlib>
 #include <iostream>
+#include <lifering/cluster.hpp>
 #include <lifering/compat.hpp>
-#include <lifering/lifering.hpp>
 #include <optional>
 #include <string>
 #include <vector>

@@ -5,7 +5,7 @@
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
-#include <lifering/lifering.hpp>
+#include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 #include <limits>
 #include <optional>

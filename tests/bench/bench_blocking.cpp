@@ -20,7 +20,9 @@
 #include <cstdio>
 #include <future>
 #include <lifering/asio.hpp>
-#include <lifering/lifering.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <memory>
 #include <string>
 #include <string_view>

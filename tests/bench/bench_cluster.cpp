@@ -31,7 +31,9 @@
 #include <cstdlib>
 #include <fstream>
 #include <lifering/asio.hpp>
-#include <lifering/lifering.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <map>
 #include <memory>
 #include <mutex>

@@ -18,7 +18,11 @@
 #include <cstdio>
 #include <cstdlib>
 #include <iostream>
-#include <lifering/lifering.hpp>
+#include <lifering/balancer.hpp>
+#include <lifering/cache.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/ownership.hpp>
+#include <lifering/ownership/postgres.hpp>
 #include <map>
 #include <sstream>
 #include <thread>

@@ -5,7 +5,13 @@
 #include <chrono>
 #include <condition_variable>
 #include <lifering/asio.hpp>
-#include <lifering/lifering.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/cluster/transport.hpp>
+#include <lifering/detail/extension.hpp>
 #include <mutex>
 #include <optional>
 #include <string>

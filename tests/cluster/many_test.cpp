@@ -6,7 +6,9 @@
 #include <chrono>
 #include <iostream>
 #include <lifering/asio.hpp>
-#include <lifering/lifering.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <memory>
 #include <string>
 #include <thread>

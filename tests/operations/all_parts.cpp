@@ -4,7 +4,12 @@
 //   all_parts CONTROL_ADDRESS_OF_A CONTROL_ADDRESS_OF_B
 #include <chrono>
 #include <iostream>
-#include <lifering/lifering.hpp>
+#include <lifering/balancer.hpp>
+#include <lifering/cache.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/detail/extension.hpp>
+#include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 #include <memory>
 #include <string>

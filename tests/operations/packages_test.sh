@@ -26,7 +26,9 @@ add_executable(parts parts.cpp)
 target_link_libraries(parts PRIVATE ${parts})
 END
 cat >parts.cpp <<'END'
-#include <lifering/lifering.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/ownership/kubernetes.hpp>
+#include <lifering/ownership/postgres.hpp>
 
 int main() {
   const auto in_postgres = lifering::postgres_lease_store("dbname=shop");

@@ -1,6 +1,7 @@
 // A program that uses another version of Asio than the library: members with threads of their own
 // know nothing of it.
-#include <lifering/lifering.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/monitor.hpp>
 
 bool asio_works();  // other_asio.cpp
 

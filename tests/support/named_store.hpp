@@ -1,10 +1,17 @@
 // A lease store by its name on a command line, for the programs of tests and benchmarks.
 #pragma once
 
-#include <lifering/lifering.hpp>
+#include <lifering/ownership.hpp>
 #include <memory>
 #include <stdexcept>
 #include <string>
+
+#if defined(LIFERING_KUBERNETES)
+#include <lifering/ownership/kubernetes.hpp>
+#endif
+#if defined(LIFERING_POSTGRES)
+#include <lifering/ownership/postgres.hpp>
+#endif
 
 namespace lifering_test {
 

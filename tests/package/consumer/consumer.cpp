@@ -4,11 +4,20 @@
 #include <cstddef>
 #include <cstdio>
 #include <lifering/asio.hpp>
-#include <lifering/lifering.hpp>
+#include <lifering/balancer.hpp>
+#include <lifering/cache.hpp>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/compat.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
 #include <string>
 #include <system_error>
 #include <vector>
+
+#if defined(LIFERING_CONTROL)
+#include <lifering/control.hpp>
+#endif
 
 namespace {
 
