@@ -32,7 +32,7 @@ int main() try {
   http.start(cluster.self().service);
 
   join_seeds(cluster);
-  cluster.ready();
+  cluster.serve();
   wait_for_stop(signals, cluster);
   return exit_code_of(cluster.leave());  // Hands the counters over to the other instances.
 } catch (const std::exception& error) {

@@ -37,7 +37,7 @@ int main() try {
   http.start(cluster.self().service);
 
   join_seeds(cluster);
-  cluster.ready();
+  cluster.serve();
   wait_for_stop(signals, cluster);
   return exit_code_of(cluster.leave());  // Stores the carts, and hands the tenants over.
 } catch (const std::exception& error) {

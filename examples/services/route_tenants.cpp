@@ -38,7 +38,7 @@ int main() try {
   http.start(here);
 
   join_seeds(cluster);
-  cluster.ready();
+  cluster.serve();
   wait_for_stop(signals, cluster);
   return exit_code_of(cluster.leave());
 } catch (const std::exception& error) {

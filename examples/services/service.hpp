@@ -57,7 +57,7 @@ inline lifering::options options_from_environment() {
     options.keys->add_file(file).or_throw();
   }
 
-  options.phase = lifering::member_phase::joining;  // No keys, and not ready, until ready().
+  options.phase = lifering::member_phase::joining;  // No keys, and not ready, until serve().
   return options;
 }
 

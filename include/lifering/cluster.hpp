@@ -280,7 +280,7 @@ class LIFERING_API cluster {
 
   /// Takes our share of the keys, by changing our phase to `serving`. Call it after drain(), or
   /// when a member that started with `options::phase` set to `joining` has warmed up.
-  void ready();
+  void serve();
 
   /// Gives our keys to the other members, by changing our phase to `draining`. We stay a member. A
   /// member that may not own keys yet (see `options::bootstrap_expect`) stays `joining` until then.

@@ -131,7 +131,7 @@ void cluster::update(member_update change) {
   if (ended.error != errc::stopped && ended.error != errc::canceled) ended.or_throw();
 }
 
-void cluster::ready() {
+void cluster::serve() {
   cluster_detail::change_phase(*engine_, member_phase::serving);
 }
 

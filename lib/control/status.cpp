@@ -295,7 +295,7 @@ void peer_service::answer_phase(const incoming_query& query) {
     cluster_.drain();
   } else if (query.payload == "serving " + epoch) {
     log_change(query, "ready");
-    cluster_.ready();
+    cluster_.serve();
   } else {
     return query.respond("restarted");
   }

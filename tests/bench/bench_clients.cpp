@@ -102,7 +102,7 @@ void measure(pid_t server, std::size_t client_count, std::size_t member_count) {
     const auto start = steady_clock::now();
     used = processor_milliseconds(server);
     const auto used_here = processor_milliseconds(::getpid());
-    change % 2 == 0 ? changing.drain() : changing.ready();
+    change % 2 == 0 ? changing.drain() : changing.serve();
     await_ring_of(member_count - (change % 2 == 0 ? 1 : 0));
     std::printf(
         "%zu clients had the change after %.0f ms; the member computed for %.0f ms, and "

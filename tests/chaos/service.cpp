@@ -262,7 +262,7 @@ int main() {
   service instance;
   std::atomic<int> requests = 0;
   std::thread([&] { serve(instance, requests); }).detach();
-  instance.cluster().ready();
+  instance.cluster().serve();
 
   stop.wait();
   while (current_behaviour == behaviour::hangs_at_exit)

@@ -49,7 +49,7 @@ void call_everything(cluster& member, std::error_code& waiting) {
   CHECK(thrown_by([&] { member.start(); }) == errc::already_started);
   CHECK_NOTHROW(member.update({.weight = 1, .metadata = "from inside", .service = "from inside"}));
   CHECK_NOTHROW(member.drain());
-  CHECK_NOTHROW(member.ready());
+  CHECK_NOTHROW(member.serve());
   CHECK_NOTHROW(watch.set_health(true));
   CHECK(watch.running());  // On a stopped member, those calls would have done nothing.
   CHECK(messages.broadcast("from inside"));

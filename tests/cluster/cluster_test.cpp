@@ -243,7 +243,7 @@ TEST_CASE("what a member says of itself reaches the others", "[cluster]") {
   second.drain();
   CHECK(eventually([&] { return first.ring().find("b") == nullptr; }));
   CHECK(first.members().size() == 2);
-  second.ready();
+  second.serve();
   CHECK(eventually([&] { return first.ring().find("b") != nullptr; }));
   CHECK(seen.has(event_kind::updated, "b"));
 
@@ -261,7 +261,7 @@ TEST_CASE("a member that joins without taking keys takes them when it is ready",
   second.join(seeds_of(first)).or_throw();
   CHECK(second.ring().find("b") == nullptr);
   CHECK(second.owner("key")->name == "a");
-  second.ready();
+  second.serve();
   CHECK(eventually([&] { return first.ring().find("b") != nullptr; }));
 }
 

@@ -35,7 +35,7 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
   options.serve_alone = false;
   cluster first(options);
   first.start();
-  first.ready();
+  first.serve();
   CHECK_FALSE(first.owner("key"));
 
   SECTION("the only seed founds the cluster") {
@@ -79,7 +79,7 @@ TEST_CASE("with bootstrap_expect no key has an owner until that many have met", 
   a.agreed(patience).or_throw();
   CHECK(b.self().phase == lifering::member_phase::joining);
   CHECK_FALSE(a.owner("key"));
-  b.ready();
+  b.serve();
 
   c.join(seeds_of(a)).or_throw();
   CHECK(eventually([&] { return a.ring().size() == 3 && b.ring().size() == 3; }));

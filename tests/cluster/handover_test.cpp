@@ -26,7 +26,7 @@ TEST_CASE("a blocked listener still sees keys move away and back", "[handover]")
   second.start();
   second.join(seeds_of(first)).or_throw();
   for (int i = 0; i < 10; ++i) {
-    second.ready();
+    second.serve();
     REQUIRE(second.agreed(patience));
     second.drain();
     REQUIRE(second.agreed(patience));
@@ -55,7 +55,7 @@ TEST_CASE("our own phase and weight are in our ring when the call returns", "[ha
   seen.attach(second);
   second.start();
   second.join(seeds_of(first)).or_throw();
-  second.ready();
+  second.serve();
   REQUIRE(second.ring().find("b") != nullptr);
   second.update({.weight = 3});
   CHECK(second.ring().find("b")->weight == 3);
@@ -110,7 +110,7 @@ TEST_CASE("drain, ready and leave return when every member has the new ring", "[
   last.drain();
   CHECK(last.agreed(patience));
   CHECK(rings_with_last() == 0);
-  last.ready();
+  last.serve();
   CHECK(lifering::async_agreed(last, asio::use_future).get().or_throw().empty());
   CHECK(rings_with_last() == 6);
   CHECK(monitor(last).agreement().all_agree());

@@ -69,8 +69,8 @@ TEST_CASE(
   CHECK(eventually([&] { return find_member(both.first, "b")->phase == member_phase::draining; }));
   CHECK(stat(both.second, "unhealthy") == 1);
 
-  // ready() is remembered, but doesn't override bad health.
-  both.second.ready();
+  // serve() is remembered, but doesn't override bad health.
+  both.second.serve();
   both.second.update({.metadata = "later"});
   CHECK(eventually([&] { return find_member(both.first, "b")->metadata == "later"; }));
   CHECK_FALSE(serves(both.first, "b"));
@@ -93,7 +93,7 @@ TEST_CASE("a drained member that gets well stays drained", "[role]") {
   both.second.update({.metadata = "later"});
   CHECK(eventually([&] { return find_member(both.first, "b")->metadata == "later"; }));
   CHECK_FALSE(serves(both.first, "b"));
-  both.second.ready();
+  both.second.serve();
   CHECK(eventually([&] { return serves(both.first, "b"); }));
 }
 

@@ -178,7 +178,7 @@ TEST_CASE("a key stays with its pin until the member of the later pin serves",
   cluster& b = all.add(given);
   REQUIRE(routing(a).pin("big", "b", long_enough));
   CHECK(holders(a, "big") == member_names{"a", "b"});
-  b.ready();
+  b.serve();
   CHECK(eventually([&] { return holders(a, "big") == member_names{"b"}; }));
 }
 
@@ -411,7 +411,7 @@ TEST_CASE("a slow start begins at a tenth of the weight and only raises it", "[c
   given.phase = member_phase::joining;
   given.warm_up = std::chrono::milliseconds(100);
   cluster& quick = all.add(given);
-  quick.ready();
+  quick.serve();
   CHECK(eventually([&] {
     const auto ring = slow.ring();
     return ring.find("quick") != nullptr && ring.find("quick")->weight == weight{};

@@ -52,7 +52,7 @@ std::error_code change_everything(cluster& member, int round) {
   note();
   error = thrown_by([&] { member.update({.service = "10.0.0.1:" + std::to_string(round)}); });
   note();
-  error = thrown_by([&] { round % 3 == 0 ? member.drain() : member.ready(); });
+  error = thrown_by([&] { round % 3 == 0 ? member.drain() : member.serve(); });
   note();
   error = thrown_by([&] { monitor(member).set_health(round % 5 != 0); });
   note();

@@ -306,7 +306,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK_THAT(readiness().body, Contains("draining"));
   CHECK_THAT(handle({"GET", "/ring"}).body, Contains(R"("a":[0.0,1.0])"));
   CHECK_THAT(handle({"GET", "/events"}).more(agent_patience), Contains(R"(data: {"number":1,)"));
-  member.ready();
+  member.serve();
   member.stop();
   CHECK(readiness().status == 503);
 }

@@ -82,7 +82,7 @@ int main(int argc, char** argv) {
     b.cluster.drain();
     serve_for_a_while(a);
     guards.clear();
-    b.cluster.ready();
+    b.cluster.serve();
     serve_for_a_while(a);
   }
 }

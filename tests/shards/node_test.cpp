@@ -84,7 +84,7 @@ TEST_CASE("requests are linearizable while members join, drain, leave and rotate
   a.member.drain();
   REQUIRE(a.node.wait_balanced(patience));
   CHECK(a.entries.used().entries == 0);
-  a.member.ready();
+  a.member.serve();
   CHECK(c.node.leave(patience));
   REQUIRE(eventually([&, before = record.clock.load()] { return record.clock > before + 4096; }));
 

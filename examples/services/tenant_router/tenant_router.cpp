@@ -284,7 +284,7 @@ void warn_if_failed(const lifering::result<>& outcome) {
 void run_instance(settings given) {
   const stop_signals stop;
   given.member.service = given.http.to_string();
-  given.member.phase = lifering::member_phase::joining;  // Owns no tenant before ready().
+  given.member.phase = lifering::member_phase::joining;  // Owns no tenant before serve().
   lifering::cluster cluster(given.member);
   stop_when_superseded(cluster);
   cluster.start();
@@ -292,7 +292,7 @@ void run_instance(settings given) {
   boost::asio::io_context io;
   const web::server server = serve_http(io, given.http, service);
   join_or_try_on(cluster, given.seeds);
-  cluster.ready();
+  cluster.serve();
   warn_if_failed(cluster.agreed(agreement_timeout));
   std::cout << "ready" << std::endl;
 

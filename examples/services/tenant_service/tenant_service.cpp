@@ -175,7 +175,7 @@ bool run(settings given) {
   const stop_signals stop;
   // The handlers share it, because one that is stuck may outlive the ownership object.
   const auto db = std::make_shared<database>(given.database_address);
-  given.member.phase = lifering::member_phase::joining;  // Holds no tenant before ready().
+  given.member.phase = lifering::member_phase::joining;  // Holds no tenant before serve().
   lifering::cluster cluster(given.member);
   stop_when_superseded(cluster);
   cluster.start();
@@ -198,7 +198,7 @@ bool run(settings given) {
             << given.grpc_address.to_string() << std::endl;
 
   join_or_try_on(cluster, given.seeds);
-  cluster.ready();
+  cluster.serve();
   // A rolling restart should wait for "ready" before it stops the next instance.
   auto balanced = keys.wait_balanced(1s);
   while (balanced.error == lifering::errc::timed_out && !stop.is_pending())

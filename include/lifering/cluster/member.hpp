@@ -35,7 +35,7 @@ enum class member_state : std::uint8_t {
 /// Whether a present member takes keys. The member decides that itself, and gossip spreads it.
 enum class member_phase : std::uint8_t {
   serving,   ///< It owns its share of the keys.
-  joining,   ///< It is warming up, and owns no keys until it calls ready().
+  joining,   ///< It is warming up, and owns no keys until it calls serve().
   draining,  ///< It has given its keys away, for example before it leaves, but still answers.
 };
 

@@ -274,10 +274,10 @@ struct LIFERING_API options {
   std::string metadata{};     ///< See member::metadata. Up to 512 bytes.
   lifering::weight weight{};  ///< See member::weight. 0, or 0.01 to 1000000.
 
-  /// Set it to `joining` if the application must warm up: we then own no keys until ready().
+  /// Set it to `joining` if the application must warm up: we then own no keys until serve().
   member_phase phase = member_phase::serving;
 
-  /// Slow start: whenever we begin to serve, as after start() or ready(), we take a tenth of our
+  /// Slow start: whenever we begin to serve, as after start() or serve(), we take a tenth of our
   /// weight, and raise it in equal steps until we have all of it after this time. Keys move only to
   /// us meanwhile, and pins apply at once. member::weight shows the current step. 0 (off), or
   /// 100 ms to 1 day.

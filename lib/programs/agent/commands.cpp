@@ -181,7 +181,7 @@ std::optional<json> run_change(lifering::cluster& cluster, std::string_view comm
     return change_answer([&] { cluster.update({.service = std::string(rest)}); });
   }
   if (command == "set-weight") return weight_answer(cluster, rest);
-  if (command == "ready") return change_answer([&] { cluster.ready(); });
+  if (command == "ready") return change_answer([&] { cluster.serve(); });
   if (command == "drain") return change_answer([&] { cluster.drain(); });
   if (command == "health") return health_answer(cluster, rest);
   if (command == "send") return send_answer(cluster, rest, false);
