@@ -1,4 +1,4 @@
-// How every thread of the library is started.
+// How every thread of the library is started, and which signals it blocks.
 #pragma once
 
 #include <pthread.h>
@@ -11,34 +11,73 @@
 
 namespace lifering::base {
 
-/// Blocks all signals on the calling thread while it lives. A new thread inherits that mask.
-class signals_blocked {
+/// A set of blocked signals.
+class signal_mask {
  public:
-  signals_blocked() {
-    sigset_t all;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before_);
+  /// The mask of the calling thread. An object that calls the application's code takes this in its
+  /// constructor, and runs that code with it. A subprocess inherits the mask of the thread that
+  /// starts it, so with ours it could not be ended by SIGTERM.
+  static signal_mask of_this_thread() noexcept {
+    signal_mask mask;
+    pthread_sigmask(SIG_SETMASK, nullptr, &mask.blocked_);
+    return mask;
   }
-  ~signals_blocked() { pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
-  signals_blocked(const signals_blocked&) = delete;
-  signals_blocked& operator=(const signals_blocked&) = delete;
+
+  /// The mask for threads that run only our code. It blocks every signal except those that report a
+  /// fault of the thread itself. If one of these is blocked, the system ends the process without
+  /// calling the application's crash handler.
+  static signal_mask of_library() noexcept {
+    signal_mask mask;
+    sigfillset(&mask.blocked_);
+    for (const int fault : {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS})
+      sigdelset(&mask.blocked_, fault);
+    return mask;
+  }
+
+  /// Gives this mask to the calling thread, and returns the one that it had.
+  signal_mask apply() const noexcept {
+    signal_mask before;
+    pthread_sigmask(SIG_SETMASK, &blocked_, &before.blocked_);
+    return before;
+  }
 
  private:
-  sigset_t before_{};
+  signal_mask() = default;
+
+  sigset_t blocked_{};
 };
 
-/// Starts a thread that calls `work()`. It blocks all signals, so that the application's handlers
-/// never run on it, and shows the first 15 bytes of `name` in `top` and in debuggers. Throws
-/// std::system_error if the system has no thread to spare.
+/// Gives the calling thread another mask while it lives.
+class scoped_signal_mask {
+ public:
+  explicit scoped_signal_mask(const signal_mask& mask) : before_(mask.apply()) {}
+  ~scoped_signal_mask() { before_.apply(); }
+  scoped_signal_mask(const scoped_signal_mask&) = delete;
+  scoped_signal_mask& operator=(const scoped_signal_mask&) = delete;
+
+ private:
+  const signal_mask before_;
+};
+
+/// Starts a thread that calls `work()` with that mask, and shows the first 15 bytes of `name` in
+/// `top` and in debuggers. Throws std::system_error if the system has no thread to spare.
 template <class Work>
-[[nodiscard]] std::jthread start_thread(std::string_view name, Work work) {
+[[nodiscard]] std::jthread start_thread(std::string_view name, const signal_mask& mask, Work work) {
   constexpr std::size_t name_max = 15;
-  const signals_blocked inherited_by_the_thread;
+  // The new thread sets its mask itself, since the calling thread may have to keep signals blocked.
+  const scoped_signal_mask inherited_by_the_thread(signal_mask::of_library());
   return std::jthread(
-      [name = std::string(name.substr(0, name_max)), work = std::move(work)]() mutable {
+      [name = std::string(name.substr(0, name_max)), mask, work = std::move(work)]() mutable {
         pthread_setname_np(pthread_self(), name.c_str());
+        mask.apply();
         work();
       });
+}
+
+/// Starts a thread that runs only our code, and so has signal_mask::of_library().
+template <class Work>
+[[nodiscard]] std::jthread start_thread(std::string_view name, Work work) {
+  return start_thread(name, signal_mask::of_library(), std::move(work));
 }
 
 }  // namespace lifering::base

@@ -20,7 +20,8 @@ namespace lifering::base {
 
 /// Runs each task at once, on an idle thread or on a new one, so a task never waits for one that
 /// hangs. The caller limits how many tasks it has under way. Threads end when they have been idle
-/// for a while, except for the last. Thread-safe.
+/// for a while, except for the last. All have the signal mask of the thread that made the pool.
+/// Thread-safe.
 class thread_pool {
  public:
   /// Starts the first thread, and throws std::system_error if that fails.
@@ -70,7 +71,7 @@ class thread_pool {
     static constexpr std::chrono::seconds idle_time_max{10};
 
     void add_thread() LIFERING_REQUIRES(mutex_) {
-      threads_.push_back(start_thread(name_, [self = shared_from_this()] { self->work(); }));
+      threads_.push_back(start_thread(name_, mask_, [self = shared_from_this()] { self->work(); }));
       ++idle_;
     }
 
@@ -115,6 +116,7 @@ class thread_pool {
     }
 
     const std::string name_;
+    const signal_mask mask_ = signal_mask::of_this_thread();
     mutex mutex_;
     std::condition_variable has_task_;
     std::condition_variable has_ended_;

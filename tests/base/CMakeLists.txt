@@ -13,5 +13,6 @@ lifering_test(base
     scratch_test.cpp
     slot_index_test.cpp
     text_test.cpp
+    thread_test.cpp
     wide_test.cpp
   LAYERS base)

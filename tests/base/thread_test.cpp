@@ -1,0 +1,40 @@
+// Which signals the library's threads block.
+#include "base/thread.hpp"
+
+#include <latch>
+#include <set>
+#include <vector>
+
+#include "base/thread_pool.hpp"
+#include "support/catch.hpp"
+#include "support/signals.hpp"
+
+using lifering_test::blocked_signals;
+
+TEST_CASE("a thread for our own code blocks signals, except those that report its own crash") {
+  const auto ours = blocked_signals();
+  std::set<int> blocked;
+  lifering::base::start_thread("test", [&] { blocked = blocked_signals(); }).join();
+  for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGPIPE, SIGCHLD, SIGUSR1})
+    CHECK(blocked.contains(number));
+  for (const int number : {SIGSEGV, SIGBUS, SIGFPE, SIGILL})
+    CHECK(!blocked.contains(number));
+  CHECK(blocked_signals() == ours);
+}
+
+TEST_CASE("all threads of a pool have the signal mask of the thread that made the pool") {
+  std::vector<std::set<int>> blocked(3);
+  std::latch all_run(3);
+  auto pool = lifering_test::made_while_blocking(
+      SIGUSR1, [] { return lifering::base::thread_pool("test"); });
+  lifering::base::start_thread("test", [&] {
+    for (auto& each : blocked) {
+      pool.post([&] {
+        each = blocked_signals();
+        all_run.arrive_and_wait();
+      });
+    }
+  }).join();
+  pool.finish(0, std::chrono::minutes(1));
+  CHECK(blocked == std::vector(3, std::set{SIGUSR1}));
+}
