@@ -92,7 +92,7 @@ set(rules
   "tests/operations              : std impure system public"
   "tests/ownership               : std impure system public base ownership local support catch asio"
   "tests/cache                   : std impure system public base shards cache local support catch asio"
-  "tests/shards                  : std impure system public base shards local support catch asio"
+  "tests/cache/shards                  : std impure system public base shards local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
   "tests/fuzz/control.cpp        : std impure system public base local"

@@ -36,7 +36,7 @@
 #include <cstdint>
 #include <functional>
 #include <lifering/cluster.hpp>
-#include <lifering/store.hpp>
+#include "cache/store/store.hpp"
 #include <memory>
 #include <optional>
 #include <string>

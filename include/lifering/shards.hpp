@@ -67,7 +67,7 @@
 #include <chrono>
 #include <lifering/cache.hpp>
 #include <lifering/cluster.hpp>
-#include <lifering/store.hpp>
+#include "cache/store/store.hpp"
 #include <memory>
 #include <optional>
 #include <string>

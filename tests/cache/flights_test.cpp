@@ -1,5 +1,5 @@
 // The cache's rules for loads, in the simulator.
-#include "shards/sweep.hpp"
+#include "cache/shards/sweep.hpp"
 #include "simulated_cache.hpp"
 #include "support/catch.hpp"
 

@@ -12,7 +12,7 @@
 #include <mutex>
 #include <thread>
 
-#include "shards/loopback.hpp"
+#include "cache/shards/loopback.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {

@@ -6,7 +6,7 @@
 #include <future>
 #include <lifering/asio.hpp>
 
-#include "shards/loopback.hpp"
+#include "cache/shards/loopback.hpp"
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
 

@@ -1,11 +1,11 @@
 // The cache's records and requests, which travel inside the messages of the nodes. Other versions
 // read them, so these recordings are never changed. Neither has room for further fields: a change
-// needs the two releases that lib/shards/README.md describes.
-#include "cache/record.hpp"
+// needs the two releases that lib/cache/shards/README.md describes.
+#include "cache/loading/record.hpp"
 
 #include <string>
 
-#include "cache/cache_store.hpp"
+#include "cache/loading/cache_store.hpp"
 #include "support/catch.hpp"
 #include "support/hex.hpp"
 

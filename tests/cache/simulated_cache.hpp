@@ -11,9 +11,9 @@
 #include <stdexcept>
 #include <string>
 
-#include "cache/cache_store.hpp"
-#include "cache/flights.hpp"
-#include "shards/simulator.hpp"
+#include "cache/loading/cache_store.hpp"
+#include "cache/loading/flights.hpp"
+#include "cache/shards/simulator.hpp"
 
 namespace lifering_test {
 

@@ -5,8 +5,8 @@
 #include <vector>
 
 #include "fuzz/fuzz_target.hpp"
-#include "shards/codec.hpp"
-#include "shards/framing.hpp"
+#include "cache/wire/codec.hpp"
+#include "cache/wire/framing.hpp"
 
 namespace lifering::fuzz {
 

@@ -5,9 +5,9 @@
 #include <string>
 
 #include "fuzz/fuzz_target.hpp"
-#include "shards/codec.hpp"
-#include "shards/machine.hpp"
-#include "shards/register_store.hpp"
+#include "cache/wire/codec.hpp"
+#include "cache/shards/machine.hpp"
+#include "cache/shards/register_store.hpp"
 
 namespace lifering::fuzz {
 namespace {

@@ -3,7 +3,7 @@
 
 #include <cstddef>
 #include <lifering/cluster/endpoint.hpp>
-#include <lifering/store.hpp>
+#include "cache/store/store.hpp"
 #include <optional>
 #include <span>
 

@@ -1,7 +1,7 @@
 // memcached's commands on one key, as a store for lifering::shards.
 #pragma once
 
-#include <lifering/store.hpp>
+#include "cache/store/store.hpp"
 
 #include "command.hpp"
 

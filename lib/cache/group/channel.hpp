@@ -1,0 +1,93 @@
+// Ordered, exactly-once delivery between two sessions, over connections that may break.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <utility>
+
+#include "cache/wire/message.hpp"
+
+namespace lifering::shards::detail {
+
+class channel {
+ public:
+  /// Requests and writes that need a peer wait while it has this many bytes to acknowledge.
+  static constexpr std::size_t backlog_max = std::size_t{8} << 20;
+
+  explicit channel(std::function<void(const message&)> transmit) : transmit_(std::move(transmit)) {}
+
+  /// Starts transmitting, with everything that is unacknowledged.
+  void open() {
+    open_ = true;
+    send_ack();
+    for (const message& each : unacknowledged_)
+      transmit_(each);
+  }
+  void close() { open_ = false; }
+  bool is_open() const { return open_; }
+
+  /// Returns the message's sequence number.
+  std::uint64_t send(payload body) {
+    backlog_ += cost(body);
+    unacknowledged_.push_back({++sent_, std::move(body)});
+    if (open_) transmit_(unacknowledged_.back());
+    return sent_;
+  }
+
+  void on_ack(std::uint64_t sequence) {
+    while (!unacknowledged_.empty() && unacknowledged_.front().sequence <= sequence) {
+      backlog_ -= cost(unacknowledged_.front().body);
+      unacknowledged_.pop_front();
+    }
+  }
+
+  /// Whether the message is the next in order, rather than a duplicate.
+  bool accept(const message& incoming) {
+    if (incoming.sequence != received_ + 1) return false;
+    ++received_;
+    // Nobody waits for the ack of a request or response, so these don't cause a packet each.
+    const bool lazy = std::holds_alternative<request>(incoming.body) ||
+                      std::holds_alternative<response>(incoming.body);
+    owed_ += lazy ? cost(incoming.body) : ack_threshold;
+    return true;
+  }
+
+  void ack_if_due() {
+    if (owed_ >= ack_threshold) send_ack();
+  }
+  void send_ack() {
+    if (open_) transmit_({0, ack{received_}});
+    owed_ = 0;
+  }
+
+  bool acknowledged(std::uint64_t sequence) const {
+    return sequence <= sent_ - unacknowledged_.size();
+  }
+  std::size_t backlog() const { return backlog_; }
+
+ private:
+  static constexpr std::size_t ack_threshold = std::size_t{128} << 10;
+
+  /// Approximately the memory that a message occupies.
+  static std::size_t cost(const payload& body) {
+    std::size_t bytes = 128;
+    if (const auto* asked = std::get_if<request>(&body)) {
+      bytes += asked->size();
+    } else if (const auto* answer = std::get_if<response>(&body)) {
+      bytes += answer->body.size() + answer->riders.bytes.size();
+    } else if (const auto* change = std::get_if<update>(&body)) {
+      bytes += change->entries.bytes.size();
+    }
+    return bytes;
+  }
+
+  const std::function<void(const message&)> transmit_;
+  bool open_ = false;
+  std::uint64_t sent_ = 0;
+  std::uint64_t received_ = 0;
+  std::deque<message> unacknowledged_;
+  std::size_t backlog_ = 0;
+  std::size_t owed_ = 0;  ///< Bytes received since our last ack.
+};
+
+}  // namespace lifering::shards::detail

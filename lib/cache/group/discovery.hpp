@@ -1,0 +1,40 @@
+// The other nodes that gossip takes for present. This is an opinion, which differs between members,
+// so no guarantee rests on it.
+#pragma once
+
+#include <algorithm>
+#include <map>
+#include <set>
+#include <string>
+
+#include "cache/wire/message.hpp"
+
+namespace lifering::shards::detail {
+
+class discovery {
+ public:
+  /// Returns whether an address has gone.
+  bool update(const std::set<std::string>& addresses, instant now) {
+    const auto is_gone = [&](const auto& each) { return !addresses.contains(each.first); };
+    const bool has_shrunk = std::erase_if(since_, is_gone) != 0;
+    for (const std::string& address : addresses)
+      since_.try_emplace(address, now);
+    return has_shrunk;
+  }
+
+  bool lists(const std::string& address) const { return since_.contains(address); }
+  /// Whether every node that gossip has begun to list after `time` is a member of the view.
+  bool has_only_members_since(instant time, const view& current) const {
+    return std::ranges::all_of(since_, [&](const auto& each) {
+      return each.second <= time ||
+             std::ranges::count(current.members, each.first, &participant::address) != 0;
+    });
+  }
+  /// The addresses, and since when gossip lists each.
+  const std::map<std::string, instant>& all() const { return since_; }
+
+ private:
+  std::map<std::string, instant> since_;
+};
+
+}  // namespace lifering::shards::detail

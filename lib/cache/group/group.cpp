@@ -1,0 +1,324 @@
+#include "cache/group/group.hpp"
+
+#include <algorithm>
+#include <iterator>
+
+namespace lifering::shards::detail {
+namespace {
+
+constexpr duration calm_per_node = std::chrono::milliseconds{2};
+
+}  // namespace
+
+group::group(context& shared, participant self)
+    : shared_(shared),
+      routes_(shared, self.id, peers_),
+      roster_(shared, std::move(self), peers_, routes_) {}
+
+void group::observe(const gossip_view& told, bool leaving) {
+  // An isolated member takes the fault for its own, and so waits for ever. That protects entries
+  // which exist nowhere else. With a loader it would only keep the last survivor from caching.
+  const bool gives_all_up = told.isolated && shared_.source == entry_source::loader;
+  if (gives_all_up ? gossip_.update({}, shared_.now)
+                   : gossip_.update(told.addresses, shared_.now)) {
+    // A peer is removed only for a ping that it doesn't answer.
+    for (auto& [id, other] : peers_) {
+      if (!gossip_.lists(other.address)) other.vote.pinged.reset();
+    }
+  }
+  founding_.observe(told);
+
+  participant next = roster_.own_record();
+  next.address = told.own_address;
+  next.weight = leaving ? 0 : told.weight;
+  next.leaving = leaving;
+  next.claims = told.claims;
+  next.votes = next.votes || next.weight != 0;
+  if (next == roster_.own_record()) return;
+  ++next.version;
+  roster_.admit(next);
+  view_changed();
+}
+
+void group::refused(const std::string& address, instant dialed) {
+  failures_.refused(address, dialed);
+  founding_.refused(address);
+}
+
+// Two such groups can't exchange reports, so they would both serve for ever. Only one that has most
+// of the nodes goes on.
+void group::met_incompatible_group(std::string difference, bool is_certain) {
+  founding_.saw_incompatible_group(std::move(difference));
+  const bool has_most = 2 * current().members.size() > gossip_.all().size() + 1;
+  if (is_certain && current().origin != 0 && !has_most) must_rejoin_ = true;
+}
+
+void group::connected(session_id to) {
+  if (!contains(to)) split_brain_.forget(to);
+  routes_.connected(to);
+}
+
+void group::meet_other_group(session_id from, const report& theirs) {
+  split_brain_.meet(from);
+  // Who yields depends on who can get a lease, so both sides must have tried.
+  need_lease();
+  const bool can_decide = !has_rested() && !theirs.rested;
+  const session_list strays = split_brain_.strays(from, theirs.current);
+  for (const session_id id : strays)
+    roster_.remove({id, current().round, removal_state::fenced});
+  if (!strays.empty()) view_changed();
+  must_rejoin_ = can_decide && split_brain_.yields_to(from, theirs, written_);
+  if (must_rejoin_) last_common_round_ = split_brain_.last_common_round(theirs.current);
+}
+
+// Whether a newcomer, which may be we or the sender, has to wait for its admission. Even then it
+// vouches that the earlier sessions at its address have ended, for the group may be waiting for
+// them.
+bool group::keeps_apart(session_id from, const report& theirs) {
+  if (current().origin == 0) {
+    if (theirs.current.origin == 0 || theirs.current.find(self())) return false;
+    admission_.consider(theirs.current);
+    founding_.saw_group_of(from);
+    if (roster_.remove_predecessors(theirs.current)) view_changed();
+    return true;
+  }
+  if (contains(from) || theirs.current.origin != 0 || admission_.admits(from, theirs)) return false;
+  const participant* newcomer = theirs.current.find(from);
+  for (const tombstone& each : theirs.tombstones) {
+    const participant* member = each.id != self() ? current().find(each.id) : nullptr;
+    if (member == nullptr || newcomer == nullptr || member->address != newcomer->address) continue;
+    roster_.remove({each.id, current().round, each.state});
+    view_changed();
+  }
+  return true;
+}
+
+bool group::merge(session_id from, const report& theirs) {
+  // We listen only to members, and to nodes that have answered at an address that gossip announced.
+  // This also keeps out a newcomer behind a firewall, which would only cost us our majority.
+  if (!contains(from) && !routes_.reaches(from)) return false;
+  if (theirs.wants_reply) routes_.schedule_report(from);
+  if (split_brain_.is_shown_by(from, theirs)) {
+    meet_other_group(from, theirs);
+    return false;
+  }
+  if (roster_.was_removed(from)) return false;
+  must_rejoin_ = theirs.removes(self());
+  if (must_rejoin_ || keeps_apart(from, theirs)) return false;
+
+  split_brain_.forget(from);
+  written_ = written_ || theirs.written;
+  const view before = current();
+  const bool had_unfenced = !roster_.all_fenced();
+  roster_.merge(theirs);
+  if (before.origin != current().origin) lease_.restart_wait();
+  if (roster_.take_news()) announce();
+  if (current() != before || theirs.current.round > current().round)
+    view_changed(theirs.current.round);
+
+  roster_.on_reported(from, theirs);
+  if (const auto found = peers_.find(from); found != peers_.end()) {
+    found->second.awaited_since.reset();
+    found->second.heard = shared_.now;
+  }
+  if (had_unfenced) lease_.count_votes();
+  return true;
+}
+
+void group::note_write() {
+  if (!std::exchange(written_, true)) announce();
+}
+
+void group::view_changed(std::uint32_t round_min) {
+  roster_.next_round(round_min);
+  announce();
+  lease_.count_votes();
+}
+
+bool group::accept(session_id from, const message& incoming) {
+  const auto found = peers_.find(from);
+  if (found == peers_.end() || split_brain_.is_other_side(from)) return false;
+  peer& sender = found->second;
+  sender.heard = shared_.now;
+  sender.evidence.refused_at.reset();
+  if (const auto* asked = std::get_if<ping>(&incoming.body)) {
+    // A ping doesn't end the sender's silence: it doesn't show that our messages arrive there.
+    lease_.on_ping(from, sender, *asked);
+    sender.link.send_ack();
+    return false;
+  }
+  // Its messages may arrive although a firewall has closed its port. So they end its silence only
+  // while we have a route to it: a connection of our own, or a relay that has brought us a pong.
+  const auto* answer = std::get_if<pong>(&incoming.body);
+  if (answer != nullptr && sender.link.is_open()) sender.route.has_answered = true;
+  if (sender.route.has_answered || (sender.link.is_open() && sender.route.relay == 0))
+    sender.awaited_since.reset();
+  if (answer != nullptr) {
+    sender.note_round_trip(shared_.now - instant(answer->sent_at));
+    lease_.on_pong(sender, *answer);
+  } else if (const auto* receipt = std::get_if<ack>(&incoming.body)) {
+    sender.link.on_ack(receipt->sequence);
+  } else {
+    return sender.link.accept(incoming);
+  }
+  return false;
+}
+
+void group::forgive_stall(duration stall) {
+  failures_.forgive_stall(stall);
+  lease_.forgive_stall(stall);
+}
+
+bool group::advance() {
+  lease_.advance();
+  roster_.note_lease(lease_.until());
+  split_brain_.advance();
+  admission_.advance();
+  routes_.choose_relays(gossip_);
+  if (const std::vector<tombstone> failed = failures_.failed(); !failed.empty()) {
+    for (const tombstone& each : failed)
+      roster_.remove(each);
+    view_changed();
+  }
+  if (const session_list lost = failures_.lost_majority(); !lost.empty()) {
+    for (const session_id id : lost)
+      roster_.remove({id, current().round, removal_state::fenced});
+    roster_.branch_off();
+    view_changed();
+  }
+  if (founding_.advance()) {
+    roster_.found();
+    view_changed();
+  }
+  roster_.fence();
+  if (roster_.take_news()) announce();
+
+  const bool is_first_view = !roster_.has_quorum_sets();
+  if (!roster_.settle()) return false;
+  admission_.advance();
+  if (is_first_view) lease_.expect_loan();
+  lease_.count_votes();
+  return true;
+}
+
+bool group::knows_all() const {
+  return gossip_.has_only_members_since(shared_.now - shared_.reconnect_time(), current());
+}
+
+// Schedules our report for all peers. In a large group it goes to the lender first, see flush().
+void group::announce() {
+  announced_at_ = shared_.now;
+  routes_.schedule_report(lease_.lender());
+}
+
+// If every node of a large group reported each change to every other, many simultaneous joins would
+// cost the cube of their number. So changes are collected and spread by the lender, and the others
+// report to each other only when the view has calmed down, or when the lender doesn't react.
+instant group::report_to_all_at() const {
+  const duration calm =
+      std::min<duration>(calm_per_node * std::ssize(peers_), shared_.ping_interval());
+  const bool lender_agrees = peers_.at(lease_.lender()).agreement.agrees;
+  return *announced_at_ + (lender_agrees ? calm : duration(shared_.settings.lease));
+}
+
+void group::flush(const std::vector<assignment>& table) {
+  lease_.rest_or_wake();
+  const bool to_all = announced_at_ && (lease_.group_is_small() || lease_.lender() == self() ||
+                                        shared_.now >= report_to_all_at());
+  if (to_all) announced_at_.reset();
+  for (auto& [id, route] : routes_.open()) {
+    if (std::exchange(route.report_due, false) || to_all) send_report(id, table);
+  }
+  for (auto& [id, other] : peers_) {
+    // Until a peer lists us, it ignores everything but reports.
+    if (!other.link.is_open() && routes_.reaches(id) && other.agreement.reported.find(self())) {
+      if (!other.route.has_table) send_report(id, table);
+      other.link.open();
+      lease_.on_route_opened(id, other);
+    }
+    other.link.ack_if_due();
+  }
+  lease_.send_pings();
+}
+
+// The node that makes an assignment is one of its holders, and sends it to all members. So a peer
+// that has had the whole table once can only lack assignments that name a removed holder.
+void group::send_report(session_id to, const std::vector<assignment>& table) {
+  report ours{.current = current(),
+              .serving = has_lease(),
+              .written = written_,
+              .wants_reply = std::exchange(routes_.open().at(to).wants_reply, false),
+              .rested = has_rested(),
+              .asks_admission = admission_.asks()};
+  for (const auto& [id, gone] : roster_.tombstones())
+    ours.tombstones.push_back(gone);
+  const auto found = peers_.find(to);
+  ours.preliminary = found == peers_.end() || !found->second.agreement.reported.find(self());
+  if (!ours.preliminary) {
+    const bool has_table = std::exchange(found->second.route.has_table, true);
+    for (const assignment& each : table) {
+      const bool intact = std::ranges::all_of(each.holders, [&](auto id) { return contains(id); });
+      if (each.term != 0 && !(has_table && intact)) ours.assignments.push_back(each);
+    }
+  }
+  routes_.transmit(to, {0, std::move(ours)});
+}
+
+void group::announce_leave(const std::vector<assignment>& table) {
+  roster_.remove({self(), current().round, removal_state::fenced});
+  lease_.give_up();
+  for (auto& [id, other] : peers_) {
+    other.route.has_table = false;
+    if (routes_.reaches(id)) send_report(id, table);
+  }
+}
+
+void group::watch(session_id id) {
+  if (const auto found = peers_.find(id); found != peers_.end()) lease_.watch(id, found->second);
+}
+
+const channel* group::channel_to(session_id id) const {
+  const auto found = peers_.find(id);
+  return found == peers_.end() ? nullptr : &found->second.link;
+}
+
+bool group::silent(session_id id) const {
+  const auto is_silent = [&](const auto& each) {
+    return each.second.silent_for(shared_.settings.peer_timeout, shared_.now);
+  };
+  if (id == self()) return false;
+  if (const auto found = peers_.find(id); found != peers_.end()) return is_silent(*found);
+  // A removed session is replaced when the view settles, which is worth waiting for if it takes
+  // only a round trip.
+  return roster_.removed_may_serve() || lease_.is_cut_off() ||
+         std::ranges::any_of(peers_, is_silent);
+}
+
+bool group::congested(session_id id) const {
+  const channel* link = channel_to(id);
+  return link != nullptr && link->backlog() >= channel::backlog_max;
+}
+
+bool group::all_acknowledged() const {
+  return std::ranges::all_of(peers_, [](auto& each) { return each.second.link.backlog() == 0; });
+}
+
+std::set<std::string> group::addresses() const {
+  std::set<std::string> all;
+  for (const auto& [address, since] : gossip_.all())
+    all.insert(address);
+  for (const auto& [address, until] : founding_.unheard())
+    all.insert(address);
+  for (const auto& [id, other] : peers_)
+    all.insert(other.address);
+  return all;
+}
+
+instant group::next_deadline() const {
+  instant next = std::min(lease_.next_ping(), failures_.next_deadline());
+  if (announced_at_) next = std::min(next, report_to_all_at());
+  if (const auto at = roster_.fence_at(); at && *at > shared_.now) next = std::min(next, *at);
+  return next;
+}
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,167 @@
+#include "cache/group/group_view.hpp"
+
+#include <iterator>
+
+namespace lifering::shards::detail {
+
+void roster::admit(const participant& newcomer) {
+  if (was_removed(newcomer.id)) return;
+  const auto position = std::ranges::lower_bound(view_.members, newcomer.id, {}, &participant::id);
+  if (contains(newcomer.id)) {
+    if (newcomer.version <= position->version) return;
+    *position = newcomer;
+    if (newcomer.id != self_) peers_.at(newcomer.id).address = newcomer.address;
+  } else if (view_.members.size() < nodes_max) {
+    view_.members.insert(position, newcomer);
+    // Its connections take longer to open the more nodes there are.
+    const duration connect_time = shared_.settings.lease * (2 + std::ssize(peers_) / 10);
+    const channel link(
+        [this, id = newcomer.id](const message& what) { routes_.transmit(id, what); });
+    peers_.emplace(newcomer.id, peer{.link = link,
+                                     .address = newcomer.address,
+                                     .added = shared_.now,
+                                     .heard = shared_.now,
+                                     .route = {.relay_at = shared_.now + connect_time}});
+  }
+}
+
+void roster::remove(tombstone gone) {
+  instant ended_at = shared_.now;
+  if (const auto member = peers_.extract(gone.id)) {
+    routes_.on_removed(gone.id, member.mapped());
+    const auto position = std::ranges::find(view_.members, gone.id, &participant::id);
+    gone.lease_ms = position->lease_ms;
+    view_.members.erase(position);
+    ended_at = member.mapped().evidence.refused_at.value_or(ended_at);
+  }
+  if (gone.state == removal_state::ended && ended_at < unchallenged_until_)
+    ended_during_lease_.insert(gone.id);
+  const auto [known, is_new] = tombstones_.emplace(gone.id, gone);
+  if (is_new && !gone.fenced()) {
+    ++unfenced_;
+    fence_at_.reset();
+  } else if (gone.state > known->second.state) {
+    known->second.state = gone.state;
+    if (gone.fenced()) --unfenced_;
+    has_news_ = true;
+  }
+  if (tombstones_.size() > tombstones_max) {
+    const auto oldest =
+        std::ranges::min_element(tombstones_, {}, [](auto& each) { return each.second.round; });
+    if (!oldest->second.fenced()) --unfenced_;
+    tombstones_.erase(oldest);
+  }
+}
+
+void roster::merge(const report& theirs) {
+  if (view_.origin == 0) {
+    view_.origin = theirs.current.origin;
+    view_.branch = theirs.current.branch;
+  } else if (theirs.current.origin != 0) {
+    view_.branch = std::max(view_.branch, theirs.current.branch);
+  }
+  for (const tombstone& each : theirs.tombstones)
+    remove(each);
+  remove_predecessors(theirs.current);
+  for (const participant& each : theirs.current.members) {
+    if (each.id != self_) admit(each);
+  }
+}
+
+bool roster::remove_predecessors(const view& theirs) {
+  bool found = false;
+  for (const participant& each : theirs.members) {
+    if (each.id == self_ || each.address != own_record().address) continue;
+    found = found || !was_removed(each.id);
+    remove({each.id, theirs.round, removal_state::ended, each.lease_ms});
+  }
+  return found;
+}
+
+void roster::found() {
+  view_.origin = view_.members.front().id;
+  quorum_sets_ = {voters()};
+}
+
+void roster::branch_off() {
+  view_.branch = (view_.branchings() + 1) << 32 | (self_ & 0xffff'ffff);
+}
+
+void roster::next_round(std::uint32_t round_min) {
+  view_.round = std::max(view_.round + 1, round_min);
+  if (has_quorum_sets()) quorum_sets_.insert(voters());
+  for (auto& [id, other] : peers_)
+    other.agreement.agrees = other.agreement.is_full && other.agreement.reported == view_;
+  agreed_ = peers_.empty();
+}
+
+void roster::on_reported(session_id from, const report& theirs) {
+  if (const auto found = peers_.find(from); found != peers_.end()) {
+    peer::agreement_state& state = found->second.agreement;
+    if (theirs.current.round >= state.reported.round) {
+      if (state.reported != theirs.current) state.is_full = false;
+      state.reported = theirs.current;
+      state.is_full = state.is_full || !theirs.preliminary;
+    }
+    state.agrees = state.is_full && state.reported == view_;
+  }
+  agreed_ = std::ranges::all_of(peers_, [](auto& each) { return each.second.agreement.agrees; });
+}
+
+void roster::note_lease(instant until) {
+  unchallenged_until_ =
+      std::max(unchallenged_until_, std::min(until, shared_.now + shared_.settings.lease));
+}
+
+// Once all members have reported a view, none of them grants a lease to a removed session. If they
+// are a majority, the removed ones stop serving within their leases. That stays true whatever else
+// changes in the view meanwhile, so only a further removal makes the wait begin again.
+void roster::fence() {
+  if (all_fenced()) return fence_at_.reset();
+  if (!fence_at_) {
+    if (!agreed_ || !has_majority([](const peer&) { return true; })) return;
+    duration longest{};
+    for (const auto& [id, gone] : tombstones_) {
+      if (!gone.fenced())
+        longest = std::max<duration>(longest, std::chrono::milliseconds{gone.lease_ms});
+    }
+    const duration drift = longest / 16;
+    fence_at_ = shared_.now + longest + drift;
+  }
+  if (shared_.now < *fence_at_ && removed_may_serve()) return;
+  for (auto& [id, gone] : tombstones_)
+    gone.state = removal_state::fenced;
+  unfenced_ = 0;
+  has_news_ = true;
+}
+
+bool roster::settle() {
+  if (settled() || !agreed_ || !all_fenced() || view_.origin == 0) return false;
+  settled_round_ = view_.round;
+  quorum_sets_ = {voters()};
+  ended_during_lease_.clear();
+  return true;
+}
+
+bool roster::removed_may_serve() const {
+  return !all_fenced() && std::ranges::any_of(tombstones_, [](auto& each) {
+    return each.second.state == removal_state::silent;
+  });
+}
+
+bool roster::is_fenced(session_id id) const {
+  const auto found = tombstones_.find(id);
+  return found != tombstones_.end() && found->second.fenced();
+}
+
+// While no member has had a weight, all of them vote.
+session_list roster::voters() const {
+  const bool all_vote = std::ranges::none_of(view_.members, &participant::votes);
+  session_list ids;
+  for (const participant& each : view_.members) {
+    if (each.votes || all_vote) ids.push_back(each.id);
+  }
+  return ids;
+}
+
+}  // namespace lifering::shards::detail

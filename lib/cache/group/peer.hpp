@@ -1,0 +1,71 @@
+// What a node knows about each other member of its view. Each part of the group has its own fields.
+#pragma once
+
+#include <algorithm>
+#include <chrono>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "cache/group/channel.hpp"
+#include "cache/wire/message.hpp"
+
+namespace lifering::shards::detail {
+
+/// The resolution of timeouts while anything is under way.
+inline constexpr duration tick = std::chrono::milliseconds{10};
+
+struct peer {
+  /// Whether it has left a ping unanswered for that long.
+  bool silent_for(duration time, instant now) const {
+    return awaited_since && now >= *awaited_since + time;
+  }
+
+  /// The estimate falls at once but only doubles, so that one late pong changes little.
+  void note_round_trip(duration measured) {
+    round_trip = std::clamp<duration>(measured, {}, 2 * round_trip + std::chrono::milliseconds{1});
+  }
+
+  channel link;
+  std::string address;
+  instant added;
+  instant heard;
+  std::optional<instant> awaited_since{};  ///< The first ping since it was last heard.
+  duration round_trip{};  ///< Of recent pings, which don't queue behind other messages.
+
+  /// For `routes`.
+  struct route_state {
+    instant relay_at{};    ///< When to try a relay if there is still no connection.
+    session_id relay = 0;  ///< The member through which we send to it, or 0 for none.
+    session_id last_relay = 0;
+    bool has_answered = false;       ///< A pong has come since the present route was opened.
+    bool has_table = false;          ///< It has had all assignments on the present route.
+    std::set<session_id> clients{};  ///< Members whose messages we have forwarded to it.
+  } route{};
+
+  /// For `roster`.
+  struct agreement_state {
+    view reported{};
+    bool is_full = false;  ///< That view came with the assignments.
+    bool agrees = false;   ///< It has fully reported the view that we have.
+  } agreement{};
+
+  /// For `lease`.
+  struct vote_state {
+    instant until{};  ///< Its vote for our lease counts until then.
+    std::optional<instant> pinged{};
+    std::optional<pong> last_pong{};  ///< Ours, which is repeated on each new connection.
+    bool awaits_loan = false;  ///< It has asked to borrow our lease when we had too little left.
+  } vote{};
+
+  /// For `failure_detector`.
+  struct evidence_state {
+    std::optional<instant> refused_at{};
+    instant announced{};  ///< When gossip last listed it. Kept only while we have no lease.
+  } evidence{};
+};
+
+using peer_map = std::map<session_id, peer>;
+
+}  // namespace lifering::shards::detail

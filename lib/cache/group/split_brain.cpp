@@ -1,0 +1,107 @@
+#include "cache/group/split_brain.hpp"
+
+#include <algorithm>
+#include <optional>
+#include <tuple>
+
+namespace lifering::shards::detail {
+
+bool split_brain::is_shown_by(session_id from, const report& theirs) const {
+  const view& ours = roster_.current();
+  if (roster_.was_removed(from) && theirs.removes(roster_.self())) return true;
+  if (ours.origin == 0 || theirs.current.origin == 0) return false;
+  if (ours.origin != theirs.current.origin) return true;
+  return ours.branch != theirs.current.branch &&
+         !(roster_.contains(from) && theirs.current.find(roster_.self()) != nullptr);
+}
+
+void split_brain::meet(session_id from) {
+  if (others_.insert(from).second) routes_.schedule_report(from);
+}
+
+// We may have admitted the sender, or an earlier session at its address, while that had no group.
+// Such a session has never been in a settled view of ours, so it holds none of our shards, and its
+// vote must not be missed.
+session_list split_brain::strays(session_id from, const view& theirs) const {
+  const std::uint64_t origin = roster_.current().origin;
+  if (theirs.origin == origin) return {};
+  const participant* sender = theirs.find(from);
+  session_list found;
+  for (const auto& [id, each] : peers_) {
+    const bool has_its_address = sender != nullptr && each.address == sender->address;
+    if (id == from || (has_its_address && each.agreement.reported.origin != origin))
+      found.push_back(id);
+  }
+  return found;
+}
+
+bool split_brain::yields_to(session_id from, const report& theirs, bool written) const {
+  return theirs.current.origin != roster_.current().origin ? yields_to_other_origin(theirs, written)
+                                                           : yields_to_other_part(from, theirs);
+}
+
+// Of two groups that were founded separately, one that has entries wins against an empty one. Next,
+// several nodes win against a single one, and then the older group wins. Loaded entries count too:
+// otherwise one newcomer that has removed a key would empty a cache that has only been read.
+//
+// Nobody yields to a group without a lease, for that may be the remains of a cluster that has been
+// restarted, with old values. Such a group gets some time to regain its lease, and then it yields.
+bool split_brain::yields_to_other_origin(const report& theirs, bool written) const {
+  const auto rank = [](bool has_entries, const view& of) {
+    return std::tuple(has_entries, of.members.size() > 1, ~of.origin);
+  };
+  const bool lower = rank(written, roster_.current()) < rank(theirs.written, theirs.current);
+  const bool stuck = failures_.stuck_for(shared_.reconnect_time());
+  return theirs.serving ? lower || stuck : lower && stuck;
+}
+
+// Of two parts of one group, the one that has kept the majority wins. A part that doesn't serve
+// loses against one that has taken over from it. Otherwise the part that has proceeded without a
+// quorum less often wins, then the larger one, then the older one.
+bool split_brain::yields_to_other_part(session_id from, const report& theirs) const {
+  const view& ours = roster_.current();
+  const view& other = theirs.current;
+  if (ours.branch == other.branch && lease_.is_held() != theirs.serving) return theirs.serving;
+  const bool we_took_over =
+      !theirs.serving && std::ranges::any_of(other.members, [&](const participant& each) {
+        return roster_.is_fenced(each.id);
+      });
+  // A node that has just joined, or whose group is admitting newcomers, lacks a lease for a moment.
+  const bool they_took_over = failures_.stuck_for(shared_.settings.lease) &&
+                              std::ranges::any_of(theirs.tombstones, [&](const tombstone& each) {
+                                return each.fenced() && roster_.contains(each.id);
+                              });
+  if (we_took_over != they_took_over) return they_took_over;
+  const auto order = [](const view& of, session_id sender) {
+    return std::tuple(of.branchings(), ~of.members.size(), of.branch, of.members.front().id,
+                      sender);
+  };
+  return order(other, from) < order(ours, roster_.self());
+}
+
+// While the other group's members were in our view, a change reached those that held its shard. If
+// none of them did, they have started that shard empty.
+std::uint32_t split_brain::last_common_round(const view& theirs) const {
+  if (theirs.origin != roster_.current().origin) return 0;
+  std::optional<std::uint32_t> earliest;
+  for (const participant& each : theirs.members) {
+    const auto gone = roster_.tombstones().find(each.id);
+    if (gone == roster_.tombstones().end() && !roster_.contains(each.id)) continue;
+    const std::uint32_t round =
+        roster_.contains(each.id) ? roster_.current().round : gone->second.round;
+    earliest = std::min(earliest.value_or(round), round);
+  }
+  return earliest.value_or(0);  // If they are all strangers, any change may be news to them.
+}
+
+// Who yields depends on leases, which come and go without a change of the view.
+void split_brain::advance() {
+  std::erase_if(others_,
+                [&](session_id id) { return !peers_.contains(id) && !routes_.reaches(id); });
+  if (others_.empty() || shared_.now < next_report_) return;
+  next_report_ = shared_.now + shared_.ping_interval();
+  for (const session_id id : others_)
+    routes_.schedule_report(id);
+}
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,152 @@
+#include "cache/loading/cache_store.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "cache/wire/codec.hpp"
+
+namespace lifering::cache_detail {
+namespace {
+
+using shards::detail::append_number;
+using shards::detail::take_number;
+
+/// The outcome of a load stays at least this long, for the members that are waiting for it.
+constexpr duration linger_time = std::chrono::seconds{2};
+/// While the loader fails and an old answer is served, it is tried this often.
+constexpr duration retry_pause = std::chrono::seconds{1};
+
+std::string response_of(record found, load_id held, instant now) {
+  found.omits_value = found.version == held && found.value.size() >= revalidated_size_min;
+  if (found.omits_value) found.value = {};
+  return found.encode(now);
+}
+
+/// Serves the old answer for longer, as far as `stale_if_error` allows.
+void serve_stale_until(record& stale, instant time) {
+  stale.served_until = std::max(stale.served_until, std::min(stale.stale_until, time));
+}
+
+}  // namespace
+
+std::string cache_store::look_up(load_id held) {
+  std::string bytes;
+  if (held != 0) append_number(bytes, held);
+  return bytes;
+}
+
+std::string cache_store::write_request(verb what, load_id held, load_id token,
+                                       const record& given) {
+  std::string header{static_cast<char>(what)};
+  append_number(header, held);
+  append_number(header, token);
+  return given.encode({}, std::move(header));
+}
+
+std::string cache_store::acquire(load_id held, load_id replaced, const load_token& token) {
+  return write_request(verb::acquire, held, replaced, {.token = token});
+}
+
+std::string cache_store::fill(load_id token, const record& outcome) {
+  return write_request(verb::fill, 0, token, outcome);
+}
+
+std::string cache_store::set(const record& next) {
+  return write_request(verb::set, 0, 0, next);
+}
+
+instant cache_store::instant_of(clock::time_point time) {
+  return time == never ? forever : std::chrono::floor<duration>(time.time_since_epoch());
+}
+
+record cache_store::find_record(shard_id shard, std::string_view key) {
+  const std::optional<entry> found = find(shard, key);
+  return found ? record::decode(found->value, instant_of(found->expires)) : record{};
+}
+
+bool cache_store::put_record(shard_id shard, std::string_view key, const record& next,
+                             instant expires) {
+  return put(shard, key, next.encode(expires),
+             expires == forever ? never : clock::time_point(expires));
+}
+
+std::string cache_store::read(shard_id shard, std::string_view key, std::string_view request) {
+  return response_of(find_record(shard, key), take_number(request), time());
+}
+
+std::string cache_store::write(shard_id shard, std::string_view key, std::string_view request) {
+  const auto what = static_cast<verb>(request.at(0));
+  request.remove_prefix(1);
+  const load_id held = take_number(request);
+  const load_id token = take_number(request);
+  const instant now = time();
+  const record given = record::decode(request, now);
+  if (what == verb::set) {
+    erase(shard, key);
+    if (given.is_servable(now)) put_record(shard, key, given, given.stale_until);
+    return {};
+  }
+
+  const record old = find_record(shard, key);
+  const bool has_that_token = old.token && old.token->id == token;
+  if (what == verb::acquire) {
+    const bool needs_load = !old.is_servable(now) || now >= old.refresh_at;
+    if (needs_load && (!old.is_loading(now) || has_that_token))
+      store_token(shard, key, old, given.token.value(), now);
+    return response_of(find_record(shard, key), held, now);
+  }
+  if (!has_that_token) return {};
+  store_outcome(shard, key, old, given, now);
+  return given.failure ? response_of(find_record(shard, key), 0, now) : record{}.encode(now);
+}
+
+// The previous outcome stays, since members that waited for it may not have seen it yet. An overdue
+// token stays for as long again, because a late value is still good if nobody has taken over.
+void cache_store::store_token(shard_id shard, std::string_view key, record next,
+                              const load_token& token, instant now) {
+  if (now >= next.stale_until + linger_time) {
+    next.answer = record::kind::nothing;
+    next.value = {};
+  }
+  if (next.failure && next.is_servable(now)) serve_stale_until(next, token.deadline);
+  next.token = token;
+  const instant token_expires = token.deadline + (token.deadline - now);
+  put_record(shard, key, next,
+             next.has_answer() ? std::max(next.stale_until, token_expires) : token_expires);
+}
+
+void cache_store::store_outcome(shard_id shard, std::string_view key, record next,
+                                const record& outcome, instant now) {
+  next.token.reset();
+  if (outcome.has_answer()) {
+    next = outcome;
+  } else if (outcome.failure) {
+    next.failure = outcome.failure;
+    next.refresh_at = now + retry_pause;
+    serve_stale_until(next, now + 2 * retry_pause);
+  }
+  const instant expires = std::max(next.has_answer() ? next.stale_until : now, now + linger_time);
+  // A new version without an answer tells those who wait that they have to load for themselves.
+  if (!put_record(shard, key, next, expires))
+    put_record(shard, key, {.version = outcome.version}, now + linger_time);
+}
+
+bool cache_store::try_hit(shard_id shard, const shards::detail::hashed_key& key,
+                          instant (*read_clock)(), result<std::string>& outcome) {
+  const shards::detail::read_gate::pass inside = gate().enter(shard);
+  if (!inside) return false;
+  const instant gate_time = read_clock();
+  if (!gate().is_valid_at(gate_time)) return false;
+  const clock::time_point now = gate().steady_time(gate_time);
+  const entry found = find_as_reader(shard, key, now);
+  if (record::is_plain_value(found.value)) {
+    outcome.value = std::string(found.value.substr(record::plain_header_size));
+    return true;
+  }
+  const record full = record::decode(found.value, instant_of(found.expires));
+  if (!full.is_servable(instant_of(now)) || full.wants_refresh(instant_of(now))) return false;
+  outcome = full.to_result();
+  return true;
+}
+
+}  // namespace lifering::cache_detail

@@ -1,0 +1,187 @@
+// How one member gets the keys that it doesn't have, as a pure machine: it knows no socket, clock
+// or thread. It follows the leases of "Scaling Memcache at Facebook" (Nishtala et al. 2013), which
+// are called load tokens here.
+//
+// All callers of a key wait for the same sequence of steps, a *flight*. It looks the key up at its
+// owner. After a miss it acquires the token, loads, and fills in the outcome. If another member has
+// the token, it looks again and again, and takes the token over when that is overdue or its holder
+// has been removed. If the owner is out of reach, it loads without a token.
+//
+// Invariant: a caller gets only an answer that was current less than `near_time` before it began.
+// Later callers get a new flight. set() and remove() wait for `near_time`, so no caller that begins
+// after them gets what they have replaced.
+//
+// Invariant: no token outlasts its load for longer than the owner is out of reach, because a fill
+// that fails is repeated until the token is overdue.
+#pragma once
+
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <lifering/detail/operation.hpp>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "cache/loading/load_queue.hpp"
+#include "cache/store/key_hash.hpp"
+
+namespace lifering::cache_detail {
+
+class flights {
+ public:
+  using reply = std::shared_ptr<async_detail::completion<result<std::string>>>;
+  using continuation = std::function<void(result<std::string>)>;
+  /// Gathers the loads of one get_many() into one call of the loader. 0 is none.
+  using batch_id = std::uint64_t;
+
+  /// No function may call back into the machine.
+  class effects {
+   public:
+    /// Sends the request to its key's owner, and later calls `then` like any other input.
+    virtual void submit(shards::detail::request asked, std::optional<milliseconds> timeout,
+                        continuation then) = 0;
+    virtual void call_loader(loader_call next) = 0;
+    virtual void answer(const reply& to, result<std::string> outcome, bool is_hit) = 0;
+    virtual void count_failed_load() = 0;
+
+    /// The version of our copy of another member's value, even if that may not be served; or 0.
+    virtual load_id near_version(const std::string& key) = 0;
+    /// That copy, if it still has this version.
+    virtual std::optional<result<std::string>> near_copy(const std::string& key,
+                                                         load_id version) = 0;
+    virtual void keep_near(const std::string& key, const record& copy) = 0;
+
+    /// False if we are leaving. Each true is followed by one call of token_settled().
+    virtual bool may_take_token() = 0;
+    virtual void token_settled() = 0;
+    virtual session_id session() = 0;
+    virtual bool was_removed(session_id id) = 0;
+    virtual bool owns(const std::string& key) = 0;
+
+   protected:
+    ~effects() = default;
+  };
+
+  /// `first_id` must be random, and below 2^63.
+  flights(const cache_options& settings, std::size_t flights_max, load_id first_id, effects& out)
+      : settings_(settings), flights_max_(flights_max), last_id_(first_id), out_(out) {}
+
+  // Set the time, feed any number of inputs, and call advance(). Also call it at next_deadline().
+
+  void set_time(instant now) { now_ = now; }
+  /// With a null `done`, the key is loaded although nobody waits for it.
+  void get(const std::string& key, instant began, instant deadline, reply done, batch_id with = 0);
+  batch_id begin_batch();
+  void end_batch(batch_id id) { leave_batch(id, 0); }
+  /// Loads a key whose record wants_refresh(), unless somebody else does.
+  void refresh(const std::string& key);
+  /// Once for each load that was passed to the loader, however late.
+  void on_loaded(load ended, result<std::string> outcome, std::optional<milliseconds> expiry);
+  void on_call_returned(std::uint64_t id) { loads_.end_call(id); }
+  /// Fails all callers, now and later, and calls the loader no more.
+  void stop();
+  /// After stop(): gives back the tokens of the loads that have not ended.
+  void abandon_loads();
+
+  void advance();
+  instant next_deadline() const;
+
+ private:
+  struct caller {
+    instant began;
+    instant deadline;
+    reply done;
+  };
+
+  /// An expired answer that is better than an error.
+  struct stale_answer {
+    result<std::string> outcome;
+    instant current_at;
+    instant until;
+    bool is_being_checked = false;
+  };
+
+  /// One step is under way at a time: a request, a pause, or a load.
+  struct flight {
+    std::vector<caller> callers{};
+    batch_id batch = 0;
+    bool missed = false;
+    bool loads_anyway = false;  ///< It began without a caller, and so doesn't end with its last.
+    load_id held = 0;           ///< The version whose value the owner need not send.
+    /// What the record had when we last looked. Any other outcome is meant for our callers.
+    load_id seen_version = 0;
+    load_id seen_failure = 0;
+    std::optional<stale_answer> stale{};
+    duration pause = milliseconds{1};
+    instant look_again_at = forever;
+    instant first_deadline = forever;
+    instant wake_at = forever;  ///< Its entry in `alarms_`.
+  };
+
+  struct batch {
+    std::size_t undecided = 1;
+    std::vector<load_id> loads{};
+  };
+
+  struct finished_load {
+    load ended;
+    result<std::string> outcome;
+    std::optional<milliseconds> expiry;
+    bool is_late = false;  ///< It has been given up, so nobody waits for it.
+  };
+
+  struct token_to_return {
+    instant at;
+    std::string key;
+    load_id id;
+    instant overdue_at;
+  };
+
+  // The steps of a flight.
+  void look_up(const std::string& key);
+  void on_record(const std::string& key, const record& seen, instant asked);
+  std::optional<result<std::string>> answer_in(const record& seen, const std::string& key);
+  void acquire(const std::string& key, load_id held, load_id replaced, bool is_refresh);
+  void begin_load(const std::string& key, load_id token, bool is_refresh);
+  void check_stale(const std::string& key, flight& ours);
+  bool may_get_stale(const flight& ours, const caller& waiting) const;
+  void queue_fill(finished_load finished);
+  void send_fill(finished_load finished);
+  void on_filled(finished_load finished, instant asked, const result<std::string>& response);
+  void give_up(load overdue);
+  void land(const std::string& key, instant current_at, result<std::string> outcome);
+
+  std::string fill_request(const finished_load& finished) const;
+  void insist_on(const std::string& key, load_id token, std::string body, instant overdue_at);
+  void keep_near(const std::string& key, const result<std::string>& outcome, load_id version,
+                 instant until);
+  void leave_batch(batch_id id, load_id with);
+  void wake(const std::string& key);
+  void set_alarm(const std::string& key, flight& ours);
+
+  const cache_options settings_;
+  const std::size_t flights_max_;
+  load_id last_id_;
+  effects& out_;
+  instant now_{};
+  bool stopped_ = false;
+
+  std::unordered_map<std::string, flight, shards::detail::key_hash> flights_;
+  std::set<std::pair<instant, std::string>> alarms_;
+  std::set<std::string> refreshes_;
+  std::map<batch_id, batch> batches_;
+  load_queue loads_{settings_};
+  std::deque<finished_load> unsent_fills_;
+  std::size_t unsent_bytes_ = 0;
+  std::size_t filling_bytes_ = 0;    ///< Of the fills that are on their way.
+  std::size_t insisting_bytes_ = 0;  ///< Of the fills that are being repeated.
+  std::deque<token_to_return> tokens_to_return_;
+};
+
+}  // namespace lifering::cache_detail

@@ -1,0 +1,69 @@
+#include "cache/loading/load_queue.hpp"
+
+#include <algorithm>
+
+namespace lifering::cache_detail {
+
+void load_queue::add(load ordered) {
+  const load_id id = ordered.id;
+  by_age_.emplace(ordered.began, id);
+  loads_.emplace(id, std::move(ordered));
+}
+
+void load_queue::call_for(std::vector<load_id> ids) {
+  waiting_calls_.push_back(std::move(ids));
+}
+
+std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
+  while (!running_calls_.empty() &&
+         now >= running_calls_.begin()->second + settings_.load_timeout) {
+    running_calls_.erase(running_calls_.begin());
+    ++hung_calls_;
+  }
+  for (; !waiting_calls_.empty(); waiting_calls_.pop_front()) {
+    std::erase_if(waiting_calls_.front(), [&](load_id id) { return !loads_.contains(id); });
+    if (!waiting_calls_.front().empty()) break;
+  }
+  if (!allowed || waiting_calls_.empty() || running_calls_.size() >= settings_.loaders ||
+      running_calls_.size() + hung_calls_ >= settings_.loaders + hung_calls_max) {
+    return std::nullopt;
+  }
+  // Under overload, the oldest load would always begin just before it is given up, and none would
+  // succeed. So the newest goes first then (adaptive LIFO; Maurer 2015, "Fail at Scale").
+  const auto is_gone = [&](load_id id) { return !loads_.contains(id); };
+  const bool takes_newest =
+      now >= loads_.at(waiting_calls_.front().front()).began + settings_.load_timeout / 2 &&
+      !std::ranges::all_of(waiting_calls_.back(), is_gone);
+  loader_call next{++last_call_};
+  for (const load_id id : takes_newest ? waiting_calls_.back() : waiting_calls_.front()) {
+    if (!is_gone(id)) next.loads.push_back(loads_.at(id));
+  }
+  takes_newest ? waiting_calls_.pop_back() : waiting_calls_.pop_front();
+  running_calls_.emplace(next.id, now);
+  return next;
+}
+
+void load_queue::end_call(std::uint64_t id) {
+  if (running_calls_.erase(id) == 0) --hung_calls_;
+}
+
+std::optional<load> load_queue::take(load_id id) {
+  auto found = loads_.extract(id);
+  if (!found) return std::nullopt;
+  by_age_.erase({found.mapped().began, id});
+  return std::move(found.mapped());
+}
+
+std::optional<load> load_queue::take_overdue(instant now) {
+  if (by_age_.empty() || now < by_age_.begin()->first + settings_.load_timeout) return std::nullopt;
+  return take(by_age_.begin()->second);
+}
+
+instant load_queue::next_deadline() const {
+  instant oldest = by_age_.empty() ? forever : by_age_.begin()->first;
+  if (!waiting_calls_.empty() && !running_calls_.empty())
+    oldest = std::min(oldest, running_calls_.begin()->second);
+  return std::min<instant>(oldest + settings_.load_timeout, forever);
+}
+
+}  // namespace lifering::cache_detail

@@ -1,0 +1,120 @@
+// A record is a byte of flags, the version, the parts that the flags announce, and the value.
+#include "cache/loading/record.hpp"
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+
+#include "cache/wire/codec.hpp"
+
+namespace lifering::cache_detail {
+namespace {
+
+using shards::detail::append_number;
+using shards::detail::take_number;
+
+constexpr unsigned kind_mask = 3;
+constexpr unsigned has_times = 4;  ///< Otherwise all three equal the base.
+constexpr unsigned has_token = 8;
+constexpr unsigned has_failure = 16;
+constexpr unsigned has_no_value = 32;
+constexpr std::size_t failure_text_max = 4096;
+
+/// The categories of error codes that mean the same in every process.
+std::array<const std::error_category*, 3> known_categories() {
+  return {&std::generic_category(), &std::system_category(), &error_category()};
+}
+
+void append_failure(std::string& bytes, const load_failure& failure) {
+  const auto categories = known_categories();
+  const auto category = std::ranges::find(categories, &failure.error.category());
+  const bool known = category != categories.end();
+  const std::string_view text = failure.message.substr(0, failure_text_max);
+  append_number(bytes, failure.id);
+  append_number(bytes, known ? static_cast<std::uint64_t>(category - categories.begin()) : 0);
+  append_number(bytes, static_cast<std::uint64_t>(known ? failure.error.value() : EIO));
+  append_number(bytes, text.size());
+  bytes += text;
+}
+
+load_failure take_failure(std::string_view& bytes) {
+  const load_id id = take_number(bytes);
+  const auto categories = known_categories();
+  const std::error_category& category = *categories[take_number(bytes) % categories.size()];
+  const int number = static_cast<int>(take_number(bytes));
+  const auto size = static_cast<std::size_t>(take_number(bytes));
+  const std::string_view text = bytes.substr(0, size);
+  bytes.remove_prefix(text.size());
+  return {id, {number != 0 ? number : EIO, category}, text};
+}
+
+}  // namespace
+
+std::string record::encode(instant base, std::string prefix) const {
+  std::string bytes = std::move(prefix);
+  const auto append_time = [&](instant time) {
+    append_number(bytes, static_cast<std::uint64_t>((time - base).count()));
+  };
+  const bool is_timed =
+      has_answer() && (refresh_at != base || served_until != base || stale_until != base);
+  bytes.reserve(bytes.size() + 8 * plain_header_size + value.size());
+  bytes += static_cast<char>(static_cast<unsigned>(answer) | (is_timed ? has_times : 0) |
+                             (token ? has_token : 0) | (failure ? has_failure : 0) |
+                             (omits_value ? has_no_value : 0));
+  append_number(bytes, version);
+  if (is_timed) {
+    for (const instant time : {refresh_at, served_until, stale_until})
+      append_time(time);
+  }
+  if (token) {
+    append_number(bytes, token->id);
+    append_number(bytes, token->holder);
+    append_time(token->deadline);
+  }
+  if (failure) append_failure(bytes, *failure);
+  bytes += value;
+  return bytes;
+}
+
+record record::decode(std::string_view bytes, instant base) {
+  if (bytes.empty()) return {};
+  const auto take_time = [&] {
+    const duration distance(static_cast<duration::rep>(take_number(bytes)));
+    return std::min(base + std::clamp(distance, -forever, forever), forever);
+  };
+  const unsigned flags = static_cast<std::uint8_t>(bytes.front());
+  bytes.remove_prefix(1);
+  record found{.answer = static_cast<kind>(flags & kind_mask),
+               .version = take_number(bytes),
+               .omits_value = (flags & has_no_value) != 0};
+  for (instant* time : {&found.refresh_at, &found.served_until, &found.stale_until})
+    *time = (flags & has_times) != 0 ? take_time() : base;
+  if ((flags & has_token) != 0)
+    found.token = load_token{take_number(bytes), take_number(bytes), take_time()};
+  if ((flags & has_failure) != 0) found.failure = take_failure(bytes);
+  found.value = bytes;
+  return found;
+}
+
+record record::of(const result<std::string>& outcome, load_id version,
+                  std::optional<milliseconds> expiry, const cache_options& settings) {
+  record made{.answer = outcome ? kind::value : kind::not_found,
+              .version = version,
+              .value = outcome.value};
+  if (!expiry && settings.expiry == milliseconds{0}) {
+    made.refresh_at = made.served_until = made.stale_until = forever;
+  } else if (const milliseconds given = expiry.value_or(settings.expiry); given.count() > 0) {
+    const duration lifetime = std::min<milliseconds>(given, std::chrono::years{10});
+    made.refresh_at = lifetime - std::min<duration>(settings.refresh_ahead, lifetime / 2);
+    made.served_until = lifetime;
+    made.stale_until = lifetime + settings.stale_if_error;
+  }
+  return made;
+}
+
+result<std::string> record::to_result() const {
+  if (answer == kind::value) return {{}, std::string(value)};
+  return {{errc::not_found, to_string(errc::not_found)}, {}};
+}
+
+}  // namespace lifering::cache_detail

@@ -1,0 +1,191 @@
+#include "cache/shards/machine.hpp"
+
+#include <algorithm>
+#include <utility>
+
+#include "cache/wire/codec.hpp"
+
+namespace lifering::shards::detail {
+namespace {
+
+participant with_settings(participant self, const options& settings) {
+  self.replicas = static_cast<std::uint8_t>(settings.replicas);
+  self.lease_ms = static_cast<std::uint16_t>(settings.lease.count());
+  return self;
+}
+
+}  // namespace
+
+machine::machine(context shared, participant self, inheritance before)
+    : shared_(shared),
+      group_(shared_, with_settings(std::move(self), shared.settings)),
+      leaving_(before.leaving) {
+  router_.erasures() = std::move(before.erasures);
+  if (before.used_since) group_.founder().note_use(*before.used_since);
+  group_.founder().forbid_until(before.no_founding_until);
+}
+
+void machine::observe(gossip_view told) {
+  gossip_ = std::move(told);
+  if (group_.must_rejoin()) return;
+  group_.observe(gossip_, leaving_);
+}
+
+void machine::submit(request asked) {
+  note_use();
+  router_.submit(std::move(asked));
+}
+
+void machine::submit_many(call_id id, read_list reads, std::uint32_t timeout_ms) {
+  note_use();
+  router_.submit_many(id, std::move(reads), timeout_ms);
+}
+
+void machine::leave() {
+  if (std::exchange(leaving_, true)) return;
+  note_use();
+  group_.observe(gossip_, leaving_);
+}
+
+void machine::receive(session_id from, message incoming) {
+  if (group_.must_rejoin()) return;
+  const auto* envelope = std::get_if<relayed>(&incoming.body);
+  if (envelope == nullptr || incoming.sequence != 0) return handle(from, std::move(incoming));
+  if (!group_.on_relayed(from, *envelope)) return;
+  std::string_view bytes = envelope->bytes;
+  if (auto content = decode(bytes, shared_.settings)) handle(envelope->from, std::move(*content));
+}
+
+void machine::handle(session_id from, message incoming) {
+  payload& body = incoming.body;
+  if (const auto* theirs = std::get_if<report>(&body)) {
+    if (!group_.merge(from, *theirs)) return;
+    follow_branch();
+    for (const assignment& each : theirs->assignments)
+      shards_.learn(each);
+  } else if (!group_.accept(from, incoming)) {
+    return;
+  } else if (auto* asked = std::get_if<request>(&body)) {
+    server_.on_request(from, std::move(*asked));
+  } else if (auto* answer = std::get_if<response>(&body)) {
+    router_.on_response(from, std::move(*answer));
+  } else if (const auto* change = std::get_if<update>(&body)) {
+    shards_.on_update(*change);
+  } else if (const auto* begin = std::get_if<begin_copy>(&body)) {
+    shards_.on_begin_copy(*begin);
+  } else if (const auto* notice = std::get_if<relayed>(&body)) {
+    group_.on_relayed(from, *notice);
+  } else {
+    shards_.learn(std::get<assignment>(body));
+  }
+}
+
+std::optional<response> machine::try_read(shard_id shard, std::string_view key,
+                                          std::string_view body) {
+  return closed_ || group_.must_rejoin() ? std::nullopt : server_.try_read(shard, key, body);
+}
+
+void machine::advance() {
+  if (group_.must_rejoin()) return;
+  if (shared_.now > deadline_ + tick) group_.forgive_stall(shared_.now - deadline_);
+  if (group_.advance()) shards_.on_settled();
+  follow_branch();
+  shards_.advance();
+  server_.begin_turn();
+  for (bool answered = true; answered;) {
+    router_.advance();
+    server_.advance();
+    auto responses = server_.take_own_responses();
+    answered = !responses.empty();
+    for (response& each : responses)
+      router_.on_response(group_.self(), std::move(each));
+  }
+  closed_ = closed_ || (leaving_ && describe().balanced);
+  if (closed_) {  // Pings bring the acknowledgements that the leave waits for.
+    for (const participant& each : group_.current().members)
+      group_.watch(each.id);
+  }
+  group_.flush(shards_.table());
+
+  deadline_ = group_.next_deadline();
+  if (router_.busy() || server_.busy() || shards_.busy() || leaving_) {
+    deadline_ = std::min(deadline_, shared_.now + tick);
+  }
+}
+
+// A minority that proceeds without a quorum has missed the majority's changes so far. Its callers
+// have been loading every value meanwhile, so dropping the old ones adds nothing to the load.
+void machine::follow_branch() {
+  if (std::exchange(branch_, group_.current().branch) != branch_ &&
+      shared_.source == entry_source::loader) {
+    clear_store();
+  }
+}
+
+void machine::clear_store() {
+  for (shard_id id = 0; id < shared_.shard_count(); ++id)
+    shared_.entries.clear(id);
+}
+
+bool machine::is_balanced() const {
+  const status state = describe();
+  return state.balanced && state.serving && group_.knows_all();
+}
+
+// A peer sends us no request after it has acknowledged our last hand-over. So once everything is
+// acknowledged, no request is on its way here.
+bool machine::has_left() const {
+  if (!leaving_ || router_.busy() || server_.busy() || !group_.all_acknowledged()) return false;
+  const status state = describe();
+  return group_.current().origin == 0 ||
+         (state.balanced && (state.shards_held == 0 || group_.knows_all()));
+}
+
+inheritance machine::end() {
+  router_.abort();
+  if (!group_.must_rejoin()) {
+    group_.announce_leave(shards_.table());
+    return {};
+  }
+  clear_store();
+  ++shared_.counters.resets;
+  key_log erasures = std::move(router_.erasures());
+  if (const auto round = group_.last_common_round())
+    erasures.merge(server_.changes().after(*round));
+  // The group that has won exists, even if gossip lists none of its nodes at the moment.
+  return {.erasures = std::move(erasures),
+          .used_since = group_.founder().used_since(),
+          .no_founding_until = shared_.now + shared_.settings.partition_timeout,
+          .leaving = leaving_};
+}
+
+std::optional<condition> machine::report_condition() const {
+  const founding& founder = group_.founder();
+  const std::string_view difference = founder.incompatibility();
+  if (!founder.used_since() && group_.current().origin == 0 && difference.empty()) return {};
+  const status state = describe();
+  condition made{.available = state.serving,
+                 .settled = state.balanced && !leaving_,  // A leave ends with the node.
+                 .summary = std::to_string(state.shards_moving) + " shards moving"};
+  if (!state.balanced) made.waiting_for = shards_.waiting_for();
+  if (!difference.empty()) made.summary = difference;
+  if (shared_.source == entry_source::loader && !state.serving) {
+    made.available = made.degraded = true;
+    made.summary += ", loading without caching";
+    // A drain or a leave must not wait for entries that we don't have or can't hand over.
+    made.settled = !difference.empty() || group_.stuck_for(shared_.reconnect_time()) ||
+                   (group_.current().origin == 0 && gossip_.weight == 0);
+  }
+  return made;
+}
+
+status machine::describe() const {
+  status result = shared_.counters;
+  result.serving = group_.can_serve();
+  result.nodes = group_.current().members.size();
+  shards_.describe(result);
+  result.balanced = result.balanced && !router_.erasing();
+  return result;
+}
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,127 @@
+// Who holds each shard, and how shards are replicated, copied, handed over and recovered.
+//
+// Only a shard's owner changes its assignment, one step at a time: it adds a backup after copying,
+// swaps places with a backup, or drops backups. Writes pause from before the step until all holders
+// have acknowledged it, so all holders have equal entries whenever their roles change. If the owner
+// is removed, the first surviving backup succeeds it once the view has settled.
+#pragma once
+
+#include <lifering/ring.hpp>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "cache/group/group.hpp"
+
+namespace lifering::shards::detail {
+
+/// A message that a peer has to acknowledge.
+struct mark {
+  session_id peer = 0;
+  std::uint64_t sequence = 0;
+};
+using barrier = std::vector<mark>;
+
+enum class progress : std::uint8_t { ready, waiting, stalled };
+
+/// A token bucket that may be overdrawn. A rate of 0 is unlimited.
+class rate_limit {
+ public:
+  void refill(duration elapsed, std::uint64_t per_second, std::size_t sharers);
+  bool allows() const { return unlimited_ || millionths_ > 0; }
+  void spend(std::size_t units);
+
+ private:
+  bool unlimited_ = false;
+  std::int64_t millionths_ = 0;
+};
+
+class replicator {
+ public:
+  replicator(context& shared, group& members);
+
+  void learn(const assignment& announced);
+  void on_begin_copy(const begin_copy& begin);
+  void on_update(const update& change);
+  /// Computes where the shards belong, and takes over those whose owner was removed.
+  void on_settled();
+  void advance();
+
+  /// Whether the owner can execute a write now.
+  progress writable(shard_id id);
+  /// Sends the key's entry to the backups, and returns what they must acknowledge. An empty key
+  /// means that the whole shard was cleared.
+  barrier replicate(shard_id id, const std::string& key);
+  /// The acknowledgements that the key's latest write still lacks, or null if there are none. A
+  /// read must wait for them too, or it could show a value that a failure then undoes.
+  const barrier* unreplicated(shard_id id, std::string_view key) const;
+  /// Whether all writes to the shard have reached all its backups.
+  bool replicated(shard_id id) const { return shards_[id].writes.empty(); }
+  progress check(const barrier& marks);
+
+  const std::vector<assignment>& table() const { return table_; }
+  /// The owners in table(). Each request looks one up, and these fit into the processor's cache.
+  const session_list& owners() const { return owners_; }
+  /// Whether a shard that we own has a move or an unreplicated write.
+  bool busy() const { return !active_.empty(); }
+  /// Fills in the numbers of shards, and `balanced`.
+  void describe(status& out) const;
+  /// The sorted names of the nodes that hold up a change of the view, or a move to us or from us.
+  std::vector<std::string> waiting_for() const;
+
+ private:
+  struct copy {
+    session_id to = 0;
+    std::vector<std::string> keys{};  ///< Not sent yet.
+    std::uint64_t last_batch = 0;
+    std::uint64_t last_update = 0;
+  };
+  struct pending_write {
+    std::string key;  ///< Empty for all keys.
+    barrier marks;
+  };
+  struct shard {
+    session_list targets;               ///< The holders that the last settled view asks for.
+    bool receiving = false;             ///< A copy has begun to arrive in this term.
+    std::vector<pending_write> writes;  ///< Not known to have reached all backups.
+
+    // Used by the owner.
+    barrier announcement;  ///< Holders, also dropped ones, that must learn of this term.
+    std::optional<copy> outgoing;
+    bool paused = false;
+  };
+
+  void place();
+  void install(const assignment& next);
+  void publish(const assignment& next);
+  void commit_writes(shard_id id);
+  void refresh_backups();
+  bool step(shard_id id);
+  bool is_pointless(shard_id id, const copy& job) const;
+  std::optional<session_list> next_holders(shard_id id);
+  bool copy_to(shard_id id, session_id to);
+  void send_batch(shard_id id, copy& job);
+  void end_copy(shard_id id);
+  void cancel_copy(shard_id id);
+  void save(std::string_view key, update& into);
+  session_list survivors(session_list holders) const;
+  progress check(const mark& sent);
+
+  context& shared_;
+  group& group_;
+  hash_ring ring_;
+  std::vector<assignment> table_;
+  session_list owners_;
+  std::vector<shard> shards_;
+  std::set<shard_id> active_;  ///< Owned shards with a move or a write under way.
+  unsigned replicas_ = 1;      ///< The most that any member of the last settled view asks for.
+  std::size_t copies_ = 0;
+  std::size_t senders_ = 1;  ///< Nodes that have shards to copy; they share the rate limits.
+  rate_limit keys_;
+  rate_limit bytes_;
+  instant refilled_{};
+};
+
+}  // namespace lifering::shards::detail

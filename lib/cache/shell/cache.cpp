@@ -1,0 +1,235 @@
+// The public classes of <lifering/cache.hpp>, and the requests behind their asynchronous forms.
+#include <algorithm>
+#include <atomic>
+#include <lifering/asio.hpp>
+#include <lifering/cache.hpp>
+
+#include "base/option_checks.hpp"
+#include "base/wait.hpp"
+#include "cache/shell/cache_shell.hpp"
+
+namespace lifering {
+namespace cache_detail {
+namespace {
+
+std::string too_large(std::size_t size) {
+  return "the value has " + std::to_string(size) + " bytes; give at most " +
+         std::to_string(cached_size_max);
+}
+
+/// The value, errc::not_found, or std::errc::value_too_large.
+result<std::string> outcome_of(std::optional<std::string> value) {
+  if (!value) return record{}.to_result();
+  if (value->size() <= cached_size_max) return {{}, *std::move(value)};
+  return {{std::make_error_code(std::errc::value_too_large), too_large(value->size())}, {}};
+}
+
+/// Collects the outcomes of one get_many().
+struct gathering {
+  void count_down() {
+    if (--missing == 0) done->complete(std::move(values));
+  }
+
+  cache::results values;
+  std::shared_ptr<async_detail::completion<cache::results>> done;
+  std::atomic<std::size_t> missing = 1;
+};
+
+}  // namespace
+
+async_detail::request<result<std::string>> get_request(cache& from, std::string_view key,
+                                                       std::optional<milliseconds> timeout) {
+  cache_shell& shell = cache_shell::of(from);
+  return [&shell, stored = shell.stored_key(key), timeout](cache_shell::reply done) mutable {
+    if (result<std::string> found; shell.try_hit(shell.plain_key(stored), found))
+      return done->complete(std::move(found));
+    shell.get({{std::move(stored), std::move(done)}}, timeout);
+  };
+}
+
+async_detail::request<cache::results> get_many_request(cache& from, std::vector<std::string> keys,
+                                                       std::optional<milliseconds> timeout) {
+  cache_shell& shell = cache_shell::of(from);
+  for (std::string& each : keys)
+    each = shell.stored_key(each);
+  return [&shell, stored = std::move(keys), timeout](auto done) mutable {
+    const std::shared_ptr<gathering> all(
+        new gathering{cache::results(stored.size()), std::move(done)});
+    std::vector<std::pair<std::string, cache_shell::reply>> wanted;
+    for (std::size_t i = 0; i < stored.size(); ++i) {
+      if (shell.try_hit(shell.plain_key(stored[i]), all->values[i])) continue;
+      ++all->missing;
+      wanted.emplace_back(std::move(stored[i]),
+                          shards::detail::reply_to([all, i](result<std::string> outcome) {
+                            all->values[i] = std::move(outcome);
+                            all->count_down();
+                          }));
+    }
+    shell.get(std::move(wanted), timeout);
+    all->count_down();
+  };
+}
+
+async_detail::request<result<>> change_request(cache& in, std::string_view key,
+                                               const loaded* value) {
+  cache_shell& shell = cache_shell::of(in);
+  std::string body = cache_store::set({});
+  if (value != nullptr) {
+    const result<std::string> outcome = outcome_of(value->value);
+    if (is_failure(outcome)) throw_if(problem{errc::message_too_large, outcome.message});
+    const load_id version = shards::detail::random_number() | 1;
+    body = cache_store::set(record::of(outcome, version, value->expiry, shell.settings()));
+  }
+  return [&shell, stored = shell.stored_key(key), body = std::move(body)](auto done) mutable {
+    shell.change(std::move(stored), std::move(body), std::move(done));
+  };
+}
+
+const cluster& cluster_of(const cache& any) noexcept {
+  return cache_shell::of(any).node().member();
+}
+
+}  // namespace cache_detail
+
+const std::string& pending_load::key() const noexcept {
+  return state_->key;
+}
+
+void pending_load::finish(loaded answer) const {
+  state_->end(cache_detail::outcome_of(std::move(answer.value)), answer.expiry);
+}
+
+void pending_load::fail(std::string message, std::error_code error) const {
+  if (!error) error = std::make_error_code(std::errc::io_error);
+  state_->end({{error, message.empty() ? error.message() : std::move(message)}, {}});
+}
+
+std::optional<problem> cache_node_options::validate() const {
+  base::option_checks check;
+  check.range("memory", memory, 64 << 10, SIZE_MAX);
+  return check.result() ? check.result() : node.validate();
+}
+
+std::optional<problem> cache_options::validate() const {
+  using namespace std::chrono_literals;
+  base::option_checks check;
+  check.range("expiry", expiry, 0ms, std::chrono::years{10});
+  check.range("refresh_ahead", refresh_ahead, 0ms, std::chrono::years{10});
+  check.range("stale_if_error", stale_if_error, 0ms, std::chrono::years{10});
+  check.range("near_time", near_time, 0ms, 1min);
+  check.range("load_timeout", load_timeout, 10ms, 1h);
+  check.range("loaders", loaders, 1, 1024);
+  return check.result();
+}
+
+std::string to_string(const cache_node_options& settings) {
+  return "cache " + to_string(settings.node) + " in " + std::to_string(settings.memory) + " bytes";
+}
+
+std::string to_string(const cache_options& settings) {
+  return "expiry " + std::to_string(settings.expiry.count()) + " ms, " +
+         std::to_string(settings.loaders) + " loaders";
+}
+
+std::string to_string(const cache_stats& counted) {
+  return std::to_string(counted.hits) + " hits, " + std::to_string(counted.misses) + " misses, " +
+         std::to_string(counted.loads) + " loads";
+}
+
+cache_node::cache_node(cluster& members, cache_node_options settings) {
+  throw_if(settings.validate());
+  host_ = std::make_unique<cache_detail::cache_host>(members, settings);
+}
+
+cache_node::~cache_node() = default;
+
+result<> cache_node::wait_balanced(std::chrono::milliseconds timeout) {
+  return node().wait_balanced(timeout);
+}
+
+result<> cache_node::leave(std::chrono::milliseconds timeout) {
+  const auto began = std::chrono::steady_clock::now();
+  cache_detail::cache_host& host = *host_;
+  base::unique_lock lock(host.mutex);
+  host.leaving = true;
+  host.no_tokens.wait_for(lock, std::min(timeout / 2, host.longest_load_timeout),
+                          [&]() LIFERING_REQUIRES(host.mutex) { return host.tokens == 0; });
+  lock.unlock();
+  const auto waited = std::chrono::steady_clock::now() - began;
+  return node().leave(timeout - std::chrono::floor<std::chrono::milliseconds>(waited));
+}
+
+shards::status cache_node::stats() const {
+  return host_->holder.stats();
+}
+
+shards::memory_store::usage cache_node::used() const noexcept {
+  return host_->entries.used();
+}
+
+shards::node& cache_node::node() noexcept {
+  return host_->holder;
+}
+
+cache::cache(cache_node& shared, const std::string& name, loader load, cache_options settings)
+    : cache(
+          shared, name,
+          async_loader{!load ? decltype(async_loader::start)()
+                             : [load](const pending_load& next) { next.finish(load(next.key())); }},
+          settings) {}
+
+cache::cache(cache_node& shared, const std::string& name, async_loader load, cache_options settings)
+    : cache(
+          shared, name,
+          !load.start ? decltype(batch_loader::start)()
+                      : [load](std::vector<pending_load> one) { load.start(std::move(one[0])); },
+          false, settings) {}
+
+cache::cache(cache_node& shared, const std::string& name, batch_loader load, cache_options settings)
+    : cache(shared, name, std::move(load.start), true, settings) {}
+
+cache::cache(cache_node& shared, const std::string& name,
+             std::function<void(std::vector<pending_load>)> load, bool batches,
+             cache_options settings) {
+  base::option_checks check;
+  check.range("the length of the cache's name", name.size(), 1, 64);
+  throw_if(check.result());
+  throw_if(settings.validate());
+  if (!load) throw_if(problem{errc::invalid_option, "the loader is empty; give a function"});
+  shell_ = std::make_shared<cache_detail::cache_shell>(*shared.host_, name, std::move(load),
+                                                       batches, settings);
+}
+
+cache::~cache() {
+  shell_->stop();
+}
+
+result<std::string> cache::get(std::string_view key, std::optional<milliseconds> timeout) {
+  result<std::string> outcome;
+  if (!shell_->try_hit(key, outcome))
+    outcome = base::wait_for_result(cache_detail::get_request(*this, key, timeout)).value();
+  return outcome;
+}
+
+cache::results cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout) {
+  return base::wait_for_result(cache_detail::get_many_request(*this, std::move(keys), timeout))
+      .value();
+}
+
+result<> cache::set(std::string_view key, const loaded& value) {
+  return base::wait_for_result(cache_detail::change_request(*this, key, &value)).value();
+}
+
+result<> cache::remove(std::string_view key) {
+  return base::wait_for_result(cache_detail::change_request(*this, key, nullptr)).value();
+}
+
+std::optional<std::string> cache::owner(std::string_view key) const {
+  return shell_->node().owner(shell_->stored_key(key));
+}
+
+cache_stats cache::stats() const {
+  return shell_->stats();
+}
+
+}  // namespace lifering

@@ -1,0 +1,593 @@
+#include "cache/shell/node_shell.hpp"
+
+#include <algorithm>
+#include <asio/post.hpp>
+#include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
+#include <map>
+#include <set>
+
+#include "base/thread.hpp"
+#include "base/wait.hpp"
+
+namespace lifering::shards::detail {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// The work of maintenance grows with the number of nodes, so a large group does it less often.
+constexpr duration maintenance_interval = 100ms;
+constexpr duration maintenance_interval_per_node = 10ms;
+constexpr duration fault_log_interval = 10s;
+constexpr int default_port_offset = 1000;
+
+/// Throws not_started, as update() does. It accepts a member that has stopped, which a peer can
+/// cause at any moment, as for a name in use.
+void require_started(cluster& members) {
+  if (!monitor(members).running()) members.update({});
+}
+
+endpoint bind_address(cluster& members, const options& settings) {
+  throw_if(settings.validate());
+  require_started(members);
+  if (members.self().services.contains(settings.name)) {
+    throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
+                                            "' already; give each node a name of its own"});
+  }
+  if (!settings.bind.empty()) return *endpoint::parse(settings.bind);
+  endpoint at = monitor(members).local_address();
+  const std::string& gossip = monitor(members).settings().bind;
+  const bool any_port = gossip.ends_with(":0") || at.port > UINT16_MAX - default_port_offset;
+  at.port = any_port ? 0 : static_cast<std::uint16_t>(at.port + default_port_offset);
+  return at;
+}
+
+/// After an error, `body` is an explanation or empty.
+result<std::string> result_of(outcome ended, std::string body) {
+  const auto failure = [&](std::error_code code, const char* explanation) {
+    return result<std::string>{{code, body.empty() ? explanation : std::move(body)}, {}};
+  };
+  switch (ended) {
+    case outcome::done:
+      return {{}, std::move(body)};
+    case outcome::moved:
+    case outcome::unavailable:
+      return failure(errc::unreachable,
+                     "the shard's holders, or a majority of the nodes, don't answer");
+    case outcome::busy:
+      return failure(errc::busy, "too many requests are waiting; try again later");
+    case outcome::threw:
+      return failure(std::make_error_code(std::errc::io_error), "the store threw an exception");
+    case outcome::too_large:
+      return failure(std::make_error_code(std::errc::value_too_large),
+                     "the store's response is larger than 16 MiB");
+    case outcome::unknown:
+      break;
+  }
+  return failure(errc::timed_out, "no answer came in time; the request may still be executed");
+}
+
+result<std::string> has_stopped() {
+  return {{errc::stopped, "the node has stopped"}, {}};
+}
+
+void deliver(auto& completions) {
+  for (auto& [done, ended] : completions)
+    done->complete(std::move(ended));
+  completions.clear();
+}
+
+session_id new_session_id() {
+  const auto seconds = std::chrono::system_clock::now().time_since_epoch() / 1s;
+  return static_cast<session_id>(seconds) << 32 | random_number() >> 32 | 1;
+}
+
+}  // namespace
+
+void check_request(std::string_view key, std::string_view request) {
+  if (key.empty()) throw_if(problem{errc::empty_key, "the key is empty; give at least one byte"});
+  if (key.size() <= key_size_max && request.size() <= value_size_max) return;
+  throw_if(problem{errc::message_too_large,
+                   "the key has " + std::to_string(key.size()) + " bytes and the request " +
+                       std::to_string(request.size()) + "; give at most 65535 bytes and 16 MiB"});
+}
+
+node_shell::node_shell(cluster& members, store& entries, options given, entry_source source)
+    : cluster_(members),
+      store_(entries),
+      source_(source),
+      ours_{monitor(members).settings().cluster, std::move(given),
+            monitor(members).settings().keys},
+      bound_(bind_address(members, ours_.settings)),
+      network_(io_, monitor(members).settings(), bound_, ours_, *this) {
+  bound_ = network_.address();
+  gossip_.own_address = own_address();
+  const auto stated = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
+  if (stated.error == errc::too_many_claims) stated.or_throw();
+  cluster_.update({.services = {{settings().name, gossip_.own_address}}});
+  {
+    const base::unique_lock lock(mutex_);
+    start_session({});
+    schedule_turn();
+  }
+  thread_ = base::start_thread("lifering-shards", [this] { io_.run(); });
+  listener_ = cluster_.on_event([this](const event&) {
+    const base::unique_lock lock(mutex_);
+    cluster_changed_ = true;
+    schedule_turn();
+  });
+  metrics_ = extension(cluster_).add_collector([this](std::vector<metric>& all) { collect(all); });
+  commands_ = extension(cluster_).on_command([this](service_command) { leave_with_cluster(); });
+}
+
+// A node that has only given its shards away would still be missed by its group when it ends.
+void node_shell::leave_with_cluster() {
+  const base::unique_lock lock(mutex_);
+  if (!machine_) return;
+  asked_to_leave_ = cluster_changed_ = true;
+  // At once, so that cluster::leave() doesn't go by a report from before.
+  extension(cluster_).report_service(settings().name, service_report{});
+  schedule_turn();
+}
+
+node_shell::~node_shell() {
+  commands_.remove();
+  metrics_.remove();
+  listener_.remove();
+  stop();
+}
+
+result<> node_shell::wait_balanced(std::chrono::milliseconds timeout) {
+  return wait_until(goal::balanced, timeout);
+}
+
+result<> node_shell::leave(std::chrono::milliseconds timeout) {
+  result<> handed_over = wait_until(goal::left, timeout);
+  source_ == entry_source::loader ? stop_machine() : stop();
+  return handed_over;
+}
+
+void node_shell::stop_machine() {
+  std::call_once(withdrawn_, [this] {
+    static_cast<void>(wait_until(goal::stopped, std::chrono::years{1}));
+    publish_address("");
+  });
+}
+
+void node_shell::stop() {
+  stop_machine();
+  std::call_once(joined_, [this] {
+    until_stop_.reset();
+    thread_.join();
+  });
+}
+
+/// For callers that must not throw. An address that is too long for our record is only logged.
+void node_shell::publish_address(const std::string& address) const try {
+  cluster_.update({.services = {{settings().name, address}}});
+} catch (const std::system_error& error) {
+  warn(error.what());
+}
+
+std::string node_shell::own_address() const {
+  if (!settings().advertise.empty()) return endpoint::parse(settings().advertise)->to_string();
+  endpoint at = bound_.is_unspecified() ? cluster_.self().address : bound_;
+  at.port = bound_.port;
+  return at.to_string();
+}
+
+void node_shell::start_session(inheritance before) {
+  ours_.session = new_session_id();
+  ours_.secret = random_number();
+  ours_.has_group = false;
+  const auto& member = monitor(cluster_).settings();
+  participant self;
+  self.id = ours_.session;
+  self.name = member.name;
+  self.zone = member.zone;
+  self.address = gossip_.own_address;
+  self.fingerprint = fingerprint_of(ours_.secret);
+  machine_.emplace(context{.settings = settings(),
+                           .entries = store_,
+                           .out = *this,
+                           .counters = counters_,
+                           .now = clock_now(),
+                           .source = source_},
+                   std::move(self), std::move(before));
+  machine_->observe(gossip_);
+  next_maintenance_ = {};
+}
+
+void node_shell::note_use() {
+  // Founding must not overlook a join that has just returned.
+  if (!std::exchange(used_, true)) cluster_changed_ = true;
+}
+
+void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> timeout,
+                        reply done) {
+  if (!asked.key.empty()) asked.shard = shard_of(asked.key, settings());
+  if (timeout && *timeout <= 0ms && !owns(asked.key)) {  // It begins, but nobody waits for it.
+    std::exchange(done, reply_to([](const auto&) {}))->complete(result_of(outcome::unknown, {}));
+    timeout.reset();
+  }
+  asked.timeout_ms = timeout_ms(timeout);
+
+  base::unique_lock lock(mutex_);
+  if (auto refused = refusal()) {
+    ++counters_.failed;
+    lock.unlock();
+    return done->complete(*std::move(refused));
+  }
+  note_use();
+  inbox_.emplace_back(std::move(asked), std::move(done));
+  schedule_turn();
+}
+
+void node_shell::submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
+                             multi_reply done) {
+  if (reads.empty() || (timeout && *timeout <= 0ms)) {
+    node::results ended;
+    for (const auto& [key, body] : reads) {
+      auto found = try_read(key, body);
+      ended.push_back(result_of(found ? outcome::done : outcome::unknown, found.value_or("")));
+    }
+    return done->complete(std::move(ended));
+  }
+  base::unique_lock lock(mutex_);
+  if (const auto refused = refusal()) {
+    counters_.failed += reads.size();
+    lock.unlock();
+    return done->complete(node::results(reads.size(), *refused));
+  }
+  note_use();
+  multi_inbox_.push_back({std::move(reads), timeout_ms(timeout), std::move(done)});
+  schedule_turn();
+}
+
+std::uint32_t node_shell::timeout_ms(std::optional<std::chrono::milliseconds> given) const {
+  return static_cast<std::uint32_t>(
+      std::clamp(given.value_or(settings().request_timeout), 1ms, 3'600'000ms).count());
+}
+
+/// The error for a new request, if we can't take one.
+std::optional<result<std::string>> node_shell::refusal() const {
+  if (!machine_ || machine_->is_closed()) return has_stopped();
+  if (inbox_.size() + multi_inbox_.size() < settings().requests_max) return std::nullopt;
+  return result_of(outcome::busy, {});
+}
+
+std::optional<std::string> node_shell::try_read(std::string_view key, std::string_view body) {
+  if (key.empty() || key.size() > key_size_max || body.size() > value_size_max) return std::nullopt;
+  const shard_id shard = shard_of(key, settings());
+  const base::unique_lock lock(mutex_);
+  if (!machine_ || !machine_->owns(shard)) return std::nullopt;
+  const instant now = clock_now();
+  machine_->set_time(now);
+  auto answer = machine_->try_read(shard, key, body);
+  if (!answer || answer->result != outcome::done) return std::nullopt;
+  if (gate_ != nullptr && machine_->replicated(shard)) {
+    // Readers come back here several times in each lease, so that the group sees it is in use.
+    const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
+    gate_->open(shard, now, std::min(until, machine_->readable_until()));
+  }
+  return std::move(answer->body);
+}
+
+void node_shell::admit_readers(read_gate& gate) {
+  const base::unique_lock lock(mutex_);
+  gate_ = &gate;
+}
+
+void node_shell::reassigned(shard_id shard) {
+  if (gate_ != nullptr) gate_->close(shard);
+}
+
+// A change of the view can shorten the lease.
+void node_shell::limit_readers() {
+  if (gate_ != nullptr) gate_->limit(machine_ ? machine_->readable_until() : instant{});
+}
+
+bool node_shell::owns(std::string_view key) {
+  const base::unique_lock lock(mutex_);
+  return machine_ && machine_->owns(shard_of(key, settings()));
+}
+
+session_id node_shell::session() {
+  const base::unique_lock lock(mutex_);
+  return machine_ ? machine_->members().self() : 0;
+}
+
+bool node_shell::was_removed(session_id id) {
+  const base::unique_lock lock(mutex_);
+  return machine_ && machine_->members().was_removed(id);
+}
+
+result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
+  constexpr std::chrono::milliseconds forever = std::chrono::years{100};
+  return base::wait_for_result<result<std::string>>([&](reply done) {
+           const base::unique_lock lock(mutex_);
+           if (!machine_) return done->complete(has_stopped());
+           waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever),
+                               std::move(done), counters_.resets});
+           if (wanted != goal::stopped) note_use();
+           asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
+           stopping_ = stopping_ || wanted == goal::stopped;
+           cluster_changed_ = true;  // The caller may have changed our weight just now.
+           schedule_turn();
+         })
+      .value();
+}
+
+std::optional<std::string> node_shell::owner(std::string_view key) {
+  const base::unique_lock lock(mutex_);
+  if (!machine_ || key.empty()) return std::nullopt;
+  const session_id id = machine_->table()[shard_of(key, settings())].owner();
+  const participant* found = machine_->members().current().find(id);
+  return found != nullptr ? std::optional(found->name) : std::nullopt;
+}
+
+status node_shell::stats() {
+  const base::unique_lock lock(mutex_);
+  return machine_ ? machine_->describe() : counters_;
+}
+
+void node_shell::complete(call_id id, outcome ended, std::string body) {
+  if (ended != outcome::done) ++counters_.failed;
+  completions_.emplace_back(std::move(replies_.extract(id).mapped()),
+                            result_of(ended, std::move(body)));
+}
+
+void node_shell::complete_many(call_id id, std::vector<response> responses) {
+  node::results ended;
+  ended.reserve(responses.size());
+  for (response& each : responses) {
+    if (each.result != outcome::done) ++counters_.failed;
+    ended.push_back(result_of(each.result, std::move(each.body)));
+  }
+  multi_completions_.emplace_back(std::move(multi_replies_.extract(id).mapped()), std::move(ended));
+}
+
+void node_shell::feed(auto input) {
+  const base::unique_lock lock(mutex_);
+  if (!machine_) return;
+  machine_->set_time(clock_now());
+  input(*machine_);
+  limit_readers();
+  schedule_turn();
+}
+
+void node_shell::on_connected(session_id to) {
+  feed([&](machine& node) { node.members().connected(to); });
+}
+
+void node_shell::on_disconnected(session_id to) {
+  feed([&](machine& node) { node.members().disconnected(to); });
+}
+
+void node_shell::on_refused(const std::string& address, instant dialed) {
+  feed([&](machine& node) { node.members().refused(address, dialed); });
+}
+
+void node_shell::on_incompatible_group(const std::string& difference, bool is_certain) {
+  feed([&](machine& node) { node.members().met_incompatible_group(difference, is_certain); });
+}
+
+void node_shell::on_messages(session_id from, std::vector<message>& messages) {
+  feed([&](machine& node) {
+    for (message& each : messages)
+      node.receive(from, std::move(each));
+  });
+}
+
+void node_shell::on_fault(const std::string& explanation) {
+  if (clock_now() < next_fault_log_) return;
+  next_fault_log_ = clock_now() + fault_log_interval;
+  warn(explanation);
+}
+
+void node_shell::warn(const std::string& explanation) const {
+  // Runbook: closed a connection with, behind a firewall, other nodes have served without us
+  extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
+}
+
+// A turn runs the machine once and writes what it sends. Inputs that arrive before a scheduled turn
+// has run are handled together, so their messages share packets.
+void node_shell::schedule_turn() {
+  if (std::exchange(turn_scheduled_, true)) return;
+  const bool has_requests = !inbox_.empty() || !multi_inbox_.empty();
+  const bool gathers = has_requests && io_.get_executor().running_in_this_thread();
+  if (!gathers) return asio::post(io_, [this] { turn(); });
+  // The application serves clients on our thread. Posting twice lets the context poll their sockets
+  // once more, which about doubles the requests in a packet, and delays none if no client is ready.
+  asio::post(io_, [this] { asio::post(io_, [this] { turn(); }); });
+}
+
+void node_shell::turn() {
+  base::unique_lock lock(mutex_);
+  if (!machine_) return;
+  bool maintains = clock_now() >= next_maintenance_;
+  cluster_changed_ |= maintains || (used_ && machine_->wants_gossip());
+  for (; std::exchange(cluster_changed_, false); maintains = true) {
+    lock.unlock();
+    observe_cluster();
+    lock.lock();
+  }
+  turn_scheduled_ = false;
+  const bool rejoins = machine_->members().must_rejoin();
+  if (rejoins) {
+    network_.close_connections();
+    start_session(machine_->end());
+  }
+  const instant now = clock_now();
+  advance_machine(now);
+  stopping_ = stopping_ || machine_->has_left();
+  check_waiters(now);
+
+  const bool stops = stopping_;
+  std::set<std::string> addresses;
+  std::map<session_id, std::uint64_t> fingerprints;
+  if (stops) {
+    shut_down();
+  } else {
+    const view& current = machine_->members().current();
+    maintains = std::exchange(maintained_round_, current.round) != current.round || maintains;
+    if (maintains) {
+      ours_.has_group = current.origin != 0;
+      addresses = machine_->members().addresses();
+      for (const participant& each : current.members)
+        fingerprints.emplace(each.id, each.fingerprint);
+      next_maintenance_ =
+          now + std::max<duration>(maintenance_interval,
+                                   maintenance_interval_per_node * std::ssize(addresses));
+      report_to_cluster();
+    }
+    instant next = std::min(machine_->next_deadline(), next_maintenance_);
+    for (const waiter& each : waiters_)
+      next = std::min(next, each.deadline);
+    set_timer(next);
+  }
+  limit_readers();
+  lock.unlock();
+
+  network_.flush();
+  if (stops) {
+    network_.stop();
+    extension(cluster_).report_service(settings().name, std::nullopt);
+  } else if (maintains) {
+    network_.maintain(std::move(addresses), std::move(fingerprints));
+  }
+  if (rejoins) warn("other nodes have served without us, so we dropped our entries and join anew");
+  deliver(completions_);
+  deliver(multi_completions_);
+}
+
+void node_shell::observe_cluster() {
+  // This comes first: once a seed's answer no longer counts as awaited, members() shows it.
+  gossip_view told{.may_found = extension(cluster_).may_found(),
+                   .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
+                   .own_address = own_address()};
+  const lifering::member self = cluster_.self();
+  const bool running = monitor(cluster_).running();
+  phase_ = self.phase;
+  told.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
+  told.claims = {self.claims_on(settings().name)};
+  told.claims.segment_bits = 0;  // It is not sent, because all nodes have the same `shard_bits`.
+  if (!told.claims.segments.empty() && told.claims.segments.back() >> settings().shard_bits != 0)
+    told.claims.segments.clear();  // As the named ring does.
+  if (told.own_address != gossip_.own_address) publish_address(told.own_address);
+
+  for (const lifering::member& each : cluster_.members()) {
+    if (each.name == self.name) continue;
+    const auto service = each.services.find(settings().name);
+    if (service == each.services.end()) {
+      told.all_advertise = false;
+    } else if (service->second != told.own_address) {
+      told.addresses.insert(service->second);
+    }
+  }
+  gossip_ = std::move(told);
+
+  const base::unique_lock lock(mutex_);
+  machine_->set_time(clock_now());
+  machine_->observe(gossip_);
+  limit_readers();
+  stopping_ = stopping_ || !running;
+}
+
+void node_shell::report_to_cluster() {
+  std::optional<condition> now = machine_->report_condition();
+  if (!now) return;
+  extension(cluster_).report_service(
+      settings().name,
+      service_report{.available = now->available,
+                     .settled_in = now->settled ? std::optional(phase_) : std::nullopt,
+                     .waiting_for = std::move(now->waiting_for),
+                     .summary = std::move(now->summary),
+                     .degraded = now->degraded});
+}
+
+void node_shell::advance_machine(instant now) {
+  machine_->set_time(now);
+  if (used_) machine_->note_use();
+  if (asked_to_leave_) machine_->leave();
+  for (auto& [asked, done] : inbox_) {
+    asked.id = ++last_call_;
+    replies_.emplace(asked.id, std::move(done));
+    machine_->submit(std::move(asked));
+  }
+  inbox_.clear();
+  for (waiting_reads& each : multi_inbox_) {
+    multi_replies_.emplace(++last_call_, std::move(each.done));
+    machine_->submit_many(last_call_, std::move(each.reads), each.timeout_ms);
+  }
+  multi_inbox_.clear();
+  machine_->advance();
+}
+
+void node_shell::check_waiters(instant now) {
+  for (waiter& each : std::exchange(waiters_, {})) {
+    const bool reached = each.wanted == goal::left ? machine_->has_left() : machine_->is_balanced();
+    result<std::string> ended;
+    if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
+      ended = {{errc::unreachable, "the node was removed before it could hand its entries over"},
+               {}};
+    } else if (!reached && stopping_) {
+      ended = has_stopped();
+    } else if (!reached && now >= each.deadline) {
+      const std::string_view difference = machine_->members().founder().incompatibility();
+      ended = {{errc::timed_out, difference.empty() ? "at the timeout the node was " +
+                                                          to_string(machine_->describe())
+                                                    : std::string(difference)},
+               {}};
+    } else if (!reached) {
+      waiters_.push_back(std::move(each));
+      continue;
+    }
+    completions_.emplace_back(std::move(each.done), std::move(ended));
+  }
+}
+
+// The network stops next, and then we have no more work on the context.
+void node_shell::shut_down() {
+  machine_->end();
+  machine_.reset();
+  timer_.cancel();
+}
+
+void node_shell::collect(std::vector<metric>& all) {
+  const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
+    all.push_back(
+        {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
+  };
+  const status state = stats();
+  add("shards_serving", false, state.serving, "1 while this node may answer requests.");
+  add("shards_owned", false, state.shards_owned, "Shards that this node owns.");
+  add("shards_moving", false, state.shards_moving,
+      "Shards that have yet to move from or to this node.");
+  add("shards_moved_entries", true, state.entries_sent,
+      "Entries that this node has sent to new holders.");
+  add("shards_lost", true, state.shards_lost,
+      "Shards started empty since their holders were gone.");
+  add("shards_forwarded", true, state.forwarded, "Requests sent to another node.");
+  add("shards_failed", true, state.failed, "Requests that ended with an error.");
+  if (const auto* memory = dynamic_cast<const memory_store*>(&store_)) {
+    const memory_store::usage used = memory->used();
+    add("shards_entries", false, used.entries, "Entries that this node holds as owner or backup.");
+    add("shards_bytes", false, used.bytes, "The size of the entries that this node holds.");
+    add("shards_evictions", true, used.evictions, "Live entries that were dropped to make room.");
+  }
+}
+
+void node_shell::set_timer(instant at) {
+  if (timer_at_ && *timer_at_ <= at) return;
+  timer_at_ = at;
+  timer_.expires_after(at - clock_now());
+  timer_.async_wait([this](std::error_code error) {
+    if (error) return;
+    timer_at_.reset();
+    const base::unique_lock lock(mutex_);
+    schedule_turn();
+  });
+}
+
+}  // namespace lifering::shards::detail

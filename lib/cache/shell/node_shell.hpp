@@ -1,0 +1,183 @@
+// Runs the machine on a thread, between the cluster, the network and the application's threads. It
+// decides nothing. This is also all that the cache may use of a node.
+#pragma once
+
+#include <asio/executor_work_guard.hpp>
+#include <asio/io_context.hpp>
+#include <asio/steady_timer.hpp>
+#include <chrono>
+#include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/operation.hpp>
+#include <lifering/shards.hpp>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <thread>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+#include "base/mutex.hpp"
+#include "cache/shards/machine.hpp"
+#include "cache/shell/network.hpp"
+#include "cache/store/read_gate.hpp"
+
+namespace lifering::shards::detail {
+
+using reply = std::shared_ptr<async_detail::completion<result<std::string>>>;
+using multi_reply = std::shared_ptr<async_detail::completion<node::results>>;
+
+/// A `reply` that calls the function.
+template <class Function>
+reply reply_to(Function function) {
+  struct calling final : async_detail::completion<result<std::string>> {
+    explicit calling(Function given) : call(std::move(given)) {}
+    void complete(result<std::string> ended) override { call(std::move(ended)); }
+    Function call;
+  };
+  return std::make_shared<calling>(std::move(function));
+}
+
+/// Throws if the key is empty, or if the key or the request is too large.
+void check_request(std::string_view key, std::string_view request = {});
+
+class node_shell final : effects, network::listener {
+ public:
+  node_shell(cluster& members, store& entries, options given, entry_source source);
+  ~node_shell();
+
+  // These functions are safe from any thread. A reply is completed without the lock, on our thread
+  // or within the call.
+
+  /// Fills in the request's id, its timeout and, if it has a key, its shard.
+  void submit(request asked, std::optional<std::chrono::milliseconds> timeout, reply done);
+  void submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
+                   multi_reply done);
+  std::optional<std::string> try_read(std::string_view key, std::string_view body);
+  /// From now on, try_read() opens the gate for shards that may be read without the lock. The gate
+  /// is closed before that right ends.
+  void admit_readers(read_gate& gate);
+  bool owns(std::string_view key);
+  std::optional<std::string> owner(std::string_view key);
+  /// 0 once we have stopped.
+  session_id session();
+  bool was_removed(session_id id);
+  status stats();
+
+  // These wait, so they must not be called on our thread.
+
+  result<> wait_balanced(std::chrono::milliseconds timeout);
+  /// A cache's work on io() goes on afterwards. For any other node the thread ends.
+  result<> leave(std::chrono::milliseconds timeout);
+  /// Stops the machine, and waits until nothing is left to do on io().
+  void stop();
+
+  asio::io_context& io() { return io_; }
+  const cluster& member() const { return cluster_; }
+  const options& settings() const { return ours_.settings; }
+
+ private:
+  enum class goal : std::uint8_t { balanced, left, stopped };
+  struct waiter {
+    goal wanted;
+    instant deadline;
+    reply done;
+    std::uint64_t resets;  ///< The node's count when the wait began.
+  };
+
+  struct waiting_reads {
+    read_list reads;
+    std::uint32_t timeout_ms;
+    multi_reply done;
+  };
+
+  void send(session_id to, const message& what) override { network_.send(to, what); }
+  void complete(call_id id, outcome ended, std::string body) override LIFERING_REQUIRES(mutex_);
+  void complete_many(call_id id, std::vector<response> responses) override
+      LIFERING_REQUIRES(mutex_);
+  void reassigned(shard_id shard) override LIFERING_REQUIRES(mutex_);
+  void on_connected(session_id to) override;
+  void on_disconnected(session_id to) override;
+  void on_refused(const std::string& address, instant dialed) override;
+  void on_incompatible_group(const std::string& difference, bool is_certain) override;
+  void on_messages(session_id from, std::vector<message>& messages) override;
+  void on_fault(const std::string& explanation) override;
+
+  result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
+  std::uint32_t timeout_ms(std::optional<std::chrono::milliseconds> given) const;
+  void leave_with_cluster();
+  void stop_machine();
+  void feed(auto input);
+  void turn();
+  void observe_cluster();
+  void set_timer(instant at);
+  void publish_address(const std::string& address) const;
+  std::string own_address() const;
+  void warn(const std::string& explanation) const;
+  void collect(std::vector<metric>& all);
+
+  void schedule_turn() LIFERING_REQUIRES(mutex_);
+  std::optional<result<std::string>> refusal() const LIFERING_REQUIRES(mutex_);
+  void note_use() LIFERING_REQUIRES(mutex_);
+  void limit_readers() LIFERING_REQUIRES(mutex_);
+  void start_session(inheritance before) LIFERING_REQUIRES(mutex_);
+  void advance_machine(instant now) LIFERING_REQUIRES(mutex_);
+  void check_waiters(instant now) LIFERING_REQUIRES(mutex_);
+  void report_to_cluster() LIFERING_REQUIRES(mutex_);
+  void shut_down() LIFERING_REQUIRES(mutex_);
+
+  cluster& cluster_;
+  store& store_;  ///< Used only under the lock.
+  const entry_source source_;
+  credentials ours_;
+  endpoint bound_;
+  lifering::listener listener_;
+  lifering::listener metrics_;
+  lifering::listener commands_;
+
+  // Used on our thread only.
+  asio::io_context io_{1};
+  /// Other handlers run until stop(), even if the node has stopped with its cluster.
+  asio::executor_work_guard<asio::io_context::executor_type> until_stop_{io_.get_executor()};
+  network network_;
+  asio::steady_timer timer_{io_};
+  std::optional<instant> timer_at_;
+  gossip_view gossip_;
+  member_phase phase_ = member_phase::joining;
+  instant next_maintenance_{};
+  std::uint32_t maintained_round_ = 0;
+  instant next_fault_log_{};
+  std::unordered_map<call_id, reply> replies_;
+  std::unordered_map<call_id, multi_reply> multi_replies_;
+  call_id last_call_ = 0;
+  std::vector<std::pair<reply, result<std::string>>> completions_;
+  std::vector<std::pair<multi_reply, node::results>> multi_completions_;
+
+  base::mutex mutex_;
+  status counters_ LIFERING_GUARDED_BY(mutex_);
+  read_gate* gate_ LIFERING_GUARDED_BY(mutex_) = nullptr;
+  /// Empty once stopped. Only our thread makes it cause effects.
+  std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<std::pair<request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<waiting_reads> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
+  bool turn_scheduled_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;
+  bool used_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool asked_to_leave_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool stopping_ LIFERING_GUARDED_BY(mutex_) = false;
+
+  std::once_flag withdrawn_;
+  std::once_flag joined_;
+  std::jthread thread_;
+};
+
+/// How the rest of the library gets from a node to its shell, and back.
+struct node_access {
+  static node make(std::unique_ptr<node_shell> shell) { return node(std::move(shell)); }
+  static node_shell& shell_of(const node& any) { return *any.shell_; }
+};
+
+}  // namespace lifering::shards::detail

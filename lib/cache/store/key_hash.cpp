@@ -1,0 +1,23 @@
+#include "cache/store/key_hash.hpp"
+
+#include <sodium.h>
+
+#include <bit>
+
+#include "base/check.hpp"
+
+namespace lifering::shards::detail {
+
+key_hash::key_hash() {
+  LIFERING_CHECK(sodium_init() >= 0);
+  crypto_shorthash_keygen(secret_.data());
+}
+
+std::size_t key_hash::operator()(std::string_view key) const noexcept {
+  std::array<std::uint8_t, crypto_shorthash_BYTES> hash{};
+  crypto_shorthash(hash.data(), reinterpret_cast<const std::uint8_t*>(key.data()), key.size(),
+                   secret_.data());
+  return static_cast<std::size_t>(std::bit_cast<std::uint64_t>(hash));
+}
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,50 @@
+// The hash functions for keys: a fast one that everybody knows, and one that is secret.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <lifering/ring/hash.hpp>
+#include "cache/store/store.hpp"
+#include <string_view>
+
+namespace lifering::shards::detail {
+
+/// A key with its token in a ring with the placement `slots`. The key may be given in two parts, so
+/// that a cache need not copy each key behind its name.
+struct hashed_key {
+  explicit hashed_key(std::string_view key) noexcept : rest(key), token(mix32(crc32(key))) {}
+  hashed_key(std::string_view first, std::uint32_t crc_of_first, std::string_view second) noexcept
+      : prefix(first), rest(second), token(mix32(crc32_append(crc_of_first, second))) {}
+
+  /// The leading bits of the token.
+  std::uint32_t shard(unsigned shard_bits) const noexcept { return token >> (32 - shard_bits); }
+  bool operator==(std::string_view key) const noexcept {
+    return key.size() == prefix.size() + rest.size() &&
+           std::ranges::equal(prefix, key.substr(0, prefix.size())) &&
+           std::ranges::equal(rest, key.substr(prefix.size()));
+  }
+
+  std::string_view prefix{};
+  std::string_view rest;
+  std::uint32_t token;
+};
+
+inline shard_id shard_of(std::string_view key, const options& settings) noexcept {
+  return hashed_key(key).shard(settings.shard_bits);
+}
+
+/// SipHash with a random secret of this object's own. With std::hash, anybody can compute keys that
+/// all fall into one bucket, which makes each lookup linear. The order of a table differs from run
+/// to run, so nothing may depend on it.
+class key_hash {
+ public:
+  key_hash();
+  std::size_t operator()(std::string_view key) const noexcept;
+
+ private:
+  std::array<std::uint8_t, 16> secret_{};
+};
+
+}  // namespace lifering::shards::detail

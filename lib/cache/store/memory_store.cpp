@@ -1,0 +1,255 @@
+#include <algorithm>
+#include <atomic>
+#include <functional>
+#include "cache/store/store.hpp"
+#include <utility>
+
+#include "cache/wire/codec.hpp"
+#include "cache/store/gated_store.hpp"
+#include "cache/store/lru_table.hpp"
+
+namespace lifering::shards {
+
+struct memory_store::table {
+  using item = detail::lru_table::item;
+
+  /// An item's header, its bucket and heap slot, and the allocator's share.
+  static constexpr std::size_t overhead = 80;
+  /// What save() puts in front of the value.
+  static constexpr std::size_t saved_header_size = 2 * sizeof(std::uint64_t);
+  static constexpr std::size_t refreshes_max = 16384;
+  /// Bounds the time of one eviction after nearly all items have been read through the gate.
+  static constexpr int second_chances_max = 1024;
+
+  /// The key's item, or null. Drops the item if it has expired.
+  item* find(shard_id shard, std::string_view key) {
+    item* at = items.find(shard, key);
+    if (at == nullptr || !has_expired(*at)) return at;
+    erase(*at);
+    return nullptr;
+  }
+
+  clock::time_point now() const { return read_clock ? read_clock() : clock::now(); }
+
+  entry describe(const item& at) const {
+    return {at.value(), at.expires, items.last_use(at), at.was_found};
+  }
+
+  bool has_expired(const item& at) const { return at.expires != never && now() >= at.expires; }
+
+  /// Readers at the gate must not touch the heap of uses. They only note the second of their read
+  /// in the item, rounded up. This moves the item to its place, and returns whether it was read.
+  bool apply_read(item& at) {
+    if (at.read_in_second == 0) return false;
+    const clock::time_point noted(std::chrono::seconds{at.read_in_second.exchange(0)});
+    items.set_last_use(at, std::max(items.last_use(at), std::min(noted, next_use())));
+    return true;
+  }
+
+  item* least_recently_used() {
+    for (int i = 0; i < second_chances_max; ++i) {
+      if (!apply_read(*items.least_recently_used())) break;
+    }
+    return items.least_recently_used();
+  }
+
+  bool needs_refresh(const item& at) const {
+    return has_backups && static_cast<std::uint16_t>(current_generation - at.generation) >= 2;
+  }
+
+  /// The time, but never the same twice, so that the order of uses is exact.
+  clock::time_point next_use() {
+    return latest_use = std::max(now(), latest_use + clock::duration{1});
+  }
+
+  /// The generation advances each time that an eighth of the memory has been written. An item holds
+  /// the generation in which its backups last saw it. They fill at about our rate, so after two
+  /// generations it has gone up to a quarter of its way to eviction there.
+  void count_written(std::size_t size) {
+    const std::size_t generation_size = bytes_max / 8 + 1;
+    written_in_generation += size;
+    if (written_in_generation < generation_size) return;
+    current_generation += static_cast<std::uint16_t>(written_in_generation / generation_size);
+    written_in_generation %= generation_size;
+  }
+
+  bool put(shard_id shard, std::string_view key, std::string_view value, clock::time_point used,
+           clock::time_point expires) {
+    if (gate != nullptr) gate->close(shard);
+    item* replaced = items.find(shard, key);
+    const std::size_t size = key.size() + value.size() + overhead;
+    const bool fits = size <= bytes_max && value.size() <= saved_size_max - saved_header_size;
+    if (fits) {
+      // A write that has looked at the entry first needs no refresh: it goes to the backups anyway.
+      if (!refreshes.empty() && refreshes.back().second == key) refreshes.pop_back();
+      // Inserted first, since `key` and `value` may point into the entries that make room.
+      items.insert(shard, key, value, used, expires).generation = current_generation.load();
+      count_written(size);
+      bytes += size;
+      key_bytes += key.size();
+      ++entries;
+    }
+    if (replaced != nullptr) erase(*replaced);
+    evict_to_limit();
+    return fits;
+  }
+
+  void evict_to_limit() {
+    while (bytes > bytes_max) {
+      item* victim = items.next_to_expire();
+      if (victim == nullptr || !has_expired(*victim)) {
+        victim = least_recently_used();
+        ++evictions;
+      }
+      erase(*victim);
+    }
+  }
+
+  void erase(item& erased) {
+    if (gate != nullptr) gate->close(erased.shard);
+    bytes -= erased.key_size + erased.value_size + overhead;
+    key_bytes -= erased.key_size;
+    --entries;
+    items.erase(erased);
+  }
+
+  std::size_t bytes_max = 0;
+  detail::lru_table items;
+  clock::time_point latest_use{};
+  std::uint64_t written_in_generation = 0;
+  detail::read_gate* gate = nullptr;
+  std::function<clock::time_point()> read_clock;  ///< Empty outside of simulations.
+  std::atomic<std::uint16_t> current_generation = 0;
+  std::atomic<bool> has_backups = false;  ///< Somebody calls keys_to_refresh().
+  std::vector<std::pair<shard_id, std::string>> refreshes;
+  std::atomic<std::size_t> entries = 0;
+  std::atomic<std::size_t> bytes = 0;
+  std::atomic<std::size_t> key_bytes = 0;
+  std::atomic<std::uint64_t> evictions = 0;
+};
+
+memory_store::memory_store(std::size_t bytes_max) : table_(std::make_unique<table>()) {
+  table_->bytes_max = bytes_max;
+}
+
+memory_store::~memory_store() = default;
+
+void memory_store::set_limit(std::size_t bytes_max) {
+  table_->bytes_max = bytes_max;
+  table_->evict_to_limit();
+}
+
+std::optional<memory_store::entry> memory_store::find(shard_id shard, std::string_view key) {
+  table::item* at = table_->find(shard, key);
+  if (at == nullptr) return std::nullopt;
+  const entry found = table_->describe(*at);
+  at->was_found = true;
+  table_->items.set_last_use(*at, table_->next_use());
+  if (table_->needs_refresh(*at) && table_->refreshes.size() < table::refreshes_max) {
+    at->generation = table_->current_generation.load();
+    table_->refreshes.emplace_back(shard, key);
+  }
+  return found;
+}
+
+std::optional<memory_store::entry> memory_store::peek(shard_id shard, std::string_view key) {
+  const table::item* at = table_->find(shard, key);
+  if (at == nullptr) return std::nullopt;
+  return table_->describe(*at);
+}
+
+bool memory_store::put(shard_id shard, std::string_view key, std::string_view value,
+                       clock::time_point expires) {
+  return table_->put(shard, key, value, table_->next_use(), expires);
+}
+
+void memory_store::erase(shard_id shard, std::string_view key) {
+  if (table::item* at = table_->items.find(shard, key)) table_->erase(*at);
+}
+
+memory_store::usage memory_store::used() const noexcept {
+  return {table_->entries, table_->bytes, table_->evictions, table_->key_bytes};
+}
+
+// The format is two numbers of microseconds, and then the value. The first is the remaining
+// lifetime, or 0 if the entry doesn't expire. The second is the time since its last use.
+std::optional<std::string> memory_store::save(shard_id shard, std::string_view key) {
+  table::item* at = table_->find(shard, key);
+  if (at == nullptr) return std::nullopt;
+  table_->apply_read(*at);
+  const auto now = table_->next_use();
+  detail::duration left{};
+  if (at->expires != never) {
+    left = std::chrono::floor<detail::duration>(at->expires - now);
+    if (left.count() <= 0) return std::nullopt;
+  }
+  const auto age = std::chrono::floor<detail::duration>(now - table_->items.last_use(*at));
+  std::string saved;
+  saved.reserve(table::saved_header_size + at->value().size());
+  detail::append_number(saved, static_cast<std::uint64_t>(left.count()));
+  detail::append_number(saved, static_cast<std::uint64_t>(age.count()));
+  saved += at->value();
+  return saved;
+}
+
+void memory_store::restore(shard_id shard, std::string_view key,
+                           std::optional<std::string_view> saved) {
+  if (!saved) return erase(shard, key);
+  const auto take_time = [&] {
+    constexpr detail::duration longest = std::chrono::years{100};
+    return detail::duration(std::min<std::uint64_t>(detail::take_number(*saved), longest.count()));
+  };
+  const detail::duration left = take_time();
+  const detail::duration age = take_time();
+  const auto now = table_->next_use();
+  table_->put(shard, key, *saved, now - age, left.count() == 0 ? never : now + left);
+}
+
+std::vector<std::pair<shard_id, std::string>> memory_store::keys_to_refresh() {
+  if (!table_->has_backups) table_->has_backups = true;
+  return std::exchange(table_->refreshes, {});
+}
+
+std::vector<std::string> memory_store::keys(shard_id shard) {
+  const std::vector<table::item*> items = table_->items.items_of(shard);
+  std::vector<std::string> all;
+  all.reserve(items.size());
+  for (const table::item* each : items)
+    all.emplace_back(each->key());
+  return all;
+}
+
+void memory_store::clear(shard_id shard) {
+  for (table::item* each : table_->items.items_of(shard))
+    table_->erase(*each);
+}
+
+namespace detail {
+
+gated_store::gated_store(std::size_t bytes_max, unsigned shard_bits)
+    : memory_store(bytes_max), gate_(std::size_t{1} << shard_bits) {
+  table_->gate = &gate_;
+  table_->items.reserve_shards(gate_.shards());
+}
+
+memory_store::entry gated_store::find_as_reader(shard_id shard, const hashed_key& key,
+                                                clock::time_point now) {
+  table::item* at = table_->items.find(shard, key);
+  if (at == nullptr || now >= at->expires || table_->needs_refresh(*at)) return {};
+  // Written once a second at most, so that the item stays in the caches of all processors.
+  const auto second =
+      static_cast<std::uint32_t>(now.time_since_epoch() / std::chrono::seconds{1}) + 1;
+  if (at->read_in_second != second) at->read_in_second.store(second, std::memory_order_relaxed);
+  return {at->value(), at->expires};
+}
+
+memory_store::clock::time_point gated_store::now() const {
+  return table_->now();
+}
+
+void gated_store::replace_clock(std::function<clock::time_point()> read_clock) {
+  table_->read_clock = std::move(read_clock);
+}
+
+}  // namespace detail
+}  // namespace lifering::shards

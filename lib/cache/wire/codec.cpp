@@ -1,0 +1,212 @@
+#include "cache/wire/codec.hpp"
+
+#include <algorithm>
+#include <concepts>
+#include <lifering/ring.hpp>
+#include <lifering/ring/weight.hpp>
+#include <limits>
+#include <type_traits>
+
+namespace lifering::shards::detail {
+namespace {
+
+constexpr std::size_t list_size_max = 1 << 16;
+
+struct writer {
+  std::string& out;
+
+  void put_varint(std::uint64_t value) {
+    for (; value >= 0x80; value >>= 7)
+      out.push_back(static_cast<char>(value | 0x80));
+    out.push_back(static_cast<char>(value));
+  }
+  void put(std::string_view text) {
+    put_varint(text.size());
+    out += text;
+  }
+  void put(const std::string& text) { put(std::string_view(text)); }
+  void put(const entry_batch& batch) { put(batch.bytes); }
+  void put(const payload& body) {
+    put_varint(body.index());
+    std::visit([this](const auto& each) { this->put(each); }, body);
+  }
+  void put(const decltype(ring_claims::pins)& pins) {
+    put_varint(pins.size());
+    for (const auto& [key, generation] : pins) {
+      put(key);
+      put(generation);
+    }
+  }
+  template <class T>
+  void put(const std::vector<T>& list) {
+    put_varint(list.size());
+    for (const T& each : list)
+      put(each);
+  }
+  template <class T>
+  void put(const T& value) {
+    if constexpr (std::is_class_v<T>) {
+      std::apply([this](const auto&... field) { (this->put(field), ...); }, T::fields(value));
+    } else {
+      put_varint(static_cast<std::uint64_t>(value));
+    }
+  }
+};
+
+struct reader {
+  std::string_view& in;
+  unsigned shard_bits = 0;
+  bool good = true;
+
+  std::uint64_t get_varint(std::uint64_t max) {
+    std::uint64_t value = 0;
+    for (unsigned shift = 0; shift < 64 && !in.empty(); shift += 7) {
+      const auto byte = static_cast<std::uint8_t>(in.front());
+      in.remove_prefix(1);
+      value |= std::uint64_t{byte & 0x7fU} << shift;
+      if (value > max) break;
+      if (byte < 0x80) return value;
+    }
+    good = false;
+    return 0;
+  }
+  std::string_view get_bytes(std::size_t size_max) {
+    const auto size = static_cast<std::size_t>(get_varint(size_max));
+    const std::string_view text = in.substr(0, size);
+    in.remove_prefix(text.size());
+    good = good && text.size() == size;
+    return text;
+  }
+  void get(std::string& text) { text = get_bytes(in.size()); }
+  entry_batch::entry get_entry() {
+    entry_batch::entry next{get_bytes(key_size_max), {}};
+    if (get_varint(1) == 1) next.value = get_bytes(saved_size_max);
+    return next;
+  }
+  void get(entry_batch& batch) {
+    std::string_view rest = get_bytes(in.size());
+    batch.bytes = rest;
+    reader entries{rest};
+    for (std::size_t left = list_size_max; left > 0 && entries.good && !rest.empty(); --left)
+      entries.get_entry();
+    good = good && entries.good && rest.empty();
+  }
+  template <class... Types>
+  void get(std::variant<Types...>& body) {
+    std::uint64_t index = get_varint(sizeof...(Types) - 1);
+    ((index-- == 0 ? get(body.template emplace<Types>()) : void()), ...);
+  }
+  void get(decltype(ring_claims::pins)& pins) {
+    for (auto left = get_varint(list_size_max); left > 0 && good; --left)
+      get(pins[std::string(get_bytes(pinned_key_max))]);
+  }
+  template <class T>
+  void get(std::vector<T>& list) {
+    for (auto left = get_varint(list_size_max); left > 0 && good; --left)
+      get(list.emplace_back());
+  }
+  template <class T>
+  void get(T& value) {
+    if constexpr (std::is_class_v<T>) {
+      std::apply([this](auto&... field) { (this->get(field), ...); }, T::fields(value));
+      if constexpr (requires { value.shard; }) {
+        good = good && value.shard >> shard_bits == 0;
+      }
+      good = good && valid(value);
+    } else if constexpr (std::is_enum_v<T>) {
+      value = static_cast<T>(get_varint(static_cast<std::uint64_t>(T::last)));
+    } else {
+      value = static_cast<T>(get_varint(std::numeric_limits<T>::max()));
+    }
+  }
+
+  static bool valid(const auto&) { return true; }
+  bool valid(const node_claims& m) const {
+    const ring_node node{.name = "peer", .claims = m};
+    return !placement_options::slots(shard_bits).validate({&node, 1});
+  }
+  static bool valid(const participant& m) {
+    return m.id != 0 && !m.name.empty() && m.name.size() <= 255 && m.zone.size() <= 64 &&
+           m.address.size() <= 255 && m.replicas >= 1 && m.replicas <= 8 &&
+           m.later_fields.size() <= 1024 && weight::from_thousandths(m.weight);
+  }
+  static bool valid(const view& m) {
+    const auto unordered = [](auto& left, auto& right) { return left.id >= right.id; };
+    return !m.members.empty() && m.members.size() <= nodes_max && m.round < INT32_MAX &&
+           std::ranges::adjacent_find(m.members, unordered) == m.members.end();
+  }
+  static bool valid(const report& m) { return m.tombstones.size() <= tombstones_max; }
+  static bool valid(const assignment& m) {
+    return m.holders.size() <= nodes_max && m.term < INT64_MAX;
+  }
+  static bool valid(const pong& m) { return m.sent_at < INT64_MAX; }
+  static bool valid(const request& m) {
+    return m.key.size() <= key_size_max && m.body.size() <= value_size_max &&
+           (!m.key.empty() || m.kind == operation::clear);
+  }
+  static bool valid(const response& m) { return m.body.size() <= value_size_max; }
+};
+
+/// The riders of a request or a response, and null for any other message.
+auto* riders_of(auto& body) {
+  auto* asked = std::get_if<request>(&body);
+  auto* answer = std::get_if<response>(&body);
+  return asked != nullptr ? &asked->riders : answer != nullptr ? &answer->riders : nullptr;
+}
+
+}  // namespace
+
+void encode(const message& what, std::string& out) {
+  writer sink{out};
+  sink.put(what);
+  std::string added_fields;
+  const entry_batch* riders = riders_of(what.body);
+  if (riders != nullptr && !riders->bytes.empty()) writer{added_fields}.put(*riders);
+  sink.put(added_fields);
+}
+
+std::optional<message> decode(std::string_view& bytes, const options& settings) {
+  reader source{bytes, settings.shard_bits};
+  message result;
+  source.get(result);
+  std::string_view added_fields = source.get_bytes(bytes.size());
+  reader added{added_fields};
+  entry_batch* riders = riders_of(result.body);
+  if (riders != nullptr && !added_fields.empty()) added.get(*riders);
+  if (!source.good || !added.good) return std::nullopt;
+  return result;
+}
+
+void entry_batch::add(const entry& next) {
+  writer sink{bytes};
+  sink.put(next.key);
+  sink.put(next.value.has_value());
+  if (next.value) sink.put(*next.value);
+}
+
+std::vector<entry_batch::entry> entry_batch::unpack() const {
+  std::vector<entry> all;
+  std::string_view rest = bytes;
+  for (reader source{rest}; !rest.empty();) {
+    const entry next = source.get_entry();
+    if (!source.good) break;
+    all.push_back(next);
+  }
+  return all;
+}
+
+void append_number(std::string& out, std::uint64_t value) {
+  for (int shift = 0; shift < 64; shift += 8)
+    out.push_back(static_cast<char>(value >> shift));
+}
+
+std::uint64_t take_number(std::string_view& bytes) {
+  std::uint64_t value = 0;
+  for (int shift = 0; shift < 64 && !bytes.empty(); shift += 8) {
+    value |= std::uint64_t{static_cast<std::uint8_t>(bytes.front())} << shift;
+    bytes.remove_prefix(1);
+  }
+  return value;
+}
+
+}  // namespace lifering::shards::detail

@@ -1,0 +1,306 @@
+// The handshake, encryption and the codec, between two ends in memory.
+#include "cache/wire/framing.hpp"
+
+#include "base/rng.hpp"
+#include "register_store.hpp"
+#include "cache/wire/codec.hpp"
+#include "cache/shards/machine.hpp"
+#include "support/catch.hpp"
+
+namespace lifering::shards::detail {
+namespace {
+
+std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryption_mode::require) {
+  auto keys = std::make_shared<keyring>();
+  keys->add(std::string(64, digit));
+  keys->set_mode(mode);
+  return keys;
+}
+
+struct two_ends {
+  two_ends(std::shared_ptr<keyring> dialing, std::shared_ptr<keyring> accepting, options other = {})
+      : first{"shop", {}, std::move(dialing), 1, 11}, second{"shop", other, std::move(accepting),
+                                                             2,      22,    true} {
+    for (int round = 0; round < 2; ++round) {
+      transcript += dialer.output();
+      deliver(std::exchange(dialer.output(), {}), acceptor);
+      deliver(std::exchange(acceptor.output(), {}), dialer);
+    }
+    acceptor.confirm(fingerprint_of(first.secret));
+  }
+
+  static std::vector<message> deliver(std::string bytes, framing& to) {
+    std::vector<message> messages;
+    to.consume(bytes, messages);
+    return messages;
+  }
+
+  credentials first;
+  credentials second;
+  framing dialer{first, true};
+  framing acceptor{second, false};
+  std::string transcript;
+};
+
+TEST_CASE(
+    "an encrypted connection hides its messages, and takes none that was changed or replayed") {
+  two_ends ends(keyring_of('a'), keyring_of('a'));
+  ends.dialer.send({1, response{.body = "a secret"}});
+  std::string frame = ends.dialer.output();
+  CHECK(frame.find("a secret") == std::string::npos);
+  framing outsider(ends.second, false);
+  framing* receiver = &ends.acceptor;
+
+  SECTION("twice") {
+    CHECK(ends.deliver(frame.substr(0, frame.size() - 1), *receiver).empty());
+    CHECK(std::get<response>(ends.deliver(frame, *receiver).at(0).body).body == "a secret");
+  }
+  SECTION("changed") {
+    frame[12] ^= 1;
+  }
+  SECTION("reflected") {
+    receiver = &ends.dialer;
+  }
+  SECTION("on a new connection") {
+    frame = ends.transcript + frame;
+    receiver = &outsider;
+  }
+  CHECK(ends.deliver(frame, *receiver).empty());
+  CHECK(receiver->fault() == "a frame failed authentication");
+}
+
+TEST_CASE("a connection needs matching keys and settings") {
+  CHECK(two_ends(nullptr, nullptr).acceptor.peer() == 1);
+  CHECK(two_ends(nullptr, keyring_of('a', encryption_mode::accept)).acceptor.peer() == 1);
+  CHECK(two_ends(keyring_of('a'), keyring_of('a', encryption_mode::off)).dialer.peer() == 2);
+  CHECK(two_ends(nullptr, keyring_of('a')).acceptor.fault() == "it doesn't encrypt, as we require");
+  CHECK(two_ends(keyring_of('a'), nullptr).dialer.peer() == 0);
+  CHECK(two_ends(keyring_of('a'), keyring_of('b')).acceptor.peer() == 0);
+  CHECK(
+      two_ends(nullptr, nullptr, {.replicas = 2, .lease = std::chrono::seconds{3}}).dialer.peer() ==
+      2);
+  const two_ends other_bits(nullptr, nullptr, {.shard_bits = 12});
+  CHECK(other_bits.dialer.fault() ==
+        "its shard_bits is 12, and ours is 10; give all nodes the same");
+  CHECK(other_bits.dialer.met_incompatible_group());
+  CHECK(!other_bits.acceptor.met_incompatible_group());
+}
+
+TEST_CASE("an accepted connection is read only if it proves the secret of its session") {
+  two_ends genuine(nullptr, nullptr);
+  // All that a stranger can learn by dialing the session is its id and its fingerprint.
+  const credentials stolen{"shop", {}, nullptr, 1, GENERATE(fingerprint_of(11), std::uint64_t{11})};
+  framing dialer(stolen, true);
+  framing acceptor(genuine.second, false);
+  two_ends::deliver(std::exchange(dialer.output(), {}), acceptor);
+  two_ends::deliver(std::exchange(acceptor.output(), {}), dialer);
+  two_ends::deliver(std::exchange(dialer.output(), {}), acceptor);
+  REQUIRE(acceptor.peer() == 1);
+  CHECK(dialer.fingerprint() == fingerprint_of(22));
+  dialer.send({0, ping{}});
+  CHECK(two_ends::deliver(dialer.output(), acceptor).empty());
+  acceptor.confirm(fingerprint_of(11));
+  CHECK(two_ends::deliver(dialer.output(), acceptor).size() == (stolen.secret == 11 ? 1 : 0));
+}
+
+TEST_CASE("a connection doesn't outlive its key") {
+  const auto keys = keyring_of('a');
+  const two_ends ends(keys, keys);
+  keys->add(std::string(64, 'b'));
+  CHECK(ends.dialer.key_is_current());
+  keys->use(keys->ids()[1]);
+  CHECK(!ends.dialer.key_is_current());
+  CHECK(ends.acceptor.key_is_current());
+  keys->remove(keys->ids()[1]);
+  CHECK(!ends.acceptor.key_is_current());
+}
+
+std::string from_hex(std::string_view digits) {
+  std::string bytes;
+  for (std::size_t i = 0; i < digits.size(); i += 2)
+    bytes += static_cast<char>(std::stoi(std::string(digits.substr(i, 2)), nullptr, 16));
+  return bytes;
+}
+
+std::string framed(std::string_view body) {
+  std::string bytes;
+  append_number(bytes, body.size());
+  return bytes.append(body);
+}
+
+/// One message of each kind, in which no field has its default.
+std::vector<message> every_message() {
+  participant member{7, "a", "zone", "10.0.0.1:8946", 1000, 2, true};
+  member.claims.pins = {{"tenant", 3}};
+  member.votes = true;
+  member.replicas = 2;
+  member.lease_ms = 1500;
+  member.fingerprint = 99;
+  member.later_fields = "later";
+  const assignment held{5, 6, {7, 8}};
+  return {{0, report{{7, 1, 4, {member}},
+                     {{9, 3, removal_state::ended, 1000}},
+                     {held},
+                     true,
+                     true,
+                     true,
+                     true,
+                     true,
+                     true}},
+          {0, ping{1, true}},
+          {0, pong{1, 2}},
+          {0, ack{300}},
+          {1, held},
+          {2, begin_copy{held}},
+          {3, update{5, 6, true, {"\1k\1\1v"}, 1, true}},
+          {4, request{1, operation::fill, 2, 3, 4, "k", "vv", true}},
+          {5, response{1, outcome::moved, "body"}},
+          {0, relayed{7, 8, "bytes"}}};
+}
+
+// What a dialer of version 4 sent. Recorded frames are never changed; a new version adds its own.
+constexpr std::string_view recorded_greeting =
+    "6c69666572696e672d736861726473"
+    "0404"
+    "000102030405060708090a0b0c0d0e0f";
+constexpr std::string_view recorded_hello =
+    "0700000000000000"
+    "0b00000000000000"
+    "0100000000000000"
+    "0a00000000000000"
+    "0b00000000000000"
+    "73686f702f736861726473";
+constexpr std::string_view recorded_messages =
+    "000007010401070161047a6f6e650d31302e302e302e313a38393436e8070201010674656e616e740300000001"
+    "02dc0b63056c6174657201090301e80701050602070801010101010100000101010000020102000003ac020001"
+    "040506020708000205050602070800030605060105016b01017601010004070103020304016b02767601000508"
+    "010104626f6479000009070805627974657300";
+
+TEST_CASE("recorded frames keep their meaning, also with the fields of a later version") {
+  std::string greeting = from_hex(recorded_greeting);
+  std::string hello = from_hex(recorded_hello);
+  std::string messages = from_hex(recorded_messages);
+  std::string ours;
+  for (const message& each : every_message())
+    encode(each, ours);
+  CHECK(ours == messages);
+  const credentials own{"shop", {}, nullptr, 2};
+  framing acceptor(own, false);
+
+  SECTION("as they were sent") {}
+  SECTION("from a later version that we can read") {
+    greeting[15] = 6;
+    hello += "more";
+    messages.replace(messages.size() - 1, 1, "\4more");
+  }
+  SECTION("from one that we can't") {
+    greeting[15] = greeting[16] = 6;
+    two_ends::deliver(framed(greeting), acceptor);
+    CHECK_THAT(acceptor.fault(), Catch::Matchers::StartsWith("it speaks version 6 of"));
+    CHECK(acceptor.met_incompatible_group());
+    CHECK(!acceptor.output().empty());  // It learns our version too.
+    return;
+  }
+  two_ends::deliver(framed(greeting) + framed(hello), acceptor);
+  CHECK(acceptor.peer() == 7);
+  acceptor.confirm(0xdaff4b8ff487795fU);
+  std::string again;
+  for (const message& each : two_ends::deliver(framed(messages), acceptor))
+    encode(each, again);
+  CHECK(again == ours);
+}
+
+// Version 5 has added riders. They are in the string that ends a message, which version 4 skips.
+TEST_CASE("recorded riders keep their meaning, also with the fields of a later version") {
+  request asked{1, operation::read, 2, 3, 4, "k", "r"};
+  asked.riders.add({"l", "s"});
+  response answer{1, outcome::done, "v"};
+  answer.riders.add({});
+  answer.riders.add({"", "w"});
+  const std::string recorded = from_hex(
+      "01070100020304016b017200"
+      "0605016c010173"
+      "020801000176"
+      "070600000001"
+      "0177");
+  std::string ours;
+  encode({1, asked}, ours);
+  encode({2, answer}, ours);
+  CHECK(ours == recorded);
+
+  std::string received = recorded + "more";
+  received[recorded.size() - 8] = 7 + 4;  // The size of that string.
+  std::string_view rest = received;
+  CHECK(std::get<request>(decode(rest, {}).value().body).riders.bytes == asked.riders.bytes);
+  CHECK(std::get<response>(decode(rest, {}).value().body).riders.bytes == answer.riders.bytes);
+  CHECK(rest.empty());
+}
+
+TEST_CASE("a batch tells erased entries from empty ones, and yields no entry that is cut short") {
+  entry_batch batch;
+  batch.add({"erased", std::nullopt});
+  batch.add({"empty", ""});
+  const std::size_t first_two = batch.bytes.size();
+  batch.add({"key", "value"});
+  const auto entries = batch.unpack();
+  REQUIRE(entries.size() == 3);
+  CHECK(!entries[0].value);
+  CHECK(entries[1].value.value().empty());
+  CHECK(std::string(entries[2].key).append(entries[2].value.value()) == "keyvalue");
+  while (batch.bytes.size() > first_two) {
+    batch.bytes.pop_back();
+    CHECK(batch.unpack().size() == 2);
+    std::string encoded;
+    encode({1, update{.entries = batch}}, encoded);
+    std::string_view bytes = encoded;
+    CHECK(decode(bytes, {}).has_value() == (batch.bytes.size() == first_two));
+  }
+}
+
+TEST_CASE("damaged messages are rejected, or leave the machine able to answer") {
+  struct counting final : effects {
+    void send(session_id, const message&) override {}
+    void complete(call_id, outcome, std::string) override { ++completed; }
+    void complete_many(call_id, std::vector<response>) override { ++completed; }
+    int completed = 0;
+  } out;
+  const options settings{.replicas = 2, .shard_bits = 2};
+  const participant self{1, "a", "", "a", 1000};
+  const view both{1, 0, 3, {self, {2, "b", "", "b", 1000}}};
+  const std::vector<message> dialogue{
+      {0, report{both, {{3, 1, removal_state::fenced}}, {{0, 1, {1, 2}}, {1, 1, {2, 1, 3}}}}},
+      {0, pong{1}},
+      {0, ack{9}},
+      {1, request{1, operation::write, 0, 1, 100, "k", "v"}},
+      {2, update{1, 1, true, {"\1k\1\1v"}, 1}},
+      {3, begin_copy{{2, 1, {2}}}},
+      {4, assignment{1, 2, {1, 2}}},
+      {5, response{1, outcome::moved}},
+      {6, request{2, operation::read, 0, 1, 100, "k", "", false, {"\1l\1\1v"}}},
+      {7, response{multi_reads::first_request_id, outcome::done, "v", {"\1k\1\1v"}}},
+      {0, ack{99}}};
+  base::rng random(1);
+  constexpr int runs = 1000;
+  for (int run = 0; run < runs; ++run) {
+    lifering_test::register_store entries;
+    status counters;
+    machine node({settings, entries, out, counters}, self);
+    node.members().connected(2);
+    node.submit({1, operation::read, 1, 0, 100, "k"});
+    node.submit_many(2, {{"k", ""}, {"l", ""}, {"m", ""}, {"n", ""}, {"o", ""}}, 100);
+    for (const message& each : dialogue) {
+      std::string bytes;
+      encode(each, bytes);
+      while (random.chance(1, 3))
+        bytes[random.below(bytes.size())] = static_cast<char>(random.below(6) - 1);
+      std::string_view rest = bytes;
+      if (auto decoded = decode(rest, settings)) node.receive(2, std::move(*decoded));
+      node.advance();
+    }
+    node.end();
+  }
+  CHECK(out.completed == 2 * runs);
+}
+
+}  // namespace
+}  // namespace lifering::shards::detail

@@ -1,0 +1,156 @@
+#include <algorithm>
+#include <list>
+#include <random>
+#include <set>
+#include "register_store.hpp"
+#include "cache/wire/codec.hpp"
+#include "cache/store/lru_table.hpp"
+#include "support/catch.hpp"
+
+namespace lifering_test {
+namespace {
+
+TEST_CASE("a full memory store evicts the least recently used entry") {
+  register_store entries(2500);
+  const std::string value(1000, 'v');
+  entries.put(0, "a", value);
+  entries.put(1, "b", value);
+  entries.put(2, "c", entries.find(0, "a")->value);
+  CHECK(entries.find(0, "a"));
+  CHECK(!entries.find(1, "b"));
+  CHECK(entries.used().evictions == 1);
+
+  CHECK(!entries.put(0, "a", std::string(3000, 'v')));
+  CHECK(entries.keys(0).empty());
+  CHECK(entries.used().bytes == 1081);
+  entries.clear(2);
+  CHECK(entries.used().bytes == 0);
+}
+
+TEST_CASE("a lower limit evicts at once, and a higher one makes room") {
+  register_store entries(10'000);
+  for (const char* key : {"a", "b", "c"})
+    entries.put(0, key, std::string(1000, 'v'));
+  entries.set_limit(2500);
+  CHECK((!entries.find(0, "a") && entries.used().entries == 2));
+  entries.set_limit(10'000);
+  entries.put(0, "d", std::string(1000, 'v'));
+  CHECK(entries.used().entries == 3);
+  CHECK(entries.used().key_bytes == 3);
+}
+
+TEST_CASE("keys that were chosen to share a bucket are spread, and found in one part or two") {
+  using lifering::shards::detail::hashed_key;
+  using lifering::shards::detail::lru_table;
+  lru_table attacked;
+  std::vector<std::string> keys;
+  for (int i = 0; keys.size() < 64; ++i) {
+    const std::string key = "key " + std::to_string(i);
+    if (hashed_key(key).token % 256 != 0) continue;
+    attacked.insert(0, keys.emplace_back(key), "", {}, lru_table::time_point::max());
+    for (const std::string_view each : keys) {
+      const lru_table::item* found = attacked.find(0, each);
+      REQUIRE((found != nullptr && found->key() == each));
+      REQUIRE(attacked.find(0, {"ke", lifering::crc32("ke"), each.substr(2)}) == found);
+    }
+  }
+  std::set<std::uint32_t> buckets;
+  for (const lru_table::item* each : attacked.items_of(0))
+    buckets.insert(each->hash % 256);
+  CHECK(buckets.size() > 24);  // 57 are expected. A hash without a secret gives 1.
+}
+
+TEST_CASE("an entry moves with its remaining lifetime") {
+  using std::chrono::hours;
+  register_store from;
+  register_store to;
+  const auto now = register_store::clock::now();
+  from.put(0, "expired", "1", now);
+  from.put(0, "expiring", "2", now + hours{10});
+  from.put(0, "lasting", "3");
+  for (const std::string& key : from.keys(0))
+    to.restore(0, key, from.save(0, key));
+  CHECK(to.used().entries == 2);
+  CHECK(std::chrono::round<hours>(to.find(0, "expiring").value().expires - now) == hours{10});
+  CHECK(to.find(0, "lasting").value().expires == register_store::never);
+}
+
+TEST_CASE("expired entries make room before live ones") {
+  register_store entries(3500);
+  const std::string value(1000, 'v');
+  const auto now = register_store::clock::now();
+  entries.put(0, "oldest", value);
+  entries.put(0, "expiring", value, now + std::chrono::hours{1});
+  entries.put(0, "expired", value, now);
+  entries.put(0, "new", value);
+  CHECK(entries.used().evictions == 0);
+  CHECK(entries.used().entries == 3);
+  CHECK(entries.find(0, "oldest"));
+  CHECK(entries.find(0, "expiring"));
+}
+
+TEST_CASE("an entry that arrives takes its place by the time of its last use") {
+  const std::string value(1000, 'v');
+  const auto unused_for = [&](std::chrono::microseconds age) {
+    std::string saved;
+    lifering::shards::detail::append_number(saved, 0);
+    lifering::shards::detail::append_number(saved, static_cast<std::uint64_t>(age.count()));
+    return saved + value;
+  };
+  register_store from;
+  from.restore(0, "cold", unused_for(std::chrono::hours{3}));
+  from.restore(0, "hot", unused_for(std::chrono::hours{3}));
+  from.find(0, "hot");
+  register_store to(2500);
+  to.restore(0, "warm", unused_for(std::chrono::hours{1}));
+  for (const char* key : {"hot", "cold"})
+    to.restore(0, key, from.save(0, key));
+  CHECK(to.find(0, "hot"));
+  CHECK(to.find(0, "warm"));
+  CHECK(!to.find(0, "cold"));
+}
+
+TEST_CASE("a memory store agrees with a plain list through random use") {
+  using entry = std::pair<std::string, std::string>;  // A key's last digit is its shard.
+  constexpr std::size_t bytes_max = 20'000;
+  register_store entries(bytes_max);
+  std::list<entry> model;
+  const auto model_bytes = [&] {
+    std::size_t sum = 0;
+    for (const auto& [key, value] : model)
+      sum += key.size() + value.size() + 80;
+    return sum;
+  };
+  std::minstd_rand random;
+  for (int step = 0; step < 10'000; ++step) {
+    const std::string key = std::to_string(random() % 300);
+    const auto shard = static_cast<std::uint32_t>(key.back() - '0');
+    const auto known = std::ranges::find(model, key, &entry::first);
+    if (const auto dice = random() % 200; dice == 0) {
+      const auto count =
+          model.remove_if([&](auto& each) { return each.first.back() == key.back(); });
+      REQUIRE(entries.keys(shard).size() == count);
+      entries.clear(shard);
+    } else if (dice < 80) {
+      const auto found = entries.find(shard, key);
+      REQUIRE(found.has_value() == (known != model.end()));
+      if (!found) continue;
+      REQUIRE(found->value == known->second);
+      model.splice(model.begin(), model, known);
+    } else if (dice < 100) {
+      if (known != model.end()) model.erase(known);
+      entries.erase(shard, key);
+    } else {
+      if (known != model.end()) model.erase(known);
+      model.emplace_front(key, std::string(random() % 100, static_cast<char>(step)));
+      entries.put(shard, key, model.front().second);
+      while (model_bytes() > bytes_max)
+        model.pop_back();
+    }
+    REQUIRE(entries.used().bytes == model_bytes());
+  }
+  CHECK(entries.used().evictions > 0);
+}
+
+}  // namespace
+}  // namespace lifering_test

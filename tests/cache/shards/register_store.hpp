@@ -1,0 +1,26 @@
+// The store whose operations history.hpp checks: a write exchanges the value; an empty one erases.
+#pragma once
+
+#include "cache/store/store.hpp"
+#include <stdexcept>
+
+namespace lifering_test {
+
+struct register_store final : lifering::shards::memory_store {
+  using memory_store::memory_store;
+  using shard_id = lifering::shards::shard_id;
+
+  std::string read(shard_id shard, std::string_view key, std::string_view request) override {
+    if (request == "throw") throw std::runtime_error("as requested");
+    return std::string(find(shard, key).value_or(entry{}).value);
+  }
+
+  std::string write(shard_id shard, std::string_view key, std::string_view value) override {
+    std::string previous = read(shard, key, value);
+    erase(shard, key);
+    if (!value.empty()) put(shard, key, value);
+    return previous;
+  }
+};
+
+}  // namespace lifering_test

@@ -1,0 +1,388 @@
+#include "simulator.hpp"
+
+#include <map>
+#include <stdexcept>
+
+#include "cache/wire/codec.hpp"
+
+namespace lifering_test {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// A connection that is cut ends after this many leases, as by TCP_USER_TIMEOUT.
+constexpr int connection_timeout_leases = 3;
+constexpr std::uint64_t workload_keys = 12;
+/// For each key. The history checker takes exponential time in this number.
+constexpr int concurrent_writes_max = 6;
+
+void ensure(bool holds, const char* broken) {
+  if (!holds) throw std::logic_error(broken);
+}
+
+bool runs(const shard_simulator::host& at) {
+  return at.node && !at.frozen;
+}
+
+}  // namespace
+
+void shard_simulator::host::send(detail::session_id to, const detail::message& what) {
+  if (std::holds_alternative<detail::ping>(what.body)) ++pings_sent;
+  for (connection& link : world->connections_) {
+    if (link.open && link.sender == session_of(*this) && link.receiver == to) {
+      return encode(what, (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back());
+    }
+  }
+  ensure(false, "a message was sent without a connection");
+}
+
+void shard_simulator::host::complete(detail::call_id id, detail::outcome result, std::string body) {
+  if (const auto handler = handlers.extract(id)) return handler.mapped()(result, std::move(body));
+  call& done = world->calls.at(id);
+  ensure(!done.result, "a request was completed twice");
+  done.result = result;
+  if (done.writes) --pending_writes[done.key];
+  done.seen.ended = ++world->events_;
+  if (result == detail::outcome::done) {
+    done.seen.saw = std::move(body);
+  } else if (result != detail::outcome::unknown) {
+    done.seen.wrote.reset();  // So the checker objects if its value is ever read.
+  }
+}
+
+void shard_simulator::host::complete_many(detail::call_id id,
+                                          std::vector<detail::response> responses) {
+  for (detail::response& each : responses)
+    complete(id++, each.result, std::move(each.body));
+}
+
+shard_simulator::shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
+                                 detail::entry_source kind,
+                                 const std::function<void(host&)>& prepare)
+    : settings(std::move(given)), source(kind), random(seed) {
+  for (std::size_t i = 0; i < host_count; ++i) {
+    hosts[i].world = this;
+    hosts[i].index = i;
+    hosts[i].settings = settings;
+    if (prepare) prepare(hosts[i]);
+    if (i < running) start(i);
+  }
+  if (running == 0) return;
+  hosts[0].node->note_use();
+  run_until_balanced();
+}
+
+void shard_simulator::start(std::size_t index) {
+  host& at = hosts[index];
+  at.leaving = at.frozen = false;
+  at.weight = 1000;
+  at.gossip = {.own_address = std::to_string(index)};
+  at.started = now;
+  for (shards::shard_id id = 0; id >> settings.shard_bits == 0; ++id)
+    at.store->clear(id);
+  new_session(at, {});
+}
+
+void shard_simulator::new_session(host& at, detail::inheritance before) {
+  const std::string name = std::to_string(at.index);
+  at.has_joined = false;
+  at.node.emplace(
+      detail::context{at.settings, *at.store, at, at.counters, now, small_group_max, source},
+      detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
+      std::move(before));
+}
+
+void shard_simulator::crash(std::size_t index) {
+  hosts[index].node.reset();
+  hosts[index].pending_writes.clear();
+  hosts[index].handlers.clear();
+  for (connection& link : connections_) {
+    if (link.from == index) link.in_flight.resize(random.below(link.in_flight.size() + 1));
+  }
+}
+
+void shard_simulator::partition(std::uint64_t side) {
+  for (host& from : hosts) {
+    for (std::size_t to = 0; to < host_count; ++to)
+      from.cut_towards[to] = (side >> from.index & 1) != (side >> to & 1);
+  }
+}
+
+void shard_simulator::cut(std::size_t one, std::size_t other) {
+  hosts[one].cut_towards[other] = hosts[other].cut_towards[one] = true;
+}
+
+void shard_simulator::heal() {
+  partition(0);
+  for (host& each : hosts)
+    each.frozen = false;
+}
+
+const shard_simulator::call& shard_simulator::submit(std::size_t index, std::string key,
+                                                     std::optional<std::string> value) {
+  host& at = hosts[index];
+  const detail::call_id id = calls.size();
+  if (value) ++at.pending_writes[key];
+  calls.push_back({key, value.has_value(), at.has_joined, {.began = ++events_, .wrote = value}});
+  const auto shard = detail::shard_of(key, settings);
+  at.node->set_time(now);
+  if (auto answer = value ? std::nullopt : at.node->try_read(shard, key, {})) {
+    at.complete(id, answer->result, answer->body);
+  } else {
+    const auto timeout = static_cast<std::uint32_t>(settings.request_timeout.count());
+    at.node->submit({id, value ? detail::operation::write : detail::operation::read, shard, 0,
+                     timeout, std::move(key), value.value_or(""), value.has_value()});
+    at.has_input = true;
+  }
+  return calls.back();
+}
+
+void shard_simulator::submit_many(std::size_t index, const std::vector<std::string>& keys) {
+  host& at = hosts[index];
+  const detail::call_id id = calls.size();
+  detail::read_list reads;
+  for (const std::string& key : keys) {
+    calls.push_back({key, false, at.has_joined, {.began = ++events_}});
+    reads.emplace_back(key, "");
+  }
+  at.node->set_time(now);
+  at.node->submit_many(id, std::move(reads),
+                       static_cast<std::uint32_t>(settings.request_timeout.count()));
+  at.has_input = true;
+}
+
+void shard_simulator::submit_with(std::size_t index, detail::request asked, response_handler done) {
+  host& at = hosts[index];
+  asked.id = next_unrecorded_id_++;
+  asked.shard = detail::shard_of(asked.key, settings);
+  at.handlers.emplace(asked.id, std::move(done));
+  at.node->set_time(now);
+  at.node->submit(std::move(asked));
+  at.has_input = true;
+}
+
+void shard_simulator::submit_random() {
+  host& at = hosts[random.below(host_count)];
+  if (!runs(at) || at.leaving) return;
+  const auto any_key = [&] {
+    return std::to_string(random.below(1 + random.below(workload_keys)));
+  };
+  if (random.chance(1, 16))
+    return submit_many(at.index, {any_key(), any_key(), any_key(), any_key()});
+  std::optional<std::string> value;
+  if (random.chance(1, 3)) value = random.chance(1, 8) ? "" : std::to_string(calls.size());
+  const std::string key = any_key();
+  int pending = 0;
+  for (host& each : hosts)
+    pending += each.pending_writes[key];
+  if (!value || pending < concurrent_writes_max) submit(at.index, key, value);
+}
+
+std::size_t shard_simulator::owner_of(std::string_view key) {
+  for (host& each : hosts) {
+    if (each.node && each.node->members().can_serve() &&
+        each.node->table()[detail::shard_of(key, settings)].owner() == session_of(each))
+      return each.index;
+  }
+  return host_count;
+}
+
+void shard_simulator::carry(connection& link) {
+  host& from = hosts[link.from];
+  host& to = hosts[link.to];
+  const bool passes = !from.cut_towards[link.to] && !to.firewalled;
+  const bool receiver_gone = session_of(to) != link.receiver;
+  if (session_of(from) != link.sender) link.open = false;
+  link.blocked_for = passes ? 0ms : link.blocked_for + step_time;
+  if (link.open && runs(from) &&
+      (link.blocked_for > connection_timeout_leases * settings.lease ||
+       random.chance(receiver_gone && passes ? 500 : breaks_per_thousand, 1000))) {
+    link.open = false;
+    link.in_flight.resize(random.below(link.in_flight.size() + 1));
+    from.node->members().disconnected(link.receiver);
+    from.has_input = true;
+  }
+  if (receiver_gone) link.in_flight = link.pings = {};
+  if (!passes || to.frozen) return;
+  if (link.in_flight.empty()) link.bytes_sent = 0;
+  link.bytes_sent += bytes_per_second / static_cast<std::size_t>(1s / step_time);
+  // What is left of a broken connection may arrive after its successor's messages.
+  if (!random.chance(link.open ? 7 : 2, 10)) return;
+  while (!link.pings.empty())
+    deliver(link, link.pings);
+  const std::size_t keep = random.chance(1, 4) ? random.below(link.in_flight.size() + 1) : 0;
+  while (link.in_flight.size() > keep) {
+    const std::size_t size = bytes_per_second == 0 ? 0 : link.in_flight.front().size();
+    if (size > link.bytes_sent) break;
+    link.bytes_sent -= size;
+    deliver(link, link.in_flight);
+  }
+}
+
+void shard_simulator::deliver(connection& link, std::deque<std::string>& messages) {
+  host& to = hosts[link.to];
+  std::string_view bytes = messages.front();
+  detail::message incoming = detail::decode(bytes, settings).value();
+  if (auto* asked = std::get_if<detail::request>(&incoming.body); asked && to.ignores_riders)
+    asked->riders = {};
+  to.node->receive(link.sender, std::move(incoming));
+  to.has_input = true;
+  messages.pop_front();
+}
+
+bool shard_simulator::reaches(const host& from, const host& to) const {
+  return &from != &to && runs(to) && !from.cut_towards[to.index] && !to.cut_towards[from.index];
+}
+
+void shard_simulator::gossip(host& from, host& to) {
+  if (!gossip_works || !random.chance(1, 6)) return;
+  const auto neighbour = [&](const host& other) { return reaches(from, other); };
+  const auto leads_there = [&](const host& third) {
+    return neighbour(third) && reaches(third, to);
+  };
+  from.gossip.isolated = !take_all_when_isolated && !from.gossip.addresses.empty() &&
+                         std::ranges::none_of(hosts, neighbour);
+  if (from.gossip.isolated) return;
+  const bool present =
+      neighbour(to) || (indirect_probes && std::ranges::any_of(hosts, leads_there));
+  const std::string address = std::to_string(to.index);
+  if (present) {
+    from.gossip.addresses.insert(address);
+  } else {
+    from.gossip.addresses.erase(address);
+  }
+}
+
+void shard_simulator::tell_gossip(host& at) {
+  const auto has_answered_or_refused = [&](const host& seed) {
+    const bool is_cut = at.cut_towards[seed.index] || seed.cut_towards[at.index];
+    return &seed == &at || at.gossip.addresses.contains(std::to_string(seed.index)) ||
+           (!seed.node && !is_cut);
+  };
+  at.gossip.may_found = at.gossip.may_found || !at.has_seeds || now >= at.started + seed_timeout ||
+                        std::ranges::all_of(hosts, has_answered_or_refused);
+  at.gossip.weight = at.weight;
+  if (at.leaving) at.node->leave();
+  at.node->observe(at.gossip);
+}
+
+void shard_simulator::dial(host& from, host& to) {
+  const bool connected = std::ranges::any_of(connections_, [&](const connection& link) {
+    return link.open && link.from == from.index && link.to == to.index;
+  });
+  if (connected || to.firewalled) return;
+  const bool is_cut = from.cut_towards[to.index] || to.cut_towards[from.index];
+  detail::group& members = from.node->members();
+  const std::string address = std::to_string(to.index);
+  if (is_cut ? cuts_reject : !to.node) members.refused(address, now);
+  if (!is_cut && runs(to) && members.addresses().contains(address)) {
+    connections_.push_back({from.index, to.index, session_of(from), session_of(to)});
+    members.connected(session_of(to));
+    from.has_input = true;
+  }
+}
+
+void shard_simulator::run_node(host& at) {
+  if (at.node->members().must_rejoin()) {
+    new_session(at, at.node->end());
+    return;
+  }
+  for (host& other : hosts) {
+    if (&other == &at || !random.chance(1, 3)) continue;
+    gossip(at, other);
+    dial(at, other);
+  }
+  if (work) work(at);
+  if (needs_leases) at.node->members().need_lease();
+  tell_gossip(at);
+  if (!std::exchange(at.has_input, false) && now < at.node->next_deadline()) return;
+  at.node->advance();
+  at.has_joined = at.has_joined || at.node->members().has_lease();
+  if (at.node->has_left()) {
+    at.node->end();
+    at.node.reset();
+  }
+}
+
+// Frozen hosts count too: they could wake up and answer before they read any message.
+void shard_simulator::check_single_owner() {
+  std::vector<bool> served(std::size_t{1} << settings.shard_bits);
+  for (host& each : hosts) {
+    if (!each.node || !each.node->members().has_lease()) continue;
+    for (const detail::assignment& shard : each.node->table()) {
+      if (shard.owner() != session_of(each)) continue;
+      ensure(!served[shard.shard], "two nodes serve one shard");
+      served[shard.shard] = true;
+    }
+  }
+}
+
+void shard_simulator::step() {
+  now += step_time;
+  for (host& each : hosts) {
+    if (each.node) each.node->set_time(now);
+  }
+  while (workload && now >= idle_until && random.chance(3, 5))
+    submit_random();
+  for (connection& link : connections_)
+    carry(link);
+  connections_.remove_if([](auto& link) { return !link.open && link.in_flight.empty(); });
+  for (host& each : hosts) {
+    if (runs(each)) run_node(each);
+  }
+  if (!allow_two_owners) check_single_owner();
+}
+
+void shard_simulator::run_for(detail::duration time) {
+  for (const auto end = now + time; now < end;)
+    step();
+}
+
+bool shard_simulator::balanced() {
+  const auto running = static_cast<std::size_t>(std::ranges::count_if(hosts, runs));
+  const detail::view* common = nullptr;
+  return std::ranges::all_of(hosts, [&](host& each) {
+    if (!runs(each)) return true;
+    if (common == nullptr) common = &each.node->members().current();
+    const shards::status state = each.node->describe();
+    return state.balanced && state.serving && state.nodes == running && !each.leaving &&
+           each.node->members().current() == *common;
+  });
+}
+
+void shard_simulator::run_until_balanced() {
+  const auto end = now + 30s;
+  do {
+    ensure(now < end, "the nodes don't become balanced");
+    run_for(20ms);
+  } while (!balanced());
+}
+
+void shard_simulator::verify(loss rule) {
+  workload = false;
+  run_for(settings.lease);
+  run_until_balanced();
+  std::map<std::string, const call*> last_reads;
+  for (const call& each : calls)
+    last_reads[each.key] = nullptr;
+  for (auto& [key, last] : last_reads)
+    last = &submit(std::ranges::find_if(hosts, runs)->index, key);
+  run_for(settings.lease);
+
+  std::map<std::string, std::vector<recorded_operation>> histories;
+  for (const call& each : calls)
+    histories[each.key].push_back(each.seen);
+  for (const auto& [key, last] : last_reads) {
+    ensure(last->seen.saw.has_value(), "a key can't be read in the end");
+    ensure(history_checker(histories[key], rule).linearizable(), "a history isn't linearizable");
+    const auto shard = detail::shard_of(key, settings);
+    for (host& each : hosts) {
+      if (!runs(each)) continue;
+      const bool holds = std::ranges::count(each.node->table()[shard].holders, session_of(each));
+      ensure(each.entries.read(shard, key, {}) == (holds ? *last->seen.saw : ""),
+             "a store differs from what its node should hold");
+    }
+  }
+}
+
+}  // namespace lifering_test

@@ -1,0 +1,162 @@
+// Runs the machine of lib/shards and its codec on virtual hosts. A seed replays a run exactly.
+//
+// Connections delay messages, and lose a suffix when they break. Pings and pongs travel apart from
+// the other messages, as they do in shell/network. Gossip is modelled by its result: each host
+// learns of each other's presence after a random delay. It allows a host to found a group once it
+// has learned of all its seeds that run, or has waited `seed_timeout`.
+#pragma once
+
+#include <array>
+#include <deque>
+#include <functional>
+#include <list>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "base/rng.hpp"
+#include "history.hpp"
+#include "register_store.hpp"
+#include "cache/shards/machine.hpp"
+
+namespace lifering_test {
+
+namespace shards = lifering::shards;
+namespace detail = shards::detail;
+
+class shard_simulator {
+ public:
+  static constexpr std::size_t host_count = 6;
+  static constexpr std::size_t bytes_max = 2 << 20;  ///< Of each host's store.
+
+  static constexpr detail::duration seed_timeout = std::chrono::seconds{10};
+
+  using response_handler = std::function<void(detail::outcome, std::string)>;
+
+  struct host final : detail::effects {
+    void send(detail::session_id to, const detail::message& what) override;
+    void complete(detail::call_id id, detail::outcome result, std::string body) override;
+    void complete_many(detail::call_id id, std::vector<detail::response> responses) override;
+
+    shard_simulator* world = nullptr;
+    std::size_t index = 0;
+    register_store entries{bytes_max};
+    shards::store* store = &entries;  ///< What the next session uses.
+    shards::options settings;         ///< Likewise, so they may change only while it is down.
+    shards::status counters;
+    std::optional<detail::machine> node;
+    std::size_t pings_sent = 0;
+    std::uint32_t weight = 1000;
+    bool leaving = false;
+    bool frozen = false;
+    bool has_input = false;
+    bool has_joined = false;      ///< Its session has had a lease.
+    bool firewalled = false;      ///< No connection to it works, but it connects and gossips.
+    bool ignores_riders = false;  ///< As version 4 of the protocol does.
+    std::array<bool, host_count> cut_towards{};
+    detail::gossip_view gossip;
+    bool has_seeds = true;  ///< All other hosts.
+    detail::instant started{};
+    std::map<detail::call_id, response_handler> handlers;  ///< For submit_with().
+    std::map<std::string, int> pending_writes;             ///< By key.
+  };
+
+  struct call {
+    std::string key;
+    bool writes;
+    bool had_joined;  ///< The node through which it was made had had a lease by then.
+    recorded_operation seen;
+    std::optional<detail::outcome> result{};
+  };
+
+  /// A sweep sets this to run its stories by the rules of large groups too, in which nodes rest and
+  /// borrow leases.
+  static inline std::size_t small_group_max = host_count;
+
+  /// Starts that many hosts, and runs until they are balanced. `prepare` is called for each host
+  /// before that.
+  shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
+                  detail::entry_source kind = detail::entry_source::clients,
+                  const std::function<void(host&)>& prepare = {});
+
+  void start(std::size_t index);
+  void crash(std::size_t index);
+  /// Cuts the hosts whose bits are set off from the others.
+  void partition(std::uint64_t side);
+  /// Cuts the link between two hosts in both directions.
+  void cut(std::size_t one, std::size_t other);
+  /// Ends all cuts and freezes.
+  void heal();
+  /// A read, or with a value an exchange.
+  const call& submit(std::size_t index, std::string key, std::optional<std::string> value = {});
+  /// Reads the keys by one call of the machine. Each gets its own element at the end of `calls`.
+  void submit_many(std::size_t index, const std::vector<std::string>& keys);
+  /// Any request, which is not recorded. The handler must not call the machine.
+  void submit_with(std::size_t index, detail::request asked, response_handler done);
+  std::size_t owner_of(std::string_view key);
+
+  // These throw std::logic_error if an invariant is broken.
+
+  void run_for(detail::duration time);
+  void run_until_balanced();
+  /// Reads all keys a last time. Then the history of each must be linearizable, and exactly its
+  /// holders must have its entry.
+  void verify(loss rule);
+
+  const shards::options settings;
+  const detail::entry_source source;
+  lifering::base::rng random;
+  std::array<host, host_count> hosts;
+  std::deque<call> calls;
+  detail::instant now = std::chrono::seconds{1};
+  detail::duration step_time = std::chrono::milliseconds{5};  ///< A message takes a step or a few.
+  bool workload = false;         ///< Random requests through random hosts.
+  detail::instant idle_until{};  ///< The workload pauses until then.
+  bool needs_leases = false;     ///< Every node acts as if requests needed its lease all the time.
+  std::function<void(host&)> work;  ///< Called in each step for each host that runs.
+  bool gossip_works = true;
+  bool cuts_reject = false;  ///< A connection across a cut is refused, as by some firewalls.
+  /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
+  bool indirect_probes = false;
+  /// As lifering::options::take_all_when_isolated. If false, a host that reaches nobody declares
+  /// nobody failed.
+  bool take_all_when_isolated = true;
+  bool allow_two_owners = false;
+  std::size_t bytes_per_second = 0;       ///< For each connection; 0 is unlimited.
+  std::uint64_t breaks_per_thousand = 0;  ///< For each connection and step.
+
+ private:
+  struct connection {
+    std::size_t from;
+    std::size_t to;
+    detail::session_id sender;
+    detail::session_id receiver;
+    bool open = true;  ///< As far as the sender knows.
+    std::deque<std::string> in_flight{};
+    std::deque<std::string> pings{};
+    std::size_t bytes_sent = 0;      ///< Of the first message in flight, on a slow link.
+    detail::duration blocked_for{};  ///< Since it was cut.
+  };
+
+  void step();
+  void new_session(host& at, detail::inheritance before);
+  void tell_gossip(host& at);
+  void carry(connection& link);
+  void deliver(connection& link, std::deque<std::string>& messages);
+  bool reaches(const host& from, const host& to) const;
+  void gossip(host& from, host& to);
+  void dial(host& from, host& to);
+  void run_node(host& at);
+  void submit_random();
+  void check_single_owner();
+  bool balanced();
+  static detail::session_id session_of(host& at) { return at.node ? at.node->members().self() : 0; }
+
+  std::list<connection> connections_;
+  std::uint64_t sessions_ = 0;
+  std::uint64_t events_ = 0;
+  detail::call_id next_unrecorded_id_ = detail::call_id{1} << 40;
+};
+
+}  // namespace lifering_test
