@@ -9,8 +9,9 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net client cluster control shards cache balancer ownership    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control cache balancer ownership    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
+#   cache_store cache_wire cache_group cache_shards cache_loading    the lower folders of lib/cache; part of `cache`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
 #   ares asio protobuf spdlog sodium xxhash cli11    the libraries from outside
@@ -32,17 +33,19 @@ set(rules
   "include/lifering/ring.hpp     : std impure value"
   "include/lifering/ring_client.hpp : std impure value"
   "include/lifering/cluster/routing.hpp  : std public"
-  "include/lifering/shards.hpp   : std public"
   "include/lifering/ownership.hpp : std impure public"
   "include                       : std value"
   "lib/balancer/balancer.cpp     : std impure system public base balancer"
   "lib/balancer/counter.hpp      : std impure value base balancer"
   "lib/balancer                  : std value base balancer"
   "lib/base                      : std impure system value base spdlog"
-  "lib/cache/cache.cpp           : std impure public base shards cache"
-  "lib/cache/cache_shell.cpp     : std impure system public base shards cache asio"
-  "lib/cache/cache_shell.hpp     : std impure public base shards cache asio"
-  "lib/cache                     : std public shards cache"
+  "lib/cache/store/key_hash.cpp  : std base cache_store sodium"
+  "lib/cache/store               : std impure system value base cache_store"
+  "lib/cache/wire                : std value base cache_store cache_wire sodium"
+  "lib/cache/group               : std value base cache_store cache_wire cache_group"
+  "lib/cache/shards              : std value base cache_store cache_wire cache_group cache_shards"
+  "lib/cache/loading             : std value cache_store cache_wire cache_loading"
+  "lib/cache/shell               : std impure system public base cache asio"
   "lib/client                    : std impure system public base ring net client"
   "lib/compat/hashes/xxhash.cpp         : compat xxhash"
   "lib/compat                    : std impure value base compat compat_api ring_interface"
@@ -55,11 +58,6 @@ set(rules
   "lib/ownership/keeper.hpp      : std public base ownership"
   "lib/ownership                 : std value base ownership"
   "lib/ring                      : std impure system value base ring"
-  "lib/shards/shell              : std impure system public base shards asio"
-  "lib/shards/framing.cpp        : std value base shards sodium"
-  "lib/shards/store/key_hash.cpp : std base shards sodium"
-  "lib/shards/store              : std impure system value base shards"
-  "lib/shards                    : std value base shards"
   "lib/swim/values               : std value base swim_values"
   "lib/swim/state                : std value base swim_values swim_state"
   "lib/swim/membership           : std value base swim_values swim_state swim_membership"
@@ -69,6 +67,7 @@ set(rules
   "lib/net/dns/questions.cpp     : std impure system value base net asio ares"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
+  "lib/programs/cache            : std impure system public cache asio local programs"
   "lib/programs/common/command_line.cpp : std system value programs cli11"
   "lib/programs             : std impure system public asio local programs"
   "examples/services/tenant_service       : std impure system public local protobuf"
@@ -91,12 +90,11 @@ set(rules
   "tests/chaos                   : std impure system public local"
   "tests/operations              : std impure system public"
   "tests/ownership               : std impure system public base ownership local support catch asio"
-  "tests/cache                   : std impure system public base shards cache local support catch asio"
-  "tests/cache/shards                  : std impure system public base shards local support catch asio"
+  "tests/cache                   : std impure system public base cache local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
   "tests/fuzz/control.cpp        : std impure system public base local"
-  "tests/fuzz                    : std impure system value base ring swim wire net shards sim local support catch"
+  "tests/fuzz                    : std impure system value base ring swim wire net cache sim local support catch"
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
   "tests/programs                : std impure system public local support catch"
   "tests/hosts                   : std impure system public base swim wire local support catch"
@@ -104,7 +102,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring store transport weight)
+set(value_headers balancer claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring transport weight)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -136,9 +134,11 @@ function(kind_of include own_folder out)
     set(kind "xxhash")
   elseif(path MATCHES "^catch2/" OR path STREQUAL "support/catch.hpp")
     set(kind "catch")
+  elseif(path MATCHES "^cache/(store|wire|group|shards|loading)/")
+    set(kind cache_${CMAKE_MATCH_1})
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|shards|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")
@@ -171,6 +171,9 @@ function(kinds_allowed_in file out)
       endif()
       if("swim" IN_LIST kinds)
         list(APPEND kinds swim_values swim_state swim_membership)
+      endif()
+      if("cache" IN_LIST kinds)
+        list(APPEND kinds cache_store cache_wire cache_group cache_shards cache_loading)
       endif()
       if("ring" IN_LIST kinds)
         list(APPEND kinds ring_interface)

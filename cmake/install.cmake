@@ -44,7 +44,7 @@ configure_file(cmake/lifering.pc.in lifering.pc @ONLY)
 install(FILES ${PROJECT_BINARY_DIR}/lifering.pc DESTINATION ${pkgconfig_dir})
 
 # The libraries beside the core are installed if they have been built, and can be packaged apart.
-foreach(name balancer compat control kubernetes ownership postgres shards)
+foreach(name balancer cache compat control kubernetes ownership postgres)
   if(TARGET lifering-${name})
     install(TARGETS lifering-${name} EXPORT lifering-${name}Targets OPTIONAL FILE_SET HEADERS)
     install(EXPORT lifering-${name}Targets NAMESPACE lifering:: DESTINATION ${package_dir})

@@ -21,12 +21,11 @@ function(guide_service name)
 endfunction()
 
 find_package(PostgreSQL QUIET)
-guide_service(user_cache lifering::shards)
-guide_service(counter_store lifering::shards)
+guide_service(user_cache lifering::cache)
 guide_service(route_tenants lifering::balancer)
 guide_service(pins)
 guide_service(hold_tenants lifering::postgres PostgreSQL::PostgreSQL)
-guide_service(shop lifering::shards lifering::balancer lifering::postgres PostgreSQL::PostgreSQL)
+guide_service(shop lifering::cache lifering::balancer lifering::postgres PostgreSQL::PostgreSQL)
 
 add_subdirectory(services/tenant_router)
 

@@ -26,8 +26,7 @@ int main() try {
   lifering::balancer balancer(cluster);
 
   // All instances share one cache of prices.
-  lifering::cache_node caches(
-      cluster, {.node = {.name = "cache", .replicas = number_variable("CACHE_REPLICAS", 1)}});
+  lifering::cache_node caches(cluster, {.replicas = number_variable("CACHE_REPLICAS", 1)});
   const auto query_price = [db](const std::string& product) {
     return db->query("SELECT price FROM prices WHERE product = $1", {product});
   };

@@ -278,16 +278,13 @@ auto async_enter(ownership& keys, std::string key, Token&& token) {
 
 }  // namespace lifering
 
-// The cache and shards. To use these, also include <lifering/cache.hpp> or <lifering/shards.hpp>,
-// and link lifering::shards. Their operations can't be canceled, and end with errc::stopped when
+// The cache. To use these, also include <lifering/cache.hpp>,
+// and link lifering::cache. Their operations can't be canceled, and end with errc::stopped when
 // the cache or the node is destroyed. Without a timeout they have the blocking function's default.
 
 namespace lifering {
 class cache;
 struct loaded;
-namespace shards {
-class node;
-}  // namespace shards
 }  // namespace lifering
 
 namespace lifering::cache_detail {
@@ -302,22 +299,6 @@ LIFERING_API async_detail::request<result<>> change_request(cache& in, std::stri
 LIFERING_API const cluster& cluster_of(const cache& any) noexcept;
 
 }  // namespace lifering::cache_detail
-
-namespace lifering::shards::detail {
-
-LIFERING_API async_detail::request<result<std::string>> read_request(
-    node& through, std::string key, std::string request,
-    std::optional<std::chrono::milliseconds> timeout);
-LIFERING_API async_detail::request<std::vector<result<std::string>>> read_many_request(
-    node& through, std::vector<std::pair<std::string, std::string>> reads,
-    std::optional<std::chrono::milliseconds> timeout);
-LIFERING_API async_detail::request<result<std::string>> write_request(
-    node& through, std::string key, std::string request,
-    std::optional<std::chrono::milliseconds> timeout);
-LIFERING_API async_detail::request<result<>> clear_request(node& through);
-LIFERING_API const cluster& cluster_of(const node& any) noexcept;
-
-}  // namespace lifering::shards::detail
 
 namespace lifering {
 
@@ -364,69 +345,3 @@ auto async_remove(cache& from, std::string_view key, Token&& token) {
 }
 
 }  // namespace lifering
-
-namespace lifering::shards {
-
-/// The context that the node's thread runs. A server can put its clients' sockets there, and bind
-/// its completion handlers to it. A request that goes to another node then never changes threads,
-/// which saves about a fifth of its processor time.
-///
-/// Handlers on this context delay the node's own work, so they must be short and must not throw.
-/// They must not call the functions that wait, which would deadlock: use node::try_read() and the
-/// `async_` functions. node::leave() and the destructor wait until no operation of yours is pending
-/// here. Destroy your sockets and timers before the node.
-LIFERING_API asio::io_context& get_context(const node& of) noexcept;
-
-/// Asynchronous node::read(). Completes with `result<std::string>`.
-template <class Token>
-auto async_read(node& through, std::string key, std::string request,
-                std::optional<std::chrono::milliseconds> timeout, Token&& token) {
-  return async_detail::initiate(
-      detail::cluster_of(through),
-      detail::read_request(through, std::move(key), std::move(request), timeout),
-      std::forward<Token>(token));
-}
-template <class Token>
-auto async_read(node& through, std::string key, std::string request, Token&& token) {
-  return shards::async_read(through, std::move(key), std::move(request), std::nullopt,
-                            std::forward<Token>(token));
-}
-
-/// Asynchronous node::read_many(). Completes with `node::results`.
-template <class Token>
-auto async_read_many(node& through, std::vector<std::pair<std::string, std::string>> reads,
-                     std::optional<std::chrono::milliseconds> timeout, Token&& token) {
-  return async_detail::initiate(detail::cluster_of(through),
-                                detail::read_many_request(through, std::move(reads), timeout),
-                                std::forward<Token>(token));
-}
-template <class Token>
-auto async_read_many(node& through, std::vector<std::pair<std::string, std::string>> reads,
-                     Token&& token) {
-  return shards::async_read_many(through, std::move(reads), std::nullopt,
-                                 std::forward<Token>(token));
-}
-
-/// Asynchronous node::write(). Completes with `result<std::string>`.
-template <class Token>
-auto async_write(node& through, std::string key, std::string request,
-                 std::optional<std::chrono::milliseconds> timeout, Token&& token) {
-  return async_detail::initiate(
-      detail::cluster_of(through),
-      detail::write_request(through, std::move(key), std::move(request), timeout),
-      std::forward<Token>(token));
-}
-template <class Token>
-auto async_write(node& through, std::string key, std::string request, Token&& token) {
-  return shards::async_write(through, std::move(key), std::move(request), std::nullopt,
-                             std::forward<Token>(token));
-}
-
-/// Asynchronous node::clear(). Completes with `result<>`.
-template <class Token>
-auto async_clear(node& through, Token&& token) {
-  return async_detail::initiate(detail::cluster_of(through), detail::clear_request(through),
-                                std::forward<Token>(token));
-}
-
-}  // namespace lifering::shards

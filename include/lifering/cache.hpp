@@ -1,4 +1,4 @@
-// A read-through cache that spans the cluster, like groupcache. Link lifering::shards.
+// A read-through cache that spans the cluster, like groupcache. Link lifering::cache.
 //
 //     lifering::cache_node caches(cluster);
 //     lifering::cache users(caches, "users", query_user);
@@ -13,7 +13,7 @@
 //     began after remove() was called. set() is as strong. Neither a refresh nor `stale_if_error`
 //     brings a removed value back.
 //   - Members that join, leave or drain lose no entry. A rolling restart can change the options,
-//     except for `node.name` and `shard_bits`; see also `near_time`. Members with other
+//     except for `name` and `shard_bits`; see also `near_time`. Members with other
 //     `shard_bits` only load until the rest are gone.
 //   - Memory, waiting callers and threads are bounded, even while the loader hangs.
 //
@@ -35,8 +35,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <lifering/cache/options.hpp>
 #include <lifering/cluster.hpp>
-#include "cache/store/store.hpp"
 #include <memory>
 #include <optional>
 #include <string>
@@ -48,30 +48,11 @@
 
 namespace lifering {
 
-namespace shards {
-class node;  // Defined in <lifering/shards.hpp>.
-}  // namespace shards
-
 namespace cache_detail {
 class cache_shell;
 struct cache_host;
 struct load_state;
 }  // namespace cache_detail
-
-/// The options of a cache_node. They may differ between members, except as shards::options says.
-struct LIFERING_API cache_node_options {
-  /// The limit for the entries of all caches that this member holds as owner or backup, in bytes;
-  /// at least 64 KiB. Local copies of other members' values (see `cache_options::near_time`) may
-  /// take an eighth of this in addition. After a burst of values of 128 KiB or more, the cache
-  /// calls glibc's malloc_trim(), so that the process shrinks again.
-  std::size_t memory = std::size_t{64} << 20;
-
-  /// The options of the shards::node that holds the entries.
-  shards::options node{.name = "cache"};
-
-  /// The first option that is out of range, if any.
-  std::optional<problem> validate() const;
-};
 
 /// This member's share of the entries of any number of caches. The caches share its memory, its
 /// port, its connections and its thread, "lifering-shards". It holds entries of all caches in the
@@ -96,75 +77,21 @@ class LIFERING_API cache_node {
   result<> wait_balanced(std::chrono::milliseconds timeout);
 
   /// Waits for the running loads, since other members may be waiting for their values, and then
-  /// hands the entries over. Afterwards get() only loads, and set() and remove() fail. Errors are
-  /// those of shards::node::leave().
+  /// hands the entries over. Afterwards get() only loads, and set() and remove() fail.
+  /// cluster::leave() hands them over too, so call this only to end the node before its member.
+  ///
+  /// At the timeout the node stops anyway, with errc::timed_out. The result is errc::unreachable if
+  /// it is removed meanwhile, and errc::stopped if it had already stopped.
   result<> leave(std::chrono::milliseconds timeout);
 
-  /// Whether this member caches, the progress of moves, and the counters of its node.
-  shards::status stats() const;
-
-  /// The number and size of the entries that this member holds.
-  shards::memory_store::usage used() const noexcept;
-
-  /// The node that holds the entries. Include <lifering/shards.hpp> to use it.
-  shards::node& node() noexcept;
+  /// Whether this member caches, what it holds, the progress of moves, and its counters. The time
+  /// is linear in the number of shards.
+  cache_node_stats stats() const;
 
  private:
   friend class cache;
   std::unique_ptr<cache_detail::cache_host> host_;
 };
-
-/// The options of a cache. They may differ between members, but see `near_time`.
-struct LIFERING_API cache_options {
-  /// How long a value or a "not found" is kept, unless it has an expiry of its own. Up to ten
-  /// years; 0 keeps it until it is evicted or removed.
-  std::chrono::milliseconds expiry{0};
-
-  /// A get() within this time before a value expires returns the value, and has it loaded anew in
-  /// the background. So no caller of a popular key waits. Choose more than a load takes. At most
-  /// half of a value's lifetime is used. Up to ten years; 0 is off.
-  std::chrono::milliseconds refresh_ahead{0};
-
-  /// For this long after a value has expired, get() returns it instead of an error if the loader
-  /// fails or is too slow, as HTTP's stale-if-error does. After a failure, callers get the value at
-  /// once, and the loader is tried about once a second. Up to ten years; 0 is off.
-  std::chrono::milliseconds stale_if_error{0};
-
-  /// How long a member reuses its local copy of a value that another member owns, so that a popular
-  /// key doesn't overload its owner. Afterwards it asks again, and an unchanged value of 1 KiB or
-  /// more is not sent again. Up to 1 min; 0 asks every time.
-  ///
-  /// set() and remove() wait this long for the copies to expire, so while members differ, a copy
-  /// may outlast them by the difference. A value may be returned for this long after its `expiry`,
-  /// or after the host has woken from a suspend.
-  std::chrono::milliseconds near_time{100};
-
-  /// A load that has not ended after this long is given up, and the key is loaded anew for those
-  /// who still wait. This is also the default timeout of cache::get(). 10 ms to 1 h.
-  std::chrono::milliseconds load_timeout{10000};
-
-  /// How many calls of the loader may run at once on this member, 1 to 1024. Up to 1024 calls that
-  /// have exceeded `load_timeout` don't count. Threads are started as needed, and end when idle.
-  unsigned loaders = 128;
-
-  /// The first option that is out of range, if any.
-  std::optional<problem> validate() const;
-};
-
-/// What one member has counted for one cache. /metrics and the status page show it as `cache_hits`
-/// and so on. Evictions and moves are counted for the whole cache_node, as `shards_evictions` and
-/// `shards_moved_entries`.
-struct cache_stats {
-  std::uint64_t hits = 0;  ///< Gets answered without a load, by this member or by the key's owner.
-  std::uint64_t misses = 0;         ///< Gets that waited for a load on any member, or failed.
-  std::uint64_t loads = 0;          ///< Keys that this member has passed to the loader.
-  std::uint64_t load_failures = 0;  ///< Loads that failed or exceeded `load_timeout`.
-};
-
-/// A short description for logs and test reports. `std::cout << value` prints the same text.
-LIFERING_API std::string to_string(const cache_stats& counted);
-LIFERING_API std::string to_string(const cache_node_options& settings);
-LIFERING_API std::string to_string(const cache_options& settings);
 
 /// What a loader says about a key: `"a value"`, `{"a value", 30s}`, or `{std::nullopt, 5s}`.
 struct loaded {
@@ -174,7 +101,7 @@ struct loaded {
       Value given, std::optional<std::chrono::milliseconds> lifetime = {})
       : value(std::move(given)), expiry(lifetime) {}
 
-  /// At most `shards::value_size_max` less 8 KiB. Empty means that the key has no value, which is
+  /// At most 16 MiB less 8 KiB. Empty means that the key has no value, which is
   /// cached like a value, and makes cache::get() fail with errc::not_found.
   std::optional<std::string> value;
   /// Replaces `cache_options::expiry` for this key. With 0 or less, only those who are waiting for
@@ -220,7 +147,7 @@ struct batch_loader {
 ///
 /// Every function may be called from any thread, and <lifering/asio.hpp> has asynchronous forms. An
 /// empty key throws std::system_error with errc::empty_key. A key that, with the cache's name and
-/// one more byte, exceeds `shards::key_size_max` throws errc::message_too_large.
+/// one more byte, exceeds 65,535 bytes throws errc::message_too_large.
 class LIFERING_API cache {
  public:
   /// Returns the value of a key that is not in the cache.
@@ -257,7 +184,7 @@ class LIFERING_API cache {
   /// member's memory is returned. A load goes on after its callers have timed out.
   ///
   /// Fails with errc::not_found, the loader's error, std::errc::value_too_large, errc::timed_out,
-  /// errc::busy (more than `shards::options::requests_max` callers wait) or errc::stopped.
+  /// errc::busy (more than `cache_node_options::requests_max` callers wait) or errc::stopped.
   result<std::string> get(std::string_view key, std::optional<milliseconds> timeout = {});
 
   /// Like get() for all keys at the same time. A batch_loader is called once, with those keys that
@@ -269,7 +196,7 @@ class LIFERING_API cache {
   result<> set(std::string_view key, const loaded& value);
 
   /// Removes a key from the cache; call it after you have changed the data that the loader reads.
-  /// It waits for up to `shards::options::request_timeout` for the key's holders. After
+  /// It waits for up to `cache_node_options::request_timeout` for the key's holders. After
   /// errc::unreachable, timed_out, busy or stopped, the old value may still be there.
   result<> remove(std::string_view key);
 

@@ -237,7 +237,7 @@ class LIFERING_API cluster {
 
   /// The *named ring* of a service: the ring of the serving members that have this name in
   /// member::services. Other members never move its keys. It has the cluster's placement, unless
-  /// the service has its own number of segments, as lifering::shards does. The empty name gives the
+  /// the service has its own number of segments, as the cache does. The empty name gives the
   /// main ring, and a name that nobody offers an empty ring.
   ///
   /// The first call for a name builds the ring, which takes a lock and some milliseconds. From then

@@ -29,7 +29,7 @@
 
 namespace lifering::testing {
 
-/// Carries the gossip and the messages of members, and the traffic of <lifering/shards.hpp>,
+/// Carries the gossip and the messages of members, and the traffic of the cache,
 /// without delay. Your service's own connections do not pass through it. Thread-safe. It may be
 /// destroyed before or after its members.
 class LIFERING_API network {

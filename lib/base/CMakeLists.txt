@@ -4,7 +4,7 @@ lifering_layer(base
   SOURCES ${helpers} endpoint.cpp error.cpp layout.cpp log.cpp names.cpp
   LINKS spdlog::spdlog)
 
-# A shared lifering exports only its public interface. So the libraries beside it (compat, control and shards) each link
+# A shared lifering exports only its public interface. So the libraries beside it (compat, control and cache) each link
 # these objects, which hold the part of base that is not public.
 if(BUILD_SHARED_LIBS)
   add_library(lifering_base_helpers OBJECT ${helpers})

@@ -1,10 +1,30 @@
-# lifering::cache, a read-through cache on a node of shards. It is part of the library lifering::shards.
+# lifering::cache, a library of its own on top of lifering::lifering.
 
-# All that needs no socket and no thread. The simulator links this alone.
-lifering_layer(cache_machine SOURCES cache_store.cpp flights.cpp load_queue.cpp record.cpp)
+# These two need no socket and no thread. The simulator links them alone.
+lifering_layer(cache_shards
+  SOURCES store/key_hash.cpp store/lru_table.cpp store/memory_store.cpp wire/codec.cpp wire/framing.cpp
+    group/admission.cpp group/failure_detector.cpp group/founding.cpp group/group.cpp group/group_view.cpp
+    group/lease.cpp group/routes.cpp group/split_brain.cpp
+    shards/machine.cpp shards/multi_reads.cpp shards/replicator.cpp shards/router.cpp shards/server.cpp
+  LINKS lifering::sodium)
+lifering_layer(cache_loading SOURCES loading/cache_store.cpp loading/flights.cpp loading/load_queue.cpp loading/record.cpp)
 
-lifering_layer(cache SOURCES cache.cpp cache_shell.cpp LINKS lifering)
+lifering_layer(cache_node
+  SOURCES shell/network.cpp shell/node_shell.cpp shell/options.cpp shell/streams.cpp
+  LINKS lifering)
+lifering_layer(cache SOURCES shell/cache.cpp shell/cache_shell.cpp LINKS lifering)
 
-target_sources(lifering-shards
-  PRIVATE $<TARGET_OBJECTS:lifering_cache_machine> $<TARGET_OBJECTS:lifering_cache>
-  PUBLIC FILE_SET HEADERS FILES ${PROJECT_SOURCE_DIR}/include/lifering/cache.hpp)
+set(lower_layers
+  $<TARGET_OBJECTS:lifering_cache_shards> $<TARGET_OBJECTS:lifering_cache_loading> $<TARGET_OBJECTS:lifering_cache_node>)
+lifering_companion(cache LINKS lifering::sodium)
+target_sources(lifering-cache
+  PRIVATE ${lower_layers}
+  PUBLIC FILE_SET HEADERS FILES ${PROJECT_SOURCE_DIR}/include/lifering/cache/options.hpp)
+
+# For the program lifering-cache and for tests. They use the internal headers, whose symbols a shared library hides.
+add_library(lifering_cache_internals INTERFACE)
+target_link_libraries(lifering_cache_internals INTERFACE lifering_cache lifering_cache_shards)
+target_sources(lifering_cache_internals INTERFACE ${lower_layers} $<TARGET_OBJECTS:lifering_cache>)
+if(BUILD_SHARED_LIBS)
+  target_sources(lifering_cache_internals INTERFACE $<TARGET_OBJECTS:lifering_base_helpers>)
+endif()

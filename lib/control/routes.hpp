@@ -66,7 +66,7 @@ std::string default_ring_of(const cluster& member);
 std::string ring_name_of(const context& on, const request& asked);
 
 /// Where a client sends its requests for a member of that ring. The named service of
-/// lifering::shards is a port on which only members are understood, so `service` stands in for it.
+/// the cache is a port on which only members are understood, so `service` stands in for it.
 std::string address_for_clients(const member& of, const std::string& ring);
 
 /// The reason why this member's view of the cluster can't be trusted, such as "not running", or an

@@ -8,7 +8,7 @@ if(LIFERING_INSTALL)
     COMPONENT programs PATTERN Containerfile EXCLUDE)
 endif()
 
-if(LIFERING_SHARDS)
+if(LIFERING_CACHE)
   add_subdirectory(cache)
 endif()
 

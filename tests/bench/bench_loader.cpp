@@ -11,7 +11,7 @@
 //   loads                               answers how often the loader has been called
 #include <algorithm>
 #include <iostream>
-#include <lifering/shards.hpp>
+#include <lifering/cache.hpp>
 #include <random>
 #include <span>
 #include <thread>
@@ -19,7 +19,6 @@
 namespace {
 
 using namespace std::chrono_literals;
-namespace shards = lifering::shards;
 
 std::string address(unsigned long index) {
   return "127.0.0.1:" + std::to_string(7700 + index);
@@ -60,8 +59,7 @@ int main(int argc, char** argv) {
                              .level = lifering::log_level::error});
   cluster.start();
   lifering::cache_node caches(
-      cluster, {.memory = argument(3) << 20,
-                .node = {.name = "cache", .replicas = static_cast<unsigned>(argument(4))}});
+      cluster, {.memory = argument(3) << 20, .replicas = static_cast<unsigned>(argument(4))});
   lifering::cache cache(caches, "bench", [](const std::string&) { return std::string(100, 'x'); });
   std::cout << 0 << std::endl;
 
@@ -69,9 +67,9 @@ int main(int argc, char** argv) {
   for (std::string command; std::cin >> command;) {
     if (command == "settle") {
       if (argument(2) > 1) cluster.join({address((argument(1) + 1) % argument(2))}, 30s).or_throw();
-      while (caches.node().stats().nodes < argument(2))
+      while (caches.stats().nodes < argument(2))
         std::this_thread::sleep_for(10ms);
-      caches.node().wait_balanced(30s).or_throw();
+      caches.wait_balanced(30s).or_throw();
       std::cout << 0 << std::endl;
     } else if (command == "keys") {
       std::string prefix, which;

@@ -3,7 +3,7 @@
 
     tests/bench/bench_loader.py [BUILD TREE [local|remote|restart|memcached]...]
 
-It needs root, for network namespaces. The tree, by default build/release, needs the targets bench_loader and lifering-cache.
+It needs root, for network namespaces. The tree, by default build/release, needs the targets bench_loader and lifering-cache-server.
 The yardsticks need golang-go, golang-github-golang-groupcache-dev, memcached and libmemcached-tools.
 The two caches take turns, since the speed of a shared machine drifts.
 Each figure is a median, with the range beside it.

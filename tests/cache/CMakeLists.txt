@@ -1,15 +1,23 @@
-# lifering::cache, and lifering-cache with real clients. flights_test.cpp is built with the simulator, in ../shards.
+# lifering::cache, and lifering-cache with real clients. shards/ has the simulator, and the tests of the nodes alone.
 
-if(NOT LIFERING_SHARDS)
+if(NOT LIFERING_CACHE)
   return()
 endif()
 
-lifering_test(cache_basics SOURCES basics_test.cpp LINKS lifering::shards)
-lifering_test(cache SOURCES loader_test.cpp members_test.cpp LINKS lifering::shards LABELS long WAITS)
+lifering_test(cache_basics SOURCES basics_test.cpp LINKS lifering::cache)
+lifering_test(cache SOURCES loader_test.cpp members_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
+lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
+
+if(NOT LIFERING_SANITIZE MATCHES thread)
+  lifering_test(cache_machine
+    SOURCES shards/framing_test.cpp shards/memory_store_test.cpp shards/simulation_test.cpp shards/simulator.cpp
+      record_test.cpp flights_test.cpp
+    LAYERS base ring swim wire cache_shards cache_loading)
+endif()
 
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
-if(LIFERING_PYTHON AND TARGET lifering-cache)
+if(LIFERING_PYTHON AND TARGET lifering-cache-server)
   set(cases binary_protocol bootstrap_expect greedy_client protocol rolling_restart statistics
     values_are_never_commands web_requests)
   if(NOT LIFERING_SANITIZE)
@@ -21,7 +29,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache)
   endif()
   foreach(case IN LISTS cases)
     lifering_add_test(cache.${case}
-      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache> ${case}
+      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache-server> ${case}
       LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
   endforeach()
 else()

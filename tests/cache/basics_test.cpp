@@ -15,12 +15,9 @@ using namespace std::chrono_literals;
 struct caching_member {
   caching_member(const options& settings, std::atomic<int>& loads) : member(settings) {
     member.start();
-    const shards::options generous{.name = "cache",
-                                   .shard_bits = 4,
-                                   .request_timeout = 1min,
-                                   .peer_timeout = 1min,
-                                   .lease = 15s};
-    node.emplace(member, cache_node_options{.node = generous});
+    const cache_node_options generous{
+        .shard_bits = 4, .request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
+    node.emplace(member, generous);
     const auto load = [&loads](const std::string& key) -> loaded {
       if (key == "broken") throw std::runtime_error("the database is down");
       if (key == "absent") return std::nullopt;

@@ -8,7 +8,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-shards::options with_replicas(std::uint64_t replicas) {
+lifering::cache_node_options with_replicas(std::uint64_t replicas) {
   return {.replicas = static_cast<unsigned>(replicas),
           .shard_bits = 3,
           .request_timeout = 2s,

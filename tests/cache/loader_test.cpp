@@ -13,6 +13,7 @@
 #include <thread>
 
 #include "cache/shards/loopback.hpp"
+#include "cache/shell/cache_shell.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {
@@ -53,10 +54,10 @@ class load_desk {
 /// Keeps a node's thread from running for as long as it exists.
 class frozen_node {
  public:
-  explicit frozen_node(shards::node& node) {
+  explicit frozen_node(detail::node_shell& node) {
     const auto frozen = std::make_shared<std::promise<void>>();
     auto has_frozen = frozen->get_future();
-    asio::post(get_context(node), [frozen, thawed = thaw_.get_future()] {
+    asio::post(node.io(), [frozen, thawed = thaw_.get_future()] {
       frozen->set_value();
       thawed.wait();
     });
@@ -84,7 +85,7 @@ struct caching_member {
 struct cache_world {
   cache_world(std::size_t count, auto load,
               lifering::cache_options settings = {.near_time = {}, .load_timeout = 2 * patience},
-              const lifering::cache_node_options& shared = {.node = generous()}) {
+              const lifering::cache_node_options& shared = generous()) {
     while (members.size() < count) {
       auto options = network.options(std::to_string(members.size()));
       options.protocol.tolerated_outage = std::chrono::seconds{3};  // For a busy machine.
@@ -93,16 +94,20 @@ struct cache_world {
     }
     for (auto& each : members) {
       REQUIRE(soon([&] {
-        return each.member.members().size() == count && each.node->node().stats().nodes == count;
+        return each.member.members().size() == count && each.node->stats().nodes == count;
       }));
     }
     for (int round = 0; round < 2; ++round) {
       for (auto& each : members)
-        REQUIRE(each.node->node().wait_balanced(patience));
+        REQUIRE(each.node->wait_balanced(patience));
     }
   }
 
   lifering::cache& operator[](std::size_t index) { return *members[index].cache; }
+
+  detail::node_shell& node(std::size_t index) {
+    return detail::cache_shell::of((*this)[index]).node();
+  }
 
   std::string key_of(std::size_t index) {
     std::string key;
@@ -112,7 +117,7 @@ struct cache_world {
 
   /// Begins a get of a key that another member owns, and waits until it has had an answer.
   auto begin_to_wait(std::size_t index, const std::string& key) {
-    const auto sent = [&] { return members[index].node->node().stats().forwarded; };
+    const auto sent = [&] { return members[index].node->stats().forwarded; };
     const auto before = sent();
     auto value = async_get((*this)[index], key, asio::use_future);
     REQUIRE(soon([&] { return sent() >= before + 2; }));
@@ -240,7 +245,7 @@ TEST_CASE("a loader chooses each key's expiry, and may say that a key has no val
   const auto load = [&](const std::string& key) -> lifering::loaded {
     const std::string number = std::to_string(++loads);
     if (key == "absent") return std::nullopt;
-    if (key == "huge") return std::string(shards::value_size_max, 'v');
+    if (key == "huge") return std::string(detail::value_size_max, 'v');
     if (key == "lasting") return number;
     return {number, milliseconds{key == "brief" ? 1 : 0}};
   };
@@ -271,7 +276,7 @@ TEST_CASE("set replaces near copies, and wins against a load that is under way")
   CHECK(world[1].get(key).value == "new");
   async_set(world[0], key, std::nullopt, asio::use_future).get().or_throw();
   CHECK(world[1].get(key).error == lifering::errc::not_found);
-  CHECK_THROWS_AS(world[0].set(key, std::string(shards::value_size_max, 'v')), std::system_error);
+  CHECK_THROWS_AS(world[0].set(key, std::string(detail::value_size_max, 'v')), std::system_error);
 }
 
 TEST_CASE(
@@ -279,14 +284,13 @@ TEST_CASE(
   load_desk desk;
   auto settings = generous();
   settings.peer_timeout = std::chrono::seconds{1};
-  cache_world world(3, desk.loader(), {.near_time = {}, .load_timeout = 2 * patience},
-                    {.node = settings});
+  cache_world world(3, desk.loader(), {.near_time = {}, .load_timeout = 2 * patience}, settings);
   const std::string key = world.key_of(0);
-  shards::node& asker = world.members[1].node->node();
+  detail::node_shell& asker = world.node(1);
 
   // The link is cut between the owner's "miss" and the request for a token. If a slow machine makes
   // us cut it earlier, the asker never requests a token, and all checks still hold.
-  std::optional<frozen_node> owner_frozen(world.members[0].node->node());
+  std::optional<frozen_node> owner_frozen(world.node(0));
   auto loading = async_get(world[1], key, asio::use_future);
   REQUIRE(soon([&] { return asker.stats().forwarded != 0 || desk.size() != 0; }));
   {
@@ -311,15 +315,15 @@ TEST_CASE(
   CHECK(later.get().or_throw() == "new");
 }
 
-TEST_CASE("a node's thread runs the application's handlers until the node is destroyed") {
+TEST_CASE("a node's thread runs other handlers until the node is destroyed") {
   cache_world world(1, [](const std::string& key) { return key; });
-  shards::node& node = world.members[0].node->node();
+  detail::node_shell& node = world.node(0);
   world.members[0].member.stop();
-  REQUIRE(soon([&] { return node.read("key", {}).error == lifering::errc::stopped; }));
-  asio::post(get_context(node), asio::use_future).get();
+  REQUIRE(soon([&] { return read_key(node, "key", {}).error == lifering::errc::stopped; }));
+  asio::post(node.io(), asio::use_future).get();
 
   bool has_run = false;
-  auto timer = std::make_shared<asio::steady_timer>(get_context(node), milliseconds{50});
+  auto timer = std::make_shared<asio::steady_timer>(node.io(), milliseconds{50});
   timer->async_wait([&, timer](std::error_code) { has_run = !node.try_read("key", {}); });
   timer.reset();
   world.members.clear();
@@ -331,16 +335,16 @@ TEST_CASE("a member with other shard_bits only loads, and says why, until the ot
   const auto load = [&](const std::string&) { return std::to_string(++loads); };
   auto settings = generous();
   settings.lease = milliseconds{500};
-  cache_world world(1, load, {.near_time = {}, .load_timeout = patience}, {.node = settings});
+  cache_world world(1, load, {.near_time = {}, .load_timeout = patience}, settings);
   settings.shard_bits = 6;
-  caching_member odd(world.network.options("odd"), {.node = settings});
+  caching_member odd(world.network.options("odd"), settings);
   lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = patience});
   const auto names_the_setting =
       Catch::Matchers::ContainsSubstring("its shard_bits is 5, and ours is 6");
   CHECK_THAT(cache.remove("key").message, names_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
-  const auto report = [&] { return lifering::extension(odd.member).service_reports()["shards"]; };
+  const auto report = [&] { return lifering::extension(odd.member).service_reports()["cache"]; };
   REQUIRE(soon([&] { return report().summary.find("shard_bits") != std::string::npos; }));
   CHECK(report().available);
 
@@ -382,8 +386,9 @@ TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
 
 TEST_CASE("hits without a lock never show a replaced value while their shard moves") {
   const unsigned replicas = GENERATE(1U, 2U);
-  cache_world world(2, [](const std::string&) { return "0"; },
-                    {.near_time = {}, .load_timeout = patience}, {.node = generous(replicas)});
+  cache_world world(
+      2, [](const std::string&) { return "0"; }, {.near_time = {}, .load_timeout = patience},
+      generous(replicas));
   const std::string key = world.key_of(0);
   std::atomic<int> newest = 0;  // That anybody has stored or seen.
   std::atomic<int> old_values = 0;
@@ -420,8 +425,9 @@ TEST_CASE("hits without a lock end with the lease") {
   auto settings = generous();
   settings.lease = milliseconds{500};
   settings.peer_timeout = milliseconds{500};
-  cache_world world(3, [](const std::string&) { return "loaded"; },
-                    {.near_time = {}, .load_timeout = patience}, {.node = settings});
+  cache_world world(
+      3, [](const std::string&) { return "loaded"; }, {.near_time = {}, .load_timeout = patience},
+      settings);
   const std::string key = world.key_of(2);
   REQUIRE(soon([&] { return world[0].set(key, "old") && world[2].get(key).value == "old"; }));
   world.network.partition({"2"});
@@ -432,9 +438,9 @@ TEST_CASE("hits without a lock end with the lease") {
 TEST_CASE("hits without a lock keep their entry from eviction") {
   const auto load = [](const std::string&) { return std::string(1000, 'v'); };
   auto settings = generous();
+  settings.memory = 64 << 10;
   settings.shard_bits = 12;  // Few hot keys share a shard with a cold one, whose load closes it.
-  cache_world world(1, load, {.near_time = {}, .load_timeout = patience},
-                    {.memory = 64 << 10, .node = settings});
+  cache_world world(1, load, {.near_time = {}, .load_timeout = patience}, settings);
   for (int i = 0; i < 10; ++i)
     world[0].get("hot " + std::to_string(i)).or_throw();
   for (int round = 0; round < 10; ++round) {

@@ -27,19 +27,18 @@ struct two_caches {
     };
     a.emplace(node_a, "numbers", load, settings);
     b.emplace(node_b, "numbers", load, settings);
-    REQUIRE(
-        eventually([&] { return node_a.node().stats().nodes + node_b.node().stats().nodes == 4; }));
+    REQUIRE(eventually([&] { return node_a.stats().nodes + node_b.stats().nodes == 4; }));
     // Tests count entries and requests, which a shard that still moves would change.
     for (auto* each : {&node_a, &node_b, &node_a})
-      REQUIRE(each->node().wait_balanced(patience));
+      REQUIRE(each->wait_balanced(patience));
   }
 
   std::atomic<int> loads = 0;
   std::atomic<bool> held = false;
   joined_member first{"a", nullptr};
   joined_member second{"b", &first};
-  lifering::cache_node node_a{first, {.node = generous()}};
-  lifering::cache_node node_b{second, {.node = generous()}};
+  lifering::cache_node node_a{first, generous()};
+  lifering::cache_node node_b{second, generous()};
   std::optional<lifering::cache> a;
   std::optional<lifering::cache> b;
 };
@@ -82,7 +81,7 @@ TEST_CASE("a hot key is answered without asking its owner") {
   both.a->get("key").or_throw();
   const bool a_owns = both.a->owner("key") == "a";
   auto& far = a_owns ? *both.b : *both.a;
-  const auto& far_node = (a_owns ? both.node_b : both.node_a).node();
+  const auto& far_node = a_owns ? both.node_b : both.node_a;
   far.get("key").or_throw();
   const auto forwarded = far_node.stats().forwarded;
   CHECK(far.get("key").or_throw() == "1");
@@ -99,15 +98,14 @@ TEST_CASE("caches that share a node keep their values apart, and need different 
     CHECK(words.get("s" + key).or_throw() == "s" + key);
     CHECK(both.a->get(key).or_throw() == std::to_string(i));
   }
-  CHECK(both.node_a.used().entries + both.node_b.used().entries == 60);
+  CHECK(both.node_a.stats().entries + both.node_b.stats().entries == 60);
 
   CHECK_THROWS_WITH(lifering::cache(both.node_a, "numbers", echo),
                     "there is a cache named 'numbers' already; give each cache a name of its own");
   CHECK_THROWS_WITH(lifering::cache(both.node_a, "", echo),
                     "the length of the cache's name is 0; it must be 1 to 64");
-  CHECK_THROWS_WITH(
-      lifering::cache_node(both.first, {.node = generous()}),
-      Catch::Matchers::StartsWith("this member has a service named 'shards' already"));
+  CHECK_THROWS_WITH(lifering::cache_node(both.first, generous()),
+                    Catch::Matchers::StartsWith("this member has a service named 'cache' already"));
   both.a.reset();
   CHECK(lifering::cache(both.node_a, "numbers", echo).get("key 1").or_throw() == "1");
 }

@@ -31,7 +31,7 @@ class simulated_cache {
     int oldest_allowed = 0;  ///< The row's number when the last remove() before this call began.
   };
 
-  simulated_cache(std::uint64_t seed, const shards::options& node, std::size_t running,
+  simulated_cache(std::uint64_t seed, const lifering::cache_node_options& node, std::size_t running,
                   const lifering::cache_options& given)
       : settings(given),
         world(seed, node, running, detail::entry_source::loader, [&](shard_simulator::host& at) {

@@ -181,8 +181,8 @@ class service {
 
   static lifering::cache_node_options cache_options() {
     lifering::cache_node_options options;
-    set_if_given(options.node.replicas, "REPLICAS");
-    set_if_given(options.node.lease, "CACHE_LEASE_MS");
+    set_if_given(options.replicas, "REPLICAS");
+    set_if_given(options.lease, "CACHE_LEASE_MS");
     return options;
   }
 

@@ -1,19 +1,19 @@
-// Any bytes on a connection between two nodes of lifering::shards, before and after the handshake.
+// Any bytes on a connection between two nodes of the cache, before and after the handshake.
 // A message that is accepted must survive being encoded and decoded again.
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "fuzz/fuzz_target.hpp"
 #include "cache/wire/codec.hpp"
 #include "cache/wire/framing.hpp"
+#include "fuzz/fuzz_target.hpp"
 
 namespace lifering::fuzz {
 
 void run(bytes_view input) {
-  using namespace shards::detail;
-  const credentials first{"fuzz", {}, nullptr, 1};
-  const credentials second{"fuzz", {}, nullptr, 2};
+  using namespace cache_detail;
+  const credentials first{"fuzz", {.name = "shards"}, nullptr, 1};
+  const credentials second{"fuzz", {.name = "shards"}, nullptr, 2};
   std::vector<message> messages;
   const auto deliver = [&](std::string bytes, framing& to) { to.consume(bytes, messages); };
 

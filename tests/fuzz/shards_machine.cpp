@@ -1,18 +1,18 @@
-// A node of lifering::shards in a group of three, whose peers send anything that can be decoded,
+// A node of the cache in a group of three, whose peers send anything that can be decoded,
 // while connections come and go and time passes. It must not crash, must send only on open
 // connections, and must complete each of its own requests exactly once.
 #include <set>
 #include <string>
 
-#include "fuzz/fuzz_target.hpp"
-#include "cache/wire/codec.hpp"
 #include "cache/shards/machine.hpp"
 #include "cache/shards/register_store.hpp"
+#include "cache/wire/codec.hpp"
+#include "fuzz/fuzz_target.hpp"
 
 namespace lifering::fuzz {
 namespace {
 
-using namespace shards::detail;
+using namespace cache_detail;
 
 struct checked_effects final : effects {
   void send(session_id to, const message&) override { LIFERING_CHECK(connections.contains(to)); }
@@ -32,7 +32,8 @@ struct checked_effects final : effects {
 // Each step is one byte: the action, and the session that it concerns. A message follows its step.
 void run(bytes_view input) {
   using namespace std::chrono_literals;
-  const shards::options settings{.replicas = 2, .shard_bits = 2, .partition_timeout = 3s};
+  const lifering::cache_node_options settings{
+      .replicas = 2, .shard_bits = 2, .partition_timeout = 3s};
   view all{1, 0, 9, {{1, "a", "", "a", 1000}, {2, "b", "", "b", 1000}, {3, "c", "", "c", 1000}}};
   for (participant& each : all.members) {
     each.votes = true;
@@ -40,7 +41,7 @@ void run(bytes_view input) {
     each.lease_ms = 1000;
   }
   lifering_test::register_store entries;
-  shards::status counters;
+  lifering::cache_node_stats counters;
   checked_effects out;
   instant now = 1s;
   machine node({settings, entries, out, counters, now}, all.members[0]);

@@ -91,16 +91,7 @@ def carts_are_filled():
 
 
 def check_cache_page():
-    # The page's second program. A write that has failed may have counted, so the page can't show its numbers.
-    follow("$ services/run build/counter_store shop-1 shop-2 shop-3\n")
-
-    def counts_up():
-        answers = [shell(f"curl -d '' 127.0.0.{number}:8080/visits/home")[1].strip() for number in (1, 2, 3)]
-        return answers[0].isdigit() and answers == [str(int(answers[0]) + more) for more in range(3)]
-
-    wait_until(counts_up, "all instances count with one counter")
-
-    for port, option in (7946, "options.bind"), (7947, "options.control"), (8946, "node.bind"), (8080, "options.service"):
+    for port, option in (7946, "options.bind"), (7947, "options.control"), (8946, "cache_node_options::bind"), (8080, "options.service"):
         with socket.create_server(("127.0.0.9", port)):
             code, text = shell("LIFERING_NAME=a LIFERING_CLUSTER=b LIFERING_JOIN=127.0.0.9 INSTANCE_IP=127.0.0.9 build/user_cache 2>&1")
         assert code == 2 and f"127.0.0.9:{port}" in text and option in text, f"the port {port} is in use, and the program says: {text}"

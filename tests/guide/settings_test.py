@@ -10,8 +10,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 PARTS = {
     "lifering::options": [("cluster/options", name) for name in ("options", "protocol_options", "limit_options", "health_options")],
     "ownership_options": [("ownership", "ownership_options")],
-    "cache_node_options": [("cache", "cache_node_options"), ("store", "options")],
-    "cache_options": [("cache", "cache_options")],
+    "cache_node_options": [("cache/options", "cache_node_options")],
+    "cache_options": [("cache/options", "cache_options")],
     "balancer_options": [("balancer", "balancer_options")],
 }
 

@@ -19,7 +19,7 @@ mkdir /parts && cd /parts
 cat >CMakeLists.txt <<'END'
 cmake_minimum_required(VERSION 3.25)
 project(parts LANGUAGES CXX)
-set(parts balancer compat control kubernetes ownership postgres shards)
+set(parts balancer cache compat control kubernetes ownership postgres)
 find_package(lifering REQUIRED COMPONENTS ${parts})
 list(TRANSFORM parts PREPEND lifering::)
 add_executable(parts parts.cpp)

@@ -43,8 +43,8 @@ endif()
 if(LIFERING_OWNERSHIP)
   add_dependencies(short_tests lifering-ownership)
 endif()
-if(LIFERING_SHARDS)
-  add_dependencies(short_tests lifering-shards)
+if(LIFERING_CACHE)
+  add_dependencies(short_tests lifering-cache)
 endif()
 if(LIFERING_COMPAT)
   add_dependencies(short_tests lifering-compat)
@@ -78,7 +78,7 @@ lifering_add_test(package.newest_dependencies LABELS long TIMEOUT 2400
   COMMAND nice bash ${here}/newest_dependencies.sh ${scratch}/newest
   PROPERTIES SKIP_RETURN_CODE 77)
 
-if(LIFERING_SHARDS)
+if(LIFERING_CACHE)
   lifering_add_test(package.missing_component_leaves_the_core LABELS long
     COMMAND bash ${here}/missing_component.sh ${scratch}/static/prefix ${scratch}/missing_component
     PROPERTIES FIXTURES_REQUIRED installed_static)

@@ -11,7 +11,7 @@ cp -r "$1" "$work/prefix"
 finds() {
   cmake -G Ninja -S "$(dirname "${BASH_SOURCE[0]}")/consumer" -B "$work/build" -D CMAKE_PREFIX_PATH="$work/prefix" -D FIND="$1"
 }
-finds "lifering COMPONENTS shards"
-find "$work/prefix" -name liblifering-shards.a -execdir mv {} liblifering-shards.so.0.0.1 ';' # Another version's remains.
+finds "lifering COMPONENTS cache"
+find "$work/prefix" -name liblifering-cache.a -execdir mv {} liblifering-cache.so.0.0.1 ';' # Another version's remains.
 finds lifering
-! finds "lifering COMPONENTS shards"
+! finds "lifering COMPONENTS cache"

@@ -34,7 +34,7 @@ configure() {
 
 configure -S "$here/../.." -B library -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_PROGRAMS=OFF \
   -D LIFERING_BUILD_TESTS=ON -D LIFERING_CONTROL=OFF -D LIFERING_TESTS=wire
-cmake --build library --target lifering lifering-balancer lifering-compat lifering-shards wire_allocation_test
+cmake --build library --target lifering lifering-balancer lifering-compat lifering-cache wire_allocation_test
 library/tests/wire/wire_allocation_test
 cmake --install library --prefix "$work/prefix" >/dev/null
 

@@ -19,8 +19,8 @@ fi
 if grep -q LIFERING_BALANCER "$source" && pkg-config --exists lifering-balancer; then
   package+=" lifering-balancer"
 fi
-if grep -q LIFERING_SHARDS "$source" && pkg-config --exists lifering-shards; then
-  package+=" lifering-shards"
+if grep -q LIFERING_CACHE "$source" && pkg-config --exists lifering-cache; then
+  package+=" lifering-cache"
 fi
 if grep -q LIFERING_CONTROL "$source" && pkg-config --exists lifering-control; then
   package+=" lifering-control"

@@ -10,7 +10,7 @@
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
 
-#if defined(LIFERING_SHARDS)
+#if defined(LIFERING_CACHE)
 #include <lifering/cache.hpp>
 #endif
 
@@ -27,7 +27,7 @@ int main() {
   http::request<http::empty_body> request(http::verb::get, "/", 11);
   boost::asio::post(context, [&] { request.set("Owner", member.owner("key").value().name); });
   context.run();
-#if defined(LIFERING_SHARDS)
+#if defined(LIFERING_CACHE)
   lifering::cache_node caches(member);
   lifering::cache echo(caches, "echo", [](const std::string& key) { return key; });
   if (echo.get("key", std::chrono::minutes{1}).value != "key") return 1;

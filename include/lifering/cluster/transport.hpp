@@ -117,7 +117,7 @@ class LIFERING_API transport {
   /// up.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
-  /// Makes a new transport for another port of the same member. Each node of <lifering/shards.hpp>
+  /// Makes a new transport for another port of the same member. Each cache_node
   /// needs one for its connections, and calls this from its constructor, on any thread. If the
   /// result is null, the node uses TCP sockets.
   ///

@@ -23,7 +23,7 @@
 
 namespace lifering {
 
-/// The condition of a service that keeps data on this member, such as a lifering::shards node.
+/// The condition of a service that keeps data on this member, such as a cache_node.
 struct service_report {
   /// Whether the service can answer requests.
   bool available = true;

@@ -59,7 +59,7 @@ struct ring_claims {
 
   /// For a cluster's named ring only: the ring is to be `slots` with 2^`segment_bits` segments. If
   /// members differ, the smallest value applies. 0 leaves the choice to the other members, or else
-  /// to `options::placement`. lifering::shards sets it to its `shard_bits`. It also marks the
+  /// to `options::placement`. The cache sets it to its `shard_bits`. It also marks the
   /// service's address as one for members only: clients outside the cluster are given
   /// member::service in its place.
   unsigned segment_bits = 0;

@@ -4,7 +4,7 @@
 #include <iterator>
 #include <utility>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 /// For how many times reconnect_time() a crash counts. That is a minute by default.
@@ -28,16 +28,16 @@ bool admission::admits(session_id newcomer, const report& theirs) {
   const bool is_looping = record != nullptr && crashes_.count(record->name) >= 2;
   const instant from = shared_.now + (is_looping ? shared_.reconnect_time() : duration{});
   applicant& known = applicants_.try_emplace(newcomer, applicant{from}).first->second;
-  known.is_to_be_asked = !roster_.settled() || shared_.now < known.admitted_from;
+  known.is_to_be_asked = !view_.settled() || shared_.now < known.admitted_from;
   return !known.is_to_be_asked;
 }
 
 void admission::advance() {
   note_crashes();
   std::erase_if(applicants_, [&](const auto& each) {
-    return !routes_.reaches(each.first) || roster_.contains(each.first);
+    return !routes_.reaches(each.first) || view_.contains(each.first);
   });
-  if (!roster_.settled()) return;
+  if (!view_.settled()) return;
   for (auto& [id, each] : applicants_) {
     if (shared_.now >= each.admitted_from && std::exchange(each.is_to_be_asked, false))
       routes_.ask_for_report(id);
@@ -48,13 +48,13 @@ void admission::note_crashes() {
   std::erase_if(crashes_, [&](const auto& each) {
     return shared_.now >= each.second + crash_memory * shared_.reconnect_time();
   });
-  if (std::exchange(seen_round_, roster_.current().round) == roster_.current().round) return;
+  if (std::exchange(seen_round_, view_.current().round) == view_.current().round) return;
   for (auto& [id, name] : std::exchange(staying_, {})) {
-    if (!roster_.contains(id)) crashes_.emplace(std::move(name), shared_.now);
+    if (!view_.contains(id)) crashes_.emplace(std::move(name), shared_.now);
   }
-  for (const participant& each : roster_.current().members) {
+  for (const participant& each : view_.current().members) {
     if (!each.leaving) staying_.emplace(each.id, each.name);
   }
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

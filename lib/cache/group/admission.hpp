@@ -19,16 +19,16 @@
 
 #include "cache/group/group_view.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class admission {
  public:
-  admission(const context& shared, routes& paths, const roster& members)
-      : shared_(shared), routes_(paths), roster_(members) {}
+  admission(const context& shared, routes& paths, const group_view& members)
+      : shared_(shared), routes_(paths), view_(members) {}
 
   /// For a node without a group, which has been shown a group's view that doesn't list it.
   void consider(const view& theirs);
-  bool asks() const { return asks_ && roster_.current().origin == 0; }
+  bool asks() const { return asks_ && view_.current().origin == 0; }
 
   /// For a node with a group: whether to merge the report of a node that has none.
   bool admits(session_id newcomer, const report& theirs);
@@ -47,7 +47,7 @@ class admission {
 
   const context& shared_;
   routes& routes_;
-  const roster& roster_;
+  const group_view& view_;
   bool asks_ = false;
   std::map<session_id, applicant> applicants_;
   std::uint32_t seen_round_ = 0;
@@ -55,4 +55,4 @@ class admission {
   std::multimap<std::string, instant> crashes_;  ///< The recent ones, by the member's name.
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

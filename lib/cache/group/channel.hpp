@@ -7,7 +7,7 @@
 
 #include "cache/wire/message.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class channel {
  public:
@@ -90,4 +90,4 @@ class channel {
   std::size_t owed_ = 0;  ///< Bytes received since our last ack.
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

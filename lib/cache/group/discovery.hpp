@@ -9,7 +9,7 @@
 
 #include "cache/wire/message.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class discovery {
  public:
@@ -37,4 +37,4 @@ class discovery {
   std::map<std::string, instant> since_;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 void failure_detector::refused(const std::string& address, instant dialed) {
   for (auto& [id, other] : peers_) {
@@ -31,7 +31,7 @@ std::vector<tombstone> failure_detector::failed() {
   // A newcomer gets longer, since it has to connect to everybody.
   const duration blocked_time =
       std::min<duration>(2 * shared_.reconnect_time(), shared_.settings.partition_timeout);
-  const std::uint32_t round = roster_.current().round;
+  const std::uint32_t round = view_.current().round;
   std::vector<tombstone> found;
   for (const auto& [id, other] : peers_) {
     if (!other.evidence.refused_at && !other.awaited_since) continue;
@@ -54,14 +54,14 @@ std::vector<tombstone> failure_detector::failed() {
 // only the lender could remove all the others.
 bool failure_detector::hears_majority() {
   const instant lately = shared_.now - shared_.settings.lease;
-  if (roster_.has_majority([&](const peer& other) { return other.heard > lately; })) return true;
+  if (view_.has_majority([&](const peer& other) { return other.heard > lately; })) return true;
   for (auto& [id, other] : peers_)
     lease_.watch(id, other);
   return false;
 }
 
 session_list failure_detector::lost_majority() {
-  if (lease_.is_held() || lease_.rests() || (roster_.agreed() && roster_.current().origin == 0)) {
+  if (lease_.is_held() || lease_.rests() || (view_.agreed() && view_.current().origin == 0)) {
     stuck_since_.reset();
     return {};
   }
@@ -78,7 +78,7 @@ session_list failure_detector::lost_majority() {
     if (shared_.now < other.evidence.announced + shared_.reconnect_time()) return {};
     lost.push_back(id);
   }
-  for (const auto& [id, gone] : roster_.tombstones()) {
+  for (const auto& [id, gone] : view_.tombstones()) {
     if (!gone.fenced()) lost.push_back(id);
   }
   if (!lost.empty()) stuck_since_.reset();
@@ -95,4 +95,4 @@ instant failure_detector::next_deadline() const {
   return next;
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -15,13 +15,13 @@
 #include "cache/group/discovery.hpp"
 #include "cache/group/lease.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class failure_detector {
  public:
-  failure_detector(context& shared, peer_map& peers, const discovery& gossip, const roster& members,
-                   lease& ours)
-      : shared_(shared), peers_(peers), gossip_(gossip), roster_(members), lease_(ours) {}
+  failure_detector(context& shared, peer_map& peers, const discovery& gossip,
+                   const group_view& members, lease& ours)
+      : shared_(shared), peers_(peers), gossip_(gossip), view_(members), lease_(ours) {}
 
   /// The host refused a connection attempt that began at `dialed`.
   void refused(const std::string& address, instant dialed);
@@ -45,10 +45,10 @@ class failure_detector {
   context& shared_;
   peer_map& peers_;
   const discovery& gossip_;
-  const roster& roster_;
+  const group_view& view_;
   lease& lease_;
   std::optional<instant> stuck_since_;
   instant no_removal_until_{};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 /// How long a founder waits for members that have not published a node, and may be about to.
@@ -13,7 +13,7 @@ constexpr duration publishing_time = std::chrono::seconds{2};
 void founding::observe(const gossip_view& told) {
   gossip_allows_ = told.may_found;
   all_advertise_ = told.all_advertise;
-  if (roster_.current().origin != 0) return;
+  if (view_.current().origin != 0) return;
   // Newcomers that keep appearing and vanishing must not postpone the founding for ever.
   const duration allowed = shared_.settings.partition_timeout;
   for (const auto& [address, since] : gossip_.all()) {
@@ -28,12 +28,12 @@ void founding::saw_incompatible_group(std::string difference) {
 }
 
 std::string_view founding::incompatibility() const {
-  const bool applies = roster_.current().origin == 0 && shared_.now < differs_until_;
+  const bool applies = view_.current().origin == 0 && shared_.now < differs_until_;
   return applies ? std::string_view(difference_) : std::string_view();
 }
 
 bool founding::advance() {
-  const view& ours = roster_.current();
+  const view& ours = view_.current();
   const instant now = shared_.now;
   std::erase_if(unheard_, [&](const auto& each) {
     return ours.origin != 0 || now >= each.second ||
@@ -44,9 +44,9 @@ bool founding::advance() {
 
   if (ours.origin != 0 || !used_since_ || !gossip_allows_ || now < forbidden_until_) return false;
   if (!all_advertise_ && now < *used_since_ + publishing_time) return false;
-  return roster_.agreed() && unheard_.empty() &&
+  return view_.agreed() && unheard_.empty() &&
          gossip_.has_only_members_since(now - shared_.settings.partition_timeout, ours) &&
          2 * ours.members.size() > gossip_.all().size() + 1;
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

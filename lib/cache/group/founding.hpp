@@ -22,13 +22,13 @@
 #include "cache/group/discovery.hpp"
 #include "cache/group/group_view.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class founding {
  public:
   founding(const context& shared, const discovery& gossip, const routes& paths,
-           const roster& members)
-      : shared_(shared), gossip_(gossip), routes_(paths), roster_(members) {}
+           const group_view& members)
+      : shared_(shared), gossip_(gossip), routes_(paths), view_(members) {}
 
   void observe(const gossip_view& told);
   /// The application wants the node to serve. Before that, it may still be about to join a cluster.
@@ -52,7 +52,7 @@ class founding {
   const context& shared_;
   const discovery& gossip_;
   const routes& routes_;
-  const roster& roster_;
+  const group_view& view_;
   bool gossip_allows_ = false;
   bool all_advertise_ = false;
   std::optional<instant> used_since_;
@@ -63,4 +63,4 @@ class founding {
   instant differs_until_{};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 constexpr duration calm_per_node = std::chrono::milliseconds{2};
@@ -13,7 +13,7 @@ constexpr duration calm_per_node = std::chrono::milliseconds{2};
 group::group(context& shared, participant self)
     : shared_(shared),
       routes_(shared, self.id, peers_),
-      roster_(shared, std::move(self), peers_, routes_) {}
+      view_(shared, std::move(self), peers_, routes_) {}
 
 void group::observe(const gossip_view& told, bool leaving) {
   // An isolated member takes the fault for its own, and so waits for ever. That protects entries
@@ -28,15 +28,15 @@ void group::observe(const gossip_view& told, bool leaving) {
   }
   founding_.observe(told);
 
-  participant next = roster_.own_record();
+  participant next = view_.own_record();
   next.address = told.own_address;
   next.weight = leaving ? 0 : told.weight;
   next.leaving = leaving;
   next.claims = told.claims;
   next.votes = next.votes || next.weight != 0;
-  if (next == roster_.own_record()) return;
+  if (next == view_.own_record()) return;
   ++next.version;
-  roster_.admit(next);
+  view_.admit(next);
   view_changed();
 }
 
@@ -65,7 +65,7 @@ void group::meet_other_group(session_id from, const report& theirs) {
   const bool can_decide = !has_rested() && !theirs.rested;
   const session_list strays = split_brain_.strays(from, theirs.current);
   for (const session_id id : strays)
-    roster_.remove({id, current().round, removal_state::fenced});
+    view_.remove({id, current().round, removal_state::fenced});
   if (!strays.empty()) view_changed();
   must_rejoin_ = can_decide && split_brain_.yields_to(from, theirs, written_);
   if (must_rejoin_) last_common_round_ = split_brain_.last_common_round(theirs.current);
@@ -79,7 +79,7 @@ bool group::keeps_apart(session_id from, const report& theirs) {
     if (theirs.current.origin == 0 || theirs.current.find(self())) return false;
     admission_.consider(theirs.current);
     founding_.saw_group_of(from);
-    if (roster_.remove_predecessors(theirs.current)) view_changed();
+    if (view_.remove_predecessors(theirs.current)) view_changed();
     return true;
   }
   if (contains(from) || theirs.current.origin != 0 || admission_.admits(from, theirs)) return false;
@@ -87,7 +87,7 @@ bool group::keeps_apart(session_id from, const report& theirs) {
   for (const tombstone& each : theirs.tombstones) {
     const participant* member = each.id != self() ? current().find(each.id) : nullptr;
     if (member == nullptr || newcomer == nullptr || member->address != newcomer->address) continue;
-    roster_.remove({each.id, current().round, each.state});
+    view_.remove({each.id, current().round, each.state});
     view_changed();
   }
   return true;
@@ -102,21 +102,21 @@ bool group::merge(session_id from, const report& theirs) {
     meet_other_group(from, theirs);
     return false;
   }
-  if (roster_.was_removed(from)) return false;
+  if (view_.was_removed(from)) return false;
   must_rejoin_ = theirs.removes(self());
   if (must_rejoin_ || keeps_apart(from, theirs)) return false;
 
   split_brain_.forget(from);
   written_ = written_ || theirs.written;
   const view before = current();
-  const bool had_unfenced = !roster_.all_fenced();
-  roster_.merge(theirs);
+  const bool had_unfenced = !view_.all_fenced();
+  view_.merge(theirs);
   if (before.origin != current().origin) lease_.restart_wait();
-  if (roster_.take_news()) announce();
+  if (view_.take_news()) announce();
   if (current() != before || theirs.current.round > current().round)
     view_changed(theirs.current.round);
 
-  roster_.on_reported(from, theirs);
+  view_.on_reported(from, theirs);
   if (const auto found = peers_.find(from); found != peers_.end()) {
     found->second.awaited_since.reset();
     found->second.heard = shared_.now;
@@ -130,7 +130,7 @@ void group::note_write() {
 }
 
 void group::view_changed(std::uint32_t round_min) {
-  roster_.next_round(round_min);
+  view_.next_round(round_min);
   announce();
   lease_.count_votes();
 }
@@ -171,30 +171,30 @@ void group::forgive_stall(duration stall) {
 
 bool group::advance() {
   lease_.advance();
-  roster_.note_lease(lease_.until());
+  view_.note_lease(lease_.until());
   split_brain_.advance();
   admission_.advance();
   routes_.choose_relays(gossip_);
   if (const std::vector<tombstone> failed = failures_.failed(); !failed.empty()) {
     for (const tombstone& each : failed)
-      roster_.remove(each);
+      view_.remove(each);
     view_changed();
   }
   if (const session_list lost = failures_.lost_majority(); !lost.empty()) {
     for (const session_id id : lost)
-      roster_.remove({id, current().round, removal_state::fenced});
-    roster_.branch_off();
+      view_.remove({id, current().round, removal_state::fenced});
+    view_.branch_off();
     view_changed();
   }
   if (founding_.advance()) {
-    roster_.found();
+    view_.found();
     view_changed();
   }
-  roster_.fence();
-  if (roster_.take_news()) announce();
+  view_.fence();
+  if (view_.take_news()) announce();
 
-  const bool is_first_view = !roster_.has_quorum_sets();
-  if (!roster_.settle()) return false;
+  const bool is_first_view = !view_.has_quorum_sets();
+  if (!view_.settle()) return false;
   admission_.advance();
   if (is_first_view) lease_.expect_loan();
   lease_.count_votes();
@@ -250,7 +250,7 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
               .wants_reply = std::exchange(routes_.open().at(to).wants_reply, false),
               .rested = has_rested(),
               .asks_admission = admission_.asks()};
-  for (const auto& [id, gone] : roster_.tombstones())
+  for (const auto& [id, gone] : view_.tombstones())
     ours.tombstones.push_back(gone);
   const auto found = peers_.find(to);
   ours.preliminary = found == peers_.end() || !found->second.agreement.reported.find(self());
@@ -265,7 +265,7 @@ void group::send_report(session_id to, const std::vector<assignment>& table) {
 }
 
 void group::announce_leave(const std::vector<assignment>& table) {
-  roster_.remove({self(), current().round, removal_state::fenced});
+  view_.remove({self(), current().round, removal_state::fenced});
   lease_.give_up();
   for (auto& [id, other] : peers_) {
     other.route.has_table = false;
@@ -290,8 +290,7 @@ bool group::silent(session_id id) const {
   if (const auto found = peers_.find(id); found != peers_.end()) return is_silent(*found);
   // A removed session is replaced when the view settles, which is worth waiting for if it takes
   // only a round trip.
-  return roster_.removed_may_serve() || lease_.is_cut_off() ||
-         std::ranges::any_of(peers_, is_silent);
+  return view_.removed_may_serve() || lease_.is_cut_off() || std::ranges::any_of(peers_, is_silent);
 }
 
 bool group::congested(session_id id) const {
@@ -317,8 +316,8 @@ std::set<std::string> group::addresses() const {
 instant group::next_deadline() const {
   instant next = std::min(lease_.next_ping(), failures_.next_deadline());
   if (announced_at_) next = std::min(next, report_to_all_at());
-  if (const auto at = roster_.fence_at(); at && *at > shared_.now) next = std::min(next, *at);
+  if (const auto at = view_.fence_at(); at && *at > shared_.now) next = std::min(next, *at);
   return next;
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -2,7 +2,7 @@
 // differ between members. The group turns them into failures that are final and agreed by all.
 //
 // This class exchanges the reports by which nodes learn each other's views, and connects the parts
-// that hold the rules: `routes`, `roster`, `lease`, `failure_detector`, `founding`, `admission`
+// that hold the rules: `routes`, `group_view`, `lease`, `failure_detector`, `founding`, `admission`
 // and `split_brain`.
 #pragma once
 
@@ -17,7 +17,7 @@
 #include "cache/group/founding.hpp"
 #include "cache/group/split_brain.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class group {
  public:
@@ -73,17 +73,17 @@ class group {
 
   // Queries.
 
-  session_id self() const { return roster_.self(); }
-  const view& current() const { return roster_.current(); }
-  bool contains(session_id id) const { return roster_.contains(id); }
-  bool settled() const { return roster_.settled(); }
+  session_id self() const { return view_.self(); }
+  const view& current() const { return view_.current(); }
+  bool contains(session_id id) const { return view_.contains(id); }
+  bool settled() const { return view_.settled(); }
   /// Every discovered node is a member, or has had time enough to become one.
   bool knows_all() const;
   /// This session was removed, or its group has lost against another. It must start anew.
   bool must_rejoin() const { return must_rejoin_; }
   /// If our group has lost: the winner lacks the changes that we made in later rounds of the view.
   std::optional<std::uint32_t> last_common_round() const { return last_common_round_; }
-  bool was_removed(session_id id) const { return roster_.was_removed(id); }
+  bool was_removed(session_id id) const { return view_.was_removed(id); }
   /// Whether we have wanted a lease for that long, and have had none.
   bool stuck_for(duration time) const { return failures_.stuck_for(time); }
   bool has_lease() const { return lease_.is_held(); }
@@ -115,12 +115,12 @@ class group {
   peer_map peers_;
   discovery gossip_;
   routes routes_;
-  roster roster_;
-  lease lease_{shared_, peers_, routes_, roster_};
-  failure_detector failures_{shared_, peers_, gossip_, roster_, lease_};
-  founding founding_{shared_, gossip_, routes_, roster_};
-  admission admission_{shared_, routes_, roster_};
-  split_brain split_brain_{shared_, peers_, routes_, roster_, lease_, failures_};
+  group_view view_;
+  lease lease_{shared_, peers_, routes_, view_};
+  failure_detector failures_{shared_, peers_, gossip_, view_, lease_};
+  founding founding_{shared_, gossip_, routes_, view_};
+  admission admission_{shared_, routes_, view_};
+  split_brain split_brain_{shared_, peers_, routes_, view_, lease_, failures_};
 
   std::optional<instant> announced_at_;  ///< The last change that not all peers have been told of.
   bool written_ = false;
@@ -128,4 +128,4 @@ class group {
   std::optional<std::uint32_t> last_common_round_;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

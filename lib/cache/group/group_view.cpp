@@ -2,9 +2,9 @@
 
 #include <iterator>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
-void roster::admit(const participant& newcomer) {
+void group_view::admit(const participant& newcomer) {
   if (was_removed(newcomer.id)) return;
   const auto position = std::ranges::lower_bound(view_.members, newcomer.id, {}, &participant::id);
   if (contains(newcomer.id)) {
@@ -25,7 +25,7 @@ void roster::admit(const participant& newcomer) {
   }
 }
 
-void roster::remove(tombstone gone) {
+void group_view::remove(tombstone gone) {
   instant ended_at = shared_.now;
   if (const auto member = peers_.extract(gone.id)) {
     routes_.on_removed(gone.id, member.mapped());
@@ -53,7 +53,7 @@ void roster::remove(tombstone gone) {
   }
 }
 
-void roster::merge(const report& theirs) {
+void group_view::merge(const report& theirs) {
   if (view_.origin == 0) {
     view_.origin = theirs.current.origin;
     view_.branch = theirs.current.branch;
@@ -68,7 +68,7 @@ void roster::merge(const report& theirs) {
   }
 }
 
-bool roster::remove_predecessors(const view& theirs) {
+bool group_view::remove_predecessors(const view& theirs) {
   bool found = false;
   for (const participant& each : theirs.members) {
     if (each.id == self_ || each.address != own_record().address) continue;
@@ -78,16 +78,16 @@ bool roster::remove_predecessors(const view& theirs) {
   return found;
 }
 
-void roster::found() {
+void group_view::found() {
   view_.origin = view_.members.front().id;
   quorum_sets_ = {voters()};
 }
 
-void roster::branch_off() {
+void group_view::branch_off() {
   view_.branch = (view_.branchings() + 1) << 32 | (self_ & 0xffff'ffff);
 }
 
-void roster::next_round(std::uint32_t round_min) {
+void group_view::next_round(std::uint32_t round_min) {
   view_.round = std::max(view_.round + 1, round_min);
   if (has_quorum_sets()) quorum_sets_.insert(voters());
   for (auto& [id, other] : peers_)
@@ -95,7 +95,7 @@ void roster::next_round(std::uint32_t round_min) {
   agreed_ = peers_.empty();
 }
 
-void roster::on_reported(session_id from, const report& theirs) {
+void group_view::on_reported(session_id from, const report& theirs) {
   if (const auto found = peers_.find(from); found != peers_.end()) {
     peer::agreement_state& state = found->second.agreement;
     if (theirs.current.round >= state.reported.round) {
@@ -108,7 +108,7 @@ void roster::on_reported(session_id from, const report& theirs) {
   agreed_ = std::ranges::all_of(peers_, [](auto& each) { return each.second.agreement.agrees; });
 }
 
-void roster::note_lease(instant until) {
+void group_view::note_lease(instant until) {
   unchallenged_until_ =
       std::max(unchallenged_until_, std::min(until, shared_.now + shared_.settings.lease));
 }
@@ -116,7 +116,7 @@ void roster::note_lease(instant until) {
 // Once all members have reported a view, none of them grants a lease to a removed session. If they
 // are a majority, the removed ones stop serving within their leases. That stays true whatever else
 // changes in the view meanwhile, so only a further removal makes the wait begin again.
-void roster::fence() {
+void group_view::fence() {
   if (all_fenced()) return fence_at_.reset();
   if (!fence_at_) {
     if (!agreed_ || !has_majority([](const peer&) { return true; })) return;
@@ -135,7 +135,7 @@ void roster::fence() {
   has_news_ = true;
 }
 
-bool roster::settle() {
+bool group_view::settle() {
   if (settled() || !agreed_ || !all_fenced() || view_.origin == 0) return false;
   settled_round_ = view_.round;
   quorum_sets_ = {voters()};
@@ -143,19 +143,19 @@ bool roster::settle() {
   return true;
 }
 
-bool roster::removed_may_serve() const {
+bool group_view::removed_may_serve() const {
   return !all_fenced() && std::ranges::any_of(tombstones_, [](auto& each) {
     return each.second.state == removal_state::silent;
   });
 }
 
-bool roster::is_fenced(session_id id) const {
+bool group_view::is_fenced(session_id id) const {
   const auto found = tombstones_.find(id);
   return found != tombstones_.end() && found->second.fenced();
 }
 
 // While no member has had a weight, all of them vote.
-session_list roster::voters() const {
+session_list group_view::voters() const {
   const bool all_vote = std::ranges::none_of(view_.members, &participant::votes);
   session_list ids;
   for (const participant& each : view_.members) {
@@ -164,4 +164,4 @@ session_list roster::voters() const {
   return ids;
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -22,11 +22,11 @@
 
 #include "cache/group/routes.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
-class roster {
+class group_view {
  public:
-  roster(context& shared, participant self, peer_map& peers, routes& paths)
+  group_view(context& shared, participant self, peer_map& peers, routes& paths)
       : shared_(shared),
         self_(self.id),
         view_{.members = {std::move(self)}},
@@ -107,7 +107,7 @@ class roster {
 // is one exception: if it ended while we had a lease, and all others support us, then no other side
 // can exist.
 template <class Supports>
-bool roster::has_majority(Supports supports) const {
+bool group_view::has_majority(Supports supports) const {
   const auto wins = [&](const session_list& voters) {
     int lead = 0;
     bool unopposed = true;
@@ -125,4 +125,4 @@ bool roster::has_majority(Supports supports) const {
   return has_quorum_sets() && std::ranges::all_of(quorum_sets_, wins);
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -3,7 +3,7 @@
 #include <iterator>
 #include <vector>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 void lease::on_ping(session_id from, peer& sender, const ping& asked) {
   sender.vote.last_pong = pong{asked.sent_at};
@@ -15,7 +15,7 @@ void lease::on_ping(session_id from, peer& sender, const ping& asked) {
 void lease::on_pong(peer& sender, const pong& answer) {
   const instant sent = std::min(instant(answer.sent_at), shared_.now);
   sender.vote.until = std::max(sender.vote.until, sent + shared_.settings.lease);
-  if (answer.lent != 0 && roster_.has_quorum_sets()) {
+  if (answer.lent != 0 && view_.has_quorum_sets()) {
     const duration lent = std::min<duration>(duration(answer.lent), shared_.settings.lease);
     borrowed_until_ = std::max(borrowed_until_, sent + lent);
   }
@@ -36,7 +36,7 @@ void lease::count_votes() {
   std::ranges::sort(ends);
   const auto beyond = std::partition_point(ends.begin(), ends.end(), [&](instant end) {
     if (shared_.now < needs_all_votes_until_ && end > ends.front()) return false;
-    return roster_.has_majority([end](const peer& other) { return other.vote.until >= end; });
+    return view_.has_majority([end](const peer& other) { return other.vote.until >= end; });
   });
   voted_until_ = beyond == ends.begin() ? instant{} : *std::prev(beyond);
   until_ = std::max(voted_until_, borrowed_until_);
@@ -81,13 +81,13 @@ void lease::rest_or_wake() {
 void lease::expect_loan() {
   waking_until_ =
       shared_.now + std::min<duration>(shared_.ping_interval(), shared_.settings.peer_timeout / 2);
-  if (lender() != roster_.self()) peers_.at(lender()).vote.pinged.reset();
+  if (lender() != view_.self()) peers_.at(lender()).vote.pinged.reset();
 }
 
 lease::state lease::current_state() const {
   if (group_is_small()) return state::voting;
-  if (rests_ || !roster_.has_quorum_sets()) return state::resting;
-  if (lender() == roster_.self()) return state::voting;
+  if (rests_ || !view_.has_quorum_sets()) return state::resting;
+  if (lender() == view_.self()) return state::voting;
   if (shared_.now < loan_runs_low()) return state::borrowing;
   return shared_.now < waking_until_ ? state::waking : state::voting;
 }
@@ -101,7 +101,7 @@ void lease::send_pings() {
 
   if (ours != state::voting && now >= next_check_) {
     next_check_ = now + shared_.settings.lease;
-    auto next = peers_.upper_bound(last_checked_ != 0 ? last_checked_ : roster_.self());
+    auto next = peers_.upper_bound(last_checked_ != 0 ? last_checked_ : view_.self());
     if (next == peers_.end()) next = peers_.begin();
     last_checked_ = next->first;
     next->second.vote.pinged.reset();
@@ -152,7 +152,7 @@ bool lease::is_cut_off() const {
   const auto answers = [&](const peer& other) {
     return !other.silent_for(shared_.settings.peer_timeout, shared_.now);
   };
-  return roster_.has_quorum_sets() && !roster_.has_majority(answers);
+  return view_.has_quorum_sets() && !view_.has_majority(answers);
 }
 
 bool lease::is_overdue() {
@@ -162,4 +162,4 @@ bool lease::is_overdue() {
   return shared_.now >= *wanted_since_ + shared_.settings.peer_timeout || is_cut_off();
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

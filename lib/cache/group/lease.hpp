@@ -18,12 +18,12 @@
 
 #include "cache/group/group_view.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class lease {
  public:
-  lease(context& shared, peer_map& peers, routes& paths, const roster& members)
-      : shared_(shared), peers_(peers), routes_(paths), roster_(members) {}
+  lease(context& shared, peer_map& peers, routes& paths, const group_view& members)
+      : shared_(shared), peers_(peers), routes_(paths), view_(members) {}
 
   /// Gets a lease with the next flush, and renews it for a while.
   void need() { needed_until_ = shared_.now + 2 * shared_.settings.lease; }
@@ -57,7 +57,7 @@ class lease {
   /// requests have been asking for `peer_timeout`.
   bool is_overdue();
   bool group_is_small() const { return peers_.size() < shared_.small_group_max; }
-  session_id lender() const { return roster_.current().members.front().id; }
+  session_id lender() const { return view_.current().members.front().id; }
   instant next_ping() const { return next_ping_; }
 
  private:
@@ -77,7 +77,7 @@ class lease {
   context& shared_;
   peer_map& peers_;
   routes& routes_;
-  const roster& roster_;
+  const group_view& view_;
 
   instant until_{};        ///< The later of the next two, when the votes were last counted.
   instant voted_until_{};  ///< The end of the lease that a majority has granted to ourselves.
@@ -96,4 +96,4 @@ class lease {
   instant next_ping_{};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -11,7 +11,7 @@
 #include "cache/group/channel.hpp"
 #include "cache/wire/message.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 /// The resolution of timeouts while anything is under way.
 inline constexpr duration tick = std::chrono::milliseconds{10};
@@ -44,7 +44,7 @@ struct peer {
     std::set<session_id> clients{};  ///< Members whose messages we have forwarded to it.
   } route{};
 
-  /// For `roster`.
+  /// For `group_view`.
   struct agreement_state {
     view reported{};
     bool is_full = false;  ///< That view came with the assignments.
@@ -68,4 +68,4 @@ struct peer {
 
 using peer_map = std::map<session_id, peer>;
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

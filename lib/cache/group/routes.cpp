@@ -5,7 +5,7 @@
 
 #include "cache/wire/codec.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 void routes::connected(session_id to) {
   disconnected(to);
@@ -99,4 +99,4 @@ void routes::choose_relays(const discovery& gossip) {
   }
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

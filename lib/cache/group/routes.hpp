@@ -11,7 +11,7 @@
 #include "cache/group/discovery.hpp"
 #include "cache/group/peer.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class routes {
  public:
@@ -56,4 +56,4 @@ class routes {
   std::map<session_id, open_route> open_;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

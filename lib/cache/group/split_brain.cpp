@@ -4,15 +4,15 @@
 #include <optional>
 #include <tuple>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 bool split_brain::is_shown_by(session_id from, const report& theirs) const {
-  const view& ours = roster_.current();
-  if (roster_.was_removed(from) && theirs.removes(roster_.self())) return true;
+  const view& ours = view_.current();
+  if (view_.was_removed(from) && theirs.removes(view_.self())) return true;
   if (ours.origin == 0 || theirs.current.origin == 0) return false;
   if (ours.origin != theirs.current.origin) return true;
   return ours.branch != theirs.current.branch &&
-         !(roster_.contains(from) && theirs.current.find(roster_.self()) != nullptr);
+         !(view_.contains(from) && theirs.current.find(view_.self()) != nullptr);
 }
 
 void split_brain::meet(session_id from) {
@@ -23,7 +23,7 @@ void split_brain::meet(session_id from) {
 // Such a session has never been in a settled view of ours, so it holds none of our shards, and its
 // vote must not be missed.
 session_list split_brain::strays(session_id from, const view& theirs) const {
-  const std::uint64_t origin = roster_.current().origin;
+  const std::uint64_t origin = view_.current().origin;
   if (theirs.origin == origin) return {};
   const participant* sender = theirs.find(from);
   session_list found;
@@ -36,8 +36,8 @@ session_list split_brain::strays(session_id from, const view& theirs) const {
 }
 
 bool split_brain::yields_to(session_id from, const report& theirs, bool written) const {
-  return theirs.current.origin != roster_.current().origin ? yields_to_other_origin(theirs, written)
-                                                           : yields_to_other_part(from, theirs);
+  return theirs.current.origin != view_.current().origin ? yields_to_other_origin(theirs, written)
+                                                         : yields_to_other_part(from, theirs);
 }
 
 // Of two groups that were founded separately, one that has entries wins against an empty one. Next,
@@ -50,7 +50,7 @@ bool split_brain::yields_to_other_origin(const report& theirs, bool written) con
   const auto rank = [](bool has_entries, const view& of) {
     return std::tuple(has_entries, of.members.size() > 1, ~of.origin);
   };
-  const bool lower = rank(written, roster_.current()) < rank(theirs.written, theirs.current);
+  const bool lower = rank(written, view_.current()) < rank(theirs.written, theirs.current);
   const bool stuck = failures_.stuck_for(shared_.reconnect_time());
   return theirs.serving ? lower || stuck : lower && stuck;
 }
@@ -59,36 +59,36 @@ bool split_brain::yields_to_other_origin(const report& theirs, bool written) con
 // loses against one that has taken over from it. Otherwise the part that has proceeded without a
 // quorum less often wins, then the larger one, then the older one.
 bool split_brain::yields_to_other_part(session_id from, const report& theirs) const {
-  const view& ours = roster_.current();
+  const view& ours = view_.current();
   const view& other = theirs.current;
   if (ours.branch == other.branch && lease_.is_held() != theirs.serving) return theirs.serving;
   const bool we_took_over =
       !theirs.serving && std::ranges::any_of(other.members, [&](const participant& each) {
-        return roster_.is_fenced(each.id);
+        return view_.is_fenced(each.id);
       });
   // A node that has just joined, or whose group is admitting newcomers, lacks a lease for a moment.
   const bool they_took_over = failures_.stuck_for(shared_.settings.lease) &&
                               std::ranges::any_of(theirs.tombstones, [&](const tombstone& each) {
-                                return each.fenced() && roster_.contains(each.id);
+                                return each.fenced() && view_.contains(each.id);
                               });
   if (we_took_over != they_took_over) return they_took_over;
   const auto order = [](const view& of, session_id sender) {
     return std::tuple(of.branchings(), ~of.members.size(), of.branch, of.members.front().id,
                       sender);
   };
-  return order(other, from) < order(ours, roster_.self());
+  return order(other, from) < order(ours, view_.self());
 }
 
 // While the other group's members were in our view, a change reached those that held its shard. If
 // none of them did, they have started that shard empty.
 std::uint32_t split_brain::last_common_round(const view& theirs) const {
-  if (theirs.origin != roster_.current().origin) return 0;
+  if (theirs.origin != view_.current().origin) return 0;
   std::optional<std::uint32_t> earliest;
   for (const participant& each : theirs.members) {
-    const auto gone = roster_.tombstones().find(each.id);
-    if (gone == roster_.tombstones().end() && !roster_.contains(each.id)) continue;
+    const auto gone = view_.tombstones().find(each.id);
+    if (gone == view_.tombstones().end() && !view_.contains(each.id)) continue;
     const std::uint32_t round =
-        roster_.contains(each.id) ? roster_.current().round : gone->second.round;
+        view_.contains(each.id) ? view_.current().round : gone->second.round;
     earliest = std::min(earliest.value_or(round), round);
   }
   return earliest.value_or(0);  // If they are all strangers, any change may be news to them.
@@ -104,4 +104,4 @@ void split_brain::advance() {
     routes_.schedule_report(id);
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -12,16 +12,16 @@
 
 #include "cache/group/failure_detector.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class split_brain {
  public:
-  split_brain(const context& shared, const peer_map& peers, routes& paths, const roster& members,
-              const lease& ours, const failure_detector& failures)
+  split_brain(const context& shared, const peer_map& peers, routes& paths,
+              const group_view& members, const lease& ours, const failure_detector& failures)
       : shared_(shared),
         peers_(peers),
         routes_(paths),
-        roster_(members),
+        view_(members),
         lease_(ours),
         failures_(failures) {}
 
@@ -46,11 +46,11 @@ class split_brain {
   const context& shared_;
   const peer_map& peers_;
   routes& routes_;
-  const roster& roster_;
+  const group_view& view_;
   const lease& lease_;
   const failure_detector& failures_;
   std::set<session_id> others_;
   instant next_report_{};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

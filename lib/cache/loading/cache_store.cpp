@@ -3,13 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "cache/wire/codec.hpp"
-
 namespace lifering::cache_detail {
 namespace {
-
-using shards::detail::append_number;
-using shards::detail::take_number;
 
 /// The outcome of a load stays at least this long, for the members that are waiting for it.
 constexpr duration linger_time = std::chrono::seconds{2};
@@ -131,9 +126,9 @@ void cache_store::store_outcome(shard_id shard, std::string_view key, record nex
     put_record(shard, key, {.version = outcome.version}, now + linger_time);
 }
 
-bool cache_store::try_hit(shard_id shard, const shards::detail::hashed_key& key,
-                          instant (*read_clock)(), result<std::string>& outcome) {
-  const shards::detail::read_gate::pass inside = gate().enter(shard);
+bool cache_store::try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
+                          result<std::string>& outcome) {
+  const read_gate::pass inside = gate().enter(shard);
   if (!inside) return false;
   const instant gate_time = read_clock();
   if (!gate().is_valid_at(gate_time)) return false;

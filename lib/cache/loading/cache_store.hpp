@@ -16,7 +16,7 @@
 namespace lifering::cache_detail {
 
 /// A response is the key's record, with times from 0 on.
-class cache_store final : public shards::detail::gated_store {
+class cache_store final : public gated_store {
  public:
   // The bodies of requests. `held` is the version whose value the sender has, or 0.
 
@@ -43,7 +43,7 @@ class cache_store final : public shards::detail::gated_store {
 
   /// Looks for a hit without a lock, on any thread. After false, ask again under the lock.
   /// `read_clock` is the clock of the gate.
-  bool try_hit(shard_id shard, const shards::detail::hashed_key& key, instant (*read_clock)(),
+  bool try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
                result<std::string>& outcome);
 
  private:

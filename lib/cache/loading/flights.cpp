@@ -8,8 +8,6 @@
 namespace lifering::cache_detail {
 namespace {
 
-using shards::detail::operation;
-
 constexpr duration pause_max = milliseconds{50};
 /// Each look at a flight's deadlines goes through all its callers, so close ones share a look.
 constexpr duration deadline_resolution = milliseconds{5};

@@ -44,8 +44,7 @@ class flights {
   class effects {
    public:
     /// Sends the request to its key's owner, and later calls `then` like any other input.
-    virtual void submit(shards::detail::request asked, std::optional<milliseconds> timeout,
-                        continuation then) = 0;
+    virtual void submit(request asked, std::optional<milliseconds> timeout, continuation then) = 0;
     virtual void call_loader(loader_call next) = 0;
     virtual void answer(const reply& to, result<std::string> outcome, bool is_hit) = 0;
     virtual void count_failed_load() = 0;
@@ -172,7 +171,7 @@ class flights {
   instant now_{};
   bool stopped_ = false;
 
-  std::unordered_map<std::string, flight, shards::detail::key_hash> flights_;
+  std::unordered_map<std::string, flight, key_hash> flights_;
   std::set<std::pair<instant, std::string>> alarms_;
   std::set<std::string> refreshes_;
   std::map<batch_id, batch> batches_;

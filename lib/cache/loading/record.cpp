@@ -5,13 +5,8 @@
 #include <array>
 #include <cerrno>
 
-#include "cache/wire/codec.hpp"
-
 namespace lifering::cache_detail {
 namespace {
-
-using shards::detail::append_number;
-using shards::detail::take_number;
 
 constexpr unsigned kind_mask = 3;
 constexpr unsigned has_times = 4;  ///< Otherwise all three equal the base.

@@ -3,7 +3,7 @@
 
 #include <chrono>
 #include <cstdint>
-#include <lifering/cache.hpp>
+#include <lifering/cache/options.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -12,10 +12,6 @@
 
 namespace lifering::cache_detail {
 
-using shards::shard_id;
-using shards::detail::duration;
-using shards::detail::instant;
-using shards::detail::session_id;
 using std::chrono::milliseconds;
 
 /// Identifies one load, or one call of set(), in the whole cluster. Never 0.
@@ -26,7 +22,7 @@ inline constexpr instant forever = std::chrono::years{200};
 /// From this size on, a value is not sent to a member that has the same version.
 inline constexpr std::size_t revalidated_size_min = 1024;
 /// Leaves room for the other fields of a record and of a request.
-inline constexpr std::size_t cached_size_max = shards::value_size_max - 8192;
+inline constexpr std::size_t cached_size_max = value_size_max - 8192;
 
 /// The right of one node to load a key.
 struct load_token {

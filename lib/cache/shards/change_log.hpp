@@ -11,7 +11,7 @@
 
 #include "cache/wire/message.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class change_log {
  public:
@@ -52,4 +52,4 @@ class change_log {
   std::vector<std::uint32_t> forgotten_;  ///< For each shard, the last round that left `changes_`.
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -5,10 +5,10 @@
 
 #include "cache/wire/codec.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
-participant with_settings(participant self, const options& settings) {
+participant with_settings(participant self, const cache_node_options& settings) {
   self.replicas = static_cast<std::uint8_t>(settings.replicas);
   self.lease_ms = static_cast<std::uint16_t>(settings.lease.count());
   return self;
@@ -128,7 +128,7 @@ void machine::clear_store() {
 }
 
 bool machine::is_balanced() const {
-  const status state = describe();
+  const cache_node_stats state = describe();
   return state.balanced && state.serving && group_.knows_all();
 }
 
@@ -136,7 +136,7 @@ bool machine::is_balanced() const {
 // acknowledged, no request is on its way here.
 bool machine::has_left() const {
   if (!leaving_ || router_.busy() || server_.busy() || !group_.all_acknowledged()) return false;
-  const status state = describe();
+  const cache_node_stats state = describe();
   return group_.current().origin == 0 ||
          (state.balanced && (state.shards_held == 0 || group_.knows_all()));
 }
@@ -163,7 +163,7 @@ std::optional<condition> machine::report_condition() const {
   const founding& founder = group_.founder();
   const std::string_view difference = founder.incompatibility();
   if (!founder.used_since() && group_.current().origin == 0 && difference.empty()) return {};
-  const status state = describe();
+  const cache_node_stats state = describe();
   condition made{.available = state.serving,
                  .settled = state.balanced && !leaving_,  // A leave ends with the node.
                  .summary = std::to_string(state.shards_moving) + " shards moving"};
@@ -179,8 +179,8 @@ std::optional<condition> machine::report_condition() const {
   return made;
 }
 
-status machine::describe() const {
-  status result = shared_.counters;
+cache_node_stats machine::describe() const {
+  cache_node_stats result = shared_.counters;
   result.serving = group_.can_serve();
   result.nodes = group_.current().members.size();
   shards_.describe(result);
@@ -188,4 +188,4 @@ status machine::describe() const {
   return result;
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -13,7 +13,7 @@
 #include "cache/shards/router.hpp"
 #include "cache/store/key_hash.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 /// What a session passes on to the next one of the same node.
 struct inheritance {
@@ -72,7 +72,7 @@ class machine {
   /// follow.
   inheritance end();
 
-  status describe() const;
+  cache_node_stats describe() const;
   /// Nothing before the node has a group or has been used. A request founds the group, and a load
   /// balancer would never send it if we reported ourselves unavailable until then.
   std::optional<condition> report_condition() const;
@@ -101,4 +101,4 @@ class machine {
   bool closed_ = false;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -6,7 +6,7 @@
 #include "base/check.hpp"
 #include "cache/store/key_hash.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 /// Reads share a request only up to this size of their keys and bodies.
@@ -81,4 +81,4 @@ void multi_reads::on_end(response answer) {
   wholes_.erase(ended.whole);
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -12,7 +12,7 @@
 
 #include "cache/wire/message.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class multi_reads {
  public:
@@ -51,4 +51,4 @@ class multi_reads {
   call_id next_request_id_ = first_request_id;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

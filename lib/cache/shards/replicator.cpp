@@ -5,7 +5,7 @@
 
 #include "base/check.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 constexpr std::size_t copies_max = 32;
@@ -81,7 +81,7 @@ void replicator::publish(const assignment& next) {
   install(next);
   for (const participant& each : group_.current().members) {
     if (each.id == group_.self()) continue;
-    const mark sent{each.id, group_.send(each.id, next)};
+    const pending_ack sent{each.id, group_.send(each.id, next)};
     if (has(before, each.id) || has(next.holders, each.id)) {
       shards_[next.shard].announcement.push_back(sent);
     }
@@ -116,8 +116,8 @@ void replicator::on_update(const update& change) {
 
 void replicator::commit_writes(shard_id id) {
   auto& writes = shards_[id].writes;
-  const auto pending = std::ranges::find_if(
-      writes, [&](auto& each) { return check(each.marks) != progress::ready; });
+  const auto pending =
+      std::ranges::find_if(writes, [&](auto& each) { return check(each.acks) != progress::ready; });
   const auto count = static_cast<std::uint32_t>(pending - writes.begin());
   writes.erase(writes.begin(), pending);
   if (const assignment& current = table_[id]; count != 0 && current.holders.size() > 2) {
@@ -184,7 +184,6 @@ void replicator::on_settled() {
 
 void replicator::advance() {
   const duration elapsed = shared_.now - std::exchange(refilled_, shared_.now);
-  keys_.refill(elapsed, shared_.settings.move_keys_per_second, senders_);
   bytes_.refill(elapsed, shared_.settings.move_bytes_per_second, senders_);
   for (auto each = active_.begin(); each != active_.end();)
     each = step(*each) ? std::next(each) : active_.erase(each);
@@ -226,7 +225,8 @@ bool replicator::step(shard_id id) {
 
   state.paused = true;
   const auto& job = state.outgoing;
-  if (state.writes.empty() && (!job || check(mark{job->to, job->last_update}) == progress::ready)) {
+  if (state.writes.empty() &&
+      (!job || check(pending_ack{job->to, job->last_update}) == progress::ready)) {
     publish({id, table_[id].term + 1, *next});
   }
   return true;
@@ -260,8 +260,7 @@ std::optional<session_list> replicator::next_holders(shard_id id) {
 // Sends as much as the limits allow. True when all of it has arrived.
 bool replicator::copy_to(shard_id id, session_id to) {
   const auto may_send = [&] {
-    return keys_.allows() && bytes_.allows() &&
-           group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
+    return bytes_.allows() && group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
   };
   auto& job = shards_[id].outgoing;
   if (!job) {
@@ -271,7 +270,7 @@ bool replicator::copy_to(shard_id id, session_id to) {
   }
   while (!job->keys.empty() && may_send())
     send_batch(id, *job);
-  return check(mark{to, job->last_batch}) == progress::ready && job->keys.empty();
+  return check(pending_ack{to, job->last_batch}) == progress::ready && job->keys.empty();
 }
 
 // An entry is read only when its turn comes, and later writes follow it on the same channel. So the
@@ -279,10 +278,9 @@ bool replicator::copy_to(shard_id id, session_id to) {
 void replicator::send_batch(shard_id id, copy& job) {
   update batch{id, table_[id].term};
   std::size_t size = 0;
-  while (!job.keys.empty() && size < batch_bytes && keys_.allows() && bytes_.allows()) {
+  while (!job.keys.empty() && size < batch_bytes && bytes_.allows()) {
     save(job.keys.back(), batch);
     job.keys.pop_back();
-    keys_.spend(1);
     bytes_.spend(batch.entries.bytes.size() - size);
     size = batch.entries.bytes.size();
     ++shared_.counters.entries_sent;
@@ -317,7 +315,7 @@ progress replicator::writable(shard_id id) {
   return std::max(result, waits ? progress::waiting : progress::ready);
 }
 
-barrier replicator::replicate(shard_id id, const std::string& key) {
+pending_acks replicator::replicate(shard_id id, const std::string& key) {
   const assignment& current = table_[id];
   shard& state = shards_[id];
   LIFERING_CHECK(current.owner() == group_.self() && !state.paused);
@@ -326,28 +324,28 @@ barrier replicator::replicate(shard_id id, const std::string& key) {
   update change{id, current.term, key.empty()};
   if (!key.empty()) save(key, change);
   if (state.outgoing) state.outgoing->last_update = group_.send(state.outgoing->to, change);
-  barrier marks;
+  pending_acks acks;
   for (const session_id holder : current.holders) {
-    if (holder != group_.self()) marks.push_back({holder, group_.send(holder, change)});
+    if (holder != group_.self()) acks.push_back({holder, group_.send(holder, change)});
   }
-  if (!marks.empty()) {
-    state.writes.push_back({key, marks});
+  if (!acks.empty()) {
+    state.writes.push_back({key, acks});
     active_.insert(id);
   }
-  return marks;
+  return acks;
 }
 
-const barrier* replicator::unreplicated(shard_id id, std::string_view key) const {
+const pending_acks* replicator::unreplicated(shard_id id, std::string_view key) const {
   const auto& writes = shards_[id].writes;
   const auto latest = std::find_if(writes.rbegin(), writes.rend(), [key](const auto& write) {
     return write.key == key || write.key.empty();
   });
-  return latest == writes.rend() ? nullptr : &latest->marks;
+  return latest == writes.rend() ? nullptr : &latest->acks;
 }
 
 // A removed backup never acknowledges, but it may answer reads until it is fenced. So we treat
 // its acknowledgement as missing until the view has settled.
-progress replicator::check(const mark& sent) {
+progress replicator::check(const pending_ack& sent) {
   const channel* link = group_.channel_to(sent.peer);
   if (link != nullptr ? link->acknowledged(sent.sequence) : group_.settled()) {
     return progress::ready;
@@ -356,9 +354,9 @@ progress replicator::check(const mark& sent) {
   return group_.silent(sent.peer) ? progress::stalled : progress::waiting;
 }
 
-progress replicator::check(const barrier& marks) {
+progress replicator::check(const pending_acks& acks) {
   progress worst = progress::ready;
-  for (const mark& each : marks)
+  for (const pending_ack& each : acks)
     worst = std::max(worst, check(each));
   return worst;
 }
@@ -386,7 +384,7 @@ std::vector<std::string> replicator::waiting_for() const {
   return {names.begin(), names.end()};
 }
 
-void replicator::describe(status& out) const {
+void replicator::describe(cache_node_stats& out) const {
   out.shards_owned = out.shards_held = out.shards_moving = 0;
   for (const assignment& each : table_) {
     const session_list& targets = shards_[each.shard].targets;
@@ -400,4 +398,4 @@ void replicator::describe(status& out) const {
   out.balanced = group_.settled() && out.shards_moving == 0;
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

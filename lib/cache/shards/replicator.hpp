@@ -15,14 +15,14 @@
 
 #include "cache/group/group.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 /// A message that a peer has to acknowledge.
-struct mark {
+struct pending_ack {
   session_id peer = 0;
   std::uint64_t sequence = 0;
 };
-using barrier = std::vector<mark>;
+using pending_acks = std::vector<pending_ack>;
 
 enum class progress : std::uint8_t { ready, waiting, stalled };
 
@@ -53,13 +53,13 @@ class replicator {
   progress writable(shard_id id);
   /// Sends the key's entry to the backups, and returns what they must acknowledge. An empty key
   /// means that the whole shard was cleared.
-  barrier replicate(shard_id id, const std::string& key);
+  pending_acks replicate(shard_id id, const std::string& key);
   /// The acknowledgements that the key's latest write still lacks, or null if there are none. A
   /// read must wait for them too, or it could show a value that a failure then undoes.
-  const barrier* unreplicated(shard_id id, std::string_view key) const;
+  const pending_acks* unreplicated(shard_id id, std::string_view key) const;
   /// Whether all writes to the shard have reached all its backups.
   bool replicated(shard_id id) const { return shards_[id].writes.empty(); }
-  progress check(const barrier& marks);
+  progress check(const pending_acks& acks);
 
   const std::vector<assignment>& table() const { return table_; }
   /// The owners in table(). Each request looks one up, and these fit into the processor's cache.
@@ -67,7 +67,7 @@ class replicator {
   /// Whether a shard that we own has a move or an unreplicated write.
   bool busy() const { return !active_.empty(); }
   /// Fills in the numbers of shards, and `balanced`.
-  void describe(status& out) const;
+  void describe(cache_node_stats& out) const;
   /// The sorted names of the nodes that hold up a change of the view, or a move to us or from us.
   std::vector<std::string> waiting_for() const;
 
@@ -80,7 +80,7 @@ class replicator {
   };
   struct pending_write {
     std::string key;  ///< Empty for all keys.
-    barrier marks;
+    pending_acks acks;
   };
   struct shard {
     session_list targets;               ///< The holders that the last settled view asks for.
@@ -88,7 +88,7 @@ class replicator {
     std::vector<pending_write> writes;  ///< Not known to have reached all backups.
 
     // Used by the owner.
-    barrier announcement;  ///< Holders, also dropped ones, that must learn of this term.
+    pending_acks announcement;  ///< Holders, also dropped ones, that must learn of this term.
     std::optional<copy> outgoing;
     bool paused = false;
   };
@@ -107,7 +107,7 @@ class replicator {
   void cancel_copy(shard_id id);
   void save(std::string_view key, update& into);
   session_list survivors(session_list holders) const;
-  progress check(const mark& sent);
+  progress check(const pending_ack& sent);
 
   context& shared_;
   group& group_;
@@ -118,10 +118,9 @@ class replicator {
   std::set<shard_id> active_;  ///< Owned shards with a move or a write under way.
   unsigned replicas_ = 1;      ///< The most that any member of the last settled view asks for.
   std::size_t copies_ = 0;
-  std::size_t senders_ = 1;  ///< Nodes that have shards to copy; they share the rate limits.
-  rate_limit keys_;
+  std::size_t senders_ = 1;  ///< Nodes that have shards to copy; they share the rate limit.
   rate_limit bytes_;
   instant refilled_{};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

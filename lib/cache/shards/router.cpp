@@ -2,11 +2,10 @@
 
 #include "base/check.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 void router::submit(request asked) {
-  if (calls_.size() >= shared_.settings.requests_max ||
-      bytes_ > shared_.settings.request_bytes_max) {
+  if (calls_.size() >= shared_.settings.requests_max || bytes_ > shared_.request_bytes_max()) {
     return complete(asked, {.result = outcome::busy});
   }
   add(std::move(asked));
@@ -180,4 +179,4 @@ router::call* router::find(call_id id) {
   return found == calls_.end() ? nullptr : &found->second;
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -12,7 +12,7 @@
 #include "cache/shards/server.hpp"
 #include "cache/store/key_hash.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class router {
  public:
@@ -80,4 +80,4 @@ class router {
   call_id next_erasure_id_ = first_erasure_id;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -4,7 +4,7 @@
 
 #include "cache/store/key_hash.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 /// The writes of one node wait while this much of them is on its way to the backups. That leaves
@@ -17,7 +17,7 @@ constexpr std::size_t rider_responses_max = 512 << 10;
 
 void server::on_request(session_id from, request asked) {
   if (queue_.size() + held_.size() >= shared_.settings.requests_max ||
-      queued_bytes_ > shared_.settings.request_bytes_max) {
+      queued_bytes_ > shared_.request_bytes_max()) {
     return respond(from, {asked.id, outcome::busy});
   }
   const instant deadline = shared_.now + std::chrono::milliseconds{asked.timeout_ms};
@@ -87,10 +87,10 @@ bool server::serve(const queued_request& next) {
     if (asked.kind != operation::fill) changes_.add(group_.current().round, asked.shard, asked.key);
     const channel* backup = group_.channel_to(current.first_backup());
     const std::size_t backlog = backup != nullptr ? backup->backlog() : 0;
-    held.marks = shards_.replicate(asked.shard, asked.key);
+    held.acks = shards_.replicate(asked.shard, asked.key);
     if (backup != nullptr) held.replicated_bytes = backup->backlog() - backlog;
-  } else if (const barrier* marks = shards_.unreplicated(asked.shard, asked.key)) {
-    held.marks = *marks;
+  } else if (const pending_acks* acks = shards_.unreplicated(asked.shard, asked.key)) {
+    held.acks = *acks;
   }
   if (reads) held.answer.riders = answer_riders(asked.riders);
   if (!owns) ++shared_.counters.backup_reads;
@@ -117,7 +117,7 @@ entry_batch server::answer_riders(const entry_batch& riders) {
 }
 
 void server::release_or_hold(held_response held) {
-  if (const progress state = shards_.check(held.marks); state != progress::ready) {
+  if (const progress state = shards_.check(held.acks); state != progress::ready) {
     const bool gives_up =
         held.waits_for_deadline ? shared_.now > held.deadline : state == progress::stalled;
     if (!gives_up) {
@@ -164,4 +164,4 @@ void server::respond(session_id to, response answer) {
   }
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -12,7 +12,7 @@
 #include "cache/shards/change_log.hpp"
 #include "cache/shards/replicator.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class server {
  public:
@@ -51,7 +51,7 @@ class server {
     session_id to;
     instant deadline;
     bool waits_for_deadline;
-    barrier marks;
+    pending_acks acks;
     response answer;
     std::size_t replicated_bytes = 0;
   };
@@ -74,4 +74,4 @@ class server {
   change_log changes_{shared_.shard_count()};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

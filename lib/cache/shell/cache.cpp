@@ -24,6 +24,17 @@ result<std::string> outcome_of(std::optional<std::string> value) {
   return {{std::make_error_code(std::errc::value_too_large), too_large(value->size())}, {}};
 }
 
+/// A `reply` that calls the function.
+template <class Function>
+cache_shell::reply reply_to(Function function) {
+  struct calling final : async_detail::completion<result<std::string>> {
+    explicit calling(Function given) : call(std::move(given)) {}
+    void complete(result<std::string> ended) override { call(std::move(ended)); }
+    Function call;
+  };
+  return std::make_shared<calling>(std::move(function));
+}
+
 /// Collects the outcomes of one get_many().
 struct gathering {
   void count_down() {
@@ -59,8 +70,7 @@ async_detail::request<cache::results> get_many_request(cache& from, std::vector<
     for (std::size_t i = 0; i < stored.size(); ++i) {
       if (shell.try_hit(shell.plain_key(stored[i]), all->values[i])) continue;
       ++all->missing;
-      wanted.emplace_back(std::move(stored[i]),
-                          shards::detail::reply_to([all, i](result<std::string> outcome) {
+      wanted.emplace_back(std::move(stored[i]), reply_to([all, i](result<std::string> outcome) {
                             all->values[i] = std::move(outcome);
                             all->count_down();
                           }));
@@ -77,7 +87,7 @@ async_detail::request<result<>> change_request(cache& in, std::string_view key,
   if (value != nullptr) {
     const result<std::string> outcome = outcome_of(value->value);
     if (is_failure(outcome)) throw_if(problem{errc::message_too_large, outcome.message});
-    const load_id version = shards::detail::random_number() | 1;
+    const load_id version = random_number() | 1;
     body = cache_store::set(record::of(outcome, version, value->expiry, shell.settings()));
   }
   return [&shell, stored = shell.stored_key(key), body = std::move(body)](auto done) mutable {
@@ -104,38 +114,6 @@ void pending_load::fail(std::string message, std::error_code error) const {
   state_->end({{error, message.empty() ? error.message() : std::move(message)}, {}});
 }
 
-std::optional<problem> cache_node_options::validate() const {
-  base::option_checks check;
-  check.range("memory", memory, 64 << 10, SIZE_MAX);
-  return check.result() ? check.result() : node.validate();
-}
-
-std::optional<problem> cache_options::validate() const {
-  using namespace std::chrono_literals;
-  base::option_checks check;
-  check.range("expiry", expiry, 0ms, std::chrono::years{10});
-  check.range("refresh_ahead", refresh_ahead, 0ms, std::chrono::years{10});
-  check.range("stale_if_error", stale_if_error, 0ms, std::chrono::years{10});
-  check.range("near_time", near_time, 0ms, 1min);
-  check.range("load_timeout", load_timeout, 10ms, 1h);
-  check.range("loaders", loaders, 1, 1024);
-  return check.result();
-}
-
-std::string to_string(const cache_node_options& settings) {
-  return "cache " + to_string(settings.node) + " in " + std::to_string(settings.memory) + " bytes";
-}
-
-std::string to_string(const cache_options& settings) {
-  return "expiry " + std::to_string(settings.expiry.count()) + " ms, " +
-         std::to_string(settings.loaders) + " loaders";
-}
-
-std::string to_string(const cache_stats& counted) {
-  return std::to_string(counted.hits) + " hits, " + std::to_string(counted.misses) + " misses, " +
-         std::to_string(counted.loads) + " loads";
-}
-
 cache_node::cache_node(cluster& members, cache_node_options settings) {
   throw_if(settings.validate());
   host_ = std::make_unique<cache_detail::cache_host>(members, settings);
@@ -144,7 +122,7 @@ cache_node::cache_node(cluster& members, cache_node_options settings) {
 cache_node::~cache_node() = default;
 
 result<> cache_node::wait_balanced(std::chrono::milliseconds timeout) {
-  return node().wait_balanced(timeout);
+  return host_->shell.wait_balanced(timeout);
 }
 
 result<> cache_node::leave(std::chrono::milliseconds timeout) {
@@ -156,19 +134,11 @@ result<> cache_node::leave(std::chrono::milliseconds timeout) {
                           [&]() LIFERING_REQUIRES(host.mutex) { return host.tokens == 0; });
   lock.unlock();
   const auto waited = std::chrono::steady_clock::now() - began;
-  return node().leave(timeout - std::chrono::floor<std::chrono::milliseconds>(waited));
+  return host.shell.leave(timeout - std::chrono::floor<std::chrono::milliseconds>(waited));
 }
 
-shards::status cache_node::stats() const {
-  return host_->holder.stats();
-}
-
-shards::memory_store::usage cache_node::used() const noexcept {
-  return host_->entries.used();
-}
-
-shards::node& cache_node::node() noexcept {
-  return host_->holder;
+cache_node_stats cache_node::stats() const {
+  return host_->shell.stats();
 }
 
 cache::cache(cache_node& shared, const std::string& name, loader load, cache_options settings)

@@ -13,10 +13,6 @@
 namespace lifering::cache_detail {
 namespace {
 
-using shards::detail::node_access;
-using shards::detail::node_shell;
-using shards::detail::reply_to;
-
 /// How long a large copy that nobody reads is kept for revalidation, if there is room.
 constexpr duration revalidation_time = std::chrono::minutes{10};
 
@@ -27,10 +23,9 @@ constexpr duration revalidation_time = std::chrono::minutes{10};
 }  // namespace
 
 cache_host::cache_host(cluster& members, const cache_node_options& given)
-    : entries(given.memory, given.node.shard_bits),
-      near(given.memory / 8, given.node.shard_bits),
-      holder(node_access::make(std::make_unique<node_shell>(
-          members, entries, given.node, shards::detail::entry_source::loader))) {
+    : entries(given.memory, given.shard_bits),
+      near(given.memory / 8, given.shard_bits),
+      shell(members, entries, given, entry_source::loader) {
   shell.admit_readers(entries.gate());
 }
 
@@ -50,7 +45,7 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
       settings_(given),
       batches_(batches),
       loader_(std::move(loader)),
-      flights_(given, node().settings().requests_max, shards::detail::random_number() >> 1, *this) {
+      flights_(given, node().settings().requests_max, random_number() >> 1, *this) {
   base::unique_lock lock(host_.mutex);
   if (!host_.prefixes.insert(prefix_).second) {
     throw_if(problem{errc::name_in_use, "there is a cache named '" + name +
@@ -110,14 +105,18 @@ void cache_shell::feed(const std::function<void()>& input) {
 }
 
 std::string cache_shell::stored_key(std::string_view key) const {
-  shards::detail::check_request(key);
-  std::string stored = prefix_;
-  shards::detail::check_request(stored.append(key));
+  if (key.empty()) throw_if(problem{errc::empty_key, "the key is empty; give at least one byte"});
+  std::string stored = prefix_ + std::string(key);
+  if (stored.size() > key_size_max) {
+    throw_if(problem{errc::message_too_large, "the key has " + std::to_string(key.size()) +
+                                                  " bytes; give at most " +
+                                                  std::to_string(key_size_max - prefix_.size())});
+  }
   return stored;
 }
 
 shard_id cache_shell::shard_of(std::string_view key) const {
-  return shards::detail::hashed_key(key).shard(shard_bits_);
+  return hashed_key(key).shard(shard_bits_);
 }
 
 // This also opens the key's shard for try_hit().
@@ -132,7 +131,7 @@ std::optional<result<std::string>> cache_shell::find_under_lock(const std::strin
   const record copy = host_.near.find_record(shard_of(key), key);
   if (!copy.is_servable(host_.near.time())) return std::nullopt;
   // The limit makes the gate compare its two clocks again from time to time.
-  const instant now = shards::detail::clock_now();
+  const instant now = clock_now();
   host_.near.gate().open(shard_of(key), now, now + node().settings().lease);
   return copy.to_result();
 }
@@ -176,16 +175,15 @@ void cache_shell::get(std::vector<std::pair<std::string, reply>> wanted,
 void cache_shell::change(std::string key, std::string body,
                          std::shared_ptr<async_detail::completion<result<>>> done) {
   const duration pause = duration(settings_.near_time) * 17 / 16;
-  node().submit({.kind = shards::detail::operation::write,
+  node().submit({.kind = operation::write,
                  .key = std::move(key),
                  .body = std::move(body),
                  .waits_for_deadline = true},
-                {},
-                reply_to([&io = node().io(), pause, done = std::move(done)](const result<>& ended) {
+                {}, [&io = node().io(), pause, done = std::move(done)](const result<>& ended) {
                   if (!ended) return done->complete(ended);
                   const auto timer = std::make_shared<asio::steady_timer>(io, pause);
                   timer->async_wait([timer, done](std::error_code) { done->complete({}); });
-                }));
+                });
 }
 
 void cache_shell::on_loaded(const load& ended, result<std::string> outcome,
@@ -195,15 +193,15 @@ void cache_shell::on_loaded(const load& ended, result<std::string> outcome,
   });
 }
 
-void cache_shell::submit(shards::detail::request asked, std::optional<milliseconds> timeout,
+void cache_shell::submit(request asked, std::optional<milliseconds> timeout,
                          flights::continuation then) {
-  node().submit(
-      std::move(asked), timeout,
-      reply_to([self = shared_from_this(), then = std::move(then)](result<std::string> response) {
-        if (!self->is_feeding_) return self->feed([&] { then(std::move(response)); });
-        // The node has refused the request at once, and the flights must not be re-entered.
-        asio::post(self->node().io(), [=] { self->feed([&] { then(response); }); });
-      }));
+  node().submit(std::move(asked), timeout,
+                [self = shared_from_this(), then = std::move(then)](result<std::string> response) {
+                  if (!self->is_feeding_) return self->feed([&] { then(std::move(response)); });
+                  // The node has refused the request at once, and the flights must not be
+                  // re-entered.
+                  asio::post(self->node().io(), [=] { self->feed([&] { then(response); }); });
+                });
 }
 
 void cache_shell::call_loader(loader_call next) {

@@ -41,8 +41,7 @@ struct cache_host {
   bool leaving LIFERING_GUARDED_BY(mutex) = false;
   std::condition_variable no_tokens;
 
-  shards::node holder;  ///< It stops first, since its last responses still use all of the above.
-  shards::detail::node_shell& shell = shards::detail::node_access::shell_of(holder);
+  node_shell shell;  ///< It stops first, since its last responses still use all of the above.
 };
 
 /// What the copies of a pending_load share.
@@ -80,12 +79,12 @@ class cache_shell final : flights::effects, public std::enable_shared_from_this<
 
   /// Answers from this member's memory, without a lock. Declines an invalid key.
   bool try_hit(std::string_view key, result<std::string>& outcome) {
-    const shards::detail::hashed_key stored(prefix_, prefix_crc_, key);
+    const hashed_key stored(prefix_, prefix_crc_, key);
     const shard_id shard = stored.shard(shard_bits_);
     // A late tick does no harm to our own entries, since other nodes take over only long after our
     // lease has ended. But set() relies on near copies to expire on time.
-    if (!host_.entries.try_hit(shard, stored, shards::detail::clock_bound, outcome) &&
-        !host_.near.try_hit(shard, stored, shards::detail::clock_now, outcome)) {
+    if (!host_.entries.try_hit(shard, stored, clock_bound, outcome) &&
+        !host_.near.try_hit(shard, stored, clock_now, outcome)) {
       return false;
     }
     hits_.here().fetch_add(1, std::memory_order_relaxed);
@@ -101,10 +100,10 @@ class cache_shell final : flights::effects, public std::enable_shared_from_this<
 
   cache_stats stats() const;
   const cache_options& settings() const { return settings_; }
-  shards::detail::node_shell& node() const { return host_.shell; }
+  node_shell& node() const { return host_.shell; }
 
  private:
-  void submit(shards::detail::request asked, std::optional<milliseconds> timeout,
+  void submit(request asked, std::optional<milliseconds> timeout,
               flights::continuation then) override;
   void call_loader(loader_call next) override;
   void answer(const reply& to, result<std::string> outcome, bool is_hit) override;
@@ -135,7 +134,7 @@ class cache_shell final : flights::effects, public std::enable_shared_from_this<
   const unsigned shard_bits_ = node().settings().shard_bits;
   const cache_options settings_;
   const bool batches_;
-  shards::detail::per_processor<std::atomic<std::uint64_t>> hits_;
+  per_processor<std::atomic<std::uint64_t>> hits_;
   load_function loader_;
   listener metrics_;
 
@@ -154,7 +153,7 @@ class cache_shell final : flights::effects, public std::enable_shared_from_this<
                                                 node().io()};  ///< Empty after stop().
   std::size_t untrimmed_bytes_ = 0;
 
-  base::thread_pool pool_{"lifering-load"};
+  base::thread_pool pool_{"lifering-loader"};
 };
 
 }  // namespace lifering::cache_detail

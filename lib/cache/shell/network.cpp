@@ -8,7 +8,7 @@
 
 #include "base/system.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 /// Short, so that we find a host soon after a partition has healed.
@@ -239,4 +239,4 @@ void network::stop() {
   port_->close();
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -11,6 +11,7 @@
 
 #include <asio/io_context.hpp>
 #include <lifering/cluster/endpoint.hpp>
+#include <lifering/cluster/options.hpp>
 #include <list>
 #include <map>
 #include <memory>
@@ -19,10 +20,10 @@
 #include <vector>
 
 #include "base/allow_list.hpp"
-#include "cache/wire/framing.hpp"
 #include "cache/shell/streams.hpp"
+#include "cache/wire/framing.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 /// Counts time in which the host was suspended too, as a lease must.
 instant clock_now() noexcept;
@@ -94,4 +95,4 @@ class network {
   std::vector<message> received_;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

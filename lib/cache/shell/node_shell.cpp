@@ -2,15 +2,15 @@
 
 #include <algorithm>
 #include <asio/post.hpp>
+#include <future>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <map>
 #include <set>
 
 #include "base/thread.hpp"
-#include "base/wait.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 using namespace std::chrono_literals;
@@ -27,7 +27,7 @@ void require_started(cluster& members) {
   if (!monitor(members).running()) members.update({});
 }
 
-endpoint bind_address(cluster& members, const options& settings) {
+endpoint bind_address(cluster& members, const cache_node_options& settings) {
   throw_if(settings.validate());
   require_started(members);
   if (members.self().services.contains(settings.name)) {
@@ -73,7 +73,7 @@ result<std::string> has_stopped() {
 
 void deliver(auto& completions) {
   for (auto& [done, ended] : completions)
-    done->complete(std::move(ended));
+    done(std::move(ended));
   completions.clear();
 }
 
@@ -82,17 +82,38 @@ session_id new_session_id() {
   return static_cast<session_id>(seconds) << 32 | random_number() >> 32 | 1;
 }
 
+/// Clears the shards in turn, a few at a time so that `requests_max` isn't used up. The last chain
+/// of requests to end destroys the object, which reports the result.
+class clearing {
+ public:
+  static constexpr std::size_t chains_max = 32;
+
+  clearing(node_shell& shell, std::function<void(result<>)> done)
+      : shell_(shell), done_(std::move(done)) {}
+  ~clearing() { done_(outcome_); }
+
+  static void proceed(const std::shared_ptr<clearing>& self, const result<>& last) {
+    base::unique_lock lock(self->mutex_);
+    if (!last) self->outcome_ = last;
+    if (!self->outcome_ || self->next_ >> self->shell_.settings().shard_bits != 0) return;
+    const shard_id shard = self->next_++;
+    lock.unlock();
+    self->shell_.submit({.kind = operation::clear, .shard = shard, .waits_for_deadline = true}, {},
+                        [self](const result<>& ended) { proceed(self, ended); });
+  }
+
+ private:
+  node_shell& shell_;
+  const std::function<void(result<>)> done_;
+  base::mutex mutex_;
+  shard_id next_ LIFERING_GUARDED_BY(mutex_) = 0;
+  result<> outcome_ LIFERING_GUARDED_BY(mutex_);
+};
+
 }  // namespace
 
-void check_request(std::string_view key, std::string_view request) {
-  if (key.empty()) throw_if(problem{errc::empty_key, "the key is empty; give at least one byte"});
-  if (key.size() <= key_size_max && request.size() <= value_size_max) return;
-  throw_if(problem{errc::message_too_large,
-                   "the key has " + std::to_string(key.size()) + " bytes and the request " +
-                       std::to_string(request.size()) + "; give at most 65535 bytes and 16 MiB"});
-}
-
-node_shell::node_shell(cluster& members, store& entries, options given, entry_source source)
+node_shell::node_shell(cluster& members, memory_store& entries, cache_node_options given,
+                       entry_source source)
     : cluster_(members),
       store_(entries),
       source_(source),
@@ -206,17 +227,13 @@ void node_shell::note_use() {
 void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> timeout,
                         reply done) {
   if (!asked.key.empty()) asked.shard = shard_of(asked.key, settings());
-  if (timeout && *timeout <= 0ms && !owns(asked.key)) {  // It begins, but nobody waits for it.
-    std::exchange(done, reply_to([](const auto&) {}))->complete(result_of(outcome::unknown, {}));
-    timeout.reset();
-  }
   asked.timeout_ms = timeout_ms(timeout);
 
   base::unique_lock lock(mutex_);
   if (auto refused = refusal()) {
     ++counters_.failed;
     lock.unlock();
-    return done->complete(*std::move(refused));
+    return done(*std::move(refused));
   }
   note_use();
   inbox_.emplace_back(std::move(asked), std::move(done));
@@ -225,23 +242,22 @@ void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> 
 
 void node_shell::submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
                              multi_reply done) {
-  if (reads.empty() || (timeout && *timeout <= 0ms)) {
-    node::results ended;
-    for (const auto& [key, body] : reads) {
-      auto found = try_read(key, body);
-      ended.push_back(result_of(found ? outcome::done : outcome::unknown, found.value_or("")));
-    }
-    return done->complete(std::move(ended));
-  }
+  if (reads.empty()) return done({});
   base::unique_lock lock(mutex_);
   if (const auto refused = refusal()) {
     counters_.failed += reads.size();
     lock.unlock();
-    return done->complete(node::results(reads.size(), *refused));
+    return done(read_results(reads.size(), *refused));
   }
   note_use();
   multi_inbox_.push_back({std::move(reads), timeout_ms(timeout), std::move(done)});
   schedule_turn();
+}
+
+void node_shell::clear(std::function<void(result<>)> done) {
+  const auto job = std::make_shared<clearing>(*this, std::move(done));
+  for (std::size_t i = 0; i < std::min(clearing::chains_max, settings().requests_max); ++i)
+    clearing::proceed(job, {});
 }
 
 std::uint32_t node_shell::timeout_ms(std::optional<std::chrono::milliseconds> given) const {
@@ -304,18 +320,20 @@ bool node_shell::was_removed(session_id id) {
 
 result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   constexpr std::chrono::milliseconds forever = std::chrono::years{100};
-  return base::wait_for_result<result<std::string>>([&](reply done) {
-           const base::unique_lock lock(mutex_);
-           if (!machine_) return done->complete(has_stopped());
-           waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever),
-                               std::move(done), counters_.resets});
-           if (wanted != goal::stopped) note_use();
-           asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
-           stopping_ = stopping_ || wanted == goal::stopped;
-           cluster_changed_ = true;  // The caller may have changed our weight just now.
-           schedule_turn();
-         })
-      .value();
+  const auto ended = std::make_shared<std::promise<result<>>>();
+  {
+    const base::unique_lock lock(mutex_);
+    if (!machine_) return has_stopped();
+    waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever),
+                        [ended](const result<>& outcome) { ended->set_value(outcome); },
+                        counters_.resets});
+    if (wanted != goal::stopped) note_use();
+    asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
+    stopping_ = stopping_ || wanted == goal::stopped;
+    cluster_changed_ = true;  // The caller may have changed our weight just now.
+    schedule_turn();
+  }
+  return ended->get_future().get();
 }
 
 std::optional<std::string> node_shell::owner(std::string_view key) {
@@ -326,9 +344,14 @@ std::optional<std::string> node_shell::owner(std::string_view key) {
   return found != nullptr ? std::optional(found->name) : std::nullopt;
 }
 
-status node_shell::stats() {
+cache_node_stats node_shell::stats() {
   const base::unique_lock lock(mutex_);
-  return machine_ ? machine_->describe() : counters_;
+  cache_node_stats state = machine_ ? machine_->describe() : counters_;
+  const memory_store::usage used = store_.used();
+  state.entries = used.entries;
+  state.bytes = used.bytes;
+  state.evictions = used.evictions;
+  return state;
 }
 
 void node_shell::complete(call_id id, outcome ended, std::string body) {
@@ -338,7 +361,7 @@ void node_shell::complete(call_id id, outcome ended, std::string body) {
 }
 
 void node_shell::complete_many(call_id id, std::vector<response> responses) {
-  node::results ended;
+  read_results ended;
   ended.reserve(responses.size());
   for (response& each : responses) {
     if (each.result != outcome::done) ++counters_.failed;
@@ -559,7 +582,7 @@ void node_shell::collect(std::vector<metric>& all) {
     all.push_back(
         {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});
   };
-  const status state = stats();
+  const cache_node_stats state = stats();
   add("shards_serving", false, state.serving, "1 while this node may answer requests.");
   add("shards_owned", false, state.shards_owned, "Shards that this node owns.");
   add("shards_moving", false, state.shards_moving,
@@ -570,12 +593,9 @@ void node_shell::collect(std::vector<metric>& all) {
       "Shards started empty since their holders were gone.");
   add("shards_forwarded", true, state.forwarded, "Requests sent to another node.");
   add("shards_failed", true, state.failed, "Requests that ended with an error.");
-  if (const auto* memory = dynamic_cast<const memory_store*>(&store_)) {
-    const memory_store::usage used = memory->used();
-    add("shards_entries", false, used.entries, "Entries that this node holds as owner or backup.");
-    add("shards_bytes", false, used.bytes, "The size of the entries that this node holds.");
-    add("shards_evictions", true, used.evictions, "Live entries that were dropped to make room.");
-  }
+  add("shards_entries", false, state.entries, "Entries that this node holds as owner or backup.");
+  add("shards_bytes", false, state.bytes, "The size of the entries that this node holds.");
+  add("shards_evictions", true, state.evictions, "Live entries that were dropped to make room.");
 }
 
 void node_shell::set_timer(instant at) {
@@ -590,4 +610,4 @@ void node_shell::set_timer(instant at) {
   });
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

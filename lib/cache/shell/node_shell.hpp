@@ -1,14 +1,14 @@
 // Runs the machine on a thread, between the cluster, the network and the application's threads. It
-// decides nothing. This is also all that the cache may use of a node.
+// decides nothing. The embedded cache and lifering-cache each run one such node.
 #pragma once
 
 #include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
 #include <asio/steady_timer.hpp>
 #include <chrono>
+#include <functional>
+#include <lifering/cluster.hpp>
 #include <lifering/cluster/metrics.hpp>
-#include <lifering/detail/operation.hpp>
-#include <lifering/shards.hpp>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -24,37 +24,34 @@
 #include "cache/shell/network.hpp"
 #include "cache/store/read_gate.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
-using reply = std::shared_ptr<async_detail::completion<result<std::string>>>;
-using multi_reply = std::shared_ptr<async_detail::completion<node::results>>;
+using reply = std::function<void(result<std::string>)>;
+using read_results = std::vector<result<std::string>>;
+using multi_reply = std::function<void(read_results)>;
 
-/// A `reply` that calls the function.
-template <class Function>
-reply reply_to(Function function) {
-  struct calling final : async_detail::completion<result<std::string>> {
-    explicit calling(Function given) : call(std::move(given)) {}
-    void complete(result<std::string> ended) override { call(std::move(ended)); }
-    Function call;
-  };
-  return std::make_shared<calling>(std::move(function));
-}
-
-/// Throws if the key is empty, or if the key or the request is too large.
-void check_request(std::string_view key, std::string_view request = {});
-
+/// The error of a request tells whether it was executed:
+///   - Not executed: errc::unreachable, errc::busy and errc::stopped.
+///   - Perhaps executed, possibly even later: errc::timed_out.
+///   - Executed: std::errc::io_error (the store threw) and std::errc::value_too_large.
 class node_shell final : effects, network::listener {
  public:
-  node_shell(cluster& members, store& entries, options given, entry_source source);
+  /// The cluster must have been started and the store must be empty. Both must outlive the node.
+  node_shell(cluster& members, memory_store& entries, cache_node_options given = {},
+             entry_source source = entry_source::clients);
   ~node_shell();
 
-  // These functions are safe from any thread. A reply is completed without the lock, on our thread
+  // These functions are safe from any thread. A reply is called without the lock, on our thread
   // or within the call.
 
-  /// Fills in the request's id, its timeout and, if it has a key, its shard.
+  /// Fills in the request's id, its timeout and, if it has a key, its shard. The key and the body
+  /// must not exceed `key_size_max` and `value_size_max`.
   void submit(request asked, std::optional<std::chrono::milliseconds> timeout, reply done);
   void submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
                    multi_reply done);
+  /// Erases all entries on all nodes. After an error, some shards may still have theirs.
+  void clear(std::function<void(result<>)> done);
+  /// Executes a read on the calling thread, if we own the key and may serve it right now.
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
   /// From now on, try_read() opens the gate for shards that may be read without the lock. The gate
   /// is closed before that right ends.
@@ -64,7 +61,7 @@ class node_shell final : effects, network::listener {
   /// 0 once we have stopped.
   session_id session();
   bool was_removed(session_id id);
-  status stats();
+  cache_node_stats stats();
 
   // These wait, so they must not be called on our thread.
 
@@ -74,9 +71,10 @@ class node_shell final : effects, network::listener {
   /// Stops the machine, and waits until nothing is left to do on io().
   void stop();
 
+  /// Handlers on this context delay the node's own work, so they must be short and must not throw.
   asio::io_context& io() { return io_; }
   const cluster& member() const { return cluster_; }
-  const options& settings() const { return ours_.settings; }
+  const cache_node_options& settings() const { return ours_.settings; }
 
  private:
   enum class goal : std::uint8_t { balanced, left, stopped };
@@ -129,7 +127,7 @@ class node_shell final : effects, network::listener {
   void shut_down() LIFERING_REQUIRES(mutex_);
 
   cluster& cluster_;
-  store& store_;  ///< Used only under the lock.
+  memory_store& store_;  ///< Used only under the lock.
   const entry_source source_;
   credentials ours_;
   endpoint bound_;
@@ -153,10 +151,10 @@ class node_shell final : effects, network::listener {
   std::unordered_map<call_id, multi_reply> multi_replies_;
   call_id last_call_ = 0;
   std::vector<std::pair<reply, result<std::string>>> completions_;
-  std::vector<std::pair<multi_reply, node::results>> multi_completions_;
+  std::vector<std::pair<multi_reply, read_results>> multi_completions_;
 
   base::mutex mutex_;
-  status counters_ LIFERING_GUARDED_BY(mutex_);
+  cache_node_stats counters_ LIFERING_GUARDED_BY(mutex_);
   read_gate* gate_ LIFERING_GUARDED_BY(mutex_) = nullptr;
   /// Empty once stopped. Only our thread makes it cause effects.
   std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
@@ -174,10 +172,4 @@ class node_shell final : effects, network::listener {
   std::jthread thread_;
 };
 
-/// How the rest of the library gets from a node to its shell, and back.
-struct node_access {
-  static node make(std::unique_ptr<node_shell> shell) { return node(std::move(shell)); }
-  static node_shell& shell_of(const node& any) { return *any.shell_; }
-};
-
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -1,12 +1,12 @@
+#include <lifering/cache/options.hpp>
 #include <lifering/cluster/endpoint.hpp>
-#include "cache/store/store.hpp"
 
 #include "base/option_checks.hpp"
 #include "base/text.hpp"
 
-namespace lifering::shards {
+namespace lifering {
 
-std::optional<problem> options::validate() const {
+std::optional<problem> cache_node_options::validate() const {
   using namespace std::chrono_literals;
   if (!bind.empty() && !endpoint::parse(bind)) {
     return problem{errc::invalid_address, "bind is '" + bind + "'; give IP:PORT or [IPV6]:PORT"};
@@ -18,6 +18,7 @@ std::optional<problem> options::validate() const {
   }
   constexpr std::uint64_t rate_max = 1'000'000'000'000;
   base::option_checks check;
+  check.range("memory", memory, 64 << 10, SIZE_MAX);
   check.range("the length of name", name.size(), 1, 64);
   check.range("replicas", replicas, 1, 8);
   check.range("shard_bits", shard_bits, 1, 16);
@@ -26,30 +27,43 @@ std::optional<problem> options::validate() const {
   check.range("lease", lease, 100ms, 1min);
   if (check.result()) return check.result();
   check.range("partition_timeout", partition_timeout, 2 * lease, std::chrono::years{10});
-  check.range("move_keys_per_second", move_keys_per_second, 0, rate_max);
   check.range("move_bytes_per_second", move_bytes_per_second, 0, rate_max);
   check.range("requests_max", requests_max, 1, 10'000'000);
-  check.range("request_bytes_max", request_bytes_max, 1, SIZE_MAX);
   return check.result();
 }
 
-std::string to_string(const options& settings) {
-  return base::quoted(settings.name) + " with 2^" + std::to_string(settings.shard_bits) +
-         " shards and " + std::to_string(settings.replicas) + " replicas";
+std::optional<problem> cache_options::validate() const {
+  using namespace std::chrono_literals;
+  base::option_checks check;
+  check.range("expiry", expiry, 0ms, std::chrono::years{10});
+  check.range("refresh_ahead", refresh_ahead, 0ms, std::chrono::years{10});
+  check.range("stale_if_error", stale_if_error, 0ms, std::chrono::years{10});
+  check.range("near_time", near_time, 0ms, 1min);
+  check.range("load_timeout", load_timeout, 10ms, 1h);
+  check.range("loaders", loaders, 1, 1024);
+  return check.result();
 }
 
-std::string to_string(const status& state) {
+std::string to_string(const cache_node_options& settings) {
+  return base::quoted(settings.name) + " with 2^" + std::to_string(settings.shard_bits) +
+         " shards and " + std::to_string(settings.replicas) + " replicas in " +
+         std::to_string(settings.memory) + " bytes";
+}
+
+std::string to_string(const cache_node_stats& state) {
   return std::string{state.serving ? "serving" : "not serving"} + " as one of " +
          std::to_string(state.nodes) + " nodes, " + std::to_string(state.shards_owned) +
          " shards owned, " + std::to_string(state.shards_moving) + " moving";
 }
 
-std::string to_string(const memory_store::usage& used) {
-  return std::to_string(used.entries) + " entries in " + std::to_string(used.bytes) + " bytes";
+std::string to_string(const cache_options& settings) {
+  return "expiry " + std::to_string(settings.expiry.count()) + " ms, " +
+         std::to_string(settings.loaders) + " loaders";
 }
 
-std::string to_string(const memory_store::entry& found) {
-  return base::quoted(found.value);
+std::string to_string(const cache_stats& counted) {
+  return std::to_string(counted.hits) + " hits, " + std::to_string(counted.misses) + " misses, " +
+         std::to_string(counted.loads) + " loads";
 }
 
-}  // namespace lifering::shards
+}  // namespace lifering

@@ -10,7 +10,7 @@
 #include <utility>
 #include <vector>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 using asio::ip::tcp;
@@ -252,10 +252,10 @@ std::unique_ptr<stream_port> open_port(asio::io_context& io, std::shared_ptr<tra
                      "can't listen for other nodes on " + bind.to_string() + ": " +
                          error.code().message() +
                          "; choose another address with the node's option bind "
-                         "(cache_node_options::node.bind, --peers), whose default is the gossip "
+                         "(cache_node_options::bind, --peers), whose default is the gossip "
                          "port plus 1000"});
     throw;
   }
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <system_error>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class stream {
  public:
@@ -52,4 +52,4 @@ class stream_port {
 std::unique_ptr<stream_port> open_port(asio::io_context& io, std::shared_ptr<transport> custom,
                                        const endpoint& bind, stream_port::accept_handler accepted);
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

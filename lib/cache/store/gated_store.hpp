@@ -7,7 +7,7 @@
 #include "cache/store/key_hash.hpp"
 #include "cache/store/read_gate.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 /// Each change closes its shard at the gate first.
 class gated_store : public memory_store {
@@ -27,4 +27,4 @@ class gated_store : public memory_store {
   read_gate gate_;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -6,7 +6,7 @@
 
 #include "base/check.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 key_hash::key_hash() {
   LIFERING_CHECK(sodium_init() >= 0);
@@ -20,4 +20,4 @@ std::size_t key_hash::operator()(std::string_view key) const noexcept {
   return static_cast<std::size_t>(std::bit_cast<std::uint64_t>(hash));
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -5,11 +5,12 @@
 #include <array>
 #include <cstddef>
 #include <cstdint>
+#include <lifering/cache/options.hpp>
 #include <lifering/ring/hash.hpp>
-#include "cache/store/store.hpp"
 #include <string_view>
+#include "cache/store/store.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 /// A key with its token in a ring with the placement `slots`. The key may be given in two parts, so
 /// that a cache need not copy each key behind its name.
@@ -31,7 +32,7 @@ struct hashed_key {
   std::uint32_t token;
 };
 
-inline shard_id shard_of(std::string_view key, const options& settings) noexcept {
+inline shard_id shard_of(std::string_view key, const cache_node_options& settings) noexcept {
   return hashed_key(key).shard(settings.shard_bits);
 }
 
@@ -47,4 +48,4 @@ class key_hash {
   std::array<std::uint8_t, 16> secret_{};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -7,7 +7,7 @@
 
 #include "base/check.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 namespace {
 
@@ -142,4 +142,4 @@ void lru_table::heap::settle(std::size_t hole, slot moving) noexcept {
   moving.owner->*position_ = static_cast<std::uint32_t>(hole);
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

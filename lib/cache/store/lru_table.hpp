@@ -13,13 +13,13 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include "cache/store/store.hpp"
 #include <string_view>
 #include <vector>
+#include "cache/store/store.hpp"
 
 #include "cache/store/key_hash.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 class lru_table {
  public:
@@ -108,4 +108,4 @@ class lru_table {
   heap by_expiry_{&item::expiry_position};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -1,17 +1,16 @@
 #include <algorithm>
 #include <atomic>
 #include <functional>
-#include "cache/store/store.hpp"
 #include <utility>
+#include "cache/store/store.hpp"
 
-#include "cache/wire/codec.hpp"
 #include "cache/store/gated_store.hpp"
 #include "cache/store/lru_table.hpp"
 
-namespace lifering::shards {
+namespace lifering::cache_detail {
 
 struct memory_store::table {
-  using item = detail::lru_table::item;
+  using item = lru_table::item;
 
   /// An item's header, its bucket and heap slot, and the allocator's share.
   static constexpr std::size_t overhead = 80;
@@ -114,10 +113,10 @@ struct memory_store::table {
   }
 
   std::size_t bytes_max = 0;
-  detail::lru_table items;
+  lru_table items;
   clock::time_point latest_use{};
   std::uint64_t written_in_generation = 0;
-  detail::read_gate* gate = nullptr;
+  read_gate* gate = nullptr;
   std::function<clock::time_point()> read_clock;  ///< Empty outside of simulations.
   std::atomic<std::uint16_t> current_generation = 0;
   std::atomic<bool> has_backups = false;  ///< Somebody calls keys_to_refresh().
@@ -178,16 +177,16 @@ std::optional<std::string> memory_store::save(shard_id shard, std::string_view k
   if (at == nullptr) return std::nullopt;
   table_->apply_read(*at);
   const auto now = table_->next_use();
-  detail::duration left{};
+  duration left{};
   if (at->expires != never) {
-    left = std::chrono::floor<detail::duration>(at->expires - now);
+    left = std::chrono::floor<duration>(at->expires - now);
     if (left.count() <= 0) return std::nullopt;
   }
-  const auto age = std::chrono::floor<detail::duration>(now - table_->items.last_use(*at));
+  const auto age = std::chrono::floor<duration>(now - table_->items.last_use(*at));
   std::string saved;
   saved.reserve(table::saved_header_size + at->value().size());
-  detail::append_number(saved, static_cast<std::uint64_t>(left.count()));
-  detail::append_number(saved, static_cast<std::uint64_t>(age.count()));
+  append_number(saved, static_cast<std::uint64_t>(left.count()));
+  append_number(saved, static_cast<std::uint64_t>(age.count()));
   saved += at->value();
   return saved;
 }
@@ -196,11 +195,11 @@ void memory_store::restore(shard_id shard, std::string_view key,
                            std::optional<std::string_view> saved) {
   if (!saved) return erase(shard, key);
   const auto take_time = [&] {
-    constexpr detail::duration longest = std::chrono::years{100};
-    return detail::duration(std::min<std::uint64_t>(detail::take_number(*saved), longest.count()));
+    constexpr duration longest = std::chrono::years{100};
+    return duration(std::min<std::uint64_t>(take_number(*saved), longest.count()));
   };
-  const detail::duration left = take_time();
-  const detail::duration age = take_time();
+  const duration left = take_time();
+  const duration age = take_time();
   const auto now = table_->next_use();
   table_->put(shard, key, *saved, now - age, left.count() == 0 ? never : now + left);
 }
@@ -223,8 +222,6 @@ void memory_store::clear(shard_id shard) {
   for (table::item* each : table_->items.items_of(shard))
     table_->erase(*each);
 }
-
-namespace detail {
 
 gated_store::gated_store(std::size_t bytes_max, unsigned shard_bits)
     : memory_store(bytes_max), gate_(std::size_t{1} << shard_bits) {
@@ -251,5 +248,4 @@ void gated_store::replace_clock(std::function<clock::time_point()> read_clock) {
   table_->read_clock = std::move(read_clock);
 }
 
-}  // namespace detail
-}  // namespace lifering::shards
+}  // namespace lifering::cache_detail

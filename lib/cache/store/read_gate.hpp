@@ -18,9 +18,9 @@
 #include <thread>
 #include <vector>
 
-#include "cache/wire/message.hpp"
+#include "cache/store/store.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 /// One value for each processor, each in a cache line of its own.
 template <class Value>
@@ -104,4 +104,4 @@ class read_gate {
   std::atomic<std::chrono::steady_clock::time_point> steady_origin_{};
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

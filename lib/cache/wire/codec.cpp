@@ -7,7 +7,7 @@
 #include <limits>
 #include <type_traits>
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 constexpr std::size_t list_size_max = 1 << 16;
@@ -165,7 +165,7 @@ void encode(const message& what, std::string& out) {
   sink.put(added_fields);
 }
 
-std::optional<message> decode(std::string_view& bytes, const options& settings) {
+std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings) {
   reader source{bytes, settings.shard_bits};
   message result;
   source.get(result);
@@ -195,18 +195,4 @@ std::vector<entry_batch::entry> entry_batch::unpack() const {
   return all;
 }
 
-void append_number(std::string& out, std::uint64_t value) {
-  for (int shift = 0; shift < 64; shift += 8)
-    out.push_back(static_cast<char>(value >> shift));
-}
-
-std::uint64_t take_number(std::string_view& bytes) {
-  std::uint64_t value = 0;
-  for (int shift = 0; shift < 64 && !bytes.empty(); shift += 8) {
-    value |= std::uint64_t{static_cast<std::uint8_t>(bytes.front())} << shift;
-    bytes.remove_prefix(1);
-  }
-  return value;
-}
-
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -10,15 +10,11 @@
 
 #include "cache/wire/message.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 void encode(const message& what, std::string& out);
 
 /// Takes one message off the front. Nothing if it is malformed or has a value out of range.
-std::optional<message> decode(std::string_view& bytes, const options& settings);
+std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings);
 
-/// Fixed-width numbers, little-endian. take_number() reads missing bytes as 0.
-void append_number(std::string& out, std::uint64_t value);
-std::uint64_t take_number(std::string_view& bytes);
-
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

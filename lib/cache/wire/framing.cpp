@@ -8,7 +8,7 @@
 #include "base/text.hpp"
 #include "cache/wire/codec.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 constexpr std::string_view protocol_name = "lifering-shards";
@@ -211,4 +211,4 @@ std::string& framing::output() {
   return output_;
 }
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

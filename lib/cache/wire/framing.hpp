@@ -22,7 +22,7 @@
 
 #include "cache/wire/message.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 
 /// From the system's generator.
 std::uint64_t random_number();
@@ -37,7 +37,7 @@ std::uint64_t fingerprint_of(std::uint64_t secret);
 
 struct credentials {
   std::string cluster;
-  options settings;
+  cache_node_options settings;
   std::shared_ptr<const keyring> keys;  ///< May be null.
   session_id session = 0;
   std::uint64_t secret = 0;
@@ -110,4 +110,4 @@ class framing {
   std::string fault_;
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

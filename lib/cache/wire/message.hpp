@@ -1,12 +1,12 @@
 // The messages between nodes. `fields` lists the members of each in their order on the wire.
-// README.md says how a later version may add fields.
+// shards/README.md says how a later version may add fields.
 #pragma once
 
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
+#include <lifering/cache/options.hpp>
 #include <lifering/ring/claims.hpp>
-#include "cache/store/store.hpp"
 #include <optional>
 #include <set>
 #include <string>
@@ -15,11 +15,9 @@
 #include <utility>
 #include <variant>
 #include <vector>
+#include "cache/store/store.hpp"
 
-namespace lifering::shards::detail {
-
-using duration = std::chrono::microseconds;
-using instant = duration;  ///< Since an arbitrary origin, on this host's monotonic clock.
+namespace lifering::cache_detail {
 
 /// Identifies a node from the moment it starts empty until it stops or is removed. Never 0, and
 /// never reused. Older sessions tend to have smaller ids, which only breaks ties.
@@ -51,8 +49,8 @@ struct participant {
   /// It has had a weight. Until then it holds no shard, and its death must not cost the majority.
   bool votes = false;
   std::uint8_t replicas =
-      1;  ///< Its `options::replicas`. The group keeps the most that any asks for.
-  std::uint16_t lease_ms = 0;     ///< Its `options::lease`.
+      1;  ///< Its `cache_node_options::replicas`. The group keeps the most that any asks for.
+  std::uint16_t lease_ms = 0;     ///< Its `cache_node_options::lease`.
   std::uint64_t fingerprint = 0;  ///< Of the secret by which it proves its id; see framing.hpp.
   std::string later_fields{};     ///< Those of later versions, which are kept and passed on.
 
@@ -288,7 +286,7 @@ class effects {
   ~effects() = default;
 };
 
-/// What a node does when it can't keep the guarantees of <lifering/shards.hpp>.
+/// What a node does when it can't keep the guarantees in shards/README.md.
 enum class entry_source : std::uint8_t {
   clients,  ///< The entries exist only here. The node waits, and its member is not ready.
   loader    ///< They can be loaded again. The member stays ready, and a lone node starts afresh.
@@ -308,10 +306,10 @@ struct gossip_view {
 
 /// What all parts of one machine share.
 struct context {
-  const options& settings;
+  const cache_node_options& settings;
   store& entries;
   effects& out;
-  status& counters;
+  cache_node_stats& counters;
   instant now{};
   /// In a group of up to this many nodes, all ping each other all the time. The simulator varies
   /// it.
@@ -319,6 +317,12 @@ struct context {
   entry_source source = entry_source::clients;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
+  /// The limit for the size of this node's unanswered requests, and separately for those of other
+  /// nodes that wait here. lifering-cache promises to take at most twice its `memory`.
+  std::size_t request_bytes_max() const {
+    if (source == entry_source::loader) return std::size_t{256} << 20;
+    return std::max<std::size_t>(settings.memory, 64 << 20) / 4;
+  }
   duration ping_interval() const { return duration(settings.lease) / 4; }
   /// How long connections and gossip may need to recover after an outage.
   duration reconnect_time() const {
@@ -326,4 +330,4 @@ struct context {
   }
 };
 
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -53,7 +53,7 @@ std::vector<programs::flag> cache_flags(arguments& to) {
        programs::store(to.member.options.take_all_when_isolated)},
       {"memory", "MIB", "for entries, backups included; the process takes up to twice that (256)",
        [&to](const flag_value& given) {
-         to.memory = std::size_t{given.number(1, sizeof(void*) < 8 ? 2048 : 1 << 24)} << 20;
+         to.node.memory = std::size_t{given.number(1, sizeof(void*) < 8 ? 2048 : 1 << 24)} << 20;
        }},
       {"replicas", "R",
        "instances that hold each entry; the most that any instance asks for (default 1)",
@@ -74,7 +74,6 @@ void fill_in_defaults(arguments& given) {
     // Without a backup to ask, giving up early would turn a short delay into misses.
     given.node.peer_timeout = std::chrono::milliseconds{given.node.replicas > 1 ? 120 : 500};
   }
-  given.node.request_bytes_max = std::max<std::size_t>(given.memory, 64 << 20) / 4;
   lifering::options& options = given.member.options;
   // For a wildcard, the address is published once the cluster knows which one is ours.
   if (options.service.empty() && !given.clients.is_unspecified()) {

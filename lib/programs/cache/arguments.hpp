@@ -2,8 +2,8 @@
 #pragma once
 
 #include <cstddef>
+#include <lifering/cache/options.hpp>
 #include <lifering/cluster/endpoint.hpp>
-#include "cache/store/store.hpp"
 #include <optional>
 #include <span>
 
@@ -13,9 +13,8 @@ namespace memcache {
 
 struct arguments {
   programs::member_settings member;
-  lifering::shards::options node{.name = "memcache"};
+  lifering::cache_node_options node{.memory = std::size_t{256} << 20, .name = "memcache"};
   lifering::endpoint clients;
-  std::size_t memory = std::size_t{256} << 20;  ///< Bytes.
   unsigned threads = 1;
 };
 

@@ -1,4 +1,4 @@
-// memcached's commands on one key, as a store for lifering::shards.
+// memcached's commands on one key, as a store for the cache's node.
 #pragma once
 
 #include "cache/store/store.hpp"
@@ -9,9 +9,9 @@ namespace memcache {
 
 /// A request is an encoded `command`, and a response an encoded `answer`. An entry is the answer
 /// to a get, so reading it is one copy.
-class item_store final : public lifering::shards::memory_store {
+class item_store final : public lifering::cache_detail::memory_store {
  public:
-  using shard_id = lifering::shards::shard_id;
+  using shard_id = lifering::cache_detail::shard_id;
 
   explicit item_store(std::size_t bytes_max);
   std::string read(shard_id shard, std::string_view key, std::string_view request) override;

@@ -5,7 +5,7 @@
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
-#include <lifering/shards.hpp>
+#include "cache/shell/node_shell.hpp"
 
 #include "arguments.hpp"
 #include "common/escape.hpp"
@@ -71,9 +71,9 @@ int run(const memcache::arguments& given) {
                                               lifering::service_report{.available = false});
   cluster.start();
   const programs::watchdog liveness(cluster);
-  memcache::item_store items(given.memory);
-  lifering::shards::node node(cluster, items, given.node);
-  memcache::server clients(given.clients, given.threads, cluster, node, items, given.memory);
+  memcache::item_store items(given.node.memory);
+  lifering::cache_detail::node_shell node(cluster, items, given.node);
+  memcache::server clients(given.clients, given.threads, cluster, node);
   join(cluster, given.member);
   // With --bootstrap-expect or --no-serve-alone there may be no cluster yet that could serve.
   const auto awaits_cluster = [&] {

@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <asio/bind_executor.hpp>
 #include <asio/packaged_task.hpp>
 #include <asio/post.hpp>
 #include <ctime>
@@ -39,16 +38,14 @@ void add_figure(std::string& text, std::string_view name, auto value) {
 }  // namespace
 
 server::server(const lifering::endpoint& at, unsigned threads, const lifering::cluster& cluster,
-               lifering::shards::node& node, const lifering::shards::memory_store& items,
-               std::size_t memory)
+               lifering::cache_detail::node_shell& node)
     : node_(node),
-      items_(items),
-      memory_(memory),
+      memory_(node.settings().memory),
       port_(at.port),
       clients_max_(std::min(descriptors_for_clients(),
-                            std::max(memory, memory_floor) / 4 / session::own_memory)),
+                            std::max(memory_, memory_floor) / 4 / session::own_memory)),
       threads_(
-          std::min<std::size_t>(threads, std::max(memory, memory_floor) / 8 / worker::memory_min)),
+          std::min<std::size_t>(threads, std::max(memory_, memory_floor) / 8 / worker::memory_min)),
       own_threads_(std::max<std::size_t>(threads_ - 1, 1)),
       acceptor_(own_threads_[0].io),
       accept_timer_(own_threads_[0].io),
@@ -60,8 +57,8 @@ server::server(const lifering::endpoint& at, unsigned threads, const lifering::c
   if (std::error_code error; acceptor_.bind(local, error), error) {
     throw std::system_error(error, "can't listen for clients on " + at.to_string());
   }
-  const std::size_t to_lend = std::max(memory, memory_floor) / 8 / (own_threads_.size() + 1);
-  workers_.emplace_back(get_context(node), to_lend);
+  const std::size_t to_lend = std::max(memory_, memory_floor) / 8 / (own_threads_.size() + 1);
+  workers_.emplace_back(node.io(), to_lend);
   for (own_thread& each : own_threads_) {
     workers_.emplace_back(each.io, to_lend);
     each.thread = std::jthread([&each](const std::stop_token& stop) {
@@ -117,7 +114,11 @@ lifering::result<> server::leave(std::chrono::milliseconds timeout) {
     each.thread.join();
   }
   // Nobody else knows of a delayed flush, and early is better than never.
-  if (flush_pending_) static_cast<void>(node_.clear());
+  if (flush_pending_) {
+    const auto cleared = std::make_shared<std::promise<void>>();
+    node_.clear([cleared](const lifering::result<>&) { cleared->set_value(); });
+    cleared->get_future().wait();
+  }
   return node_.leave(timeout);
 }
 
@@ -165,11 +166,10 @@ void server::schedule_flush(std::chrono::seconds delay) {
     flush_timer_.async_wait([this](std::error_code canceled) {
       if (canceled) return;
       flush_pending_ = false;
-      async_clear(node_, asio::bind_executor(flush_timer_.get_executor(),
-                                             [this](const lifering::result<>& cleared) {
-                                               if (!cleared)
-                                                 schedule_flush(std::chrono::seconds{1});
-                                             }));
+      node_.clear(
+          posted_to(own_threads_[0].io.get_executor(), [this](const lifering::result<>& cleared) {
+            if (!cleared) schedule_flush(std::chrono::seconds{1});
+          }));
     });
   });
 }
@@ -223,13 +223,12 @@ std::string server::general_stats() const {
   add_hits_and_misses("cas", verb::cas);
   add("cas_badval", sum(verb::cas, outcome::exists));
 
-  const auto used = items_.used();
-  add("curr_items", used.entries);
-  add("bytes", used.bytes);
-  add("limit_maxbytes", memory_);
-  add("evictions", used.evictions);
-
   const auto state = node_.stats();
+  add("curr_items", state.entries);
+  add("bytes", state.bytes);
+  add("limit_maxbytes", memory_);
+  add("evictions", state.evictions);
+
   add("serving", state.serving);
   add("balanced", state.balanced);
   add("nodes", state.nodes);

@@ -7,15 +7,14 @@
 #include <asio/steady_timer.hpp>
 #include <atomic>
 #include <deque>
-#include <lifering/asio.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
-#include <lifering/shards.hpp>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <thread>
 #include <vector>
+#include "cache/shell/node_shell.hpp"
 
 #include "worker.hpp"
 
@@ -29,21 +28,21 @@ class server {
  public:
   /// Takes the port, but refuses clients until start(). Throws if the port can't be had.
   ///
-  /// `memory` is the limit for entries. The limits for clients are derived from it: their
-  /// connections may take a quarter as much, and the values on their way an eighth. The number of
-  /// threads is reduced if they couldn't each get enough of that eighth.
+  /// The node's `memory` is the limit for entries. The limits for clients are derived from it:
+  /// their connections may take a quarter as much, and the values on their way an eighth. The
+  /// number of threads is reduced if they couldn't each get enough of that eighth.
   server(const lifering::endpoint& at, unsigned threads, const lifering::cluster& cluster,
-         lifering::shards::node& node, const lifering::shards::memory_store& items,
-         std::size_t memory);
+         lifering::cache_detail::node_shell& node);
   /// Stops the node, unless leave() has done so.
   ~server();
 
   void start();
-  /// Answers the commands that are under way, closes all connections, and calls node::leave().
+  /// Answers the commands that are under way, closes all connections, and calls
+  /// node_shell::leave().
   lifering::result<> leave(std::chrono::milliseconds timeout);
 
   // For sessions, from any thread.
-  lifering::shards::node& node() const { return node_; }
+  lifering::cache_detail::node_shell& node() const { return node_; }
   /// Lines of a name, a space and a figure. Nothing if there is no such group.
   std::optional<std::string> stats(std::string_view group) const;
   /// Replaces the delayed flush that is pending at this instance; 0 only cancels it.
@@ -62,8 +61,7 @@ class server {
   std::string general_stats() const;
   void collect(std::vector<lifering::metric>& all) const;
 
-  lifering::shards::node& node_;
-  const lifering::shards::memory_store& items_;
+  lifering::cache_detail::node_shell& node_;
   const std::size_t memory_;
   const std::uint16_t port_;
   const std::size_t clients_max_;

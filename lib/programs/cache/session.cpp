@@ -1,7 +1,6 @@
 #include "session.hpp"
 
 #include <algorithm>
-#include <asio/bind_executor.hpp>
 #include <asio/defer.hpp>
 #include <bit>
 #include <cstring>
@@ -192,8 +191,7 @@ void session::administer(operation& next) {
                        cleared ? encode(answer{}) : cluster_failure(next.asked, cleared.error));
         self->resume();
       };
-      return lifering::shards::async_clear(
-          server_.node(), asio::bind_executor(socket_.get_executor(), std::move(done)));
+      return server_.node().clear(posted_to(socket_.get_executor(), std::move(done)));
     }
   }
   complete(next, encode(answer{.data = text}));
@@ -239,20 +237,23 @@ void session::submit(operation& next, std::string request) {
     self->take_response(next, std::move(response));
     self->resume();
   };
-  lifering::shards::async_write(server_.node(), next.asked.key, std::move(request),
-                                asio::bind_executor(socket_.get_executor(), std::move(done)));
+  server_.node().submit({.kind = lifering::cache_detail::operation::write,
+                         .key = next.asked.key,
+                         .body = std::move(request),
+                         .waits_for_deadline = true},
+                        {}, posted_to(socket_.get_executor(), std::move(done)));
 }
 
 void session::send_reads() {
   if (unsent_reads_.empty()) return;
   auto done = [self = shared_from_this(), readers = std::exchange(unsent_readers_, {})](
-                  lifering::shards::node::results responses) {
+                  lifering::cache_detail::read_results responses) {
     for (std::size_t i = 0; i < readers.size(); ++i)
       self->take_response(*readers[i], std::move(responses[i]));
     self->resume();
   };
-  lifering::shards::async_read_many(server_.node(), std::exchange(unsent_reads_, {}),
-                                    asio::bind_executor(socket_.get_executor(), std::move(done)));
+  server_.node().submit_many(std::exchange(unsent_reads_, {}), {},
+                             posted_to(socket_.get_executor(), std::move(done)));
 }
 
 // May destroy `finished`.

@@ -3,7 +3,9 @@
 #pragma once
 
 #include <array>
+#include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
+#include <asio/post.hpp>
 #include <asio/steady_timer.hpp>
 #include <atomic>
 #include <chrono>
@@ -17,6 +19,18 @@ namespace memcache {
 
 class session;
 using executor = asio::io_context::executor_type;
+
+/// Makes a reply for the node, which posts the handler with its argument to `home`. The handler is
+/// destroyed there too.
+auto posted_to(executor home, auto handler) {
+  return [work = asio::make_work_guard(home), handler = std::move(handler)](auto outcome) mutable {
+    asio::post(work.get_executor(),
+               [call = std::move(handler), with = std::move(outcome)]() mutable {
+                 call(std::move(with));
+               });
+    work.reset();
+  };
+}
 
 /// Memory is lent in two ways. A session that works ahead of its oldest command gets it at once or
 /// not at all, and only while half is free. A session waits for memory only for its oldest command.

@@ -2,12 +2,12 @@
 #include "cache/wire/framing.hpp"
 
 #include "base/rng.hpp"
-#include "register_store.hpp"
-#include "cache/wire/codec.hpp"
 #include "cache/shards/machine.hpp"
+#include "cache/wire/codec.hpp"
+#include "register_store.hpp"
 #include "support/catch.hpp"
 
-namespace lifering::shards::detail {
+namespace lifering::cache_detail {
 namespace {
 
 std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryption_mode::require) {
@@ -18,9 +18,10 @@ std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryptio
 }
 
 struct two_ends {
-  two_ends(std::shared_ptr<keyring> dialing, std::shared_ptr<keyring> accepting, options other = {})
-      : first{"shop", {}, std::move(dialing), 1, 11}, second{"shop", other, std::move(accepting),
-                                                             2,      22,    true} {
+  two_ends(std::shared_ptr<keyring> dialing, std::shared_ptr<keyring> accepting,
+           cache_node_options other = {.name = "shards"})
+      : first{"shop", {.name = "shards"}, std::move(dialing), 1, 11},
+        second{"shop", other, std::move(accepting), 2, 22, true} {
     for (int round = 0; round < 2; ++round) {
       transcript += dialer.output();
       deliver(std::exchange(dialer.output(), {}), acceptor);
@@ -89,7 +90,8 @@ TEST_CASE("a connection needs matching keys and settings") {
 TEST_CASE("an accepted connection is read only if it proves the secret of its session") {
   two_ends genuine(nullptr, nullptr);
   // All that a stranger can learn by dialing the session is its id and its fingerprint.
-  const credentials stolen{"shop", {}, nullptr, 1, GENERATE(fingerprint_of(11), std::uint64_t{11})};
+  const credentials stolen{
+      "shop", {.name = "shards"}, nullptr, 1, GENERATE(fingerprint_of(11), std::uint64_t{11})};
   framing dialer(stolen, true);
   framing acceptor(genuine.second, false);
   two_ends::deliver(std::exchange(dialer.output(), {}), acceptor);
@@ -184,7 +186,7 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
   for (const message& each : every_message())
     encode(each, ours);
   CHECK(ours == messages);
-  const credentials own{"shop", {}, nullptr, 2};
+  const credentials own{"shop", {.name = "shards"}, nullptr, 2};
   framing acceptor(own, false);
 
   SECTION("as they were sent") {}
@@ -264,7 +266,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
     void complete_many(call_id, std::vector<response>) override { ++completed; }
     int completed = 0;
   } out;
-  const options settings{.replicas = 2, .shard_bits = 2};
+  const cache_node_options settings{.replicas = 2, .shard_bits = 2};
   const participant self{1, "a", "", "a", 1000};
   const view both{1, 0, 3, {self, {2, "b", "", "b", 1000}}};
   const std::vector<message> dialogue{
@@ -283,7 +285,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
   constexpr int runs = 1000;
   for (int run = 0; run < runs; ++run) {
     lifering_test::register_store entries;
-    status counters;
+    cache_node_stats counters;
     machine node({settings, entries, out, counters}, self);
     node.members().connected(2);
     node.submit({1, operation::read, 1, 0, 100, "k"});
@@ -303,4 +305,4 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
 }
 
 }  // namespace
-}  // namespace lifering::shards::detail
+}  // namespace lifering::cache_detail

@@ -1,21 +1,46 @@
 // Members on loopback, with timeouts that a loaded machine doesn't reach.
 #pragma once
 
+#include <future>
 #include <lifering/cluster/monitor.hpp>
-#include <lifering/shards.hpp>
+
+#include "cache/shell/node_shell.hpp"
 
 namespace lifering_test {
 
-namespace shards = lifering::shards;
+namespace detail = lifering::cache_detail;
 inline constexpr std::chrono::seconds patience{60};
 
-inline shards::options generous(unsigned replicas = 1) {
+inline lifering::cache_node_options generous(unsigned replicas = 1) {
   return {.replicas = replicas,
           .shard_bits = 5,
           .request_timeout = patience,
           .peer_timeout = patience,
           .lease = patience / 2,
           .partition_timeout = 2 * patience};
+}
+
+/// Calls `begin` with a reply, and waits for that.
+template <class Result>
+Result wait_for(auto begin) {
+  const auto ended = std::make_shared<std::promise<Result>>();
+  begin([ended](Result outcome) { ended->set_value(std::move(outcome)); });
+  return ended->get_future().get();
+}
+
+inline auto read_key(detail::node_shell& node, const std::string& key, const std::string& body,
+                     std::optional<std::chrono::milliseconds> timeout = {}) {
+  return wait_for<lifering::result<std::string>>(
+      [&](auto done) { node.submit({.key = key, .body = body}, timeout, done); });
+}
+
+inline auto write_key(detail::node_shell& node, const std::string& key, const std::string& body,
+                      std::optional<std::chrono::milliseconds> timeout = {}) {
+  return wait_for<lifering::result<std::string>>([&](auto done) {
+    node.submit(
+        {.kind = detail::operation::write, .key = key, .body = body, .waits_for_deadline = true},
+        timeout, done);
+  });
 }
 
 struct joined_member : lifering::cluster {

@@ -2,9 +2,8 @@
 #include <list>
 #include <random>
 #include <set>
-#include "register_store.hpp"
-#include "cache/wire/codec.hpp"
 #include "cache/store/lru_table.hpp"
+#include "register_store.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test {
@@ -40,8 +39,8 @@ TEST_CASE("a lower limit evicts at once, and a higher one makes room") {
 }
 
 TEST_CASE("keys that were chosen to share a bucket are spread, and found in one part or two") {
-  using lifering::shards::detail::hashed_key;
-  using lifering::shards::detail::lru_table;
+  using lifering::cache_detail::hashed_key;
+  using lifering::cache_detail::lru_table;
   lru_table attacked;
   std::vector<std::string> keys;
   for (int i = 0; keys.size() < 64; ++i) {
@@ -93,8 +92,8 @@ TEST_CASE("an entry that arrives takes its place by the time of its last use") {
   const std::string value(1000, 'v');
   const auto unused_for = [&](std::chrono::microseconds age) {
     std::string saved;
-    lifering::shards::detail::append_number(saved, 0);
-    lifering::shards::detail::append_number(saved, static_cast<std::uint64_t>(age.count()));
+    lifering::cache_detail::append_number(saved, 0);
+    lifering::cache_detail::append_number(saved, static_cast<std::uint64_t>(age.count()));
     return saved + value;
   };
   register_store from;

@@ -1,13 +1,11 @@
-// shards::node with real threads and sockets.
+// A node with real threads and sockets.
 #include <unistd.h>
 
 #include <algorithm>
 #include <asio/ip/tcp.hpp>
 #include <asio/read.hpp>
-#include <asio/use_future.hpp>
 #include <asio/write.hpp>
 #include <atomic>
-#include <lifering/asio.hpp>
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <map>
@@ -28,7 +26,7 @@ namespace {
 using lifering::errc;
 
 struct service {
-  service(std::string name, const service* seed, shards::options settings = generous(),
+  service(std::string name, const service* seed, lifering::cache_node_options settings = generous(),
           std::shared_ptr<lifering::keyring> keys = {})
       : member(std::move(name), seed != nullptr ? &seed->member : nullptr, std::move(keys)),
         node(member, entries, std::move(settings)) {
@@ -37,18 +35,19 @@ struct service {
 
   joined_member member;
   register_store entries;
-  shards::node node;
+  detail::node_shell node;
 };
 
 /// Threads that read and write the same keys, and record what they see.
 struct recorder {
-  void add_client(shards::node& node) {
+  void add_client(detail::node_shell& node) {
     clients.emplace_back([this, &node](std::stop_token stop) {
       while (!stop.stop_requested()) {
         recorded_operation done{.began = ++clock};
         const std::string key = std::to_string(done.began / 16 % 256);
         if (done.began % 3 == 0) done.wrote = std::to_string(done.began);
-        const auto response = done.wrote ? node.write(key, *done.wrote) : node.read(key, "");
+        const auto response =
+            done.wrote ? write_key(node, key, *done.wrote) : read_key(node, key, "");
         done.saw = response.value;
         done.ended = ++clock;
         if (!response) ++errors;
@@ -94,29 +93,27 @@ TEST_CASE("requests are linearizable while members join, drain, leave and rotate
     CHECK(history_checker(history, loss::forbidden).linearizable());
 }
 
-TEST_CASE("read_many() gives each key its own result, in the order of the keys") {
+TEST_CASE("a read of many keys gives each key its own result, in the order of the keys") {
   service a("a", nullptr);
   service b("b", &a);
   REQUIRE(a.node.wait_balanced(patience));
   std::vector<std::pair<std::string, std::string>> reads;
   for (int i = 0; i < 60; ++i) {
     reads.emplace_back(std::to_string(i % 50), i % 7 == 0 ? "throw" : "");
-    a.node.write(reads.back().first, "of " + reads.back().first).or_throw();
+    write_key(a.node, reads.back().first, "of " + reads.back().first).or_throw();
   }
-  const auto results = shards::async_read_many(a.node, reads, asio::use_future).get();
-  const auto at_once = a.node.read_many(reads, std::chrono::milliseconds{0});
+  const auto read_all = [&](detail::node_shell& node) {
+    return wait_for<detail::read_results>([&](auto done) { node.submit_many(reads, {}, done); });
+  };
+  const auto results = read_all(a.node);
   REQUIRE(results.size() == reads.size());
-  REQUIRE(at_once.size() == reads.size());
   for (std::size_t i = 0; i < reads.size(); ++i) {
     const auto& [key, request] = reads[i];
     CHECK(results[i].value == (request.empty() ? "of " + key : ""));
     CHECK((results[i].error == std::errc::io_error) == !request.empty());
-    if (a.node.owner(key) == "b") CHECK(at_once[i].error == errc::timed_out);
   }
-  CHECK(a.node.read_many({}).empty());
-  CHECK_THROWS_AS(a.node.read_many({{"key", ""}, {"", ""}}), std::system_error);
   REQUIRE(b.node.leave(patience));
-  CHECK(b.node.read_many(reads).back().error == errc::stopped);
+  CHECK(read_all(b.node).back().error == errc::stopped);
 }
 
 TEST_CASE("a backup takes over from a member that stops, even the largest entry") {
@@ -125,14 +122,14 @@ TEST_CASE("a backup takes over from a member that stops, even the largest entry"
   std::string key = "k";
   while (b.node.owner(key) != "b")
     key += 'k';
-  const std::string value(is_sanitized ? 1 << 20 : shards::value_size_max, 'v');
-  shards::async_write(a.node, key, value, asio::use_future).get().or_throw();
+  const std::string value(is_sanitized ? 1 << 20 : detail::value_size_max, 'v');
+  write_key(a.node, key, value).or_throw();
 
   b.member.stop();
   REQUIRE(eventually([&] { return a.node.owner(key) == "a"; }));
-  CHECK((shards::async_read(a.node, key, "", asio::use_future).get().or_throw() == value));
-  CHECK(b.node.read(key, "").error == errc::stopped);
-  CHECK(a.node.clear());
+  CHECK((read_key(a.node, key, "").or_throw() == value));
+  CHECK(read_key(b.node, key, "").error == errc::stopped);
+  CHECK(wait_for<lifering::result<>>([&](auto done) { a.node.clear(done); }));
   CHECK(a.entries.used().entries == 0);
 }
 
@@ -158,12 +155,12 @@ TEST_CASE("the service's named ring names the nodes' owners, and a pin on it mov
     return same;
   };
   REQUIRE(eventually(ring_and_nodes_agree));
-  a.node.write("tenant", "state").or_throw();
+  write_key(a.node, "tenant", "state").or_throw();
   const lifering::routing pins(a.member, settings.name);
   for (const std::string target : {"a", "b", "a"}) {
     pins.pin("tenant", target, patience).or_throw();
     REQUIRE(eventually([&] { return a.node.owner("tenant") == target && ring_and_nodes_agree(); }));
-    CHECK(b.node.read("tenant", "").or_throw() == "state");
+    CHECK(read_key(b.node, "tenant", "").or_throw() == "state");
   }
   pins.dedicate("a", true, patience).or_throw();
   REQUIRE(eventually([&] { return a.node.stats().shards_owned == 1 && ring_and_nodes_agree(); }));
@@ -173,14 +170,14 @@ TEST_CASE("when two groups meet, a single node drops its entries and erases what
   service alone("alone", nullptr);
   service a("a", nullptr);
   service b("b", &a);
-  alone.node.write("key", "smaller").or_throw();
-  a.node.write("key", "larger").or_throw();
-  a.node.write("other", "larger").or_throw();
+  write_key(alone.node, "key", "smaller").or_throw();
+  write_key(a.node, "key", "larger").or_throw();
+  write_key(a.node, "other", "larger").or_throw();
   alone.member.join({lifering::monitor(a.member).local_address().to_string()}, patience).or_throw();
   REQUIRE(eventually([&] { return alone.node.stats().resets == 1; }));
   REQUIRE(alone.node.wait_balanced(patience));
-  CHECK(a.node.read("key", "").or_throw().empty());
-  CHECK(alone.node.read("other", "").or_throw() == "larger");
+  CHECK(read_key(a.node, "key", "").or_throw().empty());
+  CHECK(read_key(alone.node, "other", "").or_throw() == "larger");
 }
 
 TEST_CASE("no group is founded while a seed is there but slow") {
@@ -196,7 +193,7 @@ TEST_CASE("no group is founded while a seed is there but slow") {
     });
   }));
   register_store entries;
-  shards::node node(member, entries, generous());
+  detail::node_shell node(member, entries, generous());
   CHECK(node.wait_balanced(std::chrono::milliseconds{300}).error == errc::timed_out);
 
   slow_seed.close();
@@ -214,8 +211,8 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
                             .level = lifering::log_level::off});
   member.start();
   register_store entries;
-  const shards::node node(member, entries);
-  CHECK(member.self().services["shards"] == host + ":12400");
+  const detail::node_shell node(member, entries);
+  CHECK(member.self().services["cache"] == host + ":12400");
 }
 
 const std::string greeting = "lifering-shards\4\4" + std::string(16, 'n');
@@ -235,7 +232,7 @@ std::string framed(const std::string& body) {
 struct stranger {
   /// Dials the node, and reads its hello, which begins with its session id and its fingerprint.
   explicit stranger(const service& at) {
-    const auto address = lifering::endpoint::parse(at.member.self().services["shards"]).value();
+    const auto address = lifering::endpoint::parse(at.member.self().services["cache"]).value();
     socket.connect({asio::ip::address_v4::loopback(), address.port});
     asio::write(socket, asio::buffer(framed(greeting)));
     take_frame();
@@ -263,16 +260,17 @@ TEST_CASE("a stranger with a member's session id is neither believed nor buffere
 
   // A node that read this would close the connection for the malformed frame, or take all 16 MiB.
   const std::string junk =
-      framed("\xff") + number(shards::value_size_max) + std::string(shards::value_size_max, 'x');
+      framed("\xff") + number(detail::value_size_max) + std::string(detail::value_size_max, 'x');
   impostor.socket.non_blocking(true);
   std::size_t taken = 0;
   for (int turn = 0; turn < 200; ++turn) {
     std::error_code error;
     taken += impostor.socket.write_some(asio::buffer(junk) + taken, error);
     REQUIRE((!error || error == asio::error::would_block));
-    a.node.write(std::to_string(turn), "value").or_throw();  // So the node's thread has had a turn.
+    write_key(a.node, std::to_string(turn), "value")
+        .or_throw();  // So the node's thread has had a turn.
   }
-  CHECK(taken < shards::value_size_max / 2);
+  CHECK(taken < detail::value_size_max / 2);
 }
 
 /// Connects from a loopback address, sends the request, and returns whether any byte comes back.
@@ -303,7 +301,7 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
   register_store entries;
   auto settings = generous();
   settings.bind = "[::]:0";
-  const shards::node node(member, entries, settings);
+  const detail::node_shell node(member, entries, settings);
   const auto answered_by = [](std::uint16_t port, const std::string& request) {
     std::string sources;
     for (const char* source : {"127.0.0.1", "127.0.0.2", "::1"})
@@ -312,53 +310,35 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
   };
   // Gossip answers a frame that it can't decrypt by saying that it lacks the key.
   const std::string frame = "lr\1\1\1\1" + std::string(4, '\0') + "c";
-  const auto shards_at = lifering::endpoint::parse(member.self().services["shards"]).value();
+  const auto shards_at = lifering::endpoint::parse(member.self().services["cache"]).value();
   CHECK(answered_by(member.self().address.port, frame) == allowed);
   CHECK(answered_by(shards_at.port, framed(greeting)) == allowed);
 }
 
 TEST_CASE("a node reports what is wrong with options and requests") {
   service a("a", nullptr);
-  CHECK_THROWS_WITH(shards::node(a.member, a.entries, {.replicas = 0}),
+  CHECK_THROWS_WITH(detail::node_shell(a.member, a.entries, {.replicas = 0}),
                     "replicas is 0; it must be 1 to 8");
-  CHECK_THROWS_WITH(shards::node(a.member, a.entries,
-                                 {.name = "second", .bind = a.member.self().services["shards"]}),
-                    Catch::Matchers::ContainsSubstring("can't listen for other nodes on 127."));
-  const auto thrown_for = [&](std::string key, std::string request) -> std::error_code {
-    CHECK_THROWS_AS(a.node.read(key, request), std::system_error);
-    CHECK_THROWS_AS(shards::async_read(a.node, key, request, asio::use_future), std::system_error);
-    try {
-      static_cast<void>(a.node.write(key, request));
-    } catch (const std::system_error& error) {
-      return error.code();
-    }
-    return {};
-  };
-  CHECK(thrown_for("", "") == errc::empty_key);
-  CHECK(thrown_for(std::string(shards::key_size_max + 1, 'k'), "") == errc::message_too_large);
-  CHECK(thrown_for("key", std::string(shards::value_size_max + 1, 'v')) == errc::message_too_large);
-  const auto failed = a.node.write("key", "throw");
+  CHECK_THROWS_WITH(
+      detail::node_shell(a.member, a.entries,
+                         {.name = "second", .bind = a.member.self().services["cache"]}),
+      Catch::Matchers::ContainsSubstring("can't listen for other nodes on 127."));
+  const auto failed = write_key(a.node, "key", "throw");
   CHECK(failed.error == std::errc::io_error);
   CHECK(failed.message == "the store threw an exception");
-  CHECK(a.node.read("key", "", std::chrono::milliseconds{0}));  // It needs no peer.
   CHECK(a.node.leave(patience));
-  CHECK(a.node.write("key", "").error == errc::stopped);
+  CHECK(write_key(a.node, "key", "").error == errc::stopped);
   CHECK(a.node.wait_balanced(patience).error == errc::stopped);
 }
 
-TEST_CASE("every value type of shards can be printed") {
+TEST_CASE("the options and the state of a node can be printed") {
   std::ostringstream text;
-  text << shards::options{.replicas = 2} << '\n'
-       << lifering::cache_node_options{.memory = 65536} << '\n'
-       << shards::status{.serving = true, .nodes = 3, .shards_owned = 9, .shards_moving = 4} << '\n'
-       << shards::memory_store::usage{2, 170} << '\n'
-       << shards::memory_store::entry{"value"};
+  text << lifering::cache_node_options{.memory = 65536, .replicas = 2} << '\n'
+       << lifering::cache_node_stats{
+              .serving = true, .nodes = 3, .shards_owned = 9, .shards_moving = 4};
   CHECK(text.str() ==
-        "\"shards\" with 2^10 shards and 2 replicas\n"
-        "cache \"cache\" with 2^10 shards and 1 replicas in 65536 bytes\n"
-        "serving as one of 3 nodes, 9 shards owned, 4 moving\n"
-        "2 entries in 170 bytes\n"
-        "\"value\"");
+        "\"cache\" with 2^10 shards and 2 replicas in 65536 bytes\n"
+        "serving as one of 3 nodes, 9 shards owned, 4 moving");
 }
 
 }  // namespace

@@ -1,14 +1,14 @@
 // The store whose operations history.hpp checks: a write exchanges the value; an empty one erases.
 #pragma once
 
-#include "cache/store/store.hpp"
 #include <stdexcept>
+#include "cache/store/store.hpp"
 
 namespace lifering_test {
 
-struct register_store final : lifering::shards::memory_store {
+struct register_store final : lifering::cache_detail::memory_store {
   using memory_store::memory_store;
-  using shard_id = lifering::shards::shard_id;
+  using shard_id = lifering::cache_detail::shard_id;
 
   std::string read(shard_id shard, std::string_view key, std::string_view request) override {
     if (request == "throw") throw std::runtime_error("as requested");

@@ -11,7 +11,7 @@ using namespace std::chrono_literals;
 using detail::outcome;
 constexpr std::size_t host_count = shard_simulator::host_count;
 
-shards::options simulated(std::uint64_t replicas) {
+lifering::cache_node_options simulated(std::uint64_t replicas) {
   return {.replicas = static_cast<unsigned>(replicas),
           .shard_bits = 3,
           .request_timeout = 2s,
@@ -21,9 +21,9 @@ shards::options simulated(std::uint64_t replicas) {
 }
 
 /// Half of the runs copy slowly, so that faults hit copies under way.
-shards::options varied(std::uint64_t seed, std::uint64_t replicas_min) {
+lifering::cache_node_options varied(std::uint64_t seed, std::uint64_t replicas_min) {
   auto settings = simulated(replicas_min + seed % (4 - replicas_min));
-  settings.move_keys_per_second = seed / 6 % 2 * 50;
+  settings.move_bytes_per_second = seed / 6 % 2 * 1200;  // About 50 entries.
   return settings;
 }
 
@@ -331,7 +331,7 @@ void await(shard_simulator& world, detail::duration limit, auto holds, const cha
 bool first_hosts_serve_all(shard_simulator& world, std::size_t count) {
   std::size_t owned = 0;
   for (std::size_t i = 0; i < count; ++i) {
-    const shards::status state = world.hosts[i].node->describe();
+    const lifering::cache_node_stats state = world.hosts[i].node->describe();
     if (state.serving) owned += state.shards_owned;
   }
   return owned == std::size_t{1} << world.settings.shard_bits;
@@ -758,7 +758,7 @@ TEST_CASE("a firewalled node keeps no healthy one from starting") {
     patience = 11s;
   }
   world.run_for(patience);
-  const shards::status healthy = world.hosts[1].node->describe();
+  const lifering::cache_node_stats healthy = world.hosts[1].node->describe();
   CHECK(healthy.nodes == 3);
   CHECK((healthy.serving && healthy.balanced && world.hosts[1].node->members().knows_all()));
   CHECK(!world.hosts[3].node->describe().serving);
@@ -1038,12 +1038,14 @@ TEST_CASE("a move to a distant node has more entries on their way") {
 TEST_CASE("a request ends at its deadline, and those over the limit at once") {
   auto settings = simulated(1);
   settings.peer_timeout = 1h;
-  (GENERATE(true, false) ? settings.requests_max : settings.request_bytes_max) = 1;
+  const bool is_large = GENERATE(false, true);
+  if (!is_large) settings.requests_max = 1;
   shard_simulator world(1, settings, 2);
   const std::size_t owner = world.owner_of("key");
   world.hosts[owner].frozen = true;
   world.gossip_works = false;
-  const auto& waiting = world.submit(1 - owner, "key", "1");
+  const auto& waiting =
+      world.submit(1 - owner, "key", std::string(is_large ? detail::value_size_max : 1, 'v'));
   CHECK(world.submit(1 - owner, "key", "2").result == outcome::busy);
   world.run_for(1990ms);
   CHECK(!waiting.result);
@@ -1097,17 +1099,17 @@ TEST_CASE("an owner executes a flood of requests in several turns") {
   CHECK(all_succeeded(world));
 }
 
-TEST_CASE("a cold owner gets keys at the configured rate, however many send them") {
+TEST_CASE("a cold owner gets entries at the configured rate, however many send them") {
   auto settings = simulated(1);
   settings.shard_bits = 6;
-  settings.move_keys_per_second = 100;
+  settings.move_bytes_per_second = 2800;  // About 100 entries.
   shard_simulator world(1, settings, 3);
   for (int i = 0; i < 2000; ++i)
     world.submit(0, std::to_string(i), "value");
   world.run_for(200ms);
   world.start(3);
   world.run_for(2s);
-  const shards::status cold = world.hosts[3].node->describe();
+  const lifering::cache_node_stats cold = world.hosts[3].node->describe();
   CHECK(cold.entries_received > 150);
   CHECK(cold.entries_received <= 200);
   CHECK(cold.shards_moving > 0);

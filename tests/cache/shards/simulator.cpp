@@ -56,8 +56,8 @@ void shard_simulator::host::complete_many(detail::call_id id,
     complete(id++, each.result, std::move(each.body));
 }
 
-shard_simulator::shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
-                                 detail::entry_source kind,
+shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_options given,
+                                 std::size_t running, detail::entry_source kind,
                                  const std::function<void(host&)>& prepare)
     : settings(std::move(given)), source(kind), random(seed) {
   for (std::size_t i = 0; i < host_count; ++i) {
@@ -78,7 +78,7 @@ void shard_simulator::start(std::size_t index) {
   at.weight = 1000;
   at.gossip = {.own_address = std::to_string(index)};
   at.started = now;
-  for (shards::shard_id id = 0; id >> settings.shard_bits == 0; ++id)
+  for (detail::shard_id id = 0; id >> settings.shard_bits == 0; ++id)
     at.store->clear(id);
   new_session(at, {});
 }
@@ -344,7 +344,7 @@ bool shard_simulator::balanced() {
   return std::ranges::all_of(hosts, [&](host& each) {
     if (!runs(each)) return true;
     if (common == nullptr) common = &each.node->members().current();
-    const shards::status state = each.node->describe();
+    const lifering::cache_node_stats state = each.node->describe();
     return state.balanced && state.serving && state.nodes == running && !each.leaving &&
            each.node->members().current() == *common;
   });

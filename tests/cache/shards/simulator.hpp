@@ -1,4 +1,5 @@
-// Runs the machine of lib/shards and its codec on virtual hosts. A seed replays a run exactly.
+// Runs the machine of lib/cache/shards and its codec on virtual hosts. A seed replays a run
+// exactly.
 //
 // Connections delay messages, and lose a suffix when they break. Pings and pongs travel apart from
 // the other messages, as they do in shell/network. Gossip is modelled by its result: each host
@@ -16,14 +17,13 @@
 #include <string>
 
 #include "base/rng.hpp"
+#include "cache/shards/machine.hpp"
 #include "history.hpp"
 #include "register_store.hpp"
-#include "cache/shards/machine.hpp"
 
 namespace lifering_test {
 
-namespace shards = lifering::shards;
-namespace detail = shards::detail;
+namespace detail = lifering::cache_detail;
 
 class shard_simulator {
  public:
@@ -42,9 +42,9 @@ class shard_simulator {
     shard_simulator* world = nullptr;
     std::size_t index = 0;
     register_store entries{bytes_max};
-    shards::store* store = &entries;  ///< What the next session uses.
-    shards::options settings;         ///< Likewise, so they may change only while it is down.
-    shards::status counters;
+    detail::store* store = &entries;        ///< What the next session uses.
+    lifering::cache_node_options settings;  ///< Likewise, so they may change only while it is down.
+    lifering::cache_node_stats counters;
     std::optional<detail::machine> node;
     std::size_t pings_sent = 0;
     std::uint32_t weight = 1000;
@@ -76,7 +76,7 @@ class shard_simulator {
 
   /// Starts that many hosts, and runs until they are balanced. `prepare` is called for each host
   /// before that.
-  shard_simulator(std::uint64_t seed, shards::options given, std::size_t running,
+  shard_simulator(std::uint64_t seed, lifering::cache_node_options given, std::size_t running,
                   detail::entry_source kind = detail::entry_source::clients,
                   const std::function<void(host&)>& prepare = {});
 
@@ -104,7 +104,7 @@ class shard_simulator {
   /// holders must have its entry.
   void verify(loss rule);
 
-  const shards::options settings;
+  const lifering::cache_node_options settings;
   const detail::entry_source source;
   lifering::base::rng random;
   std::array<host, host_count> hosts;

@@ -1,4 +1,4 @@
-// shards::node on the in-memory network of <lifering/testing.hpp>.
+// A node on the in-memory network of <lifering/testing.hpp>.
 #include <future>
 #include <lifering/testing.hpp>
 #include <optional>
@@ -11,7 +11,8 @@ namespace lifering_test {
 namespace {
 
 struct node_in_memory {
-  node_in_memory(lifering::testing::network& network, std::string name, shards::options settings)
+  node_in_memory(lifering::testing::network& network, std::string name,
+                 lifering::cache_node_options settings)
       : member(network.options(std::move(name))) {
     member.start();
     node.emplace(member, entries, std::move(settings));
@@ -19,7 +20,7 @@ struct node_in_memory {
 
   lifering::cluster member;
   register_store entries;
-  std::optional<shards::node> node;
+  std::optional<detail::node_shell> node;
 };
 
 /// Three nodes, each of which holds every entry.
@@ -32,13 +33,13 @@ struct three_in_memory {
     REQUIRE(c.node->wait_balanced(patience));
   }
 
-  std::string key_of(const std::string& name) const {
+  std::string key_of(const std::string& name) {
     std::string key = "k";
     REQUIRE(lifering::testing::eventually([&] { return a.node->owner(key += 'k') == name; }));
     return key;
   }
 
-  static shards::options with(std::chrono::milliseconds lease) {
+  static lifering::cache_node_options with(std::chrono::milliseconds lease) {
     auto made = generous(3);
     made.lease = lease;
     return made;
@@ -49,8 +50,9 @@ struct three_in_memory {
 };
 
 /// Repeats a write that may fail while the owner changes.
-bool write_eventually(shards::node& through, const std::string& key, const std::string& value) {
-  return lifering::testing::eventually([&] { return !!through.write(key, value); }, patience);
+bool write_eventually(detail::node_shell& through, const std::string& key,
+                      const std::string& value) {
+  return lifering::testing::eventually([&] { return !!write_key(through, key, value); }, patience);
 }
 
 TEST_CASE("a partition of the in-memory network cuts off a node, which rejoins when it heals") {
@@ -60,11 +62,11 @@ TEST_CASE("a partition of the in-memory network cuts off a node, which rejoins w
 
   world.network.partition({"c"});
   REQUIRE(write_eventually(*world.a.node, key, "during"));
-  CHECK(!world.c.node->read(key, "", std::chrono::milliseconds{100}));
+  CHECK(!read_key(*world.c.node, key, "", std::chrono::milliseconds{100}));
 
   world.network.heal();
   lifering::result<std::string> seen;
-  REQUIRE(lifering::testing::eventually([&] { return !!(seen = world.c.node->read(key, "")); },
+  REQUIRE(lifering::testing::eventually([&] { return !!(seen = read_key(*world.c.node, key, "")); },
                                         patience));
   CHECK(seen.value != "before");
   CHECK(world.c.node->stats().resets != 0);
@@ -74,7 +76,7 @@ TEST_CASE("requests go on after a partition that is too short for gossip to noti
   three_in_memory world(patience / 2);
   const std::string key = world.key_of("c");
   world.network.partition({"c"});
-  static_cast<void>(world.a.node->write(key, "swallowed", std::chrono::milliseconds{20}));
+  static_cast<void>(write_key(*world.a.node, key, "swallowed", std::chrono::milliseconds{20}));
   world.network.heal();
   CHECK(write_eventually(*world.a.node, key, "after"));
 }
@@ -88,7 +90,7 @@ TEST_CASE("nodes in memory hand over when they leave, and are replaced when they
   world.b.member.stop();
   CHECK(lifering::testing::eventually(
       [&] {
-        return world.a.node->stats().nodes == 1 && world.a.node->read(key, "").value == value;
+        return world.a.node->stats().nodes == 1 && read_key(*world.a.node, key, "").value == value;
       },
       patience));
 }
@@ -109,12 +111,13 @@ TEST_CASE("a node that is removed while it leaves doesn't report a hand-over") {
 TEST_CASE("a member in memory has a port for each of its nodes") {
   lifering::testing::network network;
   node_in_memory a(network, "a", {.bind = "0.0.0.0:9000"});
-  CHECK(a.member.self().services["shards"] == "10.0.0.1:9000");
+  CHECK(a.member.self().services["cache"] == "10.0.0.1:9000");
   register_store entries;
-  CHECK_THROWS_WITH(shards::node(a.member, entries, {.name = "second", .bind = "0.0.0.0:9000"}),
-                    Catch::Matchers::ContainsSubstring("10.0.0.1:9000 is taken"));
-  shards::node second(a.member, entries, {.name = "second"});
-  CHECK(second.write("key", "value", patience));
+  CHECK_THROWS_WITH(
+      detail::node_shell(a.member, entries, {.name = "second", .bind = "0.0.0.0:9000"}),
+      Catch::Matchers::ContainsSubstring("10.0.0.1:9000 is taken"));
+  detail::node_shell second(a.member, entries, {.name = "second"});
+  CHECK(write_key(second, "key", "value", patience));
 }
 
 }  // namespace

@@ -19,5 +19,5 @@ add_executable(consumer consumer.cpp)
 target_link_libraries(consumer PRIVATE lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat>)
 if(NOT DEFINED LIFERING_SOURCE)
   target_link_libraries(consumer PRIVATE $<TARGET_NAME_IF_EXISTS:lifering::balancer>
-    $<TARGET_NAME_IF_EXISTS:lifering::control> $<TARGET_NAME_IF_EXISTS:lifering::shards>)
+    $<TARGET_NAME_IF_EXISTS:lifering::control> $<TARGET_NAME_IF_EXISTS:lifering::cache>)
 endif()

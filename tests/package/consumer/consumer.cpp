@@ -121,7 +121,7 @@ bool members_meet_in_memory() {
 }
 
 bool a_cache_loads_a_key() {
-#if defined(LIFERING_SHARDS)
+#if defined(LIFERING_CACHE)
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
   alone.start();
   lifering::cache_node caches(alone);
