@@ -1,7 +1,7 @@
 # lifering::ownership, which holds a key on one member at a time: a library of its own on top of lifering::lifering.
 
 # The decisions, which need no socket and no thread. The simulator links this alone.
-lifering_layer(ownership_machine SOURCES keeper.cpp leases.cpp records.cpp roster.cpp standing.cpp)
+lifering_layer(ownership_machine SOURCES keeper.cpp leases.cpp reachability.cpp records.cpp session_table.cpp)
 
 lifering_layer(ownership SOURCES ownership.cpp shell.cpp stores/file.cpp LINKS lifering)
 

@@ -2,7 +2,7 @@
 // recorded ones must stay readable.
 #include "ownership/records.hpp"
 
-#include "ownership/roster.hpp"
+#include "ownership/session_table.hpp"
 #include "support/catch.hpp"
 
 namespace lifering_test::holders {

@@ -1,4 +1,4 @@
-#include "ownership/standing.hpp"
+#include "ownership/reachability.hpp"
 
 #include <algorithm>
 #include <tuple>

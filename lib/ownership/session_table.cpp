@@ -1,4 +1,4 @@
-#include "ownership/roster.hpp"
+#include "ownership/session_table.hpp"
 
 #include <algorithm>
 #include <lifering/ring/hash.hpp>

@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "ownership/roster.hpp"
+#include "ownership/session_table.hpp"
 
 namespace lifering::ownership_detail {
 
