@@ -596,7 +596,7 @@ void keeper::answer_requests(key_state& key, time_point now) {
   }
 }
 
-void keeper::answer(request_id id, result<admission> given) {
+void keeper::answer(request_id id, result<enter_result> given) {
   const waiting_request request = requests_.extract(id).mapped();
   request.key->requests.erase(id);
   request_deadlines_.erase({request.deadline, id});

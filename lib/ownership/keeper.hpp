@@ -35,7 +35,7 @@ enum class handler_kind : std::uint8_t { acquire, release, lose, pause, resume }
 using request_id = std::uint64_t;
 
 /// The answer to a request: a guard, which is counted in holding::guards already, or the holder.
-struct admission {
+struct enter_result {
   holding_ptr held{};
   std::shared_ptr<const member> holder{};
 };
@@ -62,7 +62,7 @@ class keeper {
     /// Each must be followed by finished(). Before `release` and `lose`, request the stop.
     std::vector<std::pair<handler_kind, holding_ptr>> calls;
     std::vector<holding_ptr> stops;  ///< Request the stop of these.
-    std::vector<std::pair<request_id, result<admission>>> answers;
+    std::vector<std::pair<request_id, result<enter_result>>> answers;
     std::vector<notice> notices;
   };
 
@@ -80,7 +80,7 @@ class keeper {
   /// Answers a request at once, if its key is active here or at rest elsewhere. It calls `now()`
   /// only if it needs the time.
   template <class Clock>
-  admission try_enter(std::string_view key, Clock now);
+  enter_result try_enter(std::string_view key, Clock now);
 
   // Inputs. Call advance() after them.
 
@@ -225,7 +225,7 @@ class keeper {
 
   // Its requests.
   void answer_requests(key_state& key, time_point now);
-  void answer(request_id id, result<admission> given);
+  void answer(request_id id, result<enter_result> given);
   void answer_all(key_state& key, const result<>& reason);
   void admit_all(key_state& key);
   result<> reason_of_timeout(const key_state& key, time_point now) const;
@@ -254,7 +254,7 @@ class keeper {
 };
 
 template <class Clock>
-admission keeper::try_enter(std::string_view key, Clock now) {
+enter_result keeper::try_enter(std::string_view key, Clock now) {
   const std::uint32_t token = token_of(key);
   shard& home = shards_[token >> (32 - settings_.shard_bits)];
   const base::unique_lock lock(home.mutex);

@@ -42,10 +42,10 @@ void note_crash(head_record& head, const session& revoked, wall_time now) {
   }
 }
 
-standing::standing(std::string member, std::uint64_t process, wall_time since)
+reachability::reachability(std::string member, std::uint64_t process, wall_time since)
     : member_(std::move(member)), announced_{.process = process, .since = since} {}
 
-bool standing::set_view(gossip_view view) {
+bool reachability::set_view(gossip_view view) {
   const bool is_same =
       std::ranges::equal(view.peers, view_.peers, [](const peer& a, const peer& b) {
         return a.announced == b.announced && a.is_alive == b.is_alive &&
@@ -61,8 +61,8 @@ bool standing::set_view(gossip_view view) {
   return !is_same;
 }
 
-void standing::review(const roster& sessions, const std::optional<head_record>& head,
-                      time_point now) {
+void reachability::review(const session_table& sessions, const std::optional<head_record>& head,
+                          time_point now) {
   crashes_.reset();
   if (head) {
     if (announced_.store_id != head->store_id)
@@ -75,8 +75,8 @@ void standing::review(const roster& sessions, const std::optional<head_record>& 
   count_reach(sessions, now);
 }
 
-std::string standing::find_conflict(const roster& sessions,
-                                    const std::optional<head_record>& head) const {
+std::string reachability::find_conflict(const session_table& sessions,
+                                        const std::optional<head_record>& head) const {
   if (!head) return {};
   const announcement* senior = &announced_;
   const std::string* senior_name = &member_;
@@ -106,12 +106,12 @@ std::string standing::find_conflict(const roster& sessions,
   return {};
 }
 
-void standing::count_reach(const roster& sessions, time_point now) {
+void reachability::count_reach(const session_table& sessions, time_point now) {
   std::vector<const session*> others;  // That have renewed their leases, and still do.
   std::optional<bool> reaches_oldest;  // The keys of sessions begin with their times.
   reach_ = 1;
-  patience_ = cut_off_after;
-  for (const auto& [key, each] : sessions.sessions()) {
+  cut_off_delay_ = cut_off_after;
+  for (const auto& [key, each] : sessions.all()) {
     const bool is_ours = each.record.process == announced_.process;
     if (!sessions.is_like_ours(each) || each.is_overdue || each.record.age == milliseconds(0))
       continue;
@@ -121,14 +121,14 @@ void standing::count_reach(const roster& sessions, time_point now) {
     if (is_ours) continue;
     others.push_back(&each);
     reach_ += is_reached;
-    patience_ = std::max<duration>(patience_, each.record.lease);
+    cut_off_delay_ = std::max<duration>(cut_off_delay_, each.record.lease);
   }
   // Of two equal halves only one may go on, since neither can forward requests to the other.
   if (2 * reach_ + reaches_oldest.value_or(true) > others.size() + 1) {
     minority_since_.reset();
   } else if (!announced_.is_established) {
     // A newcomer has no keys that waiting would spare a move.
-    minority_since_ = now - patience_;
+    minority_since_ = now - cut_off_delay_;
   } else if (!minority_since_) {
     minority_since_ = now;
   }
@@ -138,11 +138,11 @@ void standing::count_reach(const roster& sessions, time_point now) {
   });
 }
 
-bool standing::is_cut_off(time_point now) const {
-  return minority_since_ && now >= *minority_since_ + patience_ && knows_better_connected_;
+bool reachability::is_cut_off(time_point now) const {
+  return minority_since_ && now >= *minority_since_ + cut_off_delay_ && knows_better_connected_;
 }
 
-offer standing::offered(duration age, time_point now, wall_time wall) const {
+offer reachability::offered(duration age, time_point now, wall_time wall) const {
   if (view_.weight.owns_nothing()) return {};
   offer result{view_.weight, view_.claims};
   result.claims.segment_bits = 0;
@@ -152,7 +152,7 @@ offer standing::offered(duration age, time_point now, wall_time wall) const {
   return result;
 }
 
-const peer* standing::peer_of(const session& other) const {
+const peer* reachability::peer_of(const session& other) const {
   const auto found = std::ranges::lower_bound(
       view_.peers, other.record.member, {},
       [](const peer& each) -> const std::string& { return each.contact->name; });
@@ -160,7 +160,7 @@ const peer* standing::peer_of(const session& other) const {
   return is_it ? &*found : nullptr;
 }
 
-const peer* standing::any_peer(std::size_t choice) const {
+const peer* reachability::any_peer(std::size_t choice) const {
   return established_.empty() ? nullptr : established_[choice % established_.size()];
 }
 

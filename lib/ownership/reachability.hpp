@@ -36,18 +36,19 @@ struct gossip_view {
 /// Adds a session that had to be revoked to the history of its member.
 void note_crash(head_record& head, const session& revoked, wall_time now);
 
-class standing {
+class reachability {
  public:
   /// For how long a member must reach only a minority before it gives its shards away.
   static constexpr duration cut_off_after = std::chrono::seconds{15};
 
-  standing(std::string member, std::uint64_t process, wall_time since);
+  reachability(std::string member, std::uint64_t process, wall_time since);
 
   /// Returns whether a peer has come, gone or changed in a way that may move shards.
   bool set_view(gossip_view view);
 
-  /// Draws the conclusions. Call it after each change of the view, the roster or the head.
-  void review(const roster& sessions, const std::optional<head_record>& head, time_point now);
+  /// Draws the conclusions. Call it after each change of the view, the sessions or the head.
+  void review(const session_table& sessions, const std::optional<head_record>& head,
+              time_point now);
 
   /// Gossip takes some seconds to conclude that no peer answers. This says since when that is so.
   void set_isolated_since(time_point since) {
@@ -76,8 +77,9 @@ class standing {
   const peer* any_peer(std::size_t choice) const;
 
  private:
-  std::string find_conflict(const roster& sessions, const std::optional<head_record>& head) const;
-  void count_reach(const roster& sessions, time_point now);
+  std::string find_conflict(const session_table& sessions,
+                            const std::optional<head_record>& head) const;
+  void count_reach(const session_table& sessions, time_point now);
 
   const std::string member_;
   announcement announced_;
@@ -90,7 +92,7 @@ class standing {
   std::uint64_t reach_ = 1;
   std::optional<time_point> minority_since_;
   /// cut_off_after, or the others' longest lease. Within that time we learn whether they are dead.
-  duration patience_ = cut_off_after;
+  duration cut_off_delay_ = cut_off_after;
   bool knows_better_connected_ = false;
 };
 

@@ -29,7 +29,7 @@ void prefer_others(std::vector<const session*>& candidates, std::size_t left_min
 
 }  // namespace
 
-roster::roster(unsigned shard_bits)
+session_table::session_table(unsigned shard_bits)
     : shard_bits_(shard_bits),
       ring_(placement_options::slots(shard_bits)),
       places_(std::size_t{1} << shard_bits),
@@ -37,7 +37,7 @@ roster::roster(unsigned shard_bits)
       claimed_by_others_(shard_bits),
       awaited_(shard_bits) {}
 
-bool roster::observe(const lease_record& found, time_point sent, time_point now) {
+bool session_table::observe(const lease_record& found, time_point sent, time_point now) {
   session& known = sessions_[found.key];
   bool has_changed = false;
   if (known.version != found.version) {
@@ -52,8 +52,9 @@ bool roster::observe(const lease_record& found, time_point sent, time_point now)
   return has_changed || known.is_overdue;
 }
 
-roster::changes roster::replace(const std::vector<lease_record>& sessions,
-                                const std::string& own_key, time_point sent, time_point now) {
+session_table::changes session_table::replace(const std::vector<lease_record>& sessions,
+                                              const std::string& own_key, time_point sent,
+                                              time_point now) {
   changes found;
   std::set<std::string_view> present;
   for (const lease_record& each : sessions) {
@@ -76,7 +77,7 @@ roster::changes roster::replace(const std::vector<lease_record>& sessions,
   return found;
 }
 
-void roster::assign_targets() {
+void session_table::assign_targets() {
   std::string offers;
   std::vector<const session*> candidates;
   for (const auto& [key, each] : sessions_) {
@@ -108,7 +109,7 @@ void roster::assign_targets() {
   }
 }
 
-void roster::collect_claims(const std::string& own_key) {
+void session_table::collect_claims(const std::string& own_key) {
   claimed_by_others_.clear();
   is_settled_ = true;
   bool is_all_claimed = false;
@@ -145,17 +146,17 @@ void roster::collect_claims(const std::string& own_key) {
   }
 }
 
-bool roster::has_session_with(unsigned shard_bits) const {
+bool session_table::has_session_with(unsigned shard_bits) const {
   return std::ranges::any_of(
       sessions_, [=](const auto& each) { return each.second.record.shard_bits == shard_bits; });
 }
 
-const session* roster::find(const std::string& key) const {
+const session* session_table::find(const std::string& key) const {
   const auto found = sessions_.find(key);
   return found == sessions_.end() ? nullptr : &found->second;
 }
 
-const session& roster::successor_of(const std::string& key) const {
+const session& session_table::successor_of(const std::string& key) const {
   const auto after = sessions_.upper_bound(key);
   return (after == sessions_.end() ? sessions_.begin() : after)->second;
 }

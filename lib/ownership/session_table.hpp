@@ -31,7 +31,7 @@ struct session {
   bool was_tried = false;        ///< We have tried to erase it, and haven't read it since.
 };
 
-class roster {
+class session_table {
  public:
   /// What a list has shown beyond the sessions themselves.
   struct changes {
@@ -46,7 +46,7 @@ class roster {
     bool is_claimed_by_target = false;
   };
 
-  explicit roster(unsigned shard_bits);
+  explicit session_table(unsigned shard_bits);
 
   /// Replaces the sessions by those of a list, which was sent at `sent` and answered at `now`.
   changes replace(const std::vector<lease_record>& sessions, const std::string& own_key,
@@ -59,7 +59,7 @@ class roster {
   /// Notes that we have tried to erase the session's current version.
   void set_tried(const std::string& key) { sessions_.at(key).was_tried = true; }
 
-  const std::map<std::string, session>& sessions() const { return sessions_; }
+  const std::map<std::string, session>& all() const { return sessions_; }
   const session* find(const std::string& key) const;
   /// The session that the one with this key watches. There must be one.
   const session& successor_of(const std::string& key) const;

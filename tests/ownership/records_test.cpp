@@ -38,7 +38,7 @@ TEST_CASE("the name of a group, the key of a session and the digest are as recor
   CHECK(store_group("shop", "ownership") == "shop-ownership-0665bc0a");
   CHECK(head_key == "head");
   CHECK(session_key(0x1a2b3c4d5e6, 0xab) == "s1a2b3c4d5e6-00000000000000ab");
-  roster sessions(4);
+  session_table sessions(4);
   sessions.replace({{"s1", "v", recorded_session + " later_field=1"}}, "", {}, {});
   CHECK(sessions.digest() == 0x9b110e9043be5fa6);
 }
