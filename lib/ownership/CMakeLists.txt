@@ -1,7 +1,8 @@
 # lifering::ownership, which holds a key on one member at a time: a library of its own on top of lifering::lifering.
 
 # The decisions, which need no socket and no thread. The simulator links this alone.
-lifering_layer(ownership_machine SOURCES keeper.cpp leases.cpp reachability.cpp records.cpp session_table.cpp)
+lifering_layer(ownership_machine
+  SOURCES group_head.cpp keeper.cpp leases.cpp own_session.cpp reachability.cpp records.cpp session_table.cpp)
 
 lifering_layer(ownership SOURCES ownership.cpp shell.cpp stores/file.cpp LINKS lifering)
 

@@ -9,13 +9,7 @@
 namespace lifering::ownership_detail {
 namespace {
 
-constexpr wall_time crash_remembered_ms = 15 * 60 * 1000;
-constexpr std::size_t crashes_remembered_max = 32;
 constexpr milliseconds probation_max = std::chrono::minutes{10};
-
-bool is_recent(const crash_history& history, wall_time now) {
-  return now < history.last_at + crash_remembered_ms;
-}
 
 /// Of members that use different stores, the one for which this is least decides. An established
 /// member comes first, so that a newcomer with a wrong clock can't displace a running group.
@@ -25,22 +19,6 @@ auto seniority(const announcement& announced, const std::string& name) {
 }
 
 }  // namespace
-
-void note_crash(head_record& head, const session& revoked, wall_time now) {
-  // A session that ended during its hold-off has done no harm.
-  if (revoked.record.offered.weight.owns_nothing()) return;
-  std::erase_if(head.crashes, [&](const auto& each) { return !is_recent(each.second, now); });
-  crash_history& history = head.crashes[revoked.record.member];
-  if (std::exchange(history.last_session, revoked.key) == revoked.key) return;
-  // The life before the first crash says nothing about a loop. It may have lasted for months.
-  if (++history.count > 1)
-    history.longest_life = std::max(history.longest_life, revoked.record.age);
-  history.last_at = now;
-  if (head.crashes.size() > crashes_remembered_max) {
-    head.crashes.erase(std::ranges::min_element(
-        head.crashes, {}, [](const auto& each) { return each.second.last_at; }));
-  }
-}
 
 reachability::reachability(std::string member, std::uint64_t process, wall_time since)
     : member_(std::move(member)), announced_{.process = process, .since = since} {}
@@ -147,7 +125,7 @@ offer reachability::offered(duration age, time_point now, wall_time wall) const 
   offer result{view_.weight, view_.claims};
   result.claims.segment_bits = 0;
   result.is_cut_off = is_cut_off(now);
-  result.is_on_probation = crashes_ && is_recent(*crashes_, wall) &&
+  result.is_on_probation = crashes_ && crashes_->is_recent(wall) &&
                            age < std::min(2 * crashes_->longest_life, probation_max);
   return result;
 }

@@ -33,9 +33,6 @@ struct gossip_view {
   std::vector<peer> peers{};   ///< Sorted by name.
 };
 
-/// Adds a session that had to be revoked to the history of its member.
-void note_crash(head_record& head, const session& revoked, wall_time now);
-
 class reachability {
  public:
   /// For how long a member must reach only a minority before it gives its shards away.

@@ -1,0 +1,73 @@
+#include "ownership/group_head.hpp"
+
+#include <algorithm>
+#include <utility>
+
+namespace lifering::ownership_detail {
+namespace {
+
+/// A wall clock beyond the year 2109 is not believed, since it would use up the epochs.
+constexpr wall_time believable_wall_time_max = wall_time{1} << 42;
+constexpr std::size_t crashes_remembered_max = 32;
+
+}  // namespace
+
+const char* group_head::read(const std::vector<lease_record>& records) {
+  const auto found = std::ranges::find(records, head_key, &lease_record::key);
+  const bool is_there = found != records.end();
+  const auto before = std::exchange(record_, is_there ? decode_head(found->value) : std::nullopt);
+  version_ = is_there ? found->version : "";
+  if (record_) highest_epoch_ = std::max(highest_epoch_, record_->epoch);
+  if (!before || (is_there && !record_)) return nullptr;
+  if (!record_ || record_->store_id != before->store_id) return "it has been wiped or replaced";
+  return record_->epoch < before->epoch ? "its epoch has fallen" : nullptr;
+}
+
+void group_head::note_crash(const session& revoked, wall_time now) {
+  // A session that ended during its hold-off has done no harm.
+  if (!record_ || revoked.record.offered.weight.owns_nothing()) return;
+  auto& crashes = record_->crashes;
+  std::erase_if(crashes, [&](const auto& each) { return !each.second.is_recent(now); });
+  crash_history& history = crashes[revoked.record.member];
+  if (std::exchange(history.last_session, revoked.key) == revoked.key) return;
+  // The life before the first crash says nothing about a loop. It may have lasted for months.
+  if (++history.count > 1)
+    history.longest_life = std::max(history.longest_life, revoked.record.age);
+  history.last_at = now;
+  if (crashes.size() > crashes_remembered_max) {
+    crashes.erase(std::ranges::min_element(crashes, {},
+                                           [](const auto& each) { return each.second.last_at; }));
+  }
+}
+
+void group_head::plan(const session_table& sessions, bool needs_new_epoch, base::rng& random) {
+  proposed_ = record_.value_or(head_record{.store_id = random.next() | 1});
+  proposed_.digest = sessions.digest();
+  if (!record_ || !sessions.has_session_with(record_->shard_bits))
+    proposed_.shard_bits = sessions.shard_bits();
+  if (needs_new_epoch || !matches(sessions) || record_->shard_bits != proposed_.shard_bits) {
+    need_ = need::write;
+  } else {
+    is_failing_ = false;
+  }
+}
+
+lease_record group_head::write(wall_time now) {
+  proposed_.epoch = std::max(highest_epoch_ + 1, now < believable_wall_time_max ? now : 0);
+  return {head_key, version_, encode(proposed_)};
+}
+
+void group_head::written(const std::string& version) {
+  is_failing_ = false;
+  need_ = version.empty() ? need::read : need::nothing;
+  if (version.empty()) return;
+  record_ = proposed_;
+  version_ = version;
+  highest_epoch_ = proposed_.epoch;
+}
+
+bool group_head::matches(const session_table& sessions) const {
+  return record_ && record_->digest == sessions.digest();
+}
+
+}  // namespace lifering::ownership_detail
