@@ -11,20 +11,24 @@ namespace lifering {
 namespace ownership_detail {
 namespace {
 
-void check_key(std::string_view key) {
-  constexpr std::size_t key_max = 65535;
-  if (key.empty()) throw_if(problem{errc::empty_key, "an empty key has no holder"});
-  if (key.size() <= key_max) return;
-  throw_if(problem{errc::message_too_large, "the key " + base::quoted(key) + " is too long; " +
-                                                std::to_string(key_max) + " bytes are allowed"});
+constexpr std::size_t key_max = 65535;
+
+bool is_good_key(std::string_view key) {
+  return !key.empty() && key.size() <= key_max;
+}
+
+result<> error_of_bad(std::string_view key) {
+  if (key.empty()) return {errc::empty_key, "an empty key has no holder"};
+  return {errc::message_too_large, "the key " + base::quoted(key) + " is too long; " +
+                                       std::to_string(key_max) + " bytes are allowed"};
 }
 
 }  // namespace
 
 async_detail::request<result<entry>> enter_request(ownership& keys, std::string key,
                                                    std::optional<milliseconds> timeout) {
-  check_key(key);
   return [&on = access::shell_of(keys), key = std::move(key), timeout](shell::receiver done) {
+    if (!is_good_key(key)) return done->complete({error_of_bad(key), {}});
     result<entry> entered;
     if (on.try_enter(key, entered.value)) return done->complete(std::move(entered));
     on.enter(key, timeout.value_or(ownership::default_wait), std::move(done));
@@ -106,23 +110,26 @@ ownership::~ownership() {
 }
 
 result<entry> ownership::enter(std::string_view key, std::chrono::milliseconds timeout) {
-  ownership_detail::check_key(key);
   result<entry> entered;
-  if (!shell_->try_enter(key, entered.value)) {
+  if (!ownership_detail::is_good_key(key)) {
+    entered = {ownership_detail::error_of_bad(key), {}};
+  } else if (!shell_->try_enter(key, entered.value)) {
     entered = *base::wait_for_result<result<entry>>(
         [&](auto done) { shell_->enter(key, timeout, std::move(done)); });
   }
   return entered;
 }
 
-void ownership::keep_active(std::string_view key) {
-  ownership_detail::check_key(key);
+result<> ownership::keep_active(std::string_view key) {
+  if (!ownership_detail::is_good_key(key)) return ownership_detail::error_of_bad(key);
   shell_->set_kept(key, true);
+  return {};
 }
 
-void ownership::deactivate(std::string_view key) {
-  ownership_detail::check_key(key);
+result<> ownership::deactivate(std::string_view key) {
+  if (!ownership_detail::is_good_key(key)) return ownership_detail::error_of_bad(key);
   shell_->set_kept(key, false);
+  return {};
 }
 
 result<> ownership::wait_balanced(std::chrono::milliseconds timeout) {

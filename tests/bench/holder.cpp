@@ -120,7 +120,7 @@ int main(int argc, char** argv) {
   lifering::ownership tenants(cluster, lifering_test::named_store(argv[3]),
                               {acquire, release, lose, pause, resume});
   for (int number = 0; number < tenant_count; ++number)
-    tenants.keep_active("tenant-" + std::to_string(number));
+    tenants.keep_active("tenant-" + std::to_string(number)).or_throw();
   tenants.wait_balanced(2min).or_throw();
   print("balanced", "-");
 

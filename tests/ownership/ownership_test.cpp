@@ -174,11 +174,11 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   };
   instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
   for (int i = 0; i < 20; ++i)
-    a.keys->keep_active("blocks " + std::to_string(i));
+    CHECK(a.keys->keep_active("blocks " + std::to_string(i)));
   CHECK(a.keys->enter("quick", patience));
   CHECK(a.keys->enter("throws", patience).message == "no database");
   CHECK(a.keys->enter("forgets", patience).error == errc::canceled);
-  a.keys->keep_active("later");
+  CHECK(a.keys->keep_active("later"));
   const auto done = deferred.get_future().get();
 
   const auto note = [&](lifering::result<lifering::entry> got) { ended.set_value(got.error); };
@@ -266,7 +266,19 @@ TEST_CASE("wrong arguments are thrown, and leave nothing behind") {
   CHECK(constructing(here.store, {.name = "jobs", .lease = 99ms}) == errc::invalid_option);
   CHECK(!constructing(here.store, {.name = "jobs"}));
   CHECK(a.member.self().services.at("lifering.default-ring") == "ownership");
-  CHECK(thrown_by([&] { return a.keys->enter(""); }) == errc::empty_key);
+}
+
+TEST_CASE("a bad key is returned as an error, since it comes from a client") {
+  const auto [size, code] =
+      GENERATE(table<std::size_t, errc>({{0, errc::empty_key}, {65536, errc::message_too_large}}));
+  const std::string key(size, 'k');
+  world here;
+  instance a(here, "a", {});
+  CHECK(a.keys->enter(key).error == code);
+  CHECK(a.keys->enter(key).message.size() < 200);
+  CHECK(a.keys->keep_active(key).error == code);
+  CHECK(a.keys->deactivate(key).error == code);
+  CHECK(a.keys->keep_active(std::string(65535, 'k')));
 }
 
 }  // namespace

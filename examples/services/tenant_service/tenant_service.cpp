@@ -145,7 +145,8 @@ class service final : public tenants::Tenants::Service {
     } catch (const std::runtime_error& error) {
       return {grpc::UNAVAILABLE, error.what()};
     }
-    keys_.deactivate(held.key());  // Our copy is out of date, so it must be loaded again.
+    // Our copy is out of date, so it must be loaded again.
+    keys_.deactivate(held.key()).or_throw();
     return {grpc::UNAVAILABLE, "a later holder has acquired the tenant"};
   }
 
