@@ -102,7 +102,7 @@ set(rules
   "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring transport weight)
+set(value_headers balancer claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring transport weight without_keys)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

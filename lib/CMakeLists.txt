@@ -26,7 +26,7 @@ endforeach()
 foreach(header asio cluster error ring ring_client testing
     cluster/endpoint cluster/event cluster/json cluster/keyring cluster/member cluster/message cluster/messenger cluster/metrics
     cluster/monitor cluster/options cluster/routing cluster/transport detail/config detail/extension detail/operation
-    ownership/lease_store ring/claims ring/hash ring/placement ring/weight)
+    detail/without_keys ownership/lease_store ring/claims ring/hash ring/placement ring/weight)
   list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/${header}.hpp)
 endforeach()
 target_sources(lifering PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${public_headers})

@@ -1,7 +1,7 @@
 #include "base/text.hpp"
 
 #include <algorithm>
-#include <lifering/cluster/keyring.hpp>
+#include <lifering/detail/without_keys.hpp>
 
 namespace lifering::base {
 namespace {
@@ -43,7 +43,7 @@ std::string quoted(std::string_view text) {
 }
 
 std::string quoted_path(std::string_view path) {
-  return base::quoted(without_keys(std::string(path)));
+  return base::quoted(detail::without_keys(std::string(path)));
 }
 
 std::string in_one_line(std::string_view text) {

@@ -68,7 +68,9 @@ TEST_CASE("a member whose seed is down knows that it is alone, and owns no keys 
           "[hosts][alone]") {
   if (!can_make_hosts()) return;
   network net(3);
-  const auto connectivity_of = [](agent& of) { return of.ask("standing")["standing"].text(); };
+  const auto connectivity_of = [](agent& of) {
+    return of.ask("connectivity")["connectivity"].text();
+  };
   const auto owns_key = [](agent& of) { return !of.ask("owner key")["owner"].is_null(); };
   agents all;
   all.push_back(start_unbound(net, 1, "cache", {net.address(0)}));

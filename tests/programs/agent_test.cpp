@@ -429,7 +429,7 @@ TEST_CASE("after SIGTERM an agent exits only when no ring has it any more", "[ag
   const auto without = all[0]->fingerprint();
   agent last("last", {all[0]->address()}, {"--no-serve-alone", "--named-service", "http=h:80"});
   REQUIRE(eventually([&] {
-    return last.ask("standing")["standing"].text() == "joined" && last.member_count() == 5;
+    return last.ask("connectivity")["connectivity"].text() == "joined" && last.member_count() == 5;
   }));
   CHECK(last.ask("agreed 60000")["lagging"].size() == 0);
   CHECK(last.ask("agreement")["agreement"]["peers"][3]["fingerprint"].text() == last.fingerprint());

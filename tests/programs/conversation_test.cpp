@@ -159,7 +159,8 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
   CHECK(one.ask("forget nobody").has("error"));
   CHECK(one.ask("health").has("error"));
   CHECK(one.ask("health so-so")["error"].text().find("\"so-so\"") != std::string::npos);
-  CHECK(one.ask("seal on")["error"].text() == "seal takes off, accept or require, not \"on\"");
+  CHECK(one.ask("encryption on")["error"].text() ==
+        "encryption takes off, accept or require, not \"on\"");
   CHECK(one.ask("encryption on")["error"].text().starts_with("encryption takes off,"));
   CHECK(one.ask("key drop x")["error"].text().ends_with(", not \"drop\""));
   CHECK(one.ask("send").has("error"));
@@ -193,18 +194,12 @@ TEST_CASE("a command that stands alone isn't obeyed with something after it", "[
   CHECK(one.ask("members")["members"][0]["phase"].text() == "serving");
 }
 
-TEST_CASE("commands and counters that were renamed keep their old names too", "[conversation]") {
+TEST_CASE("the agent tells its connectivity and its mode of encryption", "[conversation]") {
   agent one("a");
   CHECK(one.ask("connectivity")["connectivity"].text() == "alone");
-  CHECK(one.ask("standing")["standing"].text() == "alone");
-  CHECK(one.ask("encryption off")["ok"].boolean());
-  CHECK(one.ask("seal off")["ok"].boolean());
-  CHECK(one.ask("keys")["seal"].text() == "off");
   CHECK(one.stat("connectivity_alone") == 1);
-  CHECK(one.stat("standing_alone") == 1);
-  CHECK(one.stat("standing_joined") == 0);
-  CHECK(one.stat("dropped_not_sealed") == 0);
-  CHECK(one.stat("dropped_cannot_open") == 0);
+  CHECK(one.ask("encryption off")["ok"].boolean());
+  CHECK(one.ask("keys")["encryption"].text() == "off");
 }
 
 TEST_CASE("quit ends at once and well", "[conversation]") {
@@ -259,7 +254,7 @@ TEST_CASE("on a full disk lines are lost, which is said once, and those after it
   for (const auto& word : with({}))
     words.push_back(word);
   process made(words);
-  REQUIRE(eventually([&] { return last_line().starts_with("{\"event\":\"standing\""); }));
+  REQUIRE(eventually([&] { return last_line().starts_with("{\"event\":\"connectivity\""); }));
   // A file size limit simulates a full disk.
   rlimit none{};
   ::prlimit(made.pid(), RLIMIT_FSIZE, nullptr, &none);

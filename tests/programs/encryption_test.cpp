@@ -62,7 +62,7 @@ TEST_CASE("off, accept, require and back, rolled node by node under load, lose n
     obey(*each, "key add " + key);
   for (const std::string mode : {"accept", "require", "accept", "off"}) {
     for (auto& each : all) {
-      obey(*each, "seal " + mode);
+      obey(*each, "encryption " + mode);
       exchange(all, "send-reliably", "while " + each->name() + " goes to " + mode);
       exchange(all, "send", "when " + each->name() + " went to " + mode);
       obey(*each, "set-meta " + mode);
@@ -205,7 +205,7 @@ TEST_CASE("no answer, log line or refusal ever shows a key", "[agent][encryption
                                           "key " + key,
                                           "keys",
                                           key,
-                                          "seal " + key,
+                                          "encryption " + key,
                                           "key add"};
   for (const auto& command : commands)
     one.ask(command);
@@ -238,12 +238,12 @@ TEST_CASE("a key file means encryption, and a key that is added later waits for 
           "[agent][encryption]") {
   const key_file file(new_key());
   const auto mode_with = [](const agent::words& more) {
-    return agent("n0", {}, more).ask("keys")["seal"].text();
+    return agent("n0", {}, more).ask("keys")["encryption"].text();
   };
   CHECK(mode_with({"--key-file", file.path()}) == "require");
   CHECK(mode_with({"--key-file", file.path(), "--encryption", "off"}) == "off");
   agent without("n0");
   without.ask("key add " + file.path());
   CHECK(without.ask("keys")["keys"].size() == 1);
-  CHECK(without.ask("keys")["seal"].text() == "off");
+  CHECK(without.ask("keys")["encryption"].text() == "off");
 }

@@ -98,7 +98,7 @@ TEST_CASE("variables that belong to no flag are ignored", "[flags]") {
   const auto self = own_member(
       {"LIFERING_PORT=tcp://10.0.0.1:7946", "LIFERING_SERVICE_HOST=10.0.0.1",
        "LIFERING_SERVICE_PORT=7946", "LIFERING_BIN=/bin", "LIFERING_VERSION=1", "LIFERING_HELP=1"},
-      {"--name=a", "--bind=127.0.0.1:0", "--cluster=test", "--seal", "off"});
+      {"--name=a", "--bind=127.0.0.1:0", "--cluster=test"});
   CHECK(self["service"].text() == "");
 }
 

@@ -24,9 +24,9 @@ std::string shown(std::string_view given) {
 /// Whether it is an error if anything follows the command. An operator who types "leave node-2"
 /// doesn't want this member to leave.
 bool takes_no_argument(std::string_view command) {
-  constexpr std::array<std::string_view, 12> all{
-      "connectivity", "standing", "members", "fingerprint", "stats", "tombstones",
-      "agreement",    "ready",    "drain",   "keys",        "leave", "quit"};
+  constexpr std::array<std::string_view, 11> all{
+      "connectivity", "members", "fingerprint", "stats", "tombstones", "agreement",
+      "ready",        "drain",   "keys",        "leave", "quit"};
   return std::find(all.begin(), all.end(), command) != all.end();
 }
 
@@ -100,14 +100,6 @@ json owners_answer(const lifering::cluster& cluster, std::string_view rest) {
   return {{"key", key}, {"owners", names}};
 }
 
-/// The name that a counter had before its metric was renamed. Scripts still read it from `stats`.
-std::optional<std::string> former_name(const std::string& name) {
-  if (name == "dropped_not_encrypted") return "dropped_not_sealed";
-  if (name == "dropped_cannot_decrypt") return "dropped_cannot_open";
-  if (name.starts_with("connectivity_")) return "standing" + name.substr(name.find('_'));
-  return std::nullopt;
-}
-
 /// `stats` has only whole numbers, and so gives times in microseconds.
 json stats_answer(const lifering::cluster& cluster) {
   constexpr std::string_view time_suffix = "_seconds";
@@ -121,9 +113,7 @@ json stats_answer(const lifering::cluster& cluster) {
     }
     for (const auto& label : row.labels)
       row.name += '_' + label.second;
-    const auto value = static_cast<std::uint64_t>(std::min(row.value + 0.5, integer_max));
-    all[row.name] = value;
-    if (const auto former = former_name(row.name)) all[*former] = value;
+    all[row.name] = static_cast<std::uint64_t>(std::min(row.value + 0.5, integer_max));
   }
   all["ring_fingerprint"] = hex(cluster.ring().fingerprint());
   return {{"stats", all}};
@@ -204,9 +194,8 @@ std::optional<json> answer_to(lifering::cluster& cluster, std::string_view comma
     return json{{"tombstones", members_json(lifering::monitor(cluster).tombstones())}};
   if (command == "agreement") return agreement_answer(cluster);
   if (command == "agreed") return agreed_answer(cluster, rest);
-  if (command == "connectivity" || command == "standing") {  // The latter is the older name.
+  if (command == "connectivity")
     return json{{command, to_string(lifering::monitor(cluster).connectivity())}};
-  }
   if (command == "owner") return owner_answer(cluster, rest);
   if (command == "owners") return owners_answer(cluster, rest);
   if (command == "fingerprint") {

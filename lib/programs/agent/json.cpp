@@ -27,10 +27,9 @@ json describe(const lifering::ring_event& event) {
   return object;
 }
 
-/// "standing" is the older name of connectivity. Scripts read it, so it stays in the output.
 json describe(const lifering::connectivity_event& event) {
-  json object = event_object("standing", event.time);
-  object["standing"] = to_string(event.connectivity);
+  json object = event_object("connectivity", event.time);
+  object["connectivity"] = to_string(event.connectivity);
   object["number"] = event.number;
   return object;
 }

@@ -36,7 +36,7 @@ json add_answer(keyring& keys, std::string_view what) {
 }
 
 json keys_answer(const keyring& keys) {
-  return {{"keys", keys.ids()}, {"seal", to_string(keys.mode())}};
+  return {{"keys", keys.ids()}, {"encryption", to_string(keys.mode())}};
 }
 
 /// The end of an error message that quotes a wrong word. It is empty if the word is so long that it
@@ -59,11 +59,9 @@ json key_answer(keyring& keys, std::string_view rest) {
   return error_answer("key takes add, use or remove, and what" + not_word(what));
 }
 
-json encryption_answer(keyring& keys, std::string_view command, std::string_view text) {
+json encryption_answer(keyring& keys, std::string_view text) {
   const auto mode = lifering::parse_encryption_mode(text);
-  if (!mode) {
-    return error_answer(std::string(command) + " takes off, accept or require" + not_word(text));
-  }
+  if (!mode) return error_answer("encryption takes off, accept or require" + not_word(text));
   return outcome_answer([&] { keys.set_mode(*mode); });
 }
 
@@ -82,6 +80,6 @@ std::optional<json> answer_about_keys(keyring& keys, std::string_view command,
                                       std::string_view rest) {
   if (command == "key") return key_answer(keys, rest);
   if (command == "keys") return keys_answer(keys);
-  if (command == "encryption" || command == "seal") return encryption_answer(keys, command, rest);
+  if (command == "encryption") return encryption_answer(keys, rest);
   return std::nullopt;
 }

@@ -11,7 +11,6 @@
 /// Writes a new key as a line; false if that failed.
 bool generate_key_to(output& out);
 
-/// The answer to `key ...`, `keys` and `encryption ...`, whose older name is `seal`. Nothing for
-/// another command.
+/// The answer to `key ...`, `keys` and `encryption ...`. Nothing for another command.
 std::optional<json> answer_about_keys(lifering::keyring& keys, std::string_view command,
                                       std::string_view rest);

@@ -9,8 +9,8 @@
 #include <cstdlib>
 #include <fstream>
 #include <iostream>
-#include <lifering/cluster/keyring.hpp>
 #include <lifering/detail/config.hpp>
+#include <lifering/detail/without_keys.hpp>
 #include <map>
 #include <sstream>
 #include <utility>
@@ -40,7 +40,7 @@ std::string see_help(const syntax& of) {
 
 const flag* find_flag(std::span<const flag> flags, std::string_view name) {
   for (const flag& row : flags) {
-    if (!name.empty() && (name == row.name || name == row.former_name)) return &row;
+    if (name == row.name) return &row;
   }
   return nullptr;
 }
@@ -84,9 +84,8 @@ word_list read_command_line(std::span<const flag> flags, word_list words, value_
   app.allow_extras();
   std::vector<const CLI::Option*> options;
   for (const flag& row : flags) {
-    std::string names = "--" + std::string(row.name);
-    if (!row.former_name.empty()) names += ",--" + std::string(row.former_name);
-    options.push_back((is_switch(row) ? app.add_flag(names) : app.add_option(names))->take_all());
+    const std::string name = "--" + std::string(row.name);
+    options.push_back((is_switch(row) ? app.add_flag(name) : app.add_option(name))->take_all());
   }
   std::reverse(words.begin(), words.end());  // CLI11 takes them from the back.
   try {
@@ -135,21 +134,19 @@ std::string variable_for(std::string_view name) {
 /// LIFERING_PORT, LIFERING_SERVICE_HOST and LIFERING_SERVICE_PORT in all pods of a namespace that
 /// has a Service called lifering. So no flag may have one of these names.
 void read_variable(const flag& row, value_map& values) {
-  for (const std::string_view name : {row.name, row.former_name}) {
-    if (name.empty() || values.contains(row.name)) continue;
-    const std::string variable = variable_for(name);
-    const char* set = std::getenv(variable.c_str());
-    if (set == nullptr || *set == '\0') continue;
-    word_list texts(1);
-    for (const char c : std::string_view(set)) {
-      if (row.is_list && (c == ',' || c == ' ' || c == '\n')) {
-        texts.emplace_back();
-      } else {
-        texts.back() += c;
-      }
+  if (values.contains(row.name)) return;
+  const std::string variable = variable_for(row.name);
+  const char* set = std::getenv(variable.c_str());
+  if (set == nullptr || *set == '\0') return;
+  word_list texts(1);
+  for (const char c : std::string_view(set)) {
+    if (row.is_list && (c == ',' || c == ' ' || c == '\n')) {
+      texts.emplace_back();
+    } else {
+      texts.back() += c;
     }
-    values[row.name] = values_from(row, texts, variable);
   }
+  values[row.name] = values_from(row, texts, variable);
 }
 
 /// CLI11 gives two characters a meaning even between quotes: version 2.1 ends the line at a `#`,
@@ -253,7 +250,7 @@ std::string help_entry(const std::string& usage, std::string_view help) {
 }  // namespace
 
 usage_error::usage_error(const std::string& message)
-    : std::runtime_error(lifering::without_keys(message)) {}
+    : std::runtime_error(lifering::detail::without_keys(message)) {}
 
 void flag_value::reject(std::string_view expected) const {
   throw usage_error(source + " takes " + std::string(expected) + ", not " + in_quotes(text));

@@ -57,9 +57,6 @@ struct flag {
 
   /// Whether the environment and the file may give a list of values.
   bool is_list = false;
-
-  /// An older name that is still accepted, but not shown in --help.
-  std::string_view former_name{};
 };
 
 /// Actions that store the text unchecked, or note that a switch is on. `to` must outlive parse().

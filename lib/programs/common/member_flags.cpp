@@ -4,6 +4,7 @@
 #include <cstdlib>
 #include <filesystem>
 #include <lifering/cluster.hpp>
+#include <lifering/detail/without_keys.hpp>
 #include <memory>
 #include <system_error>
 
@@ -51,7 +52,7 @@ bool note_if_missing(const std::string& path, member_settings& to) {
   std::error_code error;
   const auto size = std::filesystem::file_size(path, error);
   if (path.empty() || (size != 0 && error != std::errc::no_such_file_or_directory)) return false;
-  to.missing_secret = lifering::without_keys(path);
+  to.missing_secret = lifering::detail::without_keys(path);
   return true;
 }
 
@@ -222,7 +223,7 @@ std::vector<flag> member_flags(member_settings& to) {
        with(read_key_file), list},
       {"encryption", "MODE",
        "off, accept (send encrypted, take both) or require (default with a key)",
-       with(read_encryption), !list, "seal"},
+       with(read_encryption)},
       {"weight", "W", "share of the ring: 0, or 0.01 to 1000000 (default 1)", with(read_weight)},
       {"zone", "Z", "failure domain", store(options.zone)},
       {"meta", "TEXT", "metadata that others see", store(options.metadata)},

@@ -1,0 +1,41 @@
+// Internal. Keeps encryption keys out of the error messages of the library and of its programs.
+#pragma once
+
+#include <cstddef>
+#include <lifering/cluster/keyring.hpp>
+#include <string>
+#include <string_view>
+
+namespace lifering::detail {
+
+/// The text with "<secret>" in place of all that may be a key, or most of one. Use it for a message
+/// that quotes an argument, where somebody may have given a key instead of a path. That is a run of
+/// 24 or more characters of base64 that has 8 capitals, ends as a key does, or has 24 characters
+/// without a slash that are not all small letters. Ordinary paths are none of these.
+inline std::string without_keys(std::string text) {
+  constexpr std::string_view base64 =
+      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+  constexpr std::string_view replacement = "<secret>";
+  constexpr std::size_t length_min = 24;
+  for (auto from = text.find_first_of(base64); from != text.npos;) {
+    const auto end = text.find_first_not_of(base64, from);
+    const auto run = std::string_view(text).substr(from, end - from);
+    bool is_secret = run.size() == key_text_size - 1 && end != text.npos && text[end] == '=';
+    std::size_t capitals = 0;
+    std::size_t word_size = 0;
+    bool is_mixed_word = false;
+    for (const char each : run) {
+      if (each >= 'A' && each <= 'Z') ++capitals;
+      word_size = each == '/' ? 0 : word_size + 1;
+      is_mixed_word = each != '/' && (is_mixed_word || each < 'a');
+      is_secret = is_secret || (is_mixed_word && word_size >= length_min);
+    }
+    is_secret = is_secret || (run.size() >= length_min && capitals >= 8);
+    const std::size_t kept = is_secret ? replacement.size() : run.size();
+    if (is_secret) text.replace(from, run.size(), replacement);
+    from = text.find_first_of(base64, from + kept);
+  }
+  return text;
+}
+
+}  // namespace lifering::detail
