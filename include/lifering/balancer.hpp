@@ -53,11 +53,8 @@ struct balancer_options {
   /// The greatest number of members that may share one tenant; at least 1. With 1, every tenant has
   /// one owner, and the largest tenant sets a limit to the balance. Raise it only if any of several
   /// members can serve a tenant's request. It also limits how many members one tenant can harm.
+  /// A tenant is shared only until each member's part of it is below a third of the usual load.
   std::uint32_t max_width = 1;
-
-  /// A tenant is shared so widely that each member's part of it is below this fraction of the usual
-  /// load; 0.05 to 1. Lower values share more tenants, and give a slightly better balance.
-  double share_above = 0.33;
 
   /// A member gives tenants away when its load exceeds the usual load by this fraction; 0.02 to 1.
   /// Lower values give a better balance, and move more tenants.

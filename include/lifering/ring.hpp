@@ -74,12 +74,6 @@ struct ring_node {
   friend bool operator==(const ring_node&, const ring_node&) = default;
 };
 
-/// Whether two nodes have the same name and the same epoch, or are both null. Use it to compare the
-/// owners of one key in two states of a ring.
-inline bool same_instance(const ring_node* a, const ring_node* b) noexcept {
-  return a == nullptr || b == nullptr ? a == b : a->epoch == b->epoch && a->name == b->name;
-}
-
 /// A segment whose owner is decided by a pin or by claims instead of the hash.
 struct claimed_segment {
   std::uint32_t segment = 0;  ///< Its number; see ring_table::segment().
@@ -163,11 +157,6 @@ class LIFERING_API ring_table {
   /// long as `keys` (checked).
   void owner(std::span<const std::string_view> keys,
              std::span<const ring_node*> out) const noexcept;
-
-  /// Returns the index of the key's owner in nodes(), or nothing if the key has no owner. Use it to
-  /// index an array of your own, such as one connection for each node. Indexes differ from state to
-  /// state, so keep such an array together with the snapshot that it was made for.
-  std::optional<std::size_t> owner_index(std::string_view key) const noexcept;
 
   /// Returns the key's token: its position on the circle, from 0 to 2^32 - 1.
   ///   - `classic`: the CRC-32 of the key, or your custom hash of it.

@@ -17,6 +17,8 @@ constexpr unsigned rounds_averaged = 4;
 constexpr double least_tracked = 0.001;
 /// A segment is worth a claim if it has this fraction of the usual load.
 constexpr double least_claimed = 0.005;
+/// A segment is shared so widely that each member's part is below this fraction of the usual load.
+constexpr double share_above = 0.33;
 
 // After so many overloaded rounds we make offers; and after so many, those have failed. The first
 // round of an overload doesn't count, because it may be a spike, or show only a part of a jump.
@@ -349,7 +351,7 @@ void machine::shorten_waits() {
 bool machine::is_cold(const held_segment& held) const {
   if (held.width == 1) return held.load.value < least_claimed / 2 * usual_;
   const double part_without_one = held.load.value / static_cast<double>(held.width - 1);
-  return part_without_one < options_.share_above / 2 * usual_;
+  return part_without_one < share_above / 2 * usual_;
 }
 
 /// Whether we should give up our claim: the segment has more holders than it may have, or has been
@@ -465,7 +467,7 @@ void machine::plan(const ring_table& ring) {
   std::ranges::sort(largest_first, std::greater{});
 
   const std::size_t width_max = std::min<std::size_t>(options_.max_width, serving_);
-  const double part_max = options_.share_above * usual_;
+  const double part_max = share_above * usual_;
   for (const auto& [part, segment] : largest_first) {
     const held_segment& held = held_.at(segment);
     const holding now = holding_of(ring, name_, segment);
@@ -612,7 +614,7 @@ std::optional<double> machine::taker_limit(const step& next, const held_segment&
     // A recruit can pass its own small segments on. That is worth it if we are overloaded, or if
     // the segment has lost holders or has far too few. In a rollout the next loss follows soon.
     // When all loads rise, ours does so before the usual load.
-    const double part_max = options_.share_above * std::max(usual_, high_load() / capacity_);
+    const double part_max = share_above * std::max(usual_, high_load() / capacity_);
     const bool is_narrow = held.part() > (held.width < held.greatest_width ? 1 : 2) * part_max;
     if (overloaded_rounds_ == 0 && !is_narrow) return usual_ + 2 * margin();
     return std::max(level, usual_) + std::max(relief, is_narrow ? held.part() : 0);

@@ -107,7 +107,6 @@ void check_limits(const options& given, option_checks& check) {
   check.range("limits.streams", given.limits.streams, 4, 10'000);
   check.range("limits.streams_per_source", given.limits.streams_per_source, 1, 10'000);
   check.range("limits.event_queue", given.limits.event_queue, 16, 1'000'000);
-  check.range("limits.ring_queue", given.limits.ring_queue, 0, std::size_t{1} << 31);
   check.range("limits.message_queue", given.limits.message_queue, std::size_t{64} << 10,
               std::size_t{1} << 30);
 }

@@ -18,12 +18,6 @@ void ring_table::owner(std::span<const std::string_view> keys,
   state_->table().look_up(keys, state_->by_number(), out.data());
 }
 
-std::optional<std::size_t> ring_table::owner_index(std::string_view key) const noexcept {
-  const ring_node* node = owner(key);
-  if (node == nullptr) return std::nullopt;
-  return static_cast<std::size_t>(node - state_->nodes().front());  // The nodes lie in one array.
-}
-
 std::uint32_t ring_table::token(std::string_view key) const noexcept {
   return state_->table().token(key);
 }

@@ -124,8 +124,8 @@ TEST_CASE("a balancer may outlast its member's stop, or see no start", "[balance
 
 TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]") {
   CHECK_FALSE(balancer_options{}.validate());
-  CHECK(balancer_options{.share_above = 2}.validate()->text ==
-        "share_above is 2; it must be 0.05 to 1");
+  CHECK(balancer_options{.tolerance = 2}.validate()->text ==
+        "tolerance is 2; it must be 0.02 to 1");
   testing::network network;
   cluster member(network.options("a"));
   for (const balancer_options& wrong :

@@ -176,7 +176,7 @@ TEST_CASE("a restart moves no key and keeps the fingerprint, and a diff reports 
       REQUIRE((range.old_owner->epoch == 1 && range.new_owner->epoch == 2));
     }
     for (const std::string& key : some_keys(50)) {
-      REQUIRE(same_instance(before.owner(key), after.owner(key)) == !after.owns("b", key));
+      REQUIRE((*before.owner(key) == *after.owner(key)) == !after.owns("b", key));
     }
   }
 }

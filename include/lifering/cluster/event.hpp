@@ -8,9 +8,10 @@
 //     after the member events that caused it. If `options::ring_gather` delays a new ring, it
 //     delays these member events too.
 //   - Each ring event's `before` is the previous ring event's `after`.
-//   - If the listeners fall further behind than `limits.event_queue` or `limits.ring_queue` allow,
-//     waiting events are merged, and the field `merged` says so. Intermediate states are then lost,
-//     but the last state is always right.
+//   - If the listeners fall further behind than `limits.event_queue` allows, or the rings of
+//   waiting
+//     events take more than 64 MiB, waiting events are merged, and the field `merged` says so.
+//     Intermediate states are then lost, but the last state is always right.
 //   - `declared_failed` is delivered before all waiting events and messages, because the
 //     application may be serving stale data.
 //   - start() causes a ring event, if we own keys, and then a connectivity event. There is no
@@ -74,7 +75,7 @@ struct ring_event {
   ring_snapshot before{};
   ring_snapshot after{};
 
-  /// How many rings between these two were skipped because `limits.ring_queue` was full. If it is
+  /// How many rings between these two were skipped because the listeners were too slow. If it is
   /// not 0, any key may have moved away and back, and `moved` is the sum of all steps, at most 1.
   std::uint32_t merged = 0;
 

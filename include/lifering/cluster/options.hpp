@@ -119,11 +119,6 @@ struct limit_options {
   std::size_t streams_per_source = 64;
   std::size_t event_queue = 4096;  ///< Events waiting for the application, 16 to 1,000,000.
 
-  /// Each ring event that waits for the listeners keeps a ring in memory. When those rings exceed
-  /// this many bytes, new ring events are merged. 0 to 2 GiB. The default is enough for about 120
-  /// rings of the default placement.
-  std::size_t ring_queue = std::size_t{64} << 20;
-
   /// Bytes of messages waiting for the application, each counted as its payload plus 128. 64 KiB to
   /// 1 GiB. A direct or broadcast message that doesn't fit is dropped and counted; a reliable one
   /// is refused, and its sender gets errc::busy.

@@ -16,7 +16,7 @@ dispatcher::dispatcher(asio::any_io_executor executor, const limit_options& limi
     : strand_(asio::make_strand(std::move(executor))),
       on_exception_(std::move(on_exception)),
       message_bytes_max_(limits.message_queue),
-      events_(limits.event_queue, limits.ring_queue) {}
+      events_(limits.event_queue, event_queue::ring_bytes_max) {}
 
 template <class Value>
 listener_id dispatcher::add(listeners<Value> dispatcher::*to,

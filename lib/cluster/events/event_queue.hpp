@@ -44,8 +44,11 @@ constexpr bool is_notice(event_kind kind) noexcept {
 /// of named rings get no number, because most listeners don't see them. Not thread-safe.
 class event_queue {
  public:
-  event_queue(std::size_t events_max, std::size_t ring_bytes_max)
-      : events_max_(events_max), ring_bytes_max_(ring_bytes_max) {}
+  /// Enough for about 120 rings of the default placement.
+  static constexpr std::size_t ring_bytes_max = std::size_t{64} << 20;
+
+  event_queue(std::size_t events_max, std::size_t ring_bytes)
+      : events_max_(events_max), ring_bytes_max_(ring_bytes) {}
 
   /// Events are queued at the back. Only `declared_failed` goes to the front, because the
   /// application must learn at once that others have taken over its keys.
