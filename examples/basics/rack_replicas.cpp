@@ -10,7 +10,7 @@ void show_replicas(const lifering::hash_ring& ring, std::string_view key) {
 }
 
 int main() {
-  lifering::hash_ring ring(lifering::placement_options::slots());
+  lifering::hash_ring ring;
   ring.assign({{.name = "a1", .zone = "rack-a"},
                {.name = "a2", .zone = "rack-a"},
                {.name = "b1", .zone = "rack-b"},

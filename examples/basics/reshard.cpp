@@ -136,9 +136,7 @@ void add_shard(shard_map& shards, lifering::hash_ring& ring, const std::string& 
 
 int main() try {
   // Few, large segments keep the number of ranges small, and with it the number of queries.
-  auto placement = lifering::placement_options::slots();
-  placement.segments = 10;
-  lifering::hash_ring ring(placement);
+  lifering::hash_ring ring({.segments = 10});
   shard_map shards;
   for (const char* name : {"shard-1", "shard-2", "shard-3", "shard-4"}) {
     ring.add({name});

@@ -63,7 +63,7 @@ void follow(const std::string& service, const std::string& consul, lifering::has
 
 int main(int argc, char** argv) {
   if (argc < 2) return std::cerr << "usage: ring_from_consul SERVICE [CONSUL]\n", 2;
-  static lifering::hash_ring ring(lifering::placement_options::slots());
+  static lifering::hash_ring ring;
   std::thread(follow, argv[1], argc > 2 ? argv[2] : "http://127.0.0.1:8500", std::ref(ring))
       .detach();
   for (std::string key; std::getline(std::cin, key);)

@@ -82,9 +82,8 @@ placement_options placement_options::slots() {
 }
 
 placement_options placement_options::slots(std::uint32_t bits) {
-  return {.kind = placement_kind::slots,
-          .segments = bits,
-          .allow_few_segments = bits < ring_detail::hashed_bits_min};
+  using enum ring_detail::segment_count;
+  return {.segments = bits, .segment_count = bits < ring_detail::hashed_bits_min ? any : many};
 }
 
 std::optional<problem> placement_options::validate() const {

@@ -121,7 +121,8 @@ std::vector<moved_range> ranges_of(std::vector<moved_range> ranges,
 
 const std::shared_ptr<const ring_detail::snapshot>& empty_snapshot() {
   // Never destroyed, as threads may still make events while the process exits.
-  static const auto* const empty = new auto(ring_detail::snapshot::make_empty({}));
+  static const auto* const empty =
+      new auto(ring_detail::snapshot::make_empty(placement_options::classic()));
   return *empty;
 }
 

@@ -204,7 +204,7 @@ TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[comp
   check(compat::with_servers(compat::parse("haproxy"), {}, {{rude, "1"}, {"a", "1048577"}}), pair);
   check(compat::with_servers(compat::parse("maglev"), {}, {{rude, "x"}, {"a", "x"}}), pair);
   check(compat::with_servers(compat::parse("nginx"), {"a", rude, rude}, {}), {});
-  placement_options prefixed;
+  auto prefixed = placement_options::classic();
   prefixed.label = "{i}{node}";
   check(prefixed, {{'1' + rude.substr(0, 200)}, {rude.substr(0, 200)}});
 }

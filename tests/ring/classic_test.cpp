@@ -26,7 +26,7 @@ TEST_CASE("a node has 150 points unless told otherwise, and 0 means 150", "[ring
   ring.remove("a");
   CHECK(ring.points() == 150);
 
-  placement_options options;
+  auto options = placement_options::classic();
   options.vnodes = 10;
   CHECK(ring_of(options, {{"a"}}).points() == 10);
   options.vnodes = 0;
@@ -95,7 +95,7 @@ TEST_CASE("a change that is refused changes nothing", "[ring][classic]") {
 }
 
 TEST_CASE("more points than the limit are refused", "[ring][classic]") {
-  placement_options options;
+  auto options = placement_options::classic();
   options.vnodes = 65'536;
   hash_ring ring{options};
   std::vector<ring_node> heavy;
@@ -107,8 +107,9 @@ TEST_CASE("more points than the limit are refused", "[ring][classic]") {
 }
 
 TEST_CASE("a ring with an invalid placement can't be constructed", "[ring][classic]") {
-  CHECK(thrown_by([] { hash_ring{placement_options{.label = "x"}}; }).error ==
-        errc::invalid_placement);
+  CHECK(thrown_by([] {
+          hash_ring{placement_options{.kind = lifering::placement_kind::classic, .label = "x"}};
+        }).error == errc::invalid_placement);
 }
 
 TEST_CASE("every value type of the ring can be printed", "[ring]") {
@@ -143,7 +144,7 @@ TEST_CASE("a change that makes no difference publishes nothing", "[ring][classic
 }
 
 TEST_CASE("the owner is a node of the ring", "[ring][classic]") {
-  const hash_ring ring = ring_of({}, address_nodes(5));
+  const hash_ring ring = ring_of(placement_options::classic(), address_nodes(5));
   const auto view = ring.view();
   for (const std::string& key : some_keys(10'000)) {
     const ring_node* owner = view.owner(key);
@@ -153,7 +154,7 @@ TEST_CASE("the owner is a node of the ring", "[ring][classic]") {
 }
 
 TEST_CASE("a third node takes about a third, and its removal restores all", "[ring][classic]") {
-  hash_ring ring = ring_of({}, {{"A"}, {"B"}});
+  hash_ring ring = ring_of(placement_options::classic(), {{"A"}, {"B"}});
   const auto two = ring.snapshot();
   const ring_change join = ring.add({"C"});
   CHECK(join.moved_share() > 0.2);
@@ -164,7 +165,7 @@ TEST_CASE("a third node takes about a third, and its removal restores all", "[ri
 }
 
 TEST_CASE("a hundred thousand keys on five nodes: each has some", "[ring][classic]") {
-  const hash_ring ring = ring_of({}, address_nodes(5));
+  const hash_ring ring = ring_of(placement_options::classic(), address_nodes(5));
   const auto view = ring.view();
   std::map<std::string, int> counts;
   for (const std::string& key : some_keys(100'000)) {
@@ -181,7 +182,7 @@ TEST_CASE("a hundred thousand keys on five nodes: each has some", "[ring][classi
 TEST_CASE("a key whose hash is a point belongs to it, and the next token to the next point",
           "[ring][classic]") {
   // A hash that reads the number out of the text puts points where the test wants them.
-  placement_options options;
+  auto options = placement_options::classic();
   options.vnodes = 1;
   options.label = "{node}{i}";
   options.hash = [](std::string_view text) {
@@ -201,7 +202,7 @@ TEST_CASE("a key whose hash is a point belongs to it, and the next token to the 
 }
 
 TEST_CASE("a view keeps its answers while the ring moves on", "[ring][classic]") {
-  hash_ring ring = ring_of({}, {{"a"}});
+  hash_ring ring = ring_of(placement_options::classic(), {{"a"}});
   const auto old = ring.view();
   const auto kept = old.keep();
   ring.assign({{"b"}});
@@ -212,15 +213,15 @@ TEST_CASE("a view keeps its answers while the ring moves on", "[ring][classic]")
 }
 
 TEST_CASE("a snapshot outlives its ring", "[ring][classic]") {
-  const auto kept = ring_of({}, {{"a"}, {"b"}}).snapshot();
+  const auto kept = ring_of(placement_options::classic(), {{"a"}, {"b"}}).snapshot();
   CHECK(kept.size() == 2);
   CHECK(kept.owner("key") != nullptr);
   CHECK(kept.placement().kind == placement_kind::classic);
 }
 
 TEST_CASE("a thread may hold many views at once, of several rings", "[ring][classic]") {
-  hash_ring first = ring_of({}, {{"a"}});
-  hash_ring second = ring_of({}, {{"x"}});
+  hash_ring first = ring_of(placement_options::classic(), {{"a"}});
+  hash_ring second = ring_of(placement_options::classic(), {{"x"}});
   std::vector<lifering::ring_view> views;
   for (int i = 0; i < 50; ++i) {
     views.push_back(first.view());
@@ -235,7 +236,7 @@ TEST_CASE("a thread may hold many views at once, of several rings", "[ring][clas
 }
 
 TEST_CASE("a view that was moved from holds nothing", "[ring][classic]") {
-  hash_ring ring = ring_of({}, {{"a"}});
+  hash_ring ring = ring_of(placement_options::classic(), {{"a"}});
   auto first = ring.view();
   auto second = std::move(first);
   ring.assign({{"b"}});

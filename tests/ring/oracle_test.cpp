@@ -55,7 +55,7 @@ tally compare_with(const std::string& file) {
     const auto fields = split(line, '\t');
     if (fields[0] == "#config") {
       const config c = read_config(fields);
-      placement_options options;
+      auto options = placement_options::classic();
       options.label = c.label;
       options.vnodes = c.points;
       std::vector<ring_node> nodes;

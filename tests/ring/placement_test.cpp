@@ -29,7 +29,12 @@ std::string label(std::string format, std::string node, std::uint32_t index) {
     last_hashed = text;
     return std::uint32_t{0};
   };
-  ring_of({.vnodes = index + 1, .label = format, .hash = remember, .hash_id = 1}, {{node}});
+  ring_of({.kind = lifering::placement_kind::classic,
+           .vnodes = index + 1,
+           .label = format,
+           .hash = remember,
+           .hash_id = 1},
+          {{node}});
   return last_hashed;
 }
 
@@ -44,7 +49,7 @@ TEST_CASE("the three ready-made placements are valid", "[ring][placement]") {
 TEST_CASE("points that would fill memory are refused with their number before a ring is made",
           "[ring][placement]") {
   const std::vector<lifering::ring_node> nodes(1025, {"n"});  // Names don't matter for it.
-  placement_options options;
+  auto options = placement_options::classic();
   options.vnodes = 65'536;
   CHECK_FALSE(options.validate(std::span{nodes}.first(1024)));
   const auto found = options.validate(nodes);
@@ -58,7 +63,7 @@ TEST_CASE("points that would fill memory are refused with their number before a 
 
 TEST_CASE("what is wrong with a placement is one message with the value and the right ones",
           "[ring][placement]") {
-  placement_options options;
+  auto options = placement_options::classic();
   options.vnodes = 65'537;
   CHECK(fault(options) == "vnodes is 65537; use 1 to 65536, or 0 for 150");
 
@@ -86,7 +91,7 @@ TEST_CASE("what is wrong with a placement is one message with the value and the 
   options.hash = nullptr;
   CHECK(fault(options) == "hash_id is 5; it must be 0 without a custom hash");
 
-  options = {};
+  options = placement_options::classic();
   options.kind = static_cast<placement_kind>(9);
   CHECK(fault(options) == "placement kind 9 is unknown; use classic, mixed or slots");
 }
@@ -99,16 +104,16 @@ TEST_CASE("a placement's id differs for all that decides and for nothing else",
     ids.insert(options.id());
     return ids.size() == ++count;
   };
-  placement_options options;
+  auto options = placement_options::classic();
   CHECK(differs(options));
   CHECK(differs(placement_options::mixed()));
   CHECK(differs(placement_options::slots()));
   options.vnodes = 151;
   CHECK(differs(options));
-  options = {};
+  options = placement_options::classic();
   options.label = "{node}-{i}";
   CHECK(differs(options));
-  options = {};
+  options = placement_options::classic();
   options.hash = some_hash;
   options.hash_id = 1;
   CHECK(differs(options));
@@ -116,9 +121,15 @@ TEST_CASE("a placement's id differs for all that decides and for nothing else",
   options.segments = 17;
   CHECK(differs(options));
 
-  options = {};
+  options = placement_options::classic();
   options.vnodes = 150;
-  CHECK(options.id() == placement_options{}.id());
+  CHECK(options.id() == placement_options::classic().id());
+}
+
+TEST_CASE("a placement is slots unless it says otherwise", "[ring][placement]") {
+  CHECK(placement_options{} == placement_options::slots());
+  CHECK(placement_options{.segments = 12} == placement_options::slots(12));
+  CHECK(fault({.segments = 12}).empty());
 }
 
 TEST_CASE("what another kind of placement uses is refused, as it would do nothing",
@@ -160,7 +171,8 @@ TEST_CASE("a label is the format with name and number filled in", "[ring][placem
 TEST_CASE("points are in proportion to the weight, rounded, and at least one",
           "[ring][placement]") {
   const auto points_of = [](std::uint32_t vnodes, lifering::weight weight) {
-    return ring_of({.vnodes = vnodes}, {{"a", weight}}).points();
+    return ring_of({.kind = lifering::placement_kind::classic, .vnodes = vnodes}, {{"a", weight}})
+        .points();
   };
   CHECK(points_of(150, weight_of(1000)) == 150);
   CHECK(points_of(150, weight_of(0)) == 0);

@@ -186,7 +186,8 @@ TEST_CASE("the nearest nodes are the first of all in the order of fit", "[ring][
       random_source random{count + bits};
       auto nodes = strange_nodes(random, count);
       nodes.front().weight = {};
-      const auto sorted = ring_of({.vnodes = 1}, nodes).snapshot();
+      const auto sorted =
+          ring_of({.kind = lifering::placement_kind::classic, .vnodes = 1}, nodes).snapshot();
       const rendezvous scores{sorted.nodes(), bits};
       for (int i = 0; i < 200; ++i) {
         const auto segment = static_cast<std::uint32_t>(random.below(scores.segments()));

@@ -165,7 +165,7 @@ TEST_CASE("when a node goes, one other takes each of its replicas, also with zon
 }
 
 TEST_CASE("a list is cut to the span that it is given", "[ring][replicas]") {
-  const hash_ring ring = ring_of({}, address_nodes(10));
+  const hash_ring ring = ring_of(placement_options::classic(), address_nodes(10));
   const auto view = ring.view();
   std::array<const ring_node*, 4> out{};
   CHECK(view.owners("key", std::span{out}.first(0)) == 0);
@@ -223,7 +223,7 @@ TEST_CASE("pick tries nodes in the order of owners(), zones and weights included
 }
 
 TEST_CASE("pick counts weights: twice the weight may carry twice the load", "[ring][replicas]") {
-  hash_ring ring = ring_of({}, {{"heavy", weight_of(2000)}, {"light"}});
+  hash_ring ring = ring_of(placement_options::classic(), {{"heavy", weight_of(2000)}, {"light"}});
   std::string key = "k";
   while (ring.owner(key) != "heavy") {
     key += 'k';

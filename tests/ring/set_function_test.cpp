@@ -256,7 +256,7 @@ TEST_CASE("5000 nodes whose points all collide are a ring like any other",
           "[ring][property][long]") {
   for (const std::uint32_t distinct : {1U, 64U}) {
     CAPTURE(distinct);
-    placement_options options;
+    auto options = placement_options::classic();
     options.vnodes = 4;
     options.hash = distinct == 1 ? [](std::string_view) { return std::uint32_t{77}; }
                                  : [](std::string_view text) {

@@ -318,7 +318,7 @@ struct LIFERING_API options {
 
   /// The algorithm that assigns keys to members; see <lifering/ring/placement.hpp>. It must be the
   /// same on all members. A seed refuses a member with another placement.
-  placement_options placement = placement_options::slots();
+  placement_options placement{};
 
   protocol_options protocol{};  ///< Intervals and timeouts.
   limit_options limits{};       ///< Sizes of packets, tables and queues.

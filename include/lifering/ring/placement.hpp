@@ -24,7 +24,10 @@ struct ring_node;
 
 namespace ring_detail {
 class foreign_rule;
-}
+
+/// How few segments a placement may have.
+enum class segment_count : bool { many, any };
+}  // namespace ring_detail
 
 /// The available placements. If you have no other system to agree with, choose `slots`.
 ///
@@ -117,10 +120,9 @@ class LIFERING_API foreign_placement {
 /// fields that you need. Fields that belong to another kind of placement must keep their defaults,
 /// because validate() refuses a setting that would have no effect.
 ///
-/// A default-constructed object means `classic`. A cluster and a hash_ring to which you give
-/// no placement have `slots()`.
+/// A default-constructed object is the same as slots(), so `{.segments = 12}` is a valid placement.
 struct LIFERING_API placement_options {
-  placement_kind kind = placement_kind::classic;  ///< The algorithm.
+  placement_kind kind = placement_kind::slots;  ///< The algorithm.
 
   /// For `classic` and `mixed`: the number of points (virtual nodes) of a node of weight 1, up to
   /// 65536. 0 means 150. Other nodes have points in proportion to their weights, and at least one.
@@ -155,14 +157,16 @@ struct LIFERING_API placement_options {
   /// For `foreign`: the other system's placement, made by <lifering/compat.hpp>.
   foreign_placement foreign{};
 
-  /// For `slots`: also accepts `segments` from 1 to 9. So few segments give very uneven shares, and
-  /// suit only a service with a small, fixed number of shards.
-  bool allow_few_segments = false;
+  /// Internal. slots(bits) sets it.
+  ring_detail::segment_count segment_count = ring_detail::segment_count::many;
 
-  static placement_options classic();                  ///< With 150 points for each node.
-  static placement_options mixed();                    ///< With 150 points for each node.
-  static placement_options slots();                    ///< With 2^18 segments.
-  static placement_options slots(std::uint32_t bits);  ///< With 2^`bits` segments, however few.
+  static placement_options classic();  ///< With 150 points for each node.
+  static placement_options mixed();    ///< With 150 points for each node.
+  static placement_options slots();    ///< With 2^18 segments.
+
+  /// With 2^`bits` segments, where `bits` is 1 to 22. Below 10 the shares are very uneven, which
+  /// suits only a service with a small, fixed number of shards.
+  static placement_options slots(std::uint32_t bits);
 
   /// Returns the first invalid parameter, with a message that names its value and the valid values.
   /// Returns nothing if all are valid.

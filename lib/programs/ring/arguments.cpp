@@ -52,10 +52,6 @@ Exit code: 0, 2 for wrong use, 1 when the output can't be written.
 
 }  // namespace
 
-lifering::placement_options default_placement() {
-  return lifering::options{}.placement;
-}
-
 std::optional<std::vector<std::string>> read_arguments(arguments args, std::vector<flag> flags,
                                                        lifering::placement_options& placement,
                                                        bool takes_words) {

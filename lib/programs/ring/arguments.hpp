@@ -18,9 +18,6 @@ using programs::usage_error;
 /// The words after the name of the command.
 using arguments = std::span<const char* const>;
 
-/// A cluster's default placement, so that this tool and a cluster name the same owners.
-lifering::placement_options default_placement();
-
 /// Reads a command's own `flags` and the flags of the placement, and validates the placement.
 /// Returns the words that are no flags, or nothing if it has printed the help or the version.
 /// Throws usage_error, also if there are such words and `takes_words` is false.

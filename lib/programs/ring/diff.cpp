@@ -10,7 +10,7 @@
 namespace ring_tool {
 
 int run_diff(arguments args) {
-  auto placement = default_placement();
+  lifering::placement_options placement;
   std::optional<node_list> before;
   std::optional<node_list> after;
   const std::vector<flag> flags{

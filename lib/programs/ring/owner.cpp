@@ -12,7 +12,7 @@ namespace ring_tool {
 namespace {
 
 struct question {
-  lifering::placement_options placement = default_placement();
+  lifering::placement_options placement{};
   node_list list;
   key_list keys;
   std::uint32_t replicas = 1;

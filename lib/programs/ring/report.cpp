@@ -21,7 +21,7 @@ using clock = std::chrono::steady_clock;
 constexpr double circle = 4294967296.0;
 
 struct request {
-  lifering::placement_options placement = default_placement();
+  lifering::placement_options placement{};
   name_family family = name_family::ip;
   std::uint32_t nodes = 0;
   std::uint32_t set = 0;

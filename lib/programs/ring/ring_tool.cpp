@@ -23,7 +23,7 @@ int run_command(arguments words) {
   if (command == "diff") return run_diff(words.subspan(1));
   if (command == "help" || command == "-h" || command == "--help" || command == "--version") {
     const char* const question[] = {command == "--version" ? "--version" : "--help"};
-    auto placement = default_placement();
+    lifering::placement_options placement;
     read_arguments(question, {}, placement);
     return programs::exit_ok;
   }
