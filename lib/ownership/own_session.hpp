@@ -3,7 +3,7 @@
 #pragma once
 
 #include <cstdint>
-#include <lifering/lease_store.hpp>
+#include <lifering/ownership/lease_store.hpp>
 #include <string>
 
 #include "base/rng.hpp"
