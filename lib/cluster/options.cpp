@@ -16,7 +16,6 @@ namespace lifering {
 namespace {
 
 using base::option_checks;
-using base::quoted;
 using base::to_text;
 using cluster_detail::port_fault;
 using namespace std::chrono_literals;
@@ -50,7 +49,7 @@ void check_addresses(const options& given, option_checks& check) {
   const bool may_listen = bind && !bind->is_multicast() && !net::is_broadcast(*bind) &&
                           !is_unbracketed_v6(given.bind, *bind);
   check.require(may_listen, errc::invalid_address, [&] {
-    return "cannot listen on " + quoted(given.bind) + port_fault(given.bind) +
+    return "cannot listen on " + base::quoted(given.bind) + port_fault(given.bind) +
            "; IP:PORT of this machine would be right, such as 127.0.0.1:7946 or [::]:7946";
   });
   check.merge(base::allow_list::validate(given.allow));
@@ -58,7 +57,7 @@ void check_addresses(const options& given, option_checks& check) {
   check.require(given.name_server.empty() ||
                     (server && server->is_v4() && !server->is_unspecified() && server->port != 0),
                 errc::invalid_address, [&] {
-                  return "no name server can be asked at " + quoted(given.name_server) +
+                  return "no name server can be asked at " + base::quoted(given.name_server) +
                          "; an IPv4 address would be right, such as 10.0.0.53";
                 });
   if (given.advertise.empty()) return;
@@ -66,13 +65,14 @@ void check_addresses(const options& given, option_checks& check) {
   const auto address = advertise ? advertise->address : std::nullopt;
   const bool reachable = advertise && (!address || net::is_one_host(*address));
   check.require(reachable, errc::invalid_address, [&] {
-    return "others can't reach us at " + quoted(given.advertise) + port_fault(given.advertise) +
+    return "others can't reach us at " + base::quoted(given.advertise) +
+           port_fault(given.advertise) +
            "; IP:PORT or HOST:PORT of one machine would be right, such as 10.0.0.1:7946";
   });
   const bool is_deaf = address && !address->is_v4() && bind && bind->is_v4() && !given.transport;
   check.require(!is_deaf, errc::invalid_address, [&] {
-    return "we would advertise the IPv6 address " + quoted(given.advertise) +
-           ", but listen only on IPv4, at " + quoted(given.bind) +
+    return "we would advertise the IPv6 address " + base::quoted(given.advertise) +
+           ", but listen only on IPv4, at " + base::quoted(given.bind) +
            "; bind to [::] instead (--bind)";
   });
 }

@@ -7,7 +7,7 @@ namespace {
 using kind = happening::kind;
 using wanted = expectation::kind;
 
-std::string quoted(const std::string& text) {
+std::string in_quotes(const std::string& text) {
   return '"' + text + '"';
 }
 
@@ -112,13 +112,13 @@ std::string to_text(const happening& from) {
     case kind::set_weight:
       return text.append("weight ").append(targets).append(" ").append(to_string(from.weight));
     case kind::metadata:
-      return text.append("metadata ").append(targets).append(" ").append(quoted(from.text));
+      return text.append("metadata ").append(targets).append(" ").append(in_quotes(from.text));
     case kind::ready:
       return text.append("ready ").append(targets);
     case kind::drain:
       return text.append("drain ").append(targets);
     case kind::broadcast:
-      return text.append("broadcast ").append(targets).append(" ").append(quoted(from.text));
+      return text.append("broadcast ").append(targets).append(" ").append(in_quotes(from.text));
     case kind::forget:
       return text.append("forget ").append(targets).append(" by ").append(from.other.to_string());
   }
@@ -148,7 +148,7 @@ std::string to_text(const expectation& from) {
     case wanted::known_everywhere:
       return text.append("known ").append(targets).append(" everywhere").append(window(from));
     case wanted::delivered_everywhere:
-      text.append("delivered ").append(quoted(from.text));
+      text.append("delivered ").append(in_quotes(from.text));
       return text.append(" everywhere").append(window(from));
     case wanted::one_event_everywhere:
       text.append("one event about ").append(targets);
