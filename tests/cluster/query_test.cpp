@@ -50,7 +50,7 @@ TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "
   listener.remove();
   CHECK(messenger(asker).query({"greet"}, patience).or_throw().declined.size() == 2);
   CHECK_THROWS_WITH(messenger(asker).query({"", std::string(2000, 'x')}, patience).or_throw(),
-                    Catch::Contains("2000"));
+                    Catch::Matchers::ContainsSubstring("2000"));
 }
 
 TEST_CASE_METHOD(query_pair, "a query may be answered later, on another thread", "[query]") {

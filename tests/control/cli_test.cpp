@@ -25,7 +25,7 @@ TEST_CASE("lifering steers an agent from its join to its leave") {
   }));
   first.own().close_input();
   CHECK(ask_at(at, {"join", second.address()}).code == 0);
-  CHECK_THAT(ask_at(at, {"members"}).out, Contains("\nb\\x1b[2J  "));
+  CHECK_THAT(ask_at(at, {"members"}).out, ContainsSubstring("\nb\\x1b[2J  "));
   CHECK(ask_at(at, {"owner", "--json", "--", "--k &+%"}).answer()["key"].text() == "--k &+%");
 
   CHECK(ask_at(at, {"log", "info"}).code == 0);
@@ -60,7 +60,7 @@ TEST_CASE("lifering pins keys to another member, on the main ring and on a named
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000", "--pin", "acme"});
   agent second("b", {}, {"--named-service", "history=b:1", "--tolerated-outage", "60000"});
   REQUIRE(ask_at(at, {"join", second.address(), "--timeout=60"}).code == 0);
-  CHECK_THAT(ask_at(at, {"pins"}).out, Contains("\nacme  a "));
+  CHECK_THAT(ask_at(at, {"pins"}).out, ContainsSubstring("\nacme  a "));
 
   CHECK(ask_at(at, {"pin", "acme", "b", "--timeout=60"}).code == 0);
   CHECK(second.owner("acme") == "b");
@@ -69,15 +69,17 @@ TEST_CASE("lifering pins keys to another member, on the main ring and on a named
     CHECK(second.owner(key) == "a");
   CHECK(ask_at(at, {"owner", "1", "--ring", "history"}).out == "b\n");
   CHECK(ask_at(at, {"pin", "1", "b", "--ring", "history", "--timeout=60"}).code == 0);
-  CHECK_THAT(ask_at(at, {"pins"}).out, Contains("history") && Contains("Dedicated: b"));
+  CHECK_THAT(ask_at(at, {"pins"}).out,
+             ContainsSubstring("history") && ContainsSubstring("Dedicated: b"));
 
   CHECK(ask_at(at, {"owner", "1", "--ring", "nothing"}).code == 1);
   CHECK(ask_at(at, {"pin", "1", "a", "--ring", "history"}).code == 1);
   const auto needless = ask_at(at, {"unpin", "1", "--timeout=60"});
   CHECK(needless.code == 0);
-  CHECK_THAT(needless.out, Contains("1 was not pinned on this ring"));
+  CHECK_THAT(needless.out, ContainsSubstring("1 was not pinned on this ring"));
   CHECK(ask_at(at, {"pin", "\xfe", "b", "--timeout=60"}).code == 0);
-  CHECK_THAT(ask_at(at, {"pins", "--json"}).out, Contains(R"("\\xfe")", Catch::CaseSensitive::No));
+  CHECK_THAT(ask_at(at, {"pins", "--json"}).out,
+             ContainsSubstring(R"("\\xfe")", Catch::CaseSensitive::No));
   CHECK(ask_at(at, {"drain", "--ring", "history"}).code == 2);
   CHECK(ask_at(at, {"unpin", "acme", "--timeout=60"}).code == 0);
   CHECK(second.owner("acme") == "a");
@@ -94,7 +96,7 @@ TEST_CASE("a pin survives the crash of an agent that has a pins file") {
     REQUIRE(crashing.own().wait(agent_patience));
   }
   const agent restarted("a", {}, flags);
-  CHECK_THAT(ask_at(at, {"pins"}).out, Contains("\nacme  a "));
+  CHECK_THAT(ask_at(at, {"pins"}).out, ContainsSubstring("\nacme  a "));
 }
 
 TEST_CASE("lifering finds the only socket, and never guesses among several") {
@@ -108,7 +110,7 @@ TEST_CASE("lifering finds the only socket, and never guesses among several") {
   agent first("a", {}, {"--control", folder / "lifering/a.sock"});
   if (!std::filesystem::exists("/run/lifering")) CHECK(owner("").out == "a\n");
   agent second("b", {}, {"--control", folder / "lifering/b.sock"});
-  CHECK_THAT(owner("").err, Contains("a.sock") && Contains("b.sock"));
+  CHECK_THAT(owner("").err, ContainsSubstring("a.sock") && ContainsSubstring("b.sock"));
   CHECK(owner(folder / "lifering/b.sock").out == "b\n");
 }
 
@@ -121,13 +123,14 @@ TEST_CASE("the agent and its control address print a member in the same form") {
       [&](const std::string& each) { return each.starts_with(start); }, agent_patience);
   // The control address adds fields of its own, so the member's closing brace is left off.
   const auto fields = line.value().substr(start.size(), line->rfind("}]}") - start.size());
-  CHECK_THAT(fields, Contains(R"("weight":1,)") && Contains(R"("services":{"http":"h:80"})"));
-  CHECK_THAT(ask_at(folder / "a.sock", {"members", "--json"}).out, Contains(fields));
+  CHECK_THAT(fields, ContainsSubstring(R"("weight":1,)") &&
+                         ContainsSubstring(R"("services":{"http":"h:80"})"));
+  CHECK_THAT(ask_at(folder / "a.sock", {"members", "--json"}).out, ContainsSubstring(fields));
 
   const std::string said = run_to_end({LIFERING_AGENT, "--version"}).out;
   const std::string version = said.substr(said.find(' ') + 1);  // With the end of the line.
   CHECK_THAT(ask_at(folder / "a.sock", {"members"}).out,
-             Contains("  VERSION\n") && Contains("  " + version));
+             ContainsSubstring("  VERSION\n") && ContainsSubstring("  " + version));
 }
 
 TEST_CASE("lifering ring diff needs no member") {
@@ -142,10 +145,10 @@ TEST_CASE("with the read token lifering asks, and with the control token it also
   agent first("a", {},
               {"--control", at, "--control-token-file", control_token.path(),
                "--control-read-token-file", read_token.path()});
-  CHECK_THAT(ask_at(at, {"members"}).err, Contains("wants a token"));
+  CHECK_THAT(ask_at(at, {"members"}).err, ContainsSubstring("wants a token"));
   CHECK(ask_at(at, {"owner", "key", "--control-token-file", read_token.path()}).out == "a\n");
   CHECK_THAT(ask_at(at, {"drain", "--control-token-file", read_token.path()}).err,
-             Contains("may only read"));
+             ContainsSubstring("may only read"));
   CHECK(ask_at(at, {"drain", "--control-token-file", control_token.path()}).code == 0);
 }
 
@@ -158,7 +161,7 @@ TEST_CASE("a shell makes the member's name, and nothing else, of a command that 
   second.kill();
   first.wait_for_event("failed", name);
   const auto said = ask_at(folder / "a.sock", {"status"}).out;
-  REQUIRE_THAT(said, Contains("Try: "));
+  REQUIRE_THAT(said, ContainsSubstring("Try: "));
   const std::string show_words = R"(lifering() { printf '<%s>' "$@"; echo; }; )";
   CHECK(run_to_end({"/bin/bash", "-c", show_words + said.substr(said.find("Try: ") + 5)}).out ==
         (name.starts_with('-') ? "<why><--><" : "<why><") + name + ">\n");
@@ -240,7 +243,8 @@ TEST_CASE("a failed member is a fault until it is replaced, whichever member is 
   all[1] = start("b", seeds);  // It has never heard from c, and does not replace it.
   await_agreement(all, 2);
   for (const char* name : {"a", "b"})
-    CHECK(eventually([&] { return Contains("\"c\" has failed").match(status_at(name).out); }));
+    CHECK(eventually(
+        [&] { return ContainsSubstring("\"c\" has failed").match(status_at(name).out); }));
   CHECK(eventually([&] { return all[0]->stat("members_unreplaced") == 1; }));
 
   all.push_back(start("d", seeds));
@@ -281,7 +285,7 @@ TEST_CASE("a member of weight 0 neither holds up a rolling restart nor takes par
   await_agreement(all, 3);
   // The command fails, so the answer lists the whole plan as still to do.
   CHECK_THAT(ask_at(at, {"rolling", "--json", "--", "false"}).out,
-             Contains(R"("remaining":["b","a"])"));
+             ContainsSubstring(R"("remaining":["b","a"])"));
   CHECK_THAT(ask_at(at, {"rolling", "--json", "a-front-end", "--", "false"}).out,
-             Contains("stopped at a-front-end: false exited with 1"));
+             ContainsSubstring("stopped at a-front-end: false exited with 1"));
 }

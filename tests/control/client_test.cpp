@@ -209,7 +209,7 @@ TEST_CASE("every truncated or damaged table is refused") {
   for (const auto& [which, at, value, message] : rows) {
     auto bytes = tables[which];
     *((at < 0 ? bytes.end() : bytes.begin()) + at) = value;
-    CHECK_THAT(parse_table(with_right_checksum(bytes), held).message, Contains(message));
+    CHECK_THAT(parse_table(with_right_checksum(bytes), held).message, ContainsSubstring(message));
   }
 }
 
@@ -458,7 +458,7 @@ TEST_CASE("a table that would take hundreds of megabytes in memory is refused") 
       bytes += {1, static_cast<char>(service), 0};
   }
   CHECK_THAT(parse_table(with_right_checksum(bytes + std::string(16, 0)), {}).message,
-             Contains("more than 262144 services"));
+             ContainsSubstring("more than 262144 services"));
 }
 
 TEST_CASE("no message of a client shows its token") {
@@ -471,15 +471,15 @@ TEST_CASE("no message of a client shows its token") {
   const lifering::ring_client client(
       {.members = {folder / "s"}, .token = read_token, .timeout = 60s});
   REQUIRE(eventually([&] { return !client.last_error(); }));
-  CHECK_THAT(client.last_error().message, !Contains("token-"));
-  if (padding.empty()) CHECK_THAT(client.last_error().message, Contains("[token]"));
+  CHECK_THAT(client.last_error().message, !ContainsSubstring("token-"));
+  if (padding.empty()) CHECK_THAT(client.last_error().message, ContainsSubstring("[token]"));
 
   server.answer_with("HTTP/1.1 400 Bad\r\n\r\n{\"error\": \"Bearer " + read_token + "\"}");
   std::ofstream(folder / "token") << read_token;
   CHECK_THAT(ask_at(folder / "s", {"status", "--control-token-file", folder / "token"}).err,
-             Contains("Bearer [token]"));
+             ContainsSubstring("Bearer [token]"));
   const lifering::ring_client_options url{.members = {"http://" + read_token + "@host:80"}};
-  CHECK_THAT(url.validate().value().text, !Contains("token-"));
+  CHECK_THAT(url.validate().value().text, !ContainsSubstring("token-"));
 }
 
 TEST_CASE("a client leaves a member that is cut off, and one that is silent", "[long]") {
@@ -535,13 +535,13 @@ TEST_CASE("no number of requests uses up the named rings of the application") {
     for (const char* path : {"/ring", "/pins"})
       REQUIRE(handle({"GET", path, {{"ring", name}}}).status == 200);
     CHECK_THAT(handle({"GET", "/owner", {{"ring", name}, {"key", "k"}}}).body,
-               Contains("\"a:" + std::to_string(i) + '"'));
+               ContainsSubstring("\"a:" + std::to_string(i) + '"'));
     // Only the latest tables are remembered, and the first 64 may all still be in use.
     const auto table = handle({"GET", "/ring/table", {{"ring", name}}});
     if (i <= 64 || table.status == 200) {
       CHECK(parse_table(table.body, {}).or_throw().members.size() == 1);
     } else {
-      CHECK_THAT(table.body, Contains("clients follow 64 other named rings"));
+      CHECK_THAT(table.body, ContainsSubstring("clients follow 64 other named rings"));
     }
   }
   CHECK(handle({"GET", "/ring/table"}).status == 200);
@@ -602,7 +602,7 @@ TEST_CASE("a client finds a member by a host name, and goes on after a name that
   const lifering::ring_client lost({.members = {unknown}});
   REQUIRE(eventually([&] { return !lost.last_error(); }));
   CHECK(lost.last_error().error == lifering::errc::unreachable);
-  CHECK_THAT(lost.last_error().message, Contains("no table from " + unknown));
+  CHECK_THAT(lost.last_error().message, ContainsSubstring("no table from " + unknown));
 
   // The name localhost stands for 127.0.0.1, where only the kernel knows a free port.
   const lifering::base::descriptor socket(

@@ -11,7 +11,7 @@
 #include "support/catch.hpp"
 
 using namespace lifering_test;
-using Catch::Contains;
+using Catch::Matchers::ContainsSubstring;
 
 namespace {
 
@@ -87,14 +87,16 @@ struct operated_trio {
 
 TEST_CASE("a member that is alone is not well, and rotates no key", "[operations]") {
   operated_member alone(operated_options("alone"));
-  CHECK_THAT(alone.status(), Contains(R"("well":false,"problems":["this member is alone"])"));
+  CHECK_THAT(alone.status(),
+             ContainsSubstring(R"("well":false,"problems":["this member is alone"])"));
   CHECK(alone.rotate().status == 503);
 }
 
 TEST_CASE_METHOD(operated_trio, "status is well right after a change", "[operations]") {
   b.routes.reset();  // A member without the control library counts by its ring.
   c.member.drain();
-  CHECK_THAT(a.status(), Contains(R"("well":true)") && Contains(R"("phase":"draining")"));
+  CHECK_THAT(a.status(),
+             ContainsSubstring(R"("well":true)") && ContainsSubstring(R"("phase":"draining")"));
 }
 
 TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[operations][long]") {
@@ -102,13 +104,15 @@ TEST_CASE_METHOD(operated_trio, "status names who is silent or differs", "[opera
   SECTION("another view") {
     lifering::messenger(b.member).on_query(
         "lifering.view", [](const lifering::incoming_query& query) { query.respond("another"); });
-    CHECK_THAT(a.status(), Contains(R"("well":false)") && Contains(R"("differing":["b"])"));
+    CHECK_THAT(a.status(),
+               ContainsSubstring(R"("well":false)") && ContainsSubstring(R"("differing":["b"])"));
   }
   SECTION("no answer") {
     lifering::messenger(b.member).on_query(
         "lifering.view",
         [held = lifering::incoming_query()](const auto& query) mutable { held = query; });
-    CHECK_THAT(a.status(), Contains(R"("well":false)") && Contains(R"("silent":["b"])"));
+    CHECK_THAT(a.status(),
+               ContainsSubstring(R"("well":false)") && ContainsSubstring(R"("silent":["b"])"));
   }
 }
 
@@ -152,7 +156,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
 TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated", "[operations]") {
   after_step("verify",
              [this] { std::filesystem::permissions(c.file, std::filesystem::perms{0400}); });
-  CHECK_THAT(a.rotate().body, Contains("go back to the old key"));
+  CHECK_THAT(a.rotate().body, ContainsSubstring("go back to the old key"));
   CHECK(b.keys->ids().front() == first_key.front());
   c.keys->reload().or_throw();  // As a restart would.
   std::filesystem::permissions(c.file, std::filesystem::perms{0600});
@@ -163,7 +167,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated",
 TEST_CASE_METHOD(operated_trio, "a rotation waits for a member that has left", "[operations]") {
   c.member.leave().or_throw();
   REQUIRE(eventually([this] { return !find_member(a.member, "c"); }));
-  CHECK_THAT(a.rotate().body, Contains("--without-left"));
+  CHECK_THAT(a.rotate().body, ContainsSubstring("--without-left"));
   check_keys(first_key);
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"without_left", ""}}}).status == 200);
 }
@@ -174,7 +178,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation does not wait for a member that was 
   c.member.stop();
   operated_member d(operated_options("d"));
   d.member.join(seeds_of(a.member)).or_throw();
-  CHECK_THAT(a.rotate().body, Contains(R"("members":3,"left":["c"])"));
+  CHECK_THAT(a.rotate().body, ContainsSubstring(R"("members":3,"left":["c"])"));
 }
 
 TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster", "[operations]") {
@@ -182,7 +186,7 @@ TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster",
     auto other = std::async(std::launch::async, [this] { b.rotate(); });
     a.rotate();
     other.get();
-    REQUIRE_THAT(c.rotate().body, Contains(R"("members":3)"));
+    REQUIRE_THAT(c.rotate().body, ContainsSubstring(R"("members":3)"));
     check_keys({a.keys->ids().front()});
   }
 }
@@ -191,7 +195,8 @@ TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins n
                  "[operations]") {
   const auto check = [this](const lifering::options& options, char key_digit, const char* cause) {
     operated_member other(options, key_digit);
-    CHECK_THAT(a.why(seeds_of(other.member)[0]), Contains(std::string(R"([{"cause":")") + cause));
+    CHECK_THAT(a.why(seeds_of(other.member)[0]),
+               ContainsSubstring(std::string(R"([{"cause":")") + cause));
     other.member.stop();  // Brings its counters up to date.
     CHECK(stat(other.member, "updates_received") == 0);
   };
@@ -202,5 +207,6 @@ TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins n
   check(options, 'a', "wrong_placement");
   options.cluster = "other";
   check(options, 'a', "wrong_cluster");
-  CHECK_THAT(a.why("b"), Contains("in both directions") && Contains(R"("well":true)"));
+  CHECK_THAT(a.why("b"),
+             ContainsSubstring("in both directions") && ContainsSubstring(R"("well":true)"));
 }

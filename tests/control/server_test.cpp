@@ -279,7 +279,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(readiness().status == 503);
   CHECK(handle({"GET", "/ring"}).status == 200);
   member.start();
-  CHECK_THAT(readiness().body, Contains("joining"));
+  CHECK_THAT(readiness().body, ContainsSubstring("joining"));
   CHECK(handle({"POST", "/ready"}).status == 503);
   member.join({}).or_throw();
   CHECK(readiness().status == 200);
@@ -291,21 +291,23 @@ TEST_CASE("a mounted handler says when the member is ready") {
   const auto drain = [&] {
     return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
   };
-  CHECK_THAT(drain().body, Contains("has not all moved"));
-  CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("unsettled":["a"])"));
+  CHECK_THAT(drain().body, ContainsSubstring("has not all moved"));
+  CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("unsettled":["a"])"));
   lifering::extension(member).report_service(
       "store", lifering::service_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
-  CHECK_THAT(handle({"GET", "/status"}).body, Contains(R"("degraded":[])"));
+  CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("degraded":[])"));
   lifering::extension(member).report_service(
       "store", {{.settled_in = lifering::member_phase::draining, .degraded = true}});
   CHECK(drain().status == 200);
   const auto status = handle({"GET", "/status"}).body;
-  CHECK_THAT(status, Contains(R"("unsettled":[])"));  // For which `lifering drain NAME` waits.
-  CHECK_THAT(status, Contains("has a degraded service"));
-  CHECK_THAT(readiness().body, Contains("draining"));
-  CHECK_THAT(handle({"GET", "/ring"}).body, Contains(R"("a":[0.0,1.0])"));
-  CHECK_THAT(handle({"GET", "/events"}).more(agent_patience), Contains(R"(data: {"number":1,)"));
+  CHECK_THAT(status,
+             ContainsSubstring(R"("unsettled":[])"));  // For which `lifering drain NAME` waits.
+  CHECK_THAT(status, ContainsSubstring("has a degraded service"));
+  CHECK_THAT(readiness().body, ContainsSubstring("draining"));
+  CHECK_THAT(handle({"GET", "/ring"}).body, ContainsSubstring(R"("a":[0.0,1.0])"));
+  CHECK_THAT(handle({"GET", "/events"}).more(agent_patience),
+             ContainsSubstring(R"(data: {"number":1,)"));
   member.serve();
   member.stop();
   CHECK(readiness().status == 503);
@@ -334,15 +336,15 @@ TEST_CASE("the metrics of services are served until their collector is removed")
   };
   const auto first = collect("users");
   CHECK_THAT(handle({"GET", "/metrics"}).body,
-             Contains("# TYPE lifering_cache_fill gauge\nlifering_cache_fill 0.25\n"));
-  CHECK_THAT(handle({"GET", "/services"}).body, Contains(R"("labels":{"cache":"users"})"));
+             ContainsSubstring("# TYPE lifering_cache_fill gauge\nlifering_cache_fill 0.25\n"));
+  CHECK_THAT(handle({"GET", "/services"}).body, ContainsSubstring(R"("labels":{"cache":"users"})"));
   collect("a\"\xff");
   CHECK_THAT(handle({"GET", "/metrics"}).body,
-             Contains("# TYPE lifering_cache_hits_total counter\n"
-                      "lifering_cache_hits_total{cache=\"users\"} 1234567\n"
-                      "lifering_cache_hits_total{cache=\"a\\\"%FF\"} 1234567\n"));
+             ContainsSubstring("# TYPE lifering_cache_hits_total counter\n"
+                               "lifering_cache_hits_total{cache=\"users\"} 1234567\n"
+                               "lifering_cache_hits_total{cache=\"a\\\"%FF\"} 1234567\n"));
   first.remove();
-  CHECK_THAT(handle({"GET", "/metrics"}).body, !Contains("users"));
+  CHECK_THAT(handle({"GET", "/metrics"}).body, !ContainsSubstring("users"));
 }
 
 TEST_CASE("a collector that hangs holds up /metrics, and nothing else") {

@@ -189,10 +189,10 @@ TEST_CASE("a token that is short, or that others can read, is refused") {
     const auto ended = run_to_end(
         {LIFERING_AGENT, "--name=a", "--cluster=c", "--bind=127.0.0.1:0", flag + file.path()});
     CHECK(ended.code == 2);
-    CHECK_THAT(ended.err, !Contains(token));
+    CHECK_THAT(ended.err, !ContainsSubstring(token));
     return ended.err;
   };
-  CHECK_THAT(start_with("short-secret", 0600), Contains("16 to 255"));
-  CHECK_THAT(start_with(new_key(), 0644), Contains("mode 0644"));
-  CHECK_THAT(start_with("two words, which are long enough", 0600), Contains("one word"));
+  CHECK_THAT(start_with("short-secret", 0600), ContainsSubstring("16 to 255"));
+  CHECK_THAT(start_with(new_key(), 0644), ContainsSubstring("mode 0644"));
+  CHECK_THAT(start_with("two words, which are long enough", 0600), ContainsSubstring("one word"));
 }

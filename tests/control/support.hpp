@@ -10,7 +10,7 @@
 
 namespace lifering_test {
 
-using Catch::Contains;
+using Catch::Matchers::ContainsSubstring;
 
 /// A temporary folder for sockets and files.
 struct scratch_folder {

@@ -168,7 +168,8 @@ TEST_CASE("status is not well while a member's UDP or TCP is blocked", "[hosts][
         problems = at.ask({"status"}, 75)["problems"];
         return problems.size() == 1 && problems[0].text().starts_with(clause);
       }));
-      CHECK_THAT(problems[0].text(), Catch::Contains("\"n" + std::to_string(host) + '"'));
+      CHECK_THAT(problems[0].text(),
+                 Catch::Matchers::ContainsSubstring("\"n" + std::to_string(host) + '"'));
       at.net.rules(host, "flush ruleset");
       CHECK(eventually([&] { return at.ask({"status"})["problems"].size() == 0; }));
     }
@@ -218,7 +219,7 @@ TEST_CASE("a rolling restart stops at the first fault", "[hosts][rolling-stops]"
   site at(3, 4);
   const auto check_stops = [&](const agent::words& words, int code, const std::string& reason) {
     CHECK_THAT(at.ask(concatenated({"rolling"}, words), code)["error"].text(),
-               Catch::Contains(reason));
+               Catch::Matchers::ContainsSubstring(reason));
     await_agreement(at.all, 3);
     CHECK(at.all[0]->stat("ring_nodes") == 3);
   };
@@ -228,7 +229,7 @@ TEST_CASE("a rolling restart stops at the first fault", "[hosts][rolling-stops]"
   at.all.push_back(at.start(3, {"--name", "x;reboot"}));
   await_agreement(at.all, 4);
   CHECK_THAT(at.ask({"rolling", "--", "echo", "{name}"}, 1)["error"].text(),
-             Catch::Contains("not safe"));
+             Catch::Matchers::ContainsSubstring("not safe"));
   at.all.pop_back();
   await_agreement(at.all, 3);
   check_stops({"--", "true"}, 75, "nothing was restarted");

@@ -227,5 +227,6 @@ TEST_CASE("hosts with both kinds of address advertise IPv4", "[hosts][dual-stack
 TEST_CASE("a bind to 0.0.0.0 is refused on a host with only IPv6", "[hosts][no-ipv4]") {
   if (!can_make_hosts()) return;
   network net(1, "fd77::");
-  CHECK_THROWS_WITH(start_unbound(net, 0, "n0", {}), Catch::Contains("bind to [::]"));
+  CHECK_THROWS_WITH(start_unbound(net, 0, "n0", {}),
+                    Catch::Matchers::ContainsSubstring("bind to [::]"));
 }
