@@ -60,6 +60,15 @@ json parse_answer(const std::string& body, const std::string& address) {
   throw failure(exit_failed, "what answers at " + address + " is no control address of a member");
 }
 
+/// Our targets are encoded already. Newer versions of cpp-httplib have renamed this setting.
+void leave_targets_as_they_are(auto& http) {
+  if constexpr (requires { http.set_path_encode(false); }) {
+    http.set_path_encode(false);
+  } else {
+    http.set_url_encode(false);
+  }
+}
+
 }  // namespace
 
 std::string default_address() {
@@ -83,10 +92,10 @@ std::string default_address() {
 std::string client::send(const char* method, const std::string& target,
                          const std::function<void(std::string&)>& consume) const {
   auto http = connect_to(address_);
-  http.set_url_encode(false);
+  leave_targets_as_they_are(http);
   http.set_connection_timeout(patience_);
   http.set_read_timeout(patience_);
-  if (!token_.empty()) http.set_bearer_token_auth(token_);
+  if (!token_.empty()) http.set_bearer_token_auth(token_.c_str());
   std::string body;
   httplib::Request request;
   request.method = method;
@@ -119,7 +128,7 @@ std::string client::send(const char* method, const std::string& target,
 }
 
 json client::ask(const char* method, const std::string& path, const query& with) const {
-  const auto target = httplib::append_query_params(path, {with.begin(), with.end()});
+  const auto target = httplib::append_query_params(path.c_str(), {with.begin(), with.end()});
   return parse_answer(send(method, target, [](std::string&) {}), address_);
 }
 

@@ -12,8 +12,8 @@
 namespace programs {
 
 std::string utc_now() {
-  std::timespec now{};
-  std::timespec_get(&now, TIME_UTC);
+  ::timespec now{};
+  ::timespec_get(&now, TIME_UTC);
   std::tm parts{};
   std::array<char, 32> text{};
   std::strftime(text.data(), text.size(), "%FT%T.", gmtime_r(&now.tv_sec, &parts));
