@@ -161,7 +161,8 @@ class member_view {
 
   /// The member. Throws std::bad_optional_access if there is none.
   const member& value() const LIFERING_LIFETIMEBOUND {
-    if (member_ == nullptr) throw std::bad_optional_access();
+    // The standard library throws for us, so that this header compiles with -fno-exceptions too.
+    if (member_ == nullptr) static_cast<void>(std::optional<int>().value());
     return *member_;
   }
 
