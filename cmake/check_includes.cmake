@@ -18,7 +18,7 @@
 #   programs  what the programs share, lib/programs/common
 #   support sim catch benchmark        what only tests may see
 #   local     the file's own folder, where that isn't a layer
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 
 set(rules
   "include/lifering/asio.hpp     : std public asio"

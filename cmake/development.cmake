@@ -13,7 +13,10 @@ if(LIFERING_SANITIZE)
   endif()
 endif()
 
+# A parent project's flags reach our sources too. Its warnings are about its own code, and with -Werror would stop its
+# build. And we need exceptions and RTTI, even if its own code does without.
 if(NOT PROJECT_IS_TOP_LEVEL)
+  target_compile_options(lifering_development INTERFACE -w -fexceptions -frtti -UASIO_NO_EXCEPTIONS)
   return()
 endif()
 

@@ -17,6 +17,12 @@ if(LIFERING_BUILD_TESTS AND CMAKE_CXX_COMPILER_ID STREQUAL GNU)
   set(LIFERING_QUICK_TO_COMPILE $<$<CONFIG:RelWithDebInfo>:-Og>)
 endif()
 
+# A shared library that lacks a symbol fails here and not in the user's program. Sanitizers leave theirs to the program,
+# and a parent project may have turned them on.
+if(PROJECT_IS_TOP_LEVEL AND NOT LIFERING_SANITIZE)
+  set(LIFERING_NO_UNDEFINED LINKER:--no-undefined)
+endif()
+
 # lifering_layer(<name> SOURCES <file>... [USES <layer>...] [LINKS <target>...])
 #
 # One folder of lib/ as the OBJECT library lifering_<name>. USES names the layers whose headers it includes; LINKS the
@@ -31,7 +37,8 @@ function(lifering_layer name)
     CXX_EXTENSIONS OFF
     CXX_VISIBILITY_PRESET hidden
     VISIBILITY_INLINES_HIDDEN ON
-    POSITION_INDEPENDENT_CODE ON)
+    POSITION_INDEPENDENT_CODE ON
+    EXCLUDE_FROM_ALL ON)
   target_compile_options(${target} PRIVATE ${LIFERING_EXACT_FLOATS})
   # Generated sources aren't ours to tidy.
   foreach(source IN LISTS arg_SOURCES)
@@ -46,15 +53,14 @@ endfunction()
 
 # lifering_companion(<name> [LINKS <target>...])
 #
-# The layer <name> as the library lifering::<name> beside the core, with the header <lifering/<name>.hpp>. Its users get
-# the macro LIFERING_<NAME>.
+# The layer <name> as the library lifering::<name> beside the core, which is installed as a component of that name. Its
+# users get the macro LIFERING_<NAME>.
 function(lifering_companion name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" LINKS)
   string(TOUPPER LIFERING_${name} macro)
   add_library(lifering-${name} $<TARGET_OBJECTS:lifering_${name}>)
   add_library(lifering::${name} ALIAS lifering-${name})
-  file(GLOB header ${PROJECT_SOURCE_DIR}/include/lifering/${name}.hpp ${PROJECT_SOURCE_DIR}/include/lifering/ownership/${name}.hpp)
-  target_sources(lifering-${name} PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${header})
+  set_property(GLOBAL APPEND PROPERTY LIFERING_COMPONENTS ${name})
   target_compile_definitions(lifering-${name} INTERFACE ${macro})
   target_link_libraries(lifering-${name} PUBLIC lifering PRIVATE ${arg_LINKS} $<BUILD_INTERFACE:lifering_development>)
   set_target_properties(lifering-${name} PROPERTIES
@@ -68,8 +74,9 @@ function(lifering_companion name)
   if(BUILD_SHARED_LIBS)
     target_sources(lifering-${name} PRIVATE $<TARGET_OBJECTS:lifering_base_helpers>)
   endif()
-  if(NOT LIFERING_SANITIZE)
-    target_link_options(lifering-${name} PRIVATE LINKER:--no-undefined)
+  target_link_options(lifering-${name} PRIVATE ${LIFERING_NO_UNDEFINED})
+  if(NOT LIFERING_INSTALL)  # A parent project builds it only if it links it.
+    set_target_properties(lifering-${name} PROPERTIES EXCLUDE_FROM_ALL ON)
   endif()
 endfunction()
 

@@ -32,9 +32,7 @@ if(NOT BUILD_SHARED_LIBS AND NOT LIFERING_SANITIZE AND CMAKE_OBJCOPY AND linker_
 endif()
 
 # Definitions for the version checks in <lifering/asio.hpp> and <lifering/detail/config.hpp>.
-file(STRINGS ${LIFERING_ASIO_INCLUDE_DIR}/asio/version.hpp asio_version REGEX "#define ASIO_VERSION ")
-string(REGEX MATCH "[0-9]+" asio_version "${asio_version}")
-set(asio_definitions LIFERING_ASIO_VERSION=${asio_version})
+set(asio_definitions "")
 if(NOT BUILD_SHARED_LIBS AND NOT joined)
   list(APPEND asio_definitions LIFERING_ASIO_IS_SHARED)
 endif()

@@ -23,13 +23,13 @@ foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
 endforeach()
 
-foreach(header asio cluster error ring ring_client testing
-    cluster/endpoint cluster/event cluster/json cluster/keyring cluster/member cluster/message cluster/messenger cluster/metrics
-    cluster/monitor cluster/options cluster/routing cluster/transport detail/config detail/extension detail/operation
-    detail/without_keys ownership/lease_store ring/claims ring/hash ring/placement ring/weight)
-  list(APPEND public_headers ${PROJECT_SOURCE_DIR}/include/lifering/${header}.hpp)
-endforeach()
-target_sources(lifering PUBLIC FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${public_headers})
+# A parent project's warnings don't apply to our headers, as they don't to those of an installed copy.
+set(system "")
+if(NOT PROJECT_IS_TOP_LEVEL)
+  set(system SYSTEM)
+endif()
+target_include_directories(lifering ${system} INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>)
+target_include_directories(lifering INTERFACE $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 
 target_compile_features(lifering PUBLIC cxx_std_20)
 target_compile_definitions(lifering PUBLIC
@@ -41,13 +41,9 @@ get_property(links GLOBAL PROPERTY LIFERING_LAYER_LINKS)
 list(REMOVE_DUPLICATES links)
 list(REMOVE_ITEM links lifering::asio Threads::Threads)
 target_link_libraries(lifering
-  PUBLIC lifering::asio Threads::Threads
+  PUBLIC $<BUILD_INTERFACE:lifering::asio> Threads::Threads
   PRIVATE ${links} $<BUILD_INTERFACE:lifering_development>)
-
-# A shared library that lacks a symbol fails here and not in the user's program. Sanitizers leave theirs to the program.
-if(NOT LIFERING_SANITIZE)
-  target_link_options(lifering PRIVATE LINKER:--no-undefined)
-endif()
+target_link_options(lifering PRIVATE ${LIFERING_NO_UNDEFINED})
 
 # Until 1.0 each minor version is an interface of its own.
 set_target_properties(lifering PROPERTIES

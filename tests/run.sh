@@ -4,7 +4,7 @@
 #   bash tests/run.sh [ctest argument...]        one tree, and every layer's tests but the long ones: minutes
 #   bash tests/run.sh all [ctest argument...]    everything there is, in four trees
 #
-# CMakePresets.json says with what each tree is built; a warning stops the build in each of them. tests/README.md is the
+# CMakePresets.json says with what each tree is built; with `all`, a warning stops the build. tests/README.md is the
 # map, and says what each part costs.
 set -euo pipefail
 
@@ -27,15 +27,15 @@ heading "Packages"
 if [[ ${1:-} == all ]]; then
   shift
   bash cmake/install-deps.sh build test all
-  build dev "all all_verify_interface_header_sets" -D LIFERING_BUILD_BENCHMARKS=ON
-  build asan "all_tests all_verify_interface_header_sets"
+  build dev "all all_tests" -D LIFERING_WERROR=ON -D LIFERING_BUILD_BENCHMARKS=ON
+  build asan all_tests
   build tsan all_tests
   build demo lifering-agent # So that the demo's test doesn't build beside the other tests.
   trees=(dev asan tsan)
   chosen=()
 else
   bash cmake/install-deps.sh build test
-  build dev short_tests
+  build dev short_tests -D LIFERING_WERROR=OFF # A newer compiler's warning must not stop a user.
   trees=(dev)
   chosen=(--label-exclude long)
 fi

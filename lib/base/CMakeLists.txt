@@ -2,7 +2,7 @@ set(helpers allow_list.cpp check.cpp replace_file.cpp rng.cpp secret_file.cpp te
 
 lifering_layer(base
   SOURCES ${helpers} endpoint.cpp error.cpp layout.cpp log.cpp names.cpp
-  LINKS spdlog::spdlog)
+  LINKS lifering::spdlog)
 
 # A shared lifering exports only its public interface. So the libraries beside it (compat, control and cache) each link
 # these objects, which hold the part of base that is not public.

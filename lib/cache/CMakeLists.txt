@@ -17,9 +17,7 @@ lifering_layer(cache SOURCES shell/cache.cpp shell/cache_shell.cpp LINKS liferin
 set(lower_layers
   $<TARGET_OBJECTS:lifering_cache_shards> $<TARGET_OBJECTS:lifering_cache_loading> $<TARGET_OBJECTS:lifering_cache_node>)
 lifering_companion(cache LINKS lifering::sodium)
-target_sources(lifering-cache
-  PRIVATE ${lower_layers}
-  PUBLIC FILE_SET HEADERS FILES ${PROJECT_SOURCE_DIR}/include/lifering/cache/options.hpp)
+target_sources(lifering-cache PRIVATE ${lower_layers})
 
 # For the program lifering-cache and for tests. They use the internal headers, whose symbols a shared library hides.
 add_library(lifering_cache_internals INTERFACE)

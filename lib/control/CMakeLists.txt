@@ -19,6 +19,3 @@ lifering_layer(control
 target_compile_options(lifering_control PRIVATE $<$<CONFIG:Release>:-O1> ${LIFERING_QUICK_TO_COMPILE})
 
 lifering_companion(control LINKS lifering::microhttpd lifering::sodium)
-if(NOT LIFERING_INSTALL)  # A parent project builds it only if it links it.
-  set_target_properties(lifering_control lifering-control PROPERTIES EXCLUDE_FROM_ALL ON)
-endif()

@@ -7,9 +7,10 @@ foreach(name lifering record)
   add_custom_command(
     OUTPUT ${outputs}
     COMMAND ${CMAKE_COMMAND} -E make_directory ${generated}
-    COMMAND protobuf::protoc --proto_path=${CMAKE_CURRENT_SOURCE_DIR} --cpp_out=${generated}
+    COMMAND ${LIFERING_PROTOC} --proto_path=${CMAKE_CURRENT_SOURCE_DIR} --cpp_out=${generated}
+            --experimental_allow_proto3_optional  # Before Protobuf 3.15, `optional` needs this.
             ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto
-    DEPENDS lifering.proto record.proto protobuf::protoc
+    DEPENDS lifering.proto record.proto ${LIFERING_PROTOC}
     COMMENT "Generating the messages of ${name}.proto"
     VERBATIM)
   list(APPEND messages ${outputs})

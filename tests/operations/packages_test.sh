@@ -17,7 +17,7 @@ test -f /usr/share/lifering/proxies/lifering/haproxy.lua
 install /lifering/packages/liblifering-dev_*.deb g++ cmake make pkg-config
 mkdir /parts && cd /parts
 cat >CMakeLists.txt <<'END'
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 project(parts LANGUAGES CXX)
 set(parts balancer cache compat control kubernetes ownership postgres)
 find_package(lifering REQUIRED COMPONENTS ${parts})

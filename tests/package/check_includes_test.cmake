@@ -2,7 +2,7 @@
 # check must say of it. An empty last column means that the check must pass.
 #
 #   cmake -D CHECK=<check_includes.cmake> -D SCRATCH=<folder> -P check_includes_test.cmake
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.22)
 
 set(rows
   "include/lifering/ring.hpp    | <vector>                | "

@@ -1,7 +1,5 @@
 # What all tests share: Catch2 in the version at hand, and its main compiled once.
 
-find_package(Catch2 REQUIRED)
-
 add_library(lifering_test_support STATIC catch_main.cpp)
 target_include_directories(lifering_test_support PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(lifering_test_support PUBLIC Catch2::Catch2)

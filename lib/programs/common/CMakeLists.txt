@@ -1,7 +1,5 @@
 # What the programs share. README.md in the folder above describes it.
 
-find_package(CLI11 2.1 REQUIRED)
-
 # The parser of flags. It needs nothing of the library, so lifering-sim links it too.
 add_library(lifering_command_line STATIC command_line.cpp)
 target_compile_features(lifering_command_line PUBLIC cxx_std_20)

@@ -1,0 +1,103 @@
+# Finds all that lifering is built from. It stops with one message if the core lacks anything, and leaves out the other
+# parts whose libraries are missing or too old.
+include(${CMAKE_CURRENT_LIST_DIR}/find.cmake)
+
+# lifering_find_headers(<name> <header> <target>...)
+#
+# Defines lifering::<name> for a library of which we use only the headers, in a copy that is private to us. So a parent
+# project's target gives only its include path, and none of its definitions. <name>_ROOT names one more place to look.
+function(lifering_find_headers name header)
+  string(TOLOWER lifering::${name} ours)
+  string(TOUPPER LIFERING_${name}_INCLUDE_DIR folder)
+  foreach(target IN LISTS ARGN)
+    if(TARGET ${target})
+      set(${folder} $<TARGET_PROPERTY:${target},INTERFACE_INCLUDE_DIRECTORIES>)
+      break()
+    endif()
+  endforeach()
+  if(NOT ${folder})
+    find_path(${folder} ${header} HINTS ${${name}_ROOT} ENV ${name}_ROOT PATH_SUFFIXES include)
+    mark_as_advanced(${folder})
+  endif()
+  if(${folder})
+    add_library(${ours} INTERFACE IMPORTED)
+    target_include_directories(${ours} INTERFACE ${${folder}})
+  endif()
+endfunction()
+
+# lifering_require(<option> <sentence> <target>...): turns the option off and says the sentence, unless all targets exist.
+function(lifering_require option sentence)
+  foreach(target IN LISTS ARGN)
+    if(${option} AND NOT TARGET ${target})
+      message(STATUS "${sentence}")
+      set(${option} OFF PARENT_SCOPE)
+      return()
+    endif()
+  endforeach()
+endfunction()
+
+# --- What the core needs ---
+
+set(missing "")
+lifering_find_headers(Asio asio.hpp asio::asio Asio::asio Asio::Asio asio::standalone asio)
+set(asio_version "")
+if(EXISTS ${LIFERING_ASIO_INCLUDE_DIR}/asio/version.hpp)
+  file(STRINGS ${LIFERING_ASIO_INCLUDE_DIR}/asio/version.hpp asio_version REGEX "#define ASIO_VERSION ")
+  string(REGEX MATCH "[0-9]+" asio_version "${asio_version}")
+endif()
+if(NOT TARGET lifering::asio OR asio_version LESS 101800)
+  list(APPEND missing asio)
+endif()
+
+lifering_find_links(missing)
+
+if(TARGET protobuf::protoc)
+  set(LIFERING_PROTOC protobuf::protoc)
+elseif(TARGET protoc)
+  set(LIFERING_PROTOC protoc)
+else()
+  find_program(LIFERING_PROTOC protoc)
+endif()
+if(NOT LIFERING_PROTOC)
+  list(APPEND missing protoc)
+endif()
+
+if(LIFERING_BUILD_TESTS)
+  lifering_find_package(Catch2::Catch2 Catch2)
+  if(NOT TARGET Catch2::Catch2)
+    list(APPEND missing catch2)
+  endif()
+endif()
+
+if(missing)
+  lifering_describe_missing(text ${missing})
+  message(FATAL_ERROR "${text}")
+endif()
+
+# Without the second definition, Asio 1.22 allocates in one way or the other by whether a header of the standard library
+# came before it, and memory of one source file would be freed wrongly by another.
+target_compile_definitions(lifering::asio INTERFACE ASIO_STANDALONE ASIO_DISABLE_STD_ALIGNED_ALLOC)
+
+# --- What the other parts need ---
+
+lifering_find_headers(xxhash xxhash.h xxHash::xxhash xxhash::xxhash xxhash)
+lifering_require(LIFERING_COMPAT "lifering::compat left out: it needs xxHash" lifering::xxhash)
+
+lifering_find_package(nlohmann_json::nlohmann_json nlohmann_json 3.10)
+lifering_require(LIFERING_CONTROL "lifering::control left out: it needs libmicrohttpd, and nlohmann-json 3.10 or later"
+  lifering::microhttpd nlohmann_json::nlohmann_json)
+
+if(LIFERING_BUILD_PROGRAMS OR LIFERING_BUILD_SIMULATOR OR LIFERING_BUILD_TESTS OR LIFERING_BUILD_BENCHMARKS)
+  lifering_find_package(CLI11::CLI11 CLI11 2.1)
+endif()
+lifering_require(LIFERING_BUILD_PROGRAMS
+  "lifering, lifering-agent and lifering-cache left out: they need CLI11 2.1 and nlohmann-json 3.10, or later"
+  CLI11::CLI11 nlohmann_json::nlohmann_json)
+
+if(LIFERING_BUILD_PROGRAMS OR LIFERING_BUILD_EXAMPLES)
+  # cpp-httplib's classes change with the macros that it was built with, which only pkg-config knows.
+  find_package(PkgConfig QUIET)
+  if(PkgConfig_FOUND)
+    pkg_check_modules(lifering_httplib QUIET IMPORTED_TARGET GLOBAL cpp-httplib>=0.10)
+  endif()
+endif()
