@@ -116,10 +116,11 @@ response handler::operator()(const request& asked) const {
   }
 }
 
-const std::string& parameter(const request& asked, const std::string& name) {
-  const auto found = asked.query.find(name);
+const std::string& parameter(const request& asked, std::string_view name) {
+  const auto found = asked.query.find(std::string(name));
   if (found != asked.query.end()) return found->second;
-  throw http_error(400, "a parameter is missing; write " + asked.path + '?' + name + "=...");
+  throw http_error(
+      400, "a parameter is missing; write " + asked.path + '?' + std::string(name) + "=...");
 }
 
 std::uint64_t number_of(const request& asked, const std::string& name, std::uint64_t fallback,

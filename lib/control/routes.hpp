@@ -46,7 +46,7 @@ struct http_error : std::runtime_error {
 // These functions read parameters of the query. They throw http_error with status 400 if a required
 // parameter is missing or a value is malformed.
 
-const std::string& parameter(const request& asked, const std::string& name);
+const std::string& parameter(const request& asked, std::string_view name);
 std::uint64_t number_of(const request& asked, const std::string& name, std::uint64_t fallback,
                         std::uint64_t max);
 /// Reads a boolean parameter: "?wait", "?wait=1" and "?wait=true" all mean true.
