@@ -51,10 +51,48 @@ std::optional<problem> check_access(const std::string& path, const struct stat& 
   return std::nullopt;
 }
 
+// The C library's memcpy() and memchr() leave what they have read in vector registers. With
+// AVX-512 they use sixteen that hardly any other code overwrites. From there a secret gets into a
+// core dump, into new threads, and onto the stack whenever a signal comes or the dynamic linker
+// resolves a function.
+#if defined(__x86_64__)
+[[gnu::target("avx512f")]] void wipe_avx512_registers() noexcept {
+  asm volatile(
+      ".irp n, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31\n"
+      "vpxord %%zmm\\n, %%zmm\\n, %%zmm\\n\n"
+      ".endr" ::
+          : "xmm16", "xmm17", "xmm18", "xmm19", "xmm20", "xmm21", "xmm22", "xmm23", "xmm24",
+            "xmm25", "xmm26", "xmm27", "xmm28", "xmm29", "xmm30", "xmm31");
+}
+
+[[gnu::target("avx")]] void wipe_avx_registers() noexcept {
+  __builtin_ia32_vzeroall();
+}
+
+void wipe_vector_registers() noexcept {
+  if (__builtin_cpu_supports("avx512f")) wipe_avx512_registers();
+  if (__builtin_cpu_supports("avx")) wipe_avx_registers();
+}
+#else
+void wipe_vector_registers() noexcept {}
+#endif
+
+/// Wipes the part of this thread's stack in which finished calls may have left pieces of a secret.
+[[gnu::noinline]] void wipe_stack_below() noexcept {
+  char stack[32 << 10];
+  ::explicit_bzero(stack, sizeof stack);
+}
+
 }  // namespace
 
+void wipe(std::span<char> secret) noexcept {
+  wipe_vector_registers();
+  ::explicit_bzero(secret.data(), secret.size());
+  wipe_stack_below();
+}
+
 void secret_text::wiper::operator()(char* data) const noexcept {
-  ::explicit_bzero(data, capacity);
+  wipe({data, capacity});
   delete[] data;
 }
 

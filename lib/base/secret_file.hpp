@@ -5,10 +5,15 @@
 #include <lifering/error.hpp>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 
 namespace lifering::base {
+
+/// Overwrites a secret with zeros, and also the copies that finished calls of this thread may have
+/// left on its stack and in its registers.
+void wipe(std::span<char> secret) noexcept;
 
 /// A buffer for secret text, whose memory is overwritten with zeros before it is freed. It can be
 /// moved but not copied, so that no stray copy of the secret remains.

@@ -62,15 +62,6 @@ struct wrapping_key {
   std::array<std::uint8_t, crypto_secretbox_KEYBYTES> bytes{};
 };
 
-/// Wipes the part of this thread's stack in which finished calls may have left pieces of a key.
-struct stack_wiper {
-  ~stack_wiper() { wipe_below(); }
-  [[gnu::noinline]] static void wipe_below() noexcept {
-    std::array<char, 32 << 10> stack;
-    wipe(stack);
-  }
-};
-
 constexpr std::size_t nonce_size = crypto_secretbox_NONCEBYTES;
 using wrapped_key =
     std::array<std::uint8_t, nonce_size + crypto_secretbox_MACBYTES + key_text_size>;
@@ -78,7 +69,6 @@ using wrapped_key =
 /// Makes a key. Returns its id, and the argument of `install`: the id of our primary key, a space,
 /// and a wrapped_key.
 std::pair<std::string, std::string> make_new_key(const keyring& keys) {
-  const stack_wiper at_the_end;
   key_text key;
   generate_key(key.text);
   const std::string old_id = keys.ids().front();
@@ -109,7 +99,6 @@ std::string install(keyring& keys, std::string_view argument) {
 /// its id for the later steps. Throws std::runtime_error with the reason if the step fails.
 void take_step(keyring& keys, std::string_view step, std::string_view argument,
                std::string& rotating_to) {
-  const stack_wiper at_the_end;
   // In the other encryption modes anybody could have forged the request, and the new key would
   // cross the network unencrypted.
   if (keys.mode() != encryption_mode::require)

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/check.hpp"
+#include "base/secret_file.hpp"
 #include "base/text.hpp"
 #include "wire/encryption/key_file.hpp"
 #include "wire/encryption/key_set.hpp"
@@ -192,7 +193,7 @@ void generate_key(std::span<char, key_text_size> text) {
 }
 
 void wipe(std::span<char> secret) noexcept {
-  sodium_memzero(secret.data(), secret.size());
+  base::wipe(secret);
 }
 
 }  // namespace lifering
