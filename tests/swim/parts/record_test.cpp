@@ -27,9 +27,11 @@ record_fields with_texts(std::size_t name, std::size_t zone, std::size_t service
 }  // namespace
 
 TEST_CASE("a record holds every field at each of its limits", "[swim][record]") {
-  record_fields given =
-      GENERATE(with_texts(0, 0, 0, 0, 0), with_texts(1, 0, 3, 0, 5), with_texts(1, 2, 0, 4, 0),
-               with_texts(name_max, zone_max, service_max, metadata_max, unknown_fields_max));
+  // Catch2 3 prints what it generates, and this program lacks the layer that prints a member.
+  const record_fields cases[] = {
+      with_texts(0, 0, 0, 0, 0), with_texts(1, 0, 3, 0, 5), with_texts(1, 2, 0, 4, 0),
+      with_texts(name_max, zone_max, service_max, metadata_max, unknown_fields_max)};
+  record_fields given = cases[GENERATE(0, 1, 2, 3)];
   given.epoch = ~std::uint64_t{0};
   given.incarnation = ~std::uint64_t{0} - 1;
   given.broadcasts = ~std::uint64_t{0} - 3;
