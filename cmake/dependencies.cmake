@@ -7,7 +7,7 @@ include(${CMAKE_CURRENT_LIST_DIR}/find.cmake)
 # Defines lifering::<name> for a library of which we use only the headers, in a copy that is private to us. So a parent
 # project's target gives only its include path, and none of its definitions. <name>_ROOT names one more place to look.
 function(lifering_find_headers name header)
-  string(TOLOWER lifering::${name} ours)
+  string(TOLOWER ${name} ours)
   string(TOUPPER LIFERING_${name}_INCLUDE_DIR folder)
   foreach(target IN LISTS ARGN)
     if(TARGET ${target})
@@ -20,8 +20,9 @@ function(lifering_find_headers name header)
     mark_as_advanced(${folder})
   endif()
   if(${folder})
-    add_library(${ours} INTERFACE IMPORTED)
-    target_include_directories(${ours} INTERFACE ${${folder}})
+    add_library(lifering_${ours}_headers INTERFACE)
+    add_library(lifering::${ours} ALIAS lifering_${ours}_headers)
+    target_include_directories(lifering_${ours}_headers SYSTEM INTERFACE ${${folder}})
   endif()
 endfunction()
 
@@ -76,7 +77,7 @@ endif()
 
 # Without the second definition, Asio 1.22 allocates in one way or the other by whether a header of the standard library
 # came before it, and memory of one source file would be freed wrongly by another.
-target_compile_definitions(lifering::asio INTERFACE ASIO_STANDALONE ASIO_DISABLE_STD_ALIGNED_ALLOC)
+target_compile_definitions(lifering_asio_headers INTERFACE ASIO_STANDALONE ASIO_DISABLE_STD_ALIGNED_ALLOC)
 
 # --- What the other parts need ---
 

@@ -32,7 +32,16 @@ function(lifering_layer name)
   set(target lifering_${name})
   add_library(${target} OBJECT ${arg_SOURCES})
   list(TRANSFORM arg_USES PREPEND lifering_)
-  target_link_libraries(${target} PUBLIC lifering_usage ${arg_USES} ${arg_LINKS} PRIVATE lifering_development)
+  target_link_libraries(${target} PUBLIC lifering_usage ${arg_USES} PRIVATE lifering_development)
+  foreach(link IN LISTS arg_LINKS)
+    # A parent project's library is linked directly. Through an imported target, CMake would refuse include folders that
+    # only the build makes, as with ExternalProject.
+    get_target_property(taken ${link} LIFERING_TAKEN)
+    if(taken)
+      get_target_property(link ${link} INTERFACE_LINK_LIBRARIES)
+    endif()
+    target_link_libraries(${target} PUBLIC ${link})
+  endforeach()
   set_target_properties(${target} PROPERTIES
     CXX_EXTENSIONS OFF
     CXX_VISIBILITY_PRESET hidden
