@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that lifering is built from or tested with, as far as they are missing.
+# Installs the packages of Debian or Ubuntu that lifering is built from or tested with, as far as they are missing.
 #
 #   cmake/install-deps.sh build          the library and its programs
 #   cmake/install-deps.sh build test     and what the short test run needs
@@ -11,14 +11,15 @@
 # Where the packages come from elsewhere, LIFERING_DEPS=present makes this script trust that they are there.
 set -euo pipefail
 
+# Where releases differ in a package's name, a|b stands for the first that this one has.
 build=(
-  g++ cmake ninja-build libasio-dev libc-ares-dev libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev libxxhash-dev
-  libcli11-dev libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev pkg-config
+  g++ cmake ninja-build libasio-dev 'libc-ares-dev|libcares-dev' libprotobuf-dev protobuf-compiler libsodium-dev libspdlog-dev
+  libxxhash-dev libcli11-dev libcpp-httplib-dev libmicrohttpd-dev nlohmann-json3-dev 'pkg-config|pkgconf'
 )
-test=(catch2 ccache)
+test=('catch2|libcatch2-dev' ccache)
 all=(
-  chromium clang curl libbenchmark-dev libclang-rt-14-dev prometheus python3 spin
-  g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables nginx-light qemu-user
+  chromium clang curl libbenchmark-dev libclang-rt-dev prometheus python3 spin
+  g++-aarch64-linux-gnu g++-i686-linux-gnu g++-s390x-linux-gnu haproxy iproute2 libfaketime nftables 'nginx-light|nginx' qemu-user
   libnginx-mod-http-lua wrk
   doxygen doxygen-awesome-css libsqlite3-dev
   libboost-dev libmemcached-tools memcached python3-pymemcache
@@ -28,15 +29,23 @@ all=(
 packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)
 release=(buildah curl debootstrap iproute2 nftables postgresql python3 python3-yaml)
 
+# The groups `build` and `test` by the names of Fedora, and of RHEL with EPEL.
+build_for_dnf=(
+  gcc-c++ cmake ninja-build asio-devel c-ares-devel protobuf-devel protobuf-lite-devel protobuf-compiler libsodium-devel
+  spdlog-devel xxhash-devel cli11-devel cpp-httplib-devel libmicrohttpd-devel json-devel pkgconf-pkg-config
+)
+test_for_dnf=(catch-devel ccache)
+
 say() { echo "lifering: $*" >&2; }
 
 wanted=()
+wanted_for_dnf=()
 only_check=false
 for group in "$@"; do
   case $group in
     --check) only_check=true ;;
-    build) wanted+=("${build[@]}") ;;
-    test) wanted+=("${test[@]}") ;;
+    build) wanted+=("${build[@]}") wanted_for_dnf+=("${build_for_dnf[@]}") ;;
+    test) wanted+=("${test[@]}") wanted_for_dnf+=("${test_for_dnf[@]}") ;;
     all) wanted+=("${all[@]}") ;;
     package) wanted+=("${packaging[@]}") ;;
     release) wanted+=("${release[@]}") ;;
@@ -52,15 +61,20 @@ if [[ ${LIFERING_DEPS:-} == present ]]; then
 fi
 
 if ! command -v apt-get >/dev/null || ! command -v dpkg-query >/dev/null; then
-  say "this script installs Debian packages with apt-get, which isn't here."
-  say "Install what these hold in your system's way, then run again with LIFERING_DEPS=present: ${wanted[*]}."
+  if ((${#wanted_for_dnf[@]} > 0)) && rpm --query --whatprovides "${wanted_for_dnf[@]}" &>/dev/null; then
+    exit 0
+  fi
+  say "this script installs packages with apt-get, which isn't here."
+  ((${#wanted_for_dnf[@]} == 0)) || say "On Fedora or RHEL, run: sudo dnf install ${wanted_for_dnf[*]}"
+  say "Elsewhere, install what these packages of Debian hold: ${wanted[*]%%|*}."
+  say "Then run again with LIFERING_DEPS=present."
   exit 1
 fi
 
 missing=()
 for package in "${wanted[@]}"; do
-  status=$(dpkg-query --show --showformat='${db:Status-Status}' "$package" 2>/dev/null || true)
-  if [[ $status != installed ]]; then
+  statuses=$(dpkg-query --show --showformat=' ${db:Status-Status} ' ${package//|/ } 2>/dev/null || true)
+  if [[ $statuses != *" installed "* ]]; then
     missing+=("$package")
   fi
 done
@@ -73,15 +87,26 @@ fi
 as_root=()
 if ((EUID != 0)); then
   if ! command -v sudo >/dev/null; then
-    say "these packages are missing, and there is no sudo to install them with: ${missing[*]}."
-    say "As root, run: apt-get update && apt-get install ${missing[*]}"
+    say "these packages are missing, and there is no sudo to install them with: ${missing[*]%%|*}."
+    say "As root, run: apt-get update && apt-get install ${missing[*]%%|*}"
     exit 1
   fi
   as_root=(sudo)
 fi
 
-say "installing with ${as_root[*]:+sudo }apt-get what is missing: ${missing[*]}"
+say "installing with ${as_root[*]:+sudo }apt-get what is missing: ${missing[*]%%|*}"
 # RUNLEVEL=1: no service is started that comes with a package, such as the proxies that tests start themselves.
 apt=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get -q -o DPkg::Lock::Timeout=300)
 "${apt[@]}" update
-"${apt[@]}" install --yes --no-install-recommends "${missing[@]}"
+
+available=()
+for package in "${missing[@]}"; do
+  for name in ${package//|/ }; do
+    if [[ $(LC_ALL=C apt-cache -o APT::Cmd::Pattern-Only=true policy "$name") =~ Candidate:\ [0-9] ]]; then
+      available+=("$name")
+      continue 2
+    fi
+  done
+  say "this release has no package ${package//|/ or }; what needs it will be left out."
+done
+"${apt[@]}" install --yes --no-install-recommends "${available[@]}"
