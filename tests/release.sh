@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Makes the container images and the Debian packages from nothing, and tries them. Run it as root before a release. A warning of the
-# compiler stops it, since some are found only with the -O3 of these builds.
+# Makes the container images and the Debian packages from nothing, and tries them. A warning of the compiler stops that, since some are
+# found only with the -O3 of these builds. Then it runs the README's two commands on a fresh Debian 13, and the short tests with the
+# oldest versions that we support, which need micromamba. Run it as root before a release.
 #
 #   bash tests/release.sh
 #
@@ -73,6 +74,20 @@ python3 -B tests/operations/pods_test.py --image "$files" kubernetes.yaml
 python3 -B tests/operations/pods_test.py --image "$files" kubernetes-cache.yaml
 new_container tenant-service
 python3 -B tests/operations/pods_test.py --image "$files" kubernetes-tenant-service.yaml
+
+# copy_sources FOLDER
+copy_sources() { mkdir -p "$1" && tar --create --exclude=./build --exclude=./.git . | tar --extract --directory "$1"; }
+
+heading "The README's commands on Debian 13"
+debootstrap --variant=minbase trixie "$scratch/debian-13"
+cp /etc/resolv.conf /etc/hosts "$scratch/debian-13/etc"
+copy_sources "$scratch/debian-13/lifering"
+unshare --mount bash -ec 'mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev"
+  chroot "$0" env PATH=/usr/sbin:/usr/bin bash -ec "cd /lifering; bash examples/demo.sh; bash tests/run.sh"' "$scratch/debian-13"
+
+heading "The short tests with the oldest versions"
+copy_sources "$scratch/oldest/lifering"
+bash tests/package/with_versions.sh oldest "$scratch/oldest" bash "$scratch/oldest/lifering/tests/run.sh"
 
 heading "All is well"
 ls build/packages/*

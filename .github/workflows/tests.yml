@@ -1,4 +1,5 @@
-# Each push to a pull request or to main gets the whole test run. Start the workflow by hand to check the images and packages too.
+# Each push to a pull request or to main gets the whole test run on Debian 12, and the two commands of the README on each system
+# that examples/guide/building.md names. Start the workflow by hand to check the images and packages too.
 name: tests
 
 on:
@@ -15,11 +16,27 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  readme:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: ["ubuntu:22.04", "ubuntu:24.04", "debian:12", "debian:13"]
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    container:
+      image: ${{ matrix.system }}
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: bash examples/demo.sh
+      - run: bash tests/run.sh
+
   all:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     container:
-      # cmake/install-deps.sh names the packages of Debian 12.
       image: debian:12
       # Tests make network namespaces, and turn off address randomisation for ThreadSanitizer.
       options: --privileged --init
@@ -36,19 +53,20 @@ jobs:
           path: /ccache
           key: ccache-${{ github.sha }}
           restore-keys: ccache-
-      # Without micromamba, the tests that need kube-apiserver, actionlint or the newest dependencies are reported as skipped.
+      # Without micromamba, the tests that need kube-apiserver, actionlint or other versions of the tools are reported as skipped.
       - run: bash tests/run.sh all
 
   release:
     if: github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
       - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring
-      - run: sudo bash tests/release.sh
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo env "PATH=$PATH" bash tests/release.sh
       - uses: actions/upload-artifact@v4
         with:
           name: packages

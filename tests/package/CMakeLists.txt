@@ -74,8 +74,20 @@ consumer_test(fetch_content
   OPTIONS -D LIFERING_SOURCE=${PROJECT_SOURCE_DIR} -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 ${launcher}
   LABELS long)
 
-lifering_add_test(package.newest_dependencies LABELS long TIMEOUT 2400
-  COMMAND nice bash ${here}/newest_dependencies.sh ${scratch}/newest
+lifering_add_test(package.parents_libraries_are_taken LABELS long
+  COMMAND bash ${here}/parents_libraries.sh ${PROJECT_SOURCE_DIR} ${scratch}/parents_libraries)
+
+lifering_add_test(package.from_cpp17 LABELS long
+  COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${PROJECT_SOURCE_DIR}/examples/basics/from_cpp17 ${scratch}/from_cpp17
+    --build-generator ${CMAKE_GENERATOR} --build-options -D CMAKE_PREFIX_PATH=${scratch}/static/prefix --test-command service
+  PROPERTIES FIXTURES_REQUIRED installed_static PASS_REGULAR_EXPRESSION "acme belongs to shop-1")
+
+set(with_versions nice bash ${here}/with_versions.sh)
+lifering_add_test(package.oldest_versions LABELS long TIMEOUT 2400
+  COMMAND ${with_versions} oldest ${scratch}/oldest bash ${here}/check_syntax.sh ${scratch}/oldest/syntax
+  PROPERTIES SKIP_RETURN_CODE 77)
+lifering_add_test(package.newest_versions LABELS long TIMEOUT 2400
+  COMMAND ${with_versions} newest ${scratch}/newest bash ${here}/newest_dependencies.sh ${scratch}/newest
   PROPERTIES SKIP_RETURN_CODE 77)
 
 if(LIFERING_CACHE)
@@ -136,6 +148,8 @@ foreach(kind static shared)
 endforeach()
 program_test(another_asio_for_an_executor_is_refused static consumer/consumer.cpp ARGUMENTS -I ${other_asio}
   SAYS "lifering was built with Asio [0-9]+, and this file sees Asio 999900")
+program_test(without_exceptions static without_exceptions.cpp ARGUMENTS -fno-exceptions -fno-rtti
+  SAYS "terminate called.*what\\(\\): .*nowhere:x")
 
 # Boost.Asio can't share a file with standalone Asio, so the main headers must not include that.
 find_path(LIFERING_BEAST_INCLUDE_DIR boost/beast.hpp)

@@ -1,0 +1,70 @@
+#!/usr/bin/env bash
+# Runs a command with the oldest or the newest compiler, CMake and libraries that examples/guide/building.md names.
+#
+#   with_versions.sh oldest|newest FOLDER COMMAND...
+#
+# They are installed in FOLDER once. CMake then finds nothing outside FOLDER, so a prefix that the command installs must
+# be in there too. Exit code 77, with a line that says why, where the packages can't be had.
+set -euo pipefail
+
+versions=$1
+mkdir -p "$2"
+folder=$(realpath "$2")
+tools=$folder/tools
+shift 2
+
+skip() {
+  echo "SKIPPED: $*"
+  exit 77
+}
+
+# Those of Ubuntu 22.04. It has glibc 2.35, binutils 2.38 and CLI11 2.1, for which the nearest versions stand in.
+oldest=(
+  gxx_impl_linux-64=11.4 sysroot_linux-64=2.34 binutils_impl_linux-64=2.40 cmake=3.22 ninja=1.10
+  c-ares=1.18 catch2=2.13.8 cli11=2.3.1 gmp libmicrohttpd=0.9.75 libprotobuf=3.12 libsodium=1.0.18 nlohmann_json=3.10.5
+  spdlog=1.9 xxhash=0.8.1
+)
+newest=(
+  gxx_linux-64 cmake ninja pkg-config
+  asio c-ares catch2 cli11 cpp-httplib libboost-headers libmicrohttpd libpq libprotobuf libsodium nlohmann_json spdlog xxhash
+)
+
+# conda-forge lacks Asio 1.18, so it is unpacked from Debian 11's package. apt-get takes that from this system's source.
+unpack_oldest_asio() {
+  local apt=$folder/apt source
+  mkdir -p "$apt"/{lists/partial,cache}
+  source=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $source bullseye main" >"$apt/sources.list"
+  local get=(apt-get -qq -o Dir::Etc::SourceList="$apt/sources.list" -o Dir::Etc::SourceParts=- -o Acquire::Languages=none
+    -o Dir::State::Lists="$apt/lists" -o Dir::Cache="$apt/cache")
+  (cd "$apt" && "${get[@]}" update && "${get[@]}" download libasio-dev/bullseye &&
+    dpkg-deb --extract libasio-dev_*.deb "$folder/asio")
+}
+
+declare -n packages=$versions
+if [[ ! -e $tools/complete ]]; then
+  command -v micromamba >/dev/null || skip "micromamba, which installs conda-forge's packages, is not on the PATH"
+  rm -rf "$tools"
+  micromamba create --yes --quiet --prefix "$tools" --channel conda-forge "${packages[@]}" ||
+    skip "micromamba can't install conda-forge's packages here"
+  touch "$tools/complete"
+fi
+if [[ $versions == oldest && ! -e $folder/asio/usr/include/asio.hpp ]]; then
+  unpack_oldest_asio || skip "apt-get can't download Asio 1.18 of Debian 11 here"
+elif [[ $versions == newest ]]; then
+  # conda-forge's cpp-httplib is the header alone, without a file for pkg-config.
+  printf '%s\n' "Name: cpp-httplib" "Description: HTTP" "Cflags: -I$tools/include" \
+    "Version: $(sed -n 's/#define CPPHTTPLIB_VERSION "\(.*\)"/\1/p' "$tools/include/httplib.h")" >"$tools/lib/pkgconfig/cpp-httplib.pc"
+fi
+
+export CXX=$tools/bin/x86_64-conda-linux-gnu-g++
+[[ -e $folder/versions.cmake ]] || cat >"$folder/versions.cmake" <<END
+list(APPEND CMAKE_PREFIX_PATH "$tools" "$folder/asio/usr")
+set(CMAKE_FIND_ROOT_PATH "$folder")
+set(CMAKE_FIND_ROOT_PATH_MODE_PACKAGE ONLY)
+set(CMAKE_FIND_ROOT_PATH_MODE_INCLUDE ONLY)
+set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
+END
+export PATH=$tools/bin:$PATH CMAKE_TOOLCHAIN_FILE=$folder/versions.cmake PKG_CONFIG_LIBDIR=$tools/lib/pkgconfig
+export LD_RUN_PATH=$tools/lib LIFERING_DEPS=present
+exec "$@"
