@@ -106,14 +106,27 @@ class LIFERING_API memory_lease_store final : public lease_store {
 
 /// Tests whether a store keeps the rules of <lifering/ownership/lease_store.hpp>, and returns a
 /// message for each rule that it breaks, so an empty list if it passes. `connect` must return a new
-/// client of the same store each time. The test makes about 2000 calls, on up to four threads, in
-/// groups with random names, and erases its records afterwards. It doesn't restart the store, so it
-/// can't tell whether acknowledged writes are durable.
+/// client of the same store each time. The test makes about 3000 calls, on up to four threads, in
+/// groups with random names, and erases its records afterwards.
 ///
 ///     for (const auto& fault : lifering::testing::check_lease_store([] { return my_store(); }))
 ///       std::cerr << fault << '\n';
+///
+/// Only a server that doesn't answer shows whether calls keep their timeout. So give `freeze` if
+/// you can: `freeze(true)` must make the server silent, as SIGSTOP or `docker pause` does, and
+/// `freeze(false)` must let it go on. That adds 2 s to a test that passes.
+///
+/// The test finds races by trying, so run it on the real server, and more than once. It can't find
+/// these mistakes, which you must rule out by reading:
+///   - a write that is acknowledged before it is durable, or that a failover can undo;
+///   - a version that comes again after a restart or a restore, as a counter's does;
+///   - a record that expires or is evicted later;
+///   - a read from a replica that happens not to lag during the test;
+///   - a write that the client repeats after a broken connection, and then reports as refused;
+///   - without `freeze`, a timeout that is ignored only while the server is silent.
 [[nodiscard]] LIFERING_API std::vector<std::string> check_lease_store(
-    const std::function<std::shared_ptr<lease_store>()>& connect);
+    const std::function<std::shared_ptr<lease_store>()>& connect,
+    const std::function<void(bool is_frozen)>& freeze = {});
 
 /// Evaluates `condition` every few milliseconds until it is true. Returns false if it is still
 /// false after the timeout. The default is generous, because only a failing test waits that long.

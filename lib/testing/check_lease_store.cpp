@@ -4,6 +4,7 @@
 #include <atomic>
 #include <future>
 #include <lifering/testing.hpp>
+#include <mutex>
 #include <random>
 #include <set>
 #include <stdexcept>
@@ -12,6 +13,7 @@ namespace lifering::testing {
 namespace {
 
 using connector = std::function<std::shared_ptr<lease_store>()>;
+using freezer = std::function<void(bool)>;
 using record_list = std::vector<lease_record>;
 
 void expect(bool condition, const char* otherwise) {
@@ -45,6 +47,16 @@ class store_client {
     expect(!version->empty(), "a write returned the empty version");
     record.version = *version;
     return record;
+  }
+
+  /// Makes one of the four calls, by its number, and ignores the outcome.
+  void call(std::size_t number, const lease_record& record, std::chrono::milliseconds limit) const
+      try {
+    if (number == 0) static_cast<void>(store_->list(group_, limit));
+    if (number == 1) static_cast<void>(store_->get(group_, {record.key}, limit));
+    if (number == 2) static_cast<void>(store_->write(group_, record, limit));
+    if (number == 3) static_cast<void>(store_->erase(group_, record.key, record.version, limit));
+  } catch (const std::exception&) {  // A store may report an error in this way too.
   }
 
   void clear() const {
@@ -153,6 +165,25 @@ void check_races(const store_client& one) {
          "two writes with the same version have both succeeded");
 }
 
+// Two clients keep erasing a record, and two keep writing it. Each version can be ended only once.
+void check_erasing(const store_client& one) {
+  std::mutex mutex;
+  std::set<std::string> ended;
+  race(one, [&](const store_client& client, int number) {
+    for (int round = 0; round < 100; ++round) {
+      const record_list seen = client.get({"a"});
+      const lease_record record{"a", seen.empty() ? "" : seen[0].version,
+                                std::to_string(round * 4 + number)};
+      const bool erases = number % 2 == 0 && !seen.empty();
+      const bool is_done = erases ? client.erase(record) : client.write(record).has_value();
+      const std::lock_guard lock(mutex);
+      expect(!is_done || seen.empty() || ended.insert(record.version).second,
+             "two calls with the same version have both succeeded; an erase must compare and "
+             "delete in one step");
+    }
+  });
+}
+
 // The writer raises a before b and b before c, so at every moment a >= b >= c >= a - 1.
 void check_snapshots(const store_client& one) {
   record_list records{one.put({"a", "", "0"}), one.put({"b", "", "0"}), one.put({"c", "", "0"})};
@@ -172,22 +203,64 @@ void check_snapshots(const store_client& one) {
   });
 }
 
+/// Returns the names of the calls that outlast their timeout while the server is frozen. Each is
+/// made twice, since a client may have to connect again after the first.
+std::string late_calls(const store_client& one, const lease_record& stale, const freezer& freeze) {
+  using namespace std::chrono_literals;
+  constexpr const char* names[] = {" list()", " get()", " write()", " erase()"};
+  const std::vector clients{one.another(), one.another(), one.another(), one.another()};
+  for (const store_client& each : clients)
+    each.list();
+  if (freeze) freeze(true);
+  std::string late;
+  std::vector<std::future<void>> calls;
+  for (int round = 0; round < 2 && late.empty(); ++round) {
+    calls.clear();
+    for (std::size_t i = 0; i < clients.size(); ++i)
+      calls.push_back(std::async(std::launch::async, [&, i] { clients[i].call(i, stale, 1s); }));
+    const auto deadline = std::chrono::steady_clock::now() + 1500ms;
+    for (std::size_t i = 0; i < calls.size(); ++i) {
+      if (calls[i].wait_until(deadline) == std::future_status::timeout) late += names[i];
+    }
+  }
+  if (freeze) freeze(false);  // Only then can the late calls end.
+  return late;
+}
+
+void check_timeouts(const store_client& one, const freezer& freeze) {
+  // With an old version, a call that takes effect after its timeout changes nothing.
+  const lease_record stale = one.put({"a", "", "first"});
+  one.put({"a", stale.version, "second"});
+  std::string late;
+  for (int attempt = 0; attempt < 3; ++attempt) {  // A busy machine may delay any one call.
+    late = late_calls(one, stale, freeze);
+    if (late.empty()) return;
+  }
+  throw std::runtime_error("a timeout of 1 s was ignored for more than 1.5 s by" + late);
+}
+
 }  // namespace
 
-std::vector<std::string> check_lease_store(const connector& connect) {
-  const std::pair<const char*, void (*)(const store_client&)> cases[] = {
-      {"reading", check_reading},    {"conditions", check_conditions}, {"versions", check_versions},
-      {"groups", check_groups},      {"sizes", check_sizes},           {"races", check_races},
-      {"snapshots", check_snapshots}};
+std::vector<std::string> check_lease_store(const connector& connect, const freezer& freeze) {
+  const std::pair<std::string, std::function<void(const store_client&)>> cases[] = {
+      {"reading", check_reading},
+      {"conditions", check_conditions},
+      {"versions", check_versions},
+      {"groups", check_groups},
+      {"sizes", check_sizes},
+      {"races", check_races},
+      {"erasing", check_erasing},
+      {"snapshots", check_snapshots},
+      {"timeouts", [&](const store_client& one) { check_timeouts(one, freeze); }}};
   std::vector<std::string> faults;
   for (const auto& [name, check] : cases) {
-    std::string group = std::string("check-") + name + '-' + std::to_string(std::random_device{}());
-    if (check == check_sizes) group.resize(63, 'g');
+    std::string group = "check-" + name + '-' + std::to_string(std::random_device{}());
+    if (name == "sizes") group.resize(63, 'g');
     const auto attempt = [&, name = name](auto step) {
       try {
         step(store_client(connect, group));
       } catch (const std::exception& error) {
-        faults.push_back(std::string(name) + ": " + error.what());
+        faults.push_back(name + ": " + error.what());
       }
     };
     attempt(check);

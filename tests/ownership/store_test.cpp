@@ -1,9 +1,12 @@
 // The stores that need no server, and the conformance test itself. servers_test.py has the others.
 #include <unistd.h>
 
+#include <atomic>
 #include <filesystem>
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
+#include <map>
+#include <thread>
 
 #include "support/catch.hpp"
 
@@ -18,7 +21,14 @@ using std::chrono::milliseconds;
 
 /// A store in memory with one of the mistakes that real stores invite.
 struct flawed_store final : lifering::lease_store {
-  enum class flaw { recreates_on_update, erases_any_version, reads_a_cache, lists_one_page };
+  enum class flaw {
+    recreates_on_update,
+    erases_any_version,
+    erases_in_two_steps,
+    reads_a_cache,
+    lists_one_page,
+    erases_without_timeout
+  };
   using records = result<std::vector<lease_record>>;
 
   flawed_store(std::shared_ptr<lease_store> of, flaw with) : inner(std::move(of)), has(with) {}
@@ -36,16 +46,26 @@ struct flawed_store final : lifering::lease_store {
   }
   result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
                                            milliseconds timeout) override {
+    if (has == flaw::erases_in_two_steps) std::this_thread::sleep_for(round_trip);
     auto written = inner->write(group, record, timeout);
     if (written.value || has != flaw::recreates_on_update) return written;
     return inner->write(group, {record.key, "", record.value}, timeout);
   }
   result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
                      milliseconds timeout) override {
+    if (has == flaw::erases_without_timeout) is_frozen.wait(true);
     const records now = inner->get(group, {key}, timeout);
+    if (has == flaw::erases_in_two_steps && !now.value.empty() && now.value[0].version == version) {
+      std::this_thread::sleep_for(round_trip);
+      const records later = inner->get(group, {key}, timeout);
+      if (!later.value.empty()) return inner->erase(group, key, later.value[0].version, timeout);
+    }
     const bool ignores = has == flaw::erases_any_version && !now.value.empty();
     return inner->erase(group, key, ignores ? now.value[0].version : version, timeout);
   }
+
+  static constexpr std::chrono::microseconds round_trip{200};
+  static inline std::atomic<bool> is_frozen = false;
 
   const std::shared_ptr<lease_store> inner;
   const flaw has;
@@ -67,6 +87,34 @@ TEST_CASE("the store in memory passes the conformance test, and flawed ones don'
   }
   store->stop();
   CHECK(check_lease_store([&] { return store->connect(); }).at(0).ends_with("is stopped"));
+}
+
+TEST_CASE("the conformance test finds an erase that is a read followed by a delete", "[long]") {
+  const auto store = std::make_shared<memory_lease_store>();
+  std::vector<std::string> faults;
+  // The clients may happen to run one after another on a busy machine.
+  REQUIRE(lifering::testing::eventually([&] {
+    faults = check_lease_store([&] {
+      return std::make_shared<flawed_store>(store, flawed_store::flaw::erases_in_two_steps);
+    });
+    return !faults.empty();
+  }));
+  CHECK_THAT(faults[0], Catch::Matchers::ContainsSubstring("compare and delete in one step"));
+}
+
+TEST_CASE("the conformance test finds a call that ignores its timeout", "[long]") {
+  const auto store = std::make_shared<memory_lease_store>();
+  const auto faults = check_lease_store(
+      [&] {
+        return std::make_shared<flawed_store>(store, flawed_store::flaw::erases_without_timeout);
+      },
+      [](bool is_frozen) {
+        flawed_store::is_frozen = is_frozen;
+        flawed_store::is_frozen.notify_all();
+      });
+  REQUIRE(faults.size() == 1);
+  CHECK(faults[0].starts_with("timeouts: "));
+  CHECK(faults[0].ends_with(" erase()"));
 }
 
 TEST_CASE("the store in a file passes the conformance test, and leaves no old files", "[long]") {
