@@ -1,19 +1,25 @@
 """The lease stores for PostgreSQL and Kubernetes, against real servers.
 
-    python3 servers_test.py STORE_CLIENT FOLDER_FOR_KUBERNETES CASE...
+    python3 servers_test.py STORE_CLIENT FOLDER_FOR_SERVERS CASE...
 """
 import contextlib
+import http.server
+import json
 import os
 import pathlib
 import signal
+import ssl
 import subprocess
 import sys
+import tempfile
+import threading
+import time
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 import servers
 
-PROGRAM, KUBERNETES_PROGRAMS = sys.argv[1:3]
+PROGRAM, SERVER_PROGRAMS = sys.argv[1:3]
 
 
 class StoreTest(unittest.TestCase):
@@ -26,25 +32,37 @@ class StoreTest(unittest.TestCase):
         client = servers.start(self.cleanup, [PROGRAM, store], env={**os.environ, **environment},
                                stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
-        def ask(command):
+        def ask(command, freeze=lambda is_frozen: None):
             with contextlib.suppress(BrokenPipeError):
                 os.write(client.stdin.fileno(), command.encode() + b"\n")
-            return client.stdout.readline().strip()
+            answer = client.stdout.readline().strip()
+            if answer not in ("freeze", "thaw"):
+                return answer
+            freeze(answer == "freeze")
+            return ask("done", freeze)
         return ask
 
     def await_answer(self, ask, text):
         """A write has only a second, which a busy machine may need more than once."""
         servers.wait_until(lambda: text in ask("write"), f"a write is answered with '{text}'")
 
+    def assert_once(self, attempt):
+        """For what a busy machine can spoil now and then, and a faulty store spoils every time."""
+        self.assertTrue(any(attempt() for _ in range(5)))
+
 
 class Postgres(StoreTest):
     def setUp(self):
         super().setUp()
-        self.server = servers.Postgres(self.cleanup)
+        self.server = servers.Postgres(self.cleanup, "--default_transaction_isolation=serializable")
         self.ask = self.connect(f"postgres:{self.server.address}")
 
+    def relay(self):
+        return servers.Relay(self.cleanup, f"{self.server.folder}/.s.PGSQL.5432")
+
     def test_conforms_and_carries_a_group(self):
-        self.assertEqual(self.ask("check"), "ok")
+        relay = self.relay()
+        self.assertEqual(self.connect("postgres:" + self.server.address_in("127.0.0.1", relay.port))("check", relay.freeze), "ok")
         self.assertEqual(self.ask("hold"), "ok")
         self.assertEqual(self.server.query("SELECT key FROM lifering_leases"), "head")
 
@@ -67,6 +85,27 @@ class Postgres(StoreTest):
         os.kill(backend, signal.SIGCONT)
         self.server.query("DROP TABLE lifering_leases")
         self.await_answer(self.ask, "ok")
+
+    def test_silent_host_costs_at_most_one_call(self):
+        first, second = self.relay(), self.relay()
+        ports = f"{first.port},{second.port}"
+
+        def attempt(*address, **environment):
+            first.freeze(True)
+            second.freeze(False)
+            ask = self.connect(*address, **environment)
+            began = time.monotonic()
+            at_start = ask("write") == "ok" and time.monotonic() - began < 1.5
+            first.freeze(False)
+            second.freeze(True)
+            ask("write")
+            began = time.monotonic()
+            return at_start and ask("write") == "ok" and time.monotonic() - began < 1
+        self.assert_once(lambda: attempt("postgres:" + self.server.address_in("127.0.0.1,localhost", ports)))
+        self.assert_once(lambda: attempt("postgres:user=test dbname=postgres", PGHOST="127.0.0.1,127.0.0.1", PGPORT=ports))
+        first.freeze(True)
+        answer = self.connect(f"postgres:postgresql://test@127.0.0.1:{first.port},127.0.0.1:1/postgres")("write")
+        self.assertIn(f"127.0.0.1 port {first.port}: it has not answered in time", answer)
 
     def test_locked_table_collects_no_connections(self):
         self.await_answer(self.ask, "ok")
@@ -101,12 +140,12 @@ class Postgres(StoreTest):
 
 class Kubernetes(StoreTest):
     def test_conforms_and_follows_its_service_account(self):
-        server = servers.Kubernetes(self.cleanup, KUBERNETES_PROGRAMS)
+        server = servers.Kubernetes(self.cleanup, SERVER_PROGRAMS)
         ask = self.connect(f"kubernetes:{server.folder}", **server.environment)
         self.await_answer(ask, "allow the service account to get, list, create, update and delete leases")
         server.grant_leases()
         self.await_answer(ask, "ok")
-        self.assertEqual(ask("check"), "ok")
+        self.assertEqual(ask("check", lambda is_frozen: servers.freeze(server.process, is_frozen)), "ok")
         self.assertEqual(ask("hold"), "ok")
 
         server.replace_account()

@@ -3,11 +3,14 @@
 //     store_client STORE          STORE is as tests/support/named_store.hpp reads it
 //
 // It reads one command a line, and answers each with a line that is "ok" or an error message.
-//     check    runs the conformance test
-//     write    creates a record, with a timeout of one second
-//     hold     lets one member hold a key and leave, and another take it over
+//     check    runs the conformance test. Meanwhile it may say "freeze" or "thaw", and then waits
+//     for a line write    creates a record, with a timeout of one second count    lists the records
+//     that `write` has created, and answers with their number enter    lets a member that stays
+//     enter a key, and answers with the fencing token hold     lets one member hold a key and
+//     leave, and another take it over
 #include <iostream>
 #include <lifering/testing.hpp>
+#include <optional>
 
 #include "support/named_store.hpp"
 
@@ -30,20 +33,47 @@ std::string hold(const std::string& address) {
   return "ok";
 }
 
+struct lasting_member {
+  explicit lasting_member(const std::string& address) {
+    member.start();
+    keys.emplace(member, lifering_test::named_store(address),
+                 lifering::ownership_handlers{.pause = [](const lifering::tenure&) {}},
+                 lifering::ownership_options{.lease = 2s});
+  }
+
+  lifering::testing::network network;
+  lifering::cluster member{network.options("lasting")};
+  std::optional<lifering::ownership> keys;
+};
+
+void freeze(bool is_frozen) {
+  std::string done;
+  std::cout << (is_frozen ? "freeze" : "thaw") << std::endl;
+  std::cin >> done;
+}
+
 }  // namespace
 
 int main(int argc, char** argv) try {
   const std::string address = argc == 2 ? argv[1] : "";
   const auto store = lifering_test::named_store(address);
+  std::optional<lasting_member> lasting;
   for (std::string command; std::cin >> command; std::cout << std::endl) {
     if (command == "hold") {
       std::cout << hold(address);
     } else if (command == "write") {
       const auto now = std::chrono::steady_clock::now().time_since_epoch().count();
-      std::cout << store->write("test", {std::to_string(now), "", "value"}, 1s);
+      const auto written = store->write("test", {std::to_string(now), "", "value"}, 1s);
+      std::cout << (written && !written.value ? "refused" : to_string(written));
+    } else if (command == "count") {
+      const auto all = store->list("test", 1s);
+      std::cout << (all ? std::to_string(all.value.size()) : all.message);
+    } else if (command == "enter") {
+      if (!lasting) lasting.emplace(address);
+      std::cout << lasting->keys->enter("key", 120s).or_throw().guard->fencing_token();
     } else {
-      const auto faults =
-          lifering::testing::check_lease_store([&] { return lifering_test::named_store(address); });
+      const auto faults = lifering::testing::check_lease_store(
+          [&] { return lifering_test::named_store(address); }, freeze);
       for (const std::string& fault : faults)
         std::cout << fault << "; ";
       if (faults.empty()) std::cout << "ok";

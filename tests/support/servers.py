@@ -2,6 +2,8 @@
 
 A constructor ends the process with a line that begins with SKIPPED if its programs are not installed.
 """
+import base64
+import contextlib
 import glob
 import http.client
 import json
@@ -15,6 +17,7 @@ import ssl
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 
 PATIENCE = 120  # Seconds to wait for anything.
@@ -34,6 +37,71 @@ def start(cleanup, words, stop_signal=signal.SIGKILL, **options):
     cleanup.callback(process.wait)
     cleanup.callback(process.send_signal, stop_signal)
     return process
+
+
+def freeze(process, is_frozen):
+    process.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
+    if is_frozen:
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED)
+
+
+def path_with(names, folder, *packages):
+    """A PATH that has these programs. If ours doesn't, the packages of conda-forge are installed into the folder."""
+    folder = os.path.abspath(folder)  # The servers run in another folder.
+    path = f"{os.environ['PATH']}:{folder}/bin"
+    missing = lambda: [name for name in names if not shutil.which(name, path=path)]
+    if missing() and shutil.which("micromamba"):
+        subprocess.run(["micromamba", "create", "-qy", "-p", folder, "-c", "conda-forge", *packages])
+    if missing():
+        sys.exit(f"SKIPPED: not installed, and micromamba can't fetch it: {', '.join(missing())}")
+    return path
+
+
+def certify(folder, name, subject, authority=None, ips=()):
+    """Makes NAME.key and NAME.crt. Without an authority, the certificate is that of a new one."""
+    if not shutil.which("openssl"):
+        sys.exit("SKIPPED: openssl is not installed")
+    words = f"openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj {subject} -keyout {name}.key -out {name}.crt"
+    if authority:
+        words += f" -CA {authority}.crt -CAkey {authority}.key"
+    if ips:
+        words += " -addext subjectAltName=" + ",".join(f"IP:{ip}" for ip in ips)
+    subprocess.run(words.split(), cwd=folder, check=True, stderr=subprocess.DEVNULL)
+
+
+class Relay:
+    """Passes connections from its port on 127.0.0.1 to a server's host and port, or to the path of its Unix socket."""
+
+    def __init__(self, cleanup, server):
+        self.server, self.is_thawed = server, threading.Event()
+        self.cuts_next_answer = False  # If set, the connection is closed in place of that answer.
+        self.is_thawed.set()
+        listener = cleanup.enter_context(socket.create_server(("127.0.0.1", 0)))
+        self.port = listener.getsockname()[1]
+        threading.Thread(target=self.accept, args=[listener], daemon=True).start()
+
+    def freeze(self, is_frozen):
+        self.is_thawed.clear() if is_frozen else self.is_thawed.set()
+
+    def accept(self, listener):
+        with contextlib.suppress(OSError):
+            while True:
+                near, far = listener.accept()[0], socket.socket(socket.AF_UNIX if isinstance(self.server, str) else socket.AF_INET)
+                far.connect(self.server)
+                for way in (near, far, False), (far, near, True):
+                    threading.Thread(target=self.copy, args=way, daemon=True).start()
+
+    def copy(self, source, sink, is_answer):
+        with contextlib.suppress(OSError):
+            if sink.family == socket.AF_INET:
+                sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(65536):
+                self.is_thawed.wait()
+                if is_answer and self.cuts_next_answer:
+                    self.cuts_next_answer = False
+                    break
+                sink.sendall(data)
+            sink.shutdown(socket.SHUT_RDWR)
 
 
 def read_manifest(name):
@@ -105,14 +173,7 @@ class Kubernetes:
 
     def __init__(self, cleanup, programs, ip="127.0.0.1"):
         """`programs` is a folder for the servers of conda-forge, which is filled if they are not on the PATH."""
-        programs = os.path.abspath(programs)  # The servers run in another folder.
-        path = f"{os.environ['PATH']}:{programs}/bin"
-        is_installed = lambda: all(shutil.which(name, path=path) for name in ("etcd", "kube-apiserver", "openssl"))
-        if not is_installed() and shutil.which("micromamba"):
-            subprocess.run(["micromamba", "create", "-qy", "-p", programs, "-c", "conda-forge", "kubernetes-server", "etcd"])
-        if not is_installed():
-            sys.exit("SKIPPED: kube-apiserver, etcd or openssl is not installed, and micromamba can't fetch them")
-
+        path = path_with(["etcd", "kube-apiserver", "openssl"], programs, "kubernetes-server", "etcd")
         self.folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
         self.ip, self.admin_token = ip, secrets.token_hex()
         (self.folder / "tokens").write_text(f"{self.admin_token},admin,1,system:masters\n")
@@ -125,7 +186,7 @@ class Kubernetes:
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             reserved.bind((ip, 0))
             self.port = reserved.getsockname()[1]
-            server = start(cleanup, (
+            self.process = server = start(cleanup, (
                 f"kube-apiserver --etcd-servers=unix://client:0 --cert-dir=. --bind-address={ip} --secure-port={self.port} "
                 "--permit-port-sharing --advertise-address=192.0.2.1 --endpoint-reconciler-type=none "
                 "--service-cluster-ip-range=10.96.0.0/24 --token-auth-file=tokens --authorization-mode=RBAC "

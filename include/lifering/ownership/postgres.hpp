@@ -15,10 +15,20 @@ namespace lifering {
 /// when it is first used, and another after each error. It is thread-safe.
 ///
 /// `connection` is a connection string or URI of libpq, and libpq's environment variables apply. Of
-/// several hosts, the first that accepts writes is chosen. Connecting may take 2 s for each host
-/// that doesn't answer, unless you set `connect_timeout`. Each call is one transaction that keeps
-/// nothing in the session, so PgBouncer may stand in between, also in its transaction mode. The
-/// server is told to give up when the call does, so a locked table doesn't collect connections.
+/// several hosts, or addresses of one name, the first that accepts writes is chosen. The one that
+/// was used last is tried first, and each gets 250 ms before the next is tried beside it, so a
+/// silent one costs no lease. Connecting may take one more timeout of the call; `connect_timeout`
+/// has no effect.
+///
+/// Each call is one transaction, at the level READ COMMITTED whatever the default is. It keeps
+/// nothing in the session, so PgBouncer may stand in between, also in its transaction mode. But
+/// give the leases a pool of their own there, by another user or another name for the database.
+/// Otherwise renewals wait behind the service's slow queries. The server is told to give up when
+/// the call does, so a locked table doesn't collect connections.
+///
+/// To rotate the password without a restart, keep it in a file, and write `passfile=PATH` instead
+/// of `password=...`. libpq reads that file for every new connection, provided that only its owner
+/// may read it (mode 0600). Its line is `*:*:*:USER:PASSWORD`. Open connections outlast the change.
 ///
 /// The table is created if it doesn't exist. If the role may not do that, create it yourself, and
 /// grant SELECT, INSERT, UPDATE and DELETE on it:
