@@ -138,7 +138,68 @@ class Postgres(StoreTest):
         self.assertNotIn("secrets", answer)
 
 
+class ApiServerDouble(http.server.ThreadingHTTPServer):
+    """Accepts every write unless it has a refusal, and notes when it was asked. A real server takes long to restart or overload."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.server.asked_at.append(time.monotonic())
+            refusal = self.server.refusal
+            self.send_response(429 if refusal else 201)
+            self.send_header("Retry-After", str(self.server.retry_after))
+            body = (refusal or json.dumps({"metadata": {"uid": "1", "resourceVersion": "1"}})).encode()
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_):
+            pass
+
+    def __init__(self, cleanup):
+        super().__init__(("127.0.0.1", 0), self.Handler)
+        self.folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        self.asked_at, self.refusal, self.retry_after = [], None, 0
+        self.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(self.server_port)}
+        for name in "token", "namespace":
+            (self.folder / name).write_text("test")
+        self.rotate_authority()
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+        cleanup.callback(self.shutdown)
+
+    def rotate_authority(self):
+        servers.certify(self.folder, "ca", f"/CN={len(self.asked_at)}")
+        servers.certify(self.folder, "server", "/CN=api", "ca", ["127.0.0.1"])
+        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.tls.load_cert_chain(self.folder / "server.crt", self.folder / "server.key")
+
+    def get_request(self):
+        connection, address = super().get_request()
+        return self.tls.wrap_socket(connection, server_side=True), address
+
+
 class Kubernetes(StoreTest):
+    def test_follows_a_rotation_of_the_authority(self):
+        server = ApiServerDouble(self.cleanup)
+        ask = self.connect(f"kubernetes:{server.folder}", **server.environment)
+        self.await_answer(ask, "ok")
+        server.rotate_authority()
+        self.await_answer(ask, "ok")
+
+    def test_waits_as_long_as_a_busy_server_asks_but_not_for_one_that_shuts_down(self):
+        server = ApiServerDouble(self.cleanup)
+        ask = self.connect(f"kubernetes:{server.folder}", **server.environment)
+        server.refusal, server.retry_after = "The apiserver is shutting down, please try again later.", 30
+        self.await_answer(ask, "is shutting down")
+        server.refusal = None
+        self.assert_once(lambda: ask("write") == "ok")
+
+        server.refusal, server.retry_after = "Too many requests, please try again later.", 3
+        self.await_answer(ask, 'status 429, "Too many requests')
+        server.refusal, refused = None, len(server.asked_at) - 1
+        self.await_answer(ask, "ok")
+        self.assertGreaterEqual(server.asked_at[refused + 1] - server.asked_at[refused], 3)
+
     def test_conforms_and_follows_its_service_account(self):
         server = servers.Kubernetes(self.cleanup, SERVER_PROGRAMS)
         ask = self.connect(f"kubernetes:{server.folder}", **server.environment)

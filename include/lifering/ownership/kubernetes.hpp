@@ -24,7 +24,8 @@ struct kubernetes_options {
   std::string server{};
 
   /// The folder with the service account's files `token`, `ca.crt` and `namespace`. The token is
-  /// read again for every request, because Kubernetes replaces it from time to time.
+  /// read again for every request, because Kubernetes replaces it from time to time. `ca.crt` is
+  /// read again after an error, so the cluster's certificate authority can be rotated too.
   std::string account_folder = "/var/run/secrets/kubernetes.io/serviceaccount";
 
   /// The namespace of the Lease objects. If empty, it is that of the service account.
@@ -37,6 +38,10 @@ struct kubernetes_options {
 ///
 /// At rest each member makes nine requests for every lease. With the default lease, a hundred
 /// members make 225 a second, which a small control plane notices; give them a longer lease.
+///
+/// After status 429 the store sends nothing for as long as `Retry-After` says, within 1 to 32 s,
+/// and leases may end meanwhile. On a busy control plane, add a FlowSchema that gives these
+/// requests the priority level `leader-election`.
 ///
 /// Throws std::system_error with errc::invalid_option if no server or no namespace is known, as
 /// outside a pod. A missing permission is reported later, in the log and by `lifering status`.
