@@ -97,7 +97,8 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
   if (!store) {
     throw_if(problem{errc::invalid_option,
                      "the lease store is null; pass postgres_lease_store(), "
-                     "kubernetes_lease_store(), file_lease_store() or a store of your own"});
+                     "kubernetes_lease_store(), etcd_lease_store(), file_lease_store() or a store "
+                     "of your own"});
   }
   shell_ = std::make_shared<ownership_detail::shell>(members, std::move(store), std::move(handlers),
                                                      settings);

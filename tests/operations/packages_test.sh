@@ -19,7 +19,7 @@ mkdir /parts && cd /parts
 cat >CMakeLists.txt <<'END'
 cmake_minimum_required(VERSION 3.22)
 project(parts LANGUAGES CXX)
-set(parts balancer cache compat control kubernetes ownership postgres)
+set(parts balancer cache compat control etcd kubernetes ownership postgres)
 find_package(lifering REQUIRED COMPONENTS ${parts})
 list(TRANSFORM parts PREPEND lifering::)
 add_executable(parts parts.cpp)
@@ -27,6 +27,7 @@ target_link_libraries(parts PRIVATE ${parts})
 END
 cat >parts.cpp <<'END'
 #include <lifering/cluster.hpp>
+#include <lifering/ownership/etcd.hpp>
 #include <lifering/ownership/kubernetes.hpp>
 #include <lifering/ownership/postgres.hpp>
 
@@ -34,7 +35,7 @@ int main() {
   const auto in_postgres = lifering::postgres_lease_store("dbname=shop");
   const auto in_kubernetes =
       lifering::kubernetes_lease_store({.server = "https://localhost", .lease_namespace = "shop"});
-  return in_postgres && in_kubernetes ? 0 : 1;
+  return in_postgres && in_kubernetes && lifering::etcd_lease_store() ? 0 : 1;
 }
 END
 cmake -B build

@@ -16,15 +16,15 @@ if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON)
   return()
 endif()
 
-lifering_program(store_client SOURCES store_client.cpp
-  LINKS lifering::ownership $<TARGET_NAME_IF_EXISTS:lifering::postgres> $<TARGET_NAME_IF_EXISTS:lifering::kubernetes>)
+lifering_program(store_client SOURCES store_client.cpp LINKS lifering::ownership)
 target_include_directories(store_client PRIVATE ${PROJECT_SOURCE_DIR}/tests)
-foreach(case Postgres Kubernetes)
+foreach(case Postgres Kubernetes Etcd)
   string(TOLOWER ${case} store)
   if(TARGET lifering::${store})
+    target_link_libraries(store_client PRIVATE lifering::${store})
     lifering_add_test(ownership.${store}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/servers_test.py
-        $<TARGET_FILE:store_client> ${PROJECT_BINARY_DIR}/kubernetes ${case}
-      LABELS process long TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: " RESOURCE_LOCK ${store})
+        $<TARGET_FILE:store_client> ${PROJECT_BINARY_DIR}/${store} ${case}
+      LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: " RESOURCE_LOCK ${store})
   endif()
 endforeach()

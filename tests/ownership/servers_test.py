@@ -1,4 +1,4 @@
-"""The lease stores for PostgreSQL and Kubernetes, against real servers.
+"""The lease stores for PostgreSQL, Kubernetes and etcd, against real servers.
 
     python3 servers_test.py STORE_CLIENT FOLDER_FOR_SERVERS CASE...
 """
@@ -217,6 +217,110 @@ class Kubernetes(StoreTest):
         (server.folder / "ca.crt").unlink()
         self.assertIn("ca.crt", self.connect(f"kubernetes:{server.folder}", **server.environment)("write"))
         self.assertIn("run in a pod", self.connect("kubernetes:/", KUBERNETES_SERVICE_HOST="")("write"))
+
+
+class Etcd(StoreTest):
+    def connect_to(self, urls, **environment):
+        return self.connect("etcd:" + ",".join(urls), **environment)
+
+    def test_conforms_and_outlives_its_leader(self):
+        etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)
+        ask = self.connect_to(etcd.urls.values())
+        self.assertEqual(ask("check", etcd.freeze), "ok")
+        token = int(ask("enter"))
+        for _ in range(2):
+            leader = etcd.leader()
+            etcd.kill(leader)
+            self.await_answer(ask, "ok")
+            time.sleep(2)  # The member's lease from before has ended by now.
+            self.assertEqual(int(ask("enter")), token)
+            etcd.start(leader)
+            servers.wait_until(lambda: etcd.call("kv/range", {"key": "AA=="}, leader), "the server is back")
+
+    def test_silent_server_costs_at_most_one_call(self):
+        etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)
+        relays = [servers.Relay(self.cleanup, (ip, etcd.PORT)) for ip in etcd.ips]
+
+        def attempt():
+            ask = self.connect_to(f"http://127.0.0.1:{relay.port}" for relay in relays)
+            for only, may_fail in (2, False), (1, True), (0, True):
+                for relay in relays:
+                    relay.freeze(relay is not relays[only])
+                if may_fail:
+                    ask("write")
+                if ask("write") != "ok":
+                    return False
+            return True
+        self.assert_once(attempt)
+
+    def test_server_without_a_majority_gives_no_old_records(self):
+        etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)
+        ask = self.connect_to([etcd.urls[etcd.ips[0]]])
+        servers.wait_until(lambda: ask("count") == "0", "the group is listed")
+        etcd.freeze(True, *etcd.ips[1:])
+        self.assertIn(f"etcd at {etcd.urls[etcd.ips[0]]}: ", ask("count"))
+
+    def test_read_is_repeated_when_its_answer_is_lost_and_a_write_is_not(self):
+        etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)
+        relay = servers.Relay(self.cleanup, (etcd.ips[0], etcd.PORT))
+        ask = self.connect_to([f"http://127.0.0.1:{relay.port}", "http://127.0.0.1:1"])
+
+        def attempt():
+            before = ask("count")
+            relay.cuts_next_answer = True
+            written = ask("write")
+            self.assertNotEqual(written, "refused")
+            between = ask("count")
+            relay.cuts_next_answer = True
+            return "closed before the answer" in written and before.isdigit() and between == ask("count") == str(int(before) + 1)
+        self.assert_once(attempt)
+
+    def test_uses_certificates_and_passwords(self):
+        etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS, tls=True)
+        files = lambda name: {"CA_FILE": etcd.folder / "ca.crt", "CERTIFICATE_FILE": etcd.folder / f"{name}.crt", "KEY_FILE": etcd.folder / f"{name}.key"}
+        connect = lambda **environment: self.connect_to(etcd.urls.values(), **{**files("client"), **environment})
+        self.await_answer(connect(), "ok")
+        self.await_answer(connect(CA_FILE=""), "SSL certificate")
+        self.assertIn("etcd at https://", connect(CERTIFICATE_FILE="", KEY_FILE="")("write"))
+
+        password = etcd.folder / "password"
+        ask = connect(STORE_USER="shop", PASSWORD_FILE=password)
+        self.await_answer(ask, "can't read the password")
+        password.write_text("first secret\n")
+        self.await_answer(ask, "ok")  # Authentication is not enabled yet.
+        etcd.add_user("root", "root")
+        etcd.add_user("shop", "first secret", "/lifering/")
+        etcd.add_user("guest", "guest")
+        etcd.administer("enable")
+        self.await_answer(ask, "ok")
+        self.assertEqual(ask("hold"), "ok")
+
+        def outlasts_its_token():
+            time.sleep(4)
+            return ask("write") == "ok"
+        self.assert_once(outlasts_its_token)
+        etcd.administer("user/changepw", name="shop", password="second secret")
+        self.await_answer(ask, "authentication failed")
+        self.assertNotIn("secret", ask("write"))
+        password.write_text("second secret")
+        self.await_answer(ask, "ok")
+
+        self.await_answer(connect(), "set etcd_options::user")
+        self.await_answer(connect(STORE_USER="guest", STORE_PASSWORD="guest"), 'let the user read and write the prefix "/lifering/"')
+        self.await_answer(connect(STORE_USER="shop", PASSWORD_FILE=password, **files("server")), "use a certificate without a common name")
+
+    def test_says_which_option_is_wrong(self):
+        for urls, environment, message in [
+                ([], {}, "endpoints is empty"),
+                (["etcd:2379"], {}, 'has "etcd:2379"; give each server as one http://HOST:PORT'),
+                (["http://shop:secret@etcd"], {}, "has a URL with a user; set user and password instead"),
+                (["http://etcd"], {"CA_FILE": "ca.crt"}, "write https://"),
+                (["https://etcd"], {"KEY_FILE": "key"}, "set certificate_file too"),
+                (["http://etcd"], {"STORE_PASSWORD": "secret"}, "user is empty"),
+                (["http://etcd"], {"STORE_USER": "shop"}, "set either password or password_file")]:
+            answer = self.connect_to(urls, **environment)("write")
+            self.assertIn(message, answer)
+            self.assertNotIn("secret", answer)
 
 
 unittest.main(argv=[sys.argv[0], *sys.argv[3:]], verbosity=2, warnings="ignore")

@@ -1,11 +1,16 @@
 // A lease store by its name on a command line, for the programs of tests and benchmarks.
 #pragma once
 
+#include <cstdlib>
 #include <lifering/ownership.hpp>
 #include <memory>
+#include <sstream>
 #include <stdexcept>
 #include <string>
 
+#if defined(LIFERING_ETCD)
+#include <lifering/ownership/etcd.hpp>
+#endif
 #if defined(LIFERING_KUBERNETES)
 #include <lifering/ownership/kubernetes.hpp>
 #endif
@@ -15,8 +20,25 @@
 
 namespace lifering_test {
 
-/// `address` is "file:FOLDER", "postgres:CONNECTION", or "kubernetes:FOLDER_OF_THE_SERVICE_ACCOUNT"
-/// with the server in the environment, as in a pod.
+#if defined(LIFERING_ETCD)
+inline lifering::etcd_options etcd_options_of(const std::string& endpoints) {
+  const auto variable = [](const char* name) { return std::getenv(name) ? std::getenv(name) : ""; };
+  lifering::etcd_options settings{.endpoints = {},
+                                  .ca_file = variable("CA_FILE"),
+                                  .certificate_file = variable("CERTIFICATE_FILE"),
+                                  .key_file = variable("KEY_FILE"),
+                                  .user = variable("STORE_USER"),
+                                  .password = variable("STORE_PASSWORD"),
+                                  .password_file = variable("PASSWORD_FILE")};
+  std::istringstream list(endpoints);
+  for (std::string each; std::getline(list, each, ',');)
+    settings.endpoints.push_back(each);
+  return settings;
+}
+#endif
+
+/// `address` is "file:FOLDER", "postgres:CONNECTION", "kubernetes:FOLDER_OF_THE_SERVICE_ACCOUNT"
+/// with the server in the environment, as in a pod, or "etcd:URL,URL..." with the variables above.
 inline std::shared_ptr<lifering::lease_store> named_store(const std::string& address) {
   const std::string rest = address.substr(address.find(':') + 1);
   if (address.starts_with("file:")) return lifering::file_lease_store(rest);
@@ -26,6 +48,9 @@ inline std::shared_ptr<lifering::lease_store> named_store(const std::string& add
 #if defined(LIFERING_KUBERNETES)
   if (address.starts_with("kubernetes:"))
     return lifering::kubernetes_lease_store({.account_folder = rest});
+#endif
+#if defined(LIFERING_ETCD)
+  if (address.starts_with("etcd:")) return lifering::etcd_lease_store(etcd_options_of(rest));
 #endif
   throw std::runtime_error("this program was built without a store for \"" + address + '"');
 }

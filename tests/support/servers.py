@@ -166,6 +166,82 @@ class Postgres:
         return address
 
 
+class Etcd:
+    """Three servers, each at a loopback address of its own. With `tls` they want a certificate of the authority ca.crt."""
+
+    PORT = 12379
+
+    def __init__(self, cleanup, programs, tls=False):
+        """`programs` is a folder for the etcd of conda-forge, which is filled if none is on the PATH."""
+        self.cleanup, self.path = cleanup, path_with(["etcd"], programs, "etcd")
+        self.folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        network = f"127.{100 + secrets.randbelow(100)}.{secrets.randbelow(256)}"
+        self.ips, self.processes, self.tls, self.token = [f"{network}.{n}" for n in (1, 2, 3)], {}, None, None
+        if tls:
+            certify(self.folder, "ca", "/CN=ca")
+            certify(self.folder, "server", "/CN=etcd", "ca", self.ips)
+            certify(self.folder, "client", "/O=shop", "ca")
+            self.tls = ssl.create_default_context(cafile=self.folder / "ca.crt")
+            self.tls.load_cert_chain(self.folder / "client.crt", self.folder / "client.key")
+        self.urls = {ip: f"{'https' if tls else 'http'}://{ip}:{self.PORT}" for ip in self.ips}
+        for ip in self.ips:
+            self.start(ip)
+        for ip in self.ips:
+            wait_until(lambda: self.call("kv/range", {"key": "AA=="}, ip), "etcd runs")
+
+    def start(self, ip):
+        peer = lambda of: f"http://{of}:{self.PORT + 1}"
+        words = (f"etcd --name {ip} --unsafe-no-fsync --bcrypt-cost 4 --auth-token-ttl 2 --listen-client-urls {self.urls[ip]} "
+                 f"--advertise-client-urls {self.urls[ip]} --listen-peer-urls {peer(ip)} --initial-advertise-peer-urls {peer(ip)} "
+                 f"--initial-cluster {','.join(f'{each}={peer(each)}' for each in self.ips)}")
+        if self.tls:
+            words += " --client-cert-auth --trusted-ca-file ca.crt --cert-file server.crt --key-file server.key"
+        with open(self.folder / "log", "a") as log:
+            self.processes[ip] = start(self.cleanup, words.split(), cwd=self.folder, env={"PATH": self.path}, stderr=log)
+
+    def kill(self, ip):
+        self.processes[ip].kill()
+        self.processes[ip].wait()
+
+    def freeze(self, is_frozen, *ips):
+        for ip in ips or self.ips:
+            freeze(self.processes[ip], is_frozen)
+
+    def call(self, path, body, ip=None):
+        """Returns the answer of the gateway, or None after an error."""
+        where = (ip or self.ips[0], self.PORT)
+        connection = http.client.HTTPSConnection(*where, timeout=30, context=self.tls) if self.tls else http.client.HTTPConnection(*where, 30)
+        with contextlib.suppress(OSError), contextlib.closing(connection):
+            connection.request("POST", "/v3/" + path, json.dumps(body), {"Authorization": self.token} if self.token else {})
+            answer = connection.getresponse()
+            return json.load(answer) if answer.status == 200 else None
+
+    def leader(self):
+        def leaders():
+            states = {ip: self.call("maintenance/status", {}, ip) for ip in self.ips}
+            return [ip for ip, state in states.items() if state and state.get("leader") == state["header"]["member_id"]]
+        found = []
+        wait_until(lambda: found.extend(leaders()) or found, "etcd has a leader")
+        return found[0]
+
+    def administer(self, path, **body):
+        """Calls auth/PATH as root, once there is such a user."""
+        def is_done():
+            self.token = None
+            self.token = (self.call("auth/authenticate", {"name": "root", "password": "root"}) or {}).get("token")
+            return self.call("auth/" + path, body)
+        wait_until(is_done, f"etcd has done {path}")
+
+    def add_user(self, name, password, prefix=None):
+        """The user gets a role of the same name, which may read and write the keys with that prefix."""
+        self.administer("user/add", name=name, password=password)
+        self.administer("role/add", name=name)
+        self.administer("user/grant", user=name, role=name)
+        if prefix:
+            key, end = (base64.b64encode(text.encode()).decode() for text in (prefix, prefix[:-1] + chr(ord(prefix[-1]) + 1)))
+            self.administer("role/grant", name=name, perm={"permType": "READWRITE", "key": key, "range_end": end})
+
+
 class Kubernetes:
     """kube-apiserver with etcd, and the files of a service account as a pod sees them. The account has no role yet."""
 

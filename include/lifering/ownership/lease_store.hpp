@@ -1,9 +1,10 @@
-// The store in which lifering::ownership keeps its leases. lifering comes with four:
+// The store in which lifering::ownership keeps its leases. lifering comes with five:
 //
 //   postgres_lease_store()        <lifering/ownership/postgres.hpp>     link lifering::postgres
 //   kubernetes_lease_store()      <lifering/ownership/kubernetes.hpp>   link lifering::kubernetes
-//   file_lease_store()            <lifering/ownership.hpp>    for members on one host
-//   testing::memory_lease_store   <lifering/testing.hpp>      for tests, with outages
+//   etcd_lease_store()            <lifering/ownership/etcd.hpp>         link lifering::etcd
+//   file_lease_store()            <lifering/ownership.hpp>              for members on one host
+//   testing::memory_lease_store   <lifering/testing.hpp>                for tests, with outages
 //
 // Any database that has a conditional write can be a store. Implement the four functions below, and
 // check the result with testing::check_lease_store() of <lifering/testing.hpp>.

@@ -1,0 +1,271 @@
+// A lease store in etcd, through its JSON gateway. A record is one key with the value
+// "VERSION VALUE". etcd's own revisions won't do as versions, because they repeat after a restore.
+#include <fstream>
+#include <lifering/ownership/etcd.hpp>
+#include <optional>
+
+#include "base/mutex.hpp"
+#include "ownership/stores/http_client.hpp"
+
+namespace lifering::ownership_detail {
+namespace {
+
+using nlohmann::json;
+using std::chrono::milliseconds;
+
+// The gateway has all keys and values in base64.
+
+constexpr std::string_view base64_digits =
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
+std::string to_base64(std::string_view bytes) {
+  std::string text;
+  unsigned bits = 0, count = 0;
+  for (const char byte : bytes) {
+    bits = bits << 8 | static_cast<unsigned char>(byte);
+    for (count += 8; count >= 6; count -= 6)
+      text += base64_digits[bits >> (count - 6) & 63];
+  }
+  if (count > 0) text += base64_digits[bits << (6 - count) & 63];
+  return text.append((4 - text.size() % 4) % 4, '=');
+}
+
+std::string from_base64(const std::string& text) {
+  std::string bytes;
+  std::size_t bits = 0, count = 0;
+  for (const char digit : text.substr(0, text.find_first_not_of(base64_digits))) {
+    bits = bits << 6 | base64_digits.find(digit);
+    if (count += 6; count >= 8) bytes += static_cast<char>(bits >> (count -= 8));
+  }
+  return bytes;
+}
+
+/// The comparisons which hold if the key has that version. etcd can't compare a part of a value,
+/// but the values that begin with "VERSION " are those between that and "VERSION!". No comparison
+/// of a value holds for a key that is missing.
+json has_version(const std::string& key, const std::string& version) {
+  if (version.empty())
+    return json::array({{{"key", to_base64(key)}, {"target", "CREATE"}, {"create_revision", 0}}});
+  const auto value_is = [&](const char* relation, const std::string& bound) {
+    return json{{"key", to_base64(key)},
+                {"target", "VALUE"},
+                {"result", relation},
+                {"value", to_base64(bound)}};
+  };
+  return json::array({value_is("GREATER", version + ' '), value_is("LESS", version + '!')});
+}
+
+bool mentions(const http_response& response, std::string_view text) {
+  return response.status != 200 && response.body.find(text) != std::string::npos;
+}
+
+/// Whether etcd has refused the request because we must log in: the token has expired, the server
+/// has restarted, a user or role has changed, or authentication has just been enabled.
+bool wants_login(const http_response& response) {
+  return mentions(response, "invalid auth token") || mentions(response, "user name is empty") ||
+         (mentions(response, "revision") && mentions(response, "is old"));
+}
+
+/// Whether this answer to a linearizable read comes from a server that has a leader. etcd checks
+/// who we are only after it has asked the leader, so a refusal shows that too.
+bool has_leader(const http_response& response) {
+  return response.status == 200 || wants_login(response) ||
+         mentions(response, "permission denied") || mentions(response, "leader changed");
+}
+
+class etcd_store final : public lease_store {
+ public:
+  explicit etcd_store(etcd_options settings)
+      : settings_(std::move(settings)),
+        client_({settings_.ca_file, settings_.certificate_file, settings_.key_file}) {}
+
+  result<std::vector<lease_record>> list(const std::string& group, milliseconds timeout) override {
+    // '0' is the character after '/'.
+    const json range{{"key", to_base64(path(group, ""))},
+                     {"range_end", to_base64(settings_.prefix + group + '0')}};
+    return read(json::array({{{"request_range", range}}}), timeout);
+  }
+
+  result<std::vector<lease_record>> get(const std::string& group,
+                                        const std::vector<std::string>& keys,
+                                        milliseconds timeout) override {
+    json steps = json::array();
+    for (const std::string& key : keys)
+      steps.push_back({{"request_range", {{"key", to_base64(path(group, key))}}}});
+    return read(steps, timeout);
+  }
+
+  result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
+                                           milliseconds timeout) override {
+    const std::string key = path(group, record.key), version = random_version();
+    const json put{{"key", to_base64(key)}, {"value", to_base64(version + ' ' + record.value)}};
+    const auto done = change(has_version(key, record.version), {{"request_put", put}}, timeout);
+    return {done, done.value ? std::optional(version) : std::nullopt};
+  }
+
+  result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
+                     milliseconds timeout) override {
+    const json range{{"key", to_base64(path(group, key))}};
+    return change(has_version(path(group, key), version), {{"request_delete_range", range}},
+                  timeout);
+  }
+
+ private:
+  std::string path(const std::string& group, const std::string& key) const {
+    return settings_.prefix + group + '/' + key;
+  }
+
+  result<std::vector<lease_record>> read(const json& steps, milliseconds timeout) {
+    return reading_json("etcd", [&] {
+      const json answer = transact({{"success", steps}}, timeout);
+      std::vector<lease_record> records;
+      for (const json& step : answer.at("responses")) {
+        for (const json& each : step.at("response_range").value("kvs", json::array())) {
+          const std::string key = from_base64(each.at("key"));
+          const std::string text = from_base64(each.value("value", ""));
+          const std::size_t space = text.find(' ');
+          records.push_back(
+              {key.substr(key.rfind('/') + 1), text.substr(0, space), text.substr(space + 1)});
+        }
+      }
+      return records;
+    });
+  }
+
+  result<bool> change(const json& conditions, const json& step, milliseconds timeout) {
+    return reading_json("etcd", [&] {
+      const json transaction{{"compare", conditions}, {"success", json::array({step})}};
+      return transact(transaction, timeout).value("succeeded", false);
+    });
+  }
+
+  json transact(const json& transaction, milliseconds timeout) {
+    const base::unique_lock lock(mutex_);
+    // The search has a timeout of its own, or a slow cluster would never get beyond it.
+    if (endpoint_.empty()) choose_endpoint(deadline_after(timeout));
+    const deadline_type deadline = deadline_after(timeout);
+    http_response response = attempt(transaction, deadline);
+    // A write that may have taken effect is not repeated, since it would seem refused then.
+    const bool may_repeat = !transaction.contains("compare") || !response.was_sent;
+    const bool is_broken = response.status == 0 || response.status >= 500;
+    if ((wants_login(response) || (is_broken && may_repeat)) && milliseconds_until(deadline) > 0) {
+      if (endpoint_.empty()) choose_endpoint(deadline);
+      response = attempt(transaction, deadline);
+    }
+    if (response.status != 200) fail({&response, 1});
+    return json::parse(response.body);
+  }
+
+  http_response attempt(const json& transaction, deadline_type deadline) LIFERING_REQUIRES(mutex_) {
+    if (!token_ && !settings_.user.empty()) {
+      const json login{{"name", settings_.user}, {"password", password()}};
+      http_response response = post("/v3/auth/authenticate", login, deadline);
+      if (response.status == 200) {
+        token_ = json::parse(response.body).at("token").get<std::string>();
+      } else if (mentions(response, "authentication is not enabled")) {
+        token_ = "";
+      } else {
+        response.was_sent = false;  // The transaction, that is.
+        return response;
+      }
+    }
+    return post("/v3/kv/txn", transaction, deadline);
+  }
+
+  http_response post(const char* call, const json& body, deadline_type deadline)
+      LIFERING_REQUIRES(mutex_) {
+    // Bytes that are not UTF-8 are replaced, because the exception would quote from a password.
+    const std::string text = body.dump(-1, ' ', false, json::error_handler_t::replace);
+    http_response response =
+        client_.send(endpoint_, {"POST", call, text, token_.value_or("")}, deadline);
+    if (wants_login(response)) token_.reset();
+    if (!has_leader(response)) endpoint_.clear();
+    return response;
+  }
+
+  /// Trying one endpoint after another would spend a timeout on each that is silent or has no
+  /// leader, and the lease would end meanwhile.
+  void choose_endpoint(deadline_type deadline) LIFERING_REQUIRES(mutex_) {
+    if (settings_.endpoints.size() == 1) {
+      endpoint_ = settings_.endpoints.front();
+      return;
+    }
+    const json range{{"key", to_base64(settings_.prefix)}};
+    const std::vector<http_response> responses = client_.race(
+        settings_.endpoints, {"POST", "/v3/kv/range", range.dump()}, deadline, has_leader);
+    if (!has_leader(responses.back())) fail(responses);
+    endpoint_ = responses.back().server;
+  }
+
+  std::string password() const {
+    std::string line = settings_.password;
+    if (line.empty() && !std::getline(std::ifstream(settings_.password_file), line)) {
+      throw store_error{errc::unreachable, "can't read the password of etcd from " +
+                                               base::quoted_path(settings_.password_file)};
+    }
+    return line;
+  }
+
+  std::string advice(const http_response& response) const {
+    if (response.status == 404) return "; set enable-grpc-gateway in etcd's configuration";
+    if (mentions(response, "user name is empty")) return "; set etcd_options::user";
+    if (mentions(response, "CommonName")) return "; use a certificate without a common name";
+    if (mentions(response, "permission denied"))
+      return "; let the user read and write the prefix " + base::quoted(settings_.prefix);
+    if (mentions(response, "space exceeded"))
+      return "; compact and defragment etcd, disarm its alarm, and set auto-compaction-retention";
+    return "";
+  }
+
+  [[noreturn]] void fail(std::span<const http_response> responses) const {
+    std::string message;
+    for (const http_response& each : responses) {
+      message += (message.empty() ? "etcd at " : "; at ") + each.server + ": " +
+                 each.explanation() + advice(each);
+    }
+    throw store_error{responses.back().code, message};
+  }
+
+  const etcd_options settings_;
+  base::mutex mutex_;
+  http_client client_ LIFERING_GUARDED_BY(mutex_);
+  std::string endpoint_ LIFERING_GUARDED_BY(mutex_);  ///< Empty if one has to be chosen.
+  /// Nothing if we have to log in, and empty if etcd wants no token.
+  std::optional<std::string> token_ LIFERING_GUARDED_BY(mutex_);
+};
+
+/// What is wrong with the options, or the empty text.
+std::string mistake_in(const etcd_options& given) {
+  if (given.endpoints.empty()) return "endpoints is empty; name each server as http://HOST:PORT";
+  const bool has_files = !(given.ca_file + given.certificate_file + given.key_file).empty();
+  for (const std::string& each : given.endpoints) {
+    if (each.find('@') != std::string::npos)
+      return "endpoints has a URL with a user; set user and password instead";
+    if (!each.starts_with("https://") && has_files)
+      return "endpoints has " + base::quoted(each) +
+             "; with files for TLS, write https://HOST:PORT";
+    if ((!each.starts_with("https://") && !each.starts_with("http://")) ||
+        each.find_first_of(", ") != std::string::npos)
+      return "endpoints has " + base::quoted(each) + "; give each server as one http://HOST:PORT";
+  }
+  if (given.prefix.empty()) return "prefix is empty; use one such as \"/lifering/\"";
+  if (given.certificate_file.empty() && !given.key_file.empty())
+    return "key_file is set; set certificate_file too";
+  if (given.user.empty() && !(given.password + given.password_file).empty())
+    return "user is empty; name the user whose password you have given";
+  if (!given.user.empty() && given.password.empty() == given.password_file.empty())
+    return "user is " + base::quoted(given.user) + "; set either password or password_file";
+  return "";
+}
+
+}  // namespace
+}  // namespace lifering::ownership_detail
+
+std::shared_ptr<lifering::lease_store> lifering::etcd_lease_store(etcd_options settings) {
+  if (const std::string mistake = ownership_detail::mistake_in(settings); !mistake.empty())
+    throw_if(problem{errc::invalid_option, "etcd_options::" + mistake});
+  for (std::string& each : settings.endpoints) {
+    if (each.ends_with('/')) each.pop_back();
+  }
+  return std::make_shared<ownership_detail::etcd_store>(std::move(settings));
+}
