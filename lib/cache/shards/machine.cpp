@@ -115,10 +115,14 @@ void machine::advance() {
 
 // A minority that proceeds without a quorum has missed the majority's changes so far. Its callers
 // have been loading every value meanwhile, so dropping the old ones adds nothing to the load.
+//
+// Its nodes do so at different moments, each perhaps under a branch of its own. So writes wait
+// until all agree, or a later clearing would make an owner differ from its backups.
 void machine::follow_branch() {
   if (std::exchange(branch_, group_.current().branch) != branch_ &&
       shared_.source == entry_source::loader) {
     clear_store();
+    shards_.pause_writes_until_settled();
   }
 }
 

@@ -157,6 +157,7 @@ void replicator::place() {
 // In a settled view, all nodes have the same assignment for a shard without a live owner, so they
 // name the same heir. Its term exceeds any that the removed owner may have made.
 void replicator::on_settled() {
+  awaits_settling_ = false;
   place();
   std::set<session_id> senders;
   for (shard_id id = 0; id < shards_.size(); ++id) {
@@ -307,7 +308,8 @@ void replicator::save(std::string_view key, update& into) {
 progress replicator::writable(shard_id id) {
   const shard& state = shards_[id];
   progress result = check(state.announcement);
-  bool waits = state.paused || (state.outgoing && group_.congested(state.outgoing->to));
+  bool waits =
+      awaits_settling_ || state.paused || (state.outgoing && group_.congested(state.outgoing->to));
   for (const session_id holder : table_[id].holders) {
     if (group_.silent(holder)) return progress::stalled;
     waits = waits || group_.congested(holder);

@@ -47,6 +47,7 @@ class replicator {
   void on_update(const update& change);
   /// Computes where the shards belong, and takes over those whose owner was removed.
   void on_settled();
+  void pause_writes_until_settled() { awaits_settling_ = !group_.settled(); }
   void advance();
 
   /// Whether the owner can execute a write now.
@@ -117,6 +118,7 @@ class replicator {
   std::vector<shard> shards_;
   std::set<shard_id> active_;  ///< Owned shards with a move or a write under way.
   unsigned replicas_ = 1;      ///< The most that any member of the last settled view asks for.
+  bool awaits_settling_ = false;
   std::size_t copies_ = 0;
   std::size_t senders_ = 1;  ///< Nodes that have shards to copy; they share the rate limit.
   rate_limit bytes_;

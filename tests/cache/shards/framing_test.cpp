@@ -19,9 +19,9 @@ std::shared_ptr<keyring> keyring_of(char digit, encryption_mode mode = encryptio
 
 struct two_ends {
   two_ends(std::shared_ptr<keyring> dialing, std::shared_ptr<keyring> accepting,
-           cache_node_options other = {.name = "shards"})
-      : first{"shop", {.name = "shards"}, std::move(dialing), 1, 11},
-        second{"shop", other, std::move(accepting), 2, 22, true} {
+           cache_node_options other = {})
+      : first{"shop", {}, std::move(dialing), 1, 11}, second{"shop", other, std::move(accepting),
+                                                             2,      22,    true} {
     for (int round = 0; round < 2; ++round) {
       transcript += dialer.output();
       deliver(std::exchange(dialer.output(), {}), acceptor);
@@ -90,8 +90,7 @@ TEST_CASE("a connection needs matching keys and settings") {
 TEST_CASE("an accepted connection is read only if it proves the secret of its session") {
   two_ends genuine(nullptr, nullptr);
   // All that a stranger can learn by dialing the session is its id and its fingerprint.
-  const credentials stolen{
-      "shop", {.name = "shards"}, nullptr, 1, GENERATE(fingerprint_of(11), std::uint64_t{11})};
+  const credentials stolen{"shop", {}, nullptr, 1, GENERATE(fingerprint_of(11), std::uint64_t{11})};
   framing dialer(stolen, true);
   framing acceptor(genuine.second, false);
   two_ends::deliver(std::exchange(dialer.output(), {}), acceptor);

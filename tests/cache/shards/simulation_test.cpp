@@ -1,5 +1,6 @@
 // Stories and random runs in the simulator. LIFERING_SEED=n replays one run, and LIFERING_RUNS=n
-// sets how many there are of each kind.
+// sets how many there are of each kind. With LIFERING_EMBEDDED=1 the nodes follow the rules of the
+// embedded cache, and not those of lifering-cache.
 #include "simulator.hpp"
 #include "support/catch.hpp"
 #include "sweep.hpp"
@@ -173,6 +174,9 @@ bool all_succeeded(const shard_simulator& world, std::size_t first_call = 0) {
 void outage(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), 3 + seed % 4);
   world.take_all_when_isolated = false;
+  // In the embedded cache, each node starts afresh after the partition timeout.
+  const bool loses = seed % 3 == 0 && world.source == detail::entry_source::loader;
+  world.allow_two_owners = loses;
   fill(world);
   for (auto& host : world.hosts)
     host.cut_towards.fill(true);
@@ -182,7 +186,7 @@ void outage(std::uint64_t seed) {
       world.hosts[back].cut_towards[other] = world.hosts[other].cut_towards[back] = false;
     pause_up_to(world, 250);
   }
-  world.verify(loss::forbidden);
+  world.verify(loses ? loss::allowed : loss::forbidden);
 }
 
 /// New hosts found a group of their own while the old ones are too busy to answer.
@@ -546,7 +550,8 @@ TEST_CASE("a node founds nothing beside a group that differs in a setting, and s
     const auto& write = world.submit(0, "key", "value");
     world.run_for(500ms);
     CHECK(write.result == outcome::unavailable);
-    CHECK(world.hosts[0].node->report_condition().value().summary == "shard_bits differs");
+    CHECK(
+        world.hosts[0].node->report_condition().value().summary.starts_with("shard_bits differs"));
   }
   world.run_for(5 * world.settings.lease);  // That group has gone.
   CHECK(world.hosts[0].node->describe().serving);
@@ -779,8 +784,10 @@ TEST_CASE("a node without a group fails reads at once, after one peer timeout") 
   CHECK(second.result == outcome::unavailable);
 }
 
-TEST_CASE("a node that hears nobody keeps its entries, and serves them only if told to") {
-  shard_simulator world(1, simulated(3), 3);
+TEST_CASE(
+    "without a loader, a node that hears nobody keeps its entries, and serves them only if told "
+    "to") {
+  shard_simulator world(1, simulated(3), 3, detail::entry_source::clients);
   world.take_all_when_isolated = world.allow_two_owners = GENERATE(false, true);
   world.submit(0, "key", "value");
   world.run_for(100ms);
@@ -1038,14 +1045,16 @@ TEST_CASE("a move to a distant node has more entries on their way") {
 TEST_CASE("a request ends at its deadline, and those over the limit at once") {
   auto settings = simulated(1);
   settings.peer_timeout = 1h;
-  const bool is_large = GENERATE(false, true);
+  // One value reaches the limit of bytes only in lifering-cache.
+  const bool is_large =
+      GENERATE(false, true) && shard_simulator::usual_source() == detail::entry_source::clients;
   if (!is_large) settings.requests_max = 1;
   shard_simulator world(1, settings, 2);
   const std::size_t owner = world.owner_of("key");
   world.hosts[owner].frozen = true;
   world.gossip_works = false;
-  const auto& waiting =
-      world.submit(1 - owner, "key", std::string(is_large ? detail::value_size_max : 1, 'v'));
+  const std::string value(is_large ? detail::value_size_max : 1, 'v');
+  const auto& waiting = world.submit(1 - owner, "key", value);
   CHECK(world.submit(1 - owner, "key", "2").result == outcome::busy);
   world.run_for(1990ms);
   CHECK(!waiting.result);

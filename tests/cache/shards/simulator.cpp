@@ -1,5 +1,6 @@
 #include "simulator.hpp"
 
+#include <cstdlib>
 #include <map>
 #include <stdexcept>
 
@@ -54,6 +55,11 @@ void shard_simulator::host::complete_many(detail::call_id id,
                                           std::vector<detail::response> responses) {
   for (detail::response& each : responses)
     complete(id++, each.result, std::move(each.body));
+}
+
+detail::entry_source shard_simulator::usual_source() {
+  return std::getenv("LIFERING_EMBEDDED") != nullptr ? detail::entry_source::loader
+                                                     : detail::entry_source::clients;
 }
 
 shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_options given,

@@ -74,10 +74,13 @@ class shard_simulator {
   /// borrow leases.
   static inline std::size_t small_group_max = host_count;
 
+  /// That of lifering-cache, or that of the embedded cache if LIFERING_EMBEDDED is set.
+  static detail::entry_source usual_source();
+
   /// Starts that many hosts, and runs until they are balanced. `prepare` is called for each host
   /// before that.
   shard_simulator(std::uint64_t seed, lifering::cache_node_options given, std::size_t running,
-                  detail::entry_source kind = detail::entry_source::clients,
+                  detail::entry_source kind = usual_source(),
                   const std::function<void(host&)>& prepare = {});
 
   void start(std::size_t index);
