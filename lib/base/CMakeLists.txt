@@ -1,4 +1,4 @@
-set(helpers allow_list.cpp check.cpp replace_file.cpp rng.cpp secret_file.cpp text.cpp)
+set(helpers allow_list.cpp check.cpp replace_file.cpp rng.cpp secret_file.cpp sockets.cpp text.cpp)
 
 lifering_layer(base
   SOURCES ${helpers} endpoint.cpp error.cpp layout.cpp log.cpp names.cpp

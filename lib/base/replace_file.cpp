@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
@@ -31,6 +32,13 @@ void sync_folder_of(const std::string& path) try {
 } catch (const std::system_error&) {
 }
 
+void write_all(const descriptor& file, std::string_view content) {
+  while (!content.empty()) {
+    const auto written = ::write(file.get(), content.data(), content.size());
+    content.remove_prefix(static_cast<std::size_t>(checked(written)));
+  }
+}
+
 /// The new file gets the owner and mode of `original`, unless that is null.
 std::error_code write_and_rename(const std::string& path, std::string_view content,
                                  const struct stat* original, replacement how) {
@@ -46,10 +54,7 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
       checked(::fchown(file.get(), original->st_uid, keeps_group ? original->st_gid : ~gid_t{0}));
       checked(::fchmod(file.get(), original->st_mode & 0770));
     }
-    while (!content.empty()) {
-      const auto written = ::write(file.get(), content.data(), content.size());
-      content.remove_prefix(static_cast<std::size_t>(checked(written)));
-    }
+    write_all(file, content);
     checked(::fsync(file.get()));
     if (how == replacement::real) {
       checked(std::rename(temporary.c_str(), path.c_str()));
@@ -64,6 +69,27 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
 }
 
 }  // namespace
+
+std::error_code read_file(const std::string& path, std::string& content, std::size_t size_max) try {
+  content.clear();
+  const descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  for (char part[4096];;) {
+    const auto size = ::read(file.get(), part, std::min(sizeof part, size_max - content.size()));
+    if (checked(size) == 0) return {};
+    content.append(part, static_cast<std::size_t>(size));
+  }
+} catch (const std::system_error& failed) {
+  content.clear();
+  return failed.code();
+}
+
+std::error_code create_file(const std::string& path, std::string_view content) try {
+  write_all(descriptor(::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666)),
+            content);
+  return {};
+} catch (const std::system_error& failed) {
+  return failed.code();
+}
 
 std::error_code replace_file(const std::string& path, std::string_view content) {
   return write_and_rename(path, content, nullptr, replacement::real);

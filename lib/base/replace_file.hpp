@@ -1,12 +1,23 @@
-// Writing a file so that a crash leaves either its old content or the new one. The content goes
+// Reading and writing whole files. The library uses no std::fstream, which is not closed on exec.
+//
+// A file is replaced so that a crash leaves either its old content or the new one. The content goes
 // into a new file with a random name in the same folder, which is synced to disk and then renamed.
 #pragma once
 
+#include <cstddef>
+#include <cstdint>
 #include <string>
 #include <string_view>
 #include <system_error>
 
 namespace lifering::base {
+
+/// Sets `content` to the file's first `size_max` bytes. After an error it is empty.
+std::error_code read_file(const std::string& path, std::string& content,
+                          std::size_t size_max = SIZE_MAX);
+
+/// Writes a new file with the usual permissions, and doesn't wait for the disk.
+std::error_code create_file(const std::string& path, std::string_view content);
 
 /// Creates the file, or replaces whatever has that name. A symbolic link is itself replaced; the
 /// file that it points to stays untouched. Only our own user can read the new file.

@@ -8,6 +8,7 @@
 
 #include "base/descriptor.hpp"
 #include "base/socket_address.hpp"
+#include "base/sockets.hpp"
 #include "base/text.hpp"
 
 namespace lifering::client_detail {
@@ -38,8 +39,7 @@ std::string exchange(const http_server& server, const http_request& request) {
   text += "\r\n\r\n";
 
   const auto address = std::visit([](const auto& at) { return base::socket_address(at); }, server);
-  const base::descriptor socket(
-      ::socket(address.family(), SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0));
+  const base::descriptor socket(base::open_socket(address.family(), SOCK_STREAM | SOCK_NONBLOCK));
   if (::connect(socket.get(), address.get(), address.size()) != 0 && errno != EINPROGRESS)
     base::checked(-1);
   // If the connection fails later, send() reports the reason.

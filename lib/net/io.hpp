@@ -2,8 +2,6 @@
 // asio::any_io_executor, is too small to hold a strand, so every operation would allocate memory.
 #pragma once
 
-#include <fcntl.h>
-
 #include <asio/any_io_executor.hpp>
 #include <asio/basic_waitable_timer.hpp>
 #include <asio/error.hpp>
@@ -25,13 +23,6 @@ using timer = asio::basic_waitable_timer<std::chrono::steady_clock,
 
 /// The same as asio::post(). As a plain function it is compiled only once.
 void post(const executor& on, std::function<void()> work);
-
-/// Sets FD_CLOEXEC, so that a child process of the application doesn't inherit the socket and keep
-/// our port open. Asio can't set the flag when it opens a socket, so call this right afterwards.
-template <class Socket>
-void close_on_exec(Socket& socket) noexcept {
-  ::fcntl(socket.native_handle(), F_SETFD, FD_CLOEXEC);
-}
 
 /// Converts an error of Asio's system category to std::system_category, so that it can be compared
 /// with std::errc.

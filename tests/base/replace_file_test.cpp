@@ -34,6 +34,19 @@ struct shared_folder {
   const fs::path file = path / "file";
 };
 
+TEST_CASE("A file is read whole or up to a limit, and an error leaves no content") {
+  const shared_folder folder;
+  const std::string written(10'000, 'x');
+  REQUIRE(!create_file(folder.file, written));
+  CHECK(create_file(folder.file, "again") == std::errc::file_exists);
+  std::string content = "old";
+  CHECK((!read_file(folder.file, content) && content == written));
+  CHECK((!read_file(folder.file, content, 5000) && content.size() == 5000));
+  CHECK(read_file(folder.path, content) == std::errc::is_a_directory);
+  CHECK(content.empty());
+  CHECK(read_file(folder.path / "missing", content) == std::errc::no_such_file_or_directory);
+}
+
 TEST_CASE("Replacing a file follows no link, under its own name or a temporary one") {
   const shared_folder folder;
   const std::string planted = GENERATE("file", "file.new", "file.tmp", "file.XXXXXX");

@@ -1,6 +1,5 @@
 #include "cache/shell/streams.hpp"
 
-#include <fcntl.h>
 #include <netinet/tcp.h>
 
 #include <asio/ip/tcp.hpp>
@@ -9,6 +8,8 @@
 #include <mutex>
 #include <utility>
 #include <vector>
+
+#include "base/sockets.hpp"
 
 namespace lifering::cache_detail {
 namespace {
@@ -43,7 +44,6 @@ struct tcp_stream final : stream {
     set(SOL_SOCKET, SO_KEEPALIVE, 1);
     set(IPPROTO_TCP, TCP_KEEPIDLE, 200);
     set(IPPROTO_TCP, TCP_KEEPINTVL, 5);
-    ::fcntl(socket.native_handle(), F_SETFD, FD_CLOEXEC);
     std::error_code ignored;
     socket.non_blocking(true, ignored);
   }
@@ -73,26 +73,39 @@ struct tcp_stream final : stream {
 class tcp_port final : public stream_port {
  public:
   tcp_port(asio::io_context& io, const endpoint& bind, accept_handler accepted)
-      : io_(io), acceptor_(io, to_asio(bind)), accepted_(std::move(accepted)) {
-    ::fcntl(acceptor_.native_handle(), F_SETFD, FD_CLOEXEC);
+      : io_(io), acceptor_(io), accepted_(std::move(accepted)) {
+    if (const auto error = base::open_socket(acceptor_, to_asio(bind).protocol()))
+      throw std::system_error(error);
+    acceptor_.set_option(tcp::acceptor::reuse_address(true));
+    acceptor_.non_blocking(true);
+    acceptor_.bind(to_asio(bind));
+    acceptor_.listen();
   }
 
   endpoint address() const override { return from_asio(acceptor_.local_endpoint()); }
 
   void listen() override {
     if (std::exchange(accepting_, true)) return;
-    acceptor_.async_accept(peer_, [this](std::error_code error, tcp::socket socket) {
+    acceptor_.async_wait(tcp::acceptor::wait_read, [this](std::error_code error) {
       accepting_ = false;
-      if (error || !acceptor_.is_open()) return;  // For example, we are out of descriptors.
-      const auto made = std::make_shared<tcp_stream>(std::move(socket));
+      if (error || !acceptor_.is_open()) return;
+      const auto made = std::make_shared<tcp_stream>(tcp::socket(io_));
+      tcp::endpoint peer;
+      error = base::accept_socket(acceptor_, made->socket, peer);
+      if (error == std::errc::operation_would_block) return listen();
+      if (error) return;  // For example, we are out of descriptors.
       made->configure();
-      accepted_(from_asio(peer_), made);
+      accepted_(from_asio(peer), made);
       listen();
     });
   }
 
   std::shared_ptr<stream> connect(const endpoint& to, stream::handler done) override {
     auto made = std::make_shared<tcp_stream>(tcp::socket(io_));
+    if (const auto error = base::open_socket(made->socket, to_asio(to).protocol())) {
+      asio::post(io_, [error, done = std::move(done)] { done(error); });
+      return made;
+    }
     made->socket.async_connect(to_asio(to), [made, done = std::move(done)](std::error_code error) {
       if (!error) made->configure();
       // Asio's error codes don't compare equal to those of std::errc.
@@ -111,7 +124,6 @@ class tcp_port final : public stream_port {
   asio::io_context& io_;
   tcp::acceptor acceptor_;
   const accept_handler accepted_;
-  tcp::endpoint peer_;
   bool accepting_ = false;
 };
 

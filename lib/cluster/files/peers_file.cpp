@@ -2,8 +2,6 @@
 
 #include <algorithm>
 #include <asio/post.hpp>
-#include <cerrno>
-#include <fstream>
 #include <sstream>
 #include <system_error>
 #include <utility>
@@ -27,11 +25,8 @@ peers_file::peers_file(std::string path, std::string_view cluster, base::logger 
       log_(std::move(log)) {}
 
 std::vector<endpoint> peers_file::read() const {
-  std::string text(bytes_max, '\0');
-  std::ifstream file(path_, std::ios::binary);
-  const int open_error = file.is_open() ? 0 : errno;
-  file.read(text.data(), static_cast<std::streamsize>(text.size()));
-  text.resize(static_cast<std::size_t>(file.gcount()));
+  std::string text;
+  const auto error = base::read_file(path_, text, bytes_max);
   std::istringstream lines(text);
   std::string line;
   const bool is_ours = std::getline(lines, line) && line == first_line_;
@@ -43,8 +38,8 @@ std::vector<endpoint> peers_file::read() const {
     if (is_usable && found.size() < peers_max) found.push_back(*address);
   }
   std::string what = std::to_string(found.size()) + " addresses of peers, tried beside the seeds";
-  if (open_error != 0) {
-    what = "no peers yet: " + std::generic_category().message(open_error);
+  if (error) {
+    what = "no peers yet: " + error.message();
   } else if (!is_ours) {
     what = "no peers of this cluster, and is written anew";
   } else if (line != last_line) {

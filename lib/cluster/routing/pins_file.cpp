@@ -1,8 +1,6 @@
 #include "cluster/routing/pins_file.hpp"
 
 #include <asio/post.hpp>
-#include <cerrno>
-#include <fstream>
 #include <system_error>
 #include <utility>
 
@@ -25,12 +23,9 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
     return self;
   };
   constexpr std::size_t size_max = 4096;  // The longest file that we write is shorter.
-  std::string text(size_max, '\0');
-  std::ifstream file(options_.pins_file, std::ios::binary);
-  if (!file.is_open() && errno != ENOENT) return ignore(std::generic_category().message(errno));
-  file.read(text.data(), size_max);
-  if (file.bad()) return ignore(std::generic_category().message(errno));
-  text.resize(static_cast<std::size_t>(file.gcount()));
+  std::string text;
+  const auto error = base::read_file(options_.pins_file, text, size_max);
+  if (error && error != std::errc::no_such_file_or_directory) return ignore(error.message());
 
   const std::string encoded = text.substr(text.find('\n') + 1);
   claim_map saved;

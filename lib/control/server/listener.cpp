@@ -9,6 +9,7 @@
 #include <system_error>
 
 #include "base/socket_address.hpp"
+#include "base/sockets.hpp"
 #include "base/wildcard.hpp"
 
 namespace lifering::control {
@@ -16,7 +17,7 @@ namespace {
 
 using base::checked;
 
-constexpr int socket_type = SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC;
+constexpr int socket_type = SOCK_STREAM | SOCK_NONBLOCK;
 
 int family_of(const std::string& address) {
   if (base::is_socket_path(address)) return AF_UNIX;
@@ -43,7 +44,7 @@ void remove_if_stale(const std::string& path) {
   struct stat file = {};
   if (::lstat(path.c_str(), &file) != 0) return;
   if (!S_ISSOCK(file.st_mode)) throw std::runtime_error("a file that is no socket has that path");
-  const base::descriptor probe(::socket(AF_UNIX, socket_type, 0));
+  const base::descriptor probe(base::open_socket(AF_UNIX, socket_type));
   const base::socket_address address(path);
   if (::connect(probe.get(), address.get(), address.size()) != 0 && errno == ECONNREFUSED)
     ::unlink(path.c_str());
@@ -72,7 +73,7 @@ ino_t inode_of(const std::string& path) {
 
 listener::listener(const std::string& address)
     : path_(base::is_socket_path(address) ? address : ""),
-      socket_(::socket(family_of(address), socket_type, 0)) {
+      socket_(base::open_socket(family_of(address), socket_type)) {
   if (is_unix()) {
     bind_unix(socket(), path_);
     inode_ = inode_of(path_);

@@ -24,6 +24,7 @@
 
 #include "base/check.hpp"
 #include "base/descriptor.hpp"
+#include "base/sockets.hpp"
 #include "base/text.hpp"
 #include "base/thread.hpp"
 #include "control/exchange.hpp"
@@ -280,7 +281,7 @@ bool server::accept_waiting() {
     sockaddr_storage storage{};
     auto* peer = reinterpret_cast<sockaddr*>(&storage);
     socklen_t size = sizeof storage;
-    const int socket = ::accept4(listener_.socket(), peer, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    const int socket = base::accept_socket(listener_.socket(), peer, &size, SOCK_NONBLOCK);
     if (socket < 0) return errno == EAGAIN;
     if (live + added >= connections_max_) close_idlest();
     if (MHD_add_connection(daemon_.get(), socket, peer, size) != MHD_YES) return false;

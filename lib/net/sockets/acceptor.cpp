@@ -5,6 +5,7 @@
 #include <system_error>
 #include <utility>
 
+#include "base/sockets.hpp"
 #include "net/address.hpp"
 #include "net/sockets/tcp_connection.hpp"
 
@@ -32,26 +33,25 @@ void acceptor::close() {
 }
 
 void acceptor::accept_next() {
-  listening_.async_wait(
-      io::tcp_acceptor::wait_read, [this, token = pending_.begin()](std::error_code error) {
-        if (!listening_.is_open()) return;
-        for (int taken = 0; taken < per_turn && !error; ++taken)
-          error = accept_one();
-        if (!listening_.is_open()) return;
-        const bool has_all = error == asio::error::would_block || error == asio::error::try_again;
-        if (error && !has_all) return pause(error);
-        accept_next();
-      });
+  listening_.async_wait(io::tcp_acceptor::wait_read,
+                        [this, token = pending_.begin()](std::error_code error) {
+                          if (!listening_.is_open()) return;
+                          for (int taken = 0; taken < per_turn && !error; ++taken)
+                            error = accept_one();
+                          if (!listening_.is_open()) return;
+                          if (error && error != std::errc::operation_would_block)
+                            return pause(error);
+                          accept_next();
+                        });
 }
 
 std::error_code acceptor::accept_one() {
-  std::error_code error;
-  io::tcp_socket socket = listening_.accept(error);
-  if (error == asio::error::connection_aborted) return {};
+  io::tcp_socket socket(listening_.get_executor());
+  asio::ip::tcp::endpoint from;
+  std::error_code error = base::accept_socket(listening_, socket, from);
+  if (error == std::errc::connection_aborted) return {};
   if (error) return error;
-  io::close_on_exec(socket);
-  const auto from = socket.remote_endpoint(error);
-  if (error) return {};  // The peer has closed already.
+  if (socket.remote_endpoint(error); error) return {};  // The peer has closed already.
   accepted_(std::make_unique<tcp_connection>(std::move(socket), pending_), from_asio(from));
   return listening_.is_open() ? std::error_code() : asio::error::operation_aborted;
 }

@@ -7,6 +7,7 @@
 #include <system_error>
 #include <utility>
 
+#include "base/sockets.hpp"
 #include "net/address.hpp"
 
 namespace lifering::net {
@@ -21,9 +22,8 @@ constexpr int backlog = 128;
 template <class Socket, class Protocol>
 void open_bound(Socket& socket, const asio::ip::basic_endpoint<Protocol>& at,
                 std::error_code& error) {
-  socket.open(at.protocol(), error);
+  error = base::open_socket(socket, at.protocol());
   if (error) return;
-  io::close_on_exec(socket);
   if (at.address().is_v6()) {
     socket.set_option(asio::ip::v6_only(!at.address().is_unspecified()), error);
     if (error) return;

@@ -10,6 +10,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/sockets.hpp"
 #include "net/address.hpp"
 
 namespace lifering::net {
@@ -140,9 +141,8 @@ std::unique_ptr<connection> tcp_connector::make_connection(const endpoint& to,
 
 void tcp_connector::prepare(io::tcp_socket& socket, const asio::ip::tcp::endpoint& to,
                             std::error_code& error) const {
-  socket.open(to.protocol(), error);
+  error = base::open_socket(socket, to.protocol());
   if (error) return;
-  io::close_on_exec(socket);
   if (local_.is_unspecified()) return;
   // With this option, connect() chooses the source port instead of bind(). The port then has to be
   // unique only per destination, so we don't run out of ports.

@@ -9,12 +9,12 @@
 // Nothing is synced to the disk. All members run on this host, so a crash of the host ends all of
 // their leases anyway.
 #include <algorithm>
-#include <cerrno>
 #include <filesystem>
-#include <fstream>
 #include <lifering/ownership.hpp>
+#include <sstream>
 #include <thread>
 
+#include "base/replace_file.hpp"
 #include "base/text.hpp"
 #include "ownership/stores/support.hpp"
 
@@ -98,7 +98,7 @@ class file_store final : public lease_store {
     const fs::path draft = root_ / (".new." + random_version());
     std::error_code error;
     if (fs::create_directories(draft, error); error) fail(root_, error);
-    std::ofstream(file(draft, current_prefix, "0." + random_version())).close();
+    base::create_file(file(draft, current_prefix, "0." + random_version()), "");
     if (fs::rename(draft, folder, error); error) fs::remove_all(draft, error);
   }
 
@@ -111,13 +111,13 @@ class file_store final : public lease_store {
         continue;
       }
       snapshot found{current.front()};
-      std::ifstream in(file(folder, records_prefix, found.name));
-      const std::error_code error(in ? 0 : errno, std::generic_category());
+      std::string text;
+      const auto error = base::read_file(file(folder, records_prefix, found.name), text);
       if (error && error != std::errc::no_such_file_or_directory) fail(folder, error);
+      std::istringstream in(text);
       for (lease_record each;
            in >> each.key >> each.version && std::getline(in.ignore(), each.value);)
         found.records.push_back(each);
-      if (in.bad()) fail(folder, std::make_error_code(std::errc::io_error));
       // A file that is missing has just been replaced, unless the group is new.
       if (std::error_code ignored;
           !error || fs::exists(file(folder, current_prefix, found.name), ignored))
@@ -147,11 +147,11 @@ class file_store final : public lease_store {
   static bool commit(const fs::path& folder, const snapshot& changed) {
     const std::uint64_t number = number_of(changed.name) + 1;
     const std::string name = std::to_string(number) + '.' + random_version();
-    std::ofstream out(file(folder, records_prefix, name));
+    std::string text;
     for (const lease_record& each : changed.records)
-      out << each.key << ' ' << each.version << ' ' << each.value << '\n';
-    out.close();
-    std::error_code error(out ? 0 : errno != 0 ? errno : EIO, std::generic_category()), ignored;
+      text += each.key + ' ' + each.version + ' ' + each.value + '\n';
+    std::error_code error = base::create_file(file(folder, records_prefix, name), text);
+    std::error_code ignored;
     if (!error) {
       fs::rename(file(folder, current_prefix, changed.name), file(folder, current_prefix, name),
                  error);
