@@ -87,10 +87,10 @@ struct balancer_options {
 /// shards, each with `release` and `acquire`, and shares none. Call count() where you get the
 /// guard.
 ///
-/// Every function may be called from any thread. The object has one thread, "lifering-load". It
+/// Every function may be called from any thread. The object has one thread, "lifering-weigh". It
 /// takes 8 bytes for each segment of the ring, but at least 2 MB, and under 1 MB besides,
 /// whatever keys you count. A round briefly takes up to 48 bytes for each segment that had
-/// requests.
+/// requests. A child made by fork() may only destroy the object.
 ///
 /// extension::service_metrics() and the status page show the load of each member, and the ten
 /// hottest tenants of this member, by the first 100 bytes of their keys.

@@ -57,7 +57,7 @@ struct load_state;
 /// This member's share of the entries of any number of caches. The caches share its memory, its
 /// port, its connections and its thread, "lifering-shards". It holds entries of all caches in the
 /// cluster, even of those that this process has not constructed. Every function may be called from
-/// any thread.
+/// any thread. A child made by fork() may only destroy the node and its caches.
 class LIFERING_API cache_node {
  public:
   /// Opens a TCP port, by default the cluster's plus 1000. The cluster must have been started, and
@@ -153,8 +153,9 @@ class LIFERING_API cache {
   /// Returns the value of a key that is not in the cache.
   ///
   /// Loaders of all three kinds are called on several of the cache's threads at once, and may
-  /// block. An exception fails the load. The error's message is then the exception's what(), and
-  /// its code is that of a std::system_error, or else std::errc::io_error.
+  /// block. They have the signal mask of the thread that made the cache. An exception fails the
+  /// load. The error's message is then the exception's what(), and its code is that of a
+  /// std::system_error, or else std::errc::io_error.
   using loader = std::function<loaded(const std::string& key)>;
   /// The unit of all timeouts.
   using milliseconds = std::chrono::milliseconds;

@@ -123,9 +123,9 @@ struct LIFERING_API ring_client_options {
 };
 
 /// Follows the ring of a cluster on a thread of its own, "lifering-client". Threads called
-/// "lifering-dns" look up names, as they do for a cluster object. All of them block all signals.
-/// Every function may be called from any thread. A child made by fork() may call only
-/// ring(), and must not destroy the object.
+/// "lifering-dns" look up names, as they do for a cluster object. They block signals, except that
+/// `on_change` runs with the signal mask of the thread that made the client. Every function may be
+/// called from any thread. A child made by fork() may only call ring() and destroy the object.
 class LIFERING_API ring_client {
  public:
   /// Starts to follow the ring, and returns at once. Throws std::system_error if
@@ -135,6 +135,9 @@ class LIFERING_API ring_client {
   /// Ends the thread, without waiting for any member or name server. All views must have been
   /// destroyed.
   ~ring_client();
+
+  ring_client(const ring_client&) = delete;
+  ring_client& operator=(const ring_client&) = delete;
 
   /// The current table. Takes a few nanoseconds and no lock. It allocates only as
   /// hash_ring::view() does, mainly for the first view of a thread.
@@ -157,7 +160,7 @@ class LIFERING_API ring_client {
   result<> last_error() const;
 
  private:
-  const std::unique_ptr<client_detail::follower> follower_;
+  std::unique_ptr<client_detail::follower> follower_;
 };
 
 }  // namespace lifering

@@ -12,6 +12,7 @@
 
 #include "balancer/counter.hpp"
 #include "balancer/machine.hpp"
+#include "base/fork.hpp"
 #include "base/mutex.hpp"
 #include "base/option_checks.hpp"
 #include "base/system.hpp"
@@ -51,7 +52,7 @@ class balancer::shell {
           publish();
         }),
         extension(member).add_collector([this](auto& metrics) { add_metrics(metrics); })};
-    thread_ = base::start_thread("lifering-load", [this] { run(); });
+    thread_ = base::start_thread("lifering-weigh", [this] { run(); });
   }
 
   ~shell() {
@@ -67,6 +68,8 @@ class balancer::shell {
     if (published_ != balancer_detail::wanted_claims{})
       static_cast<void>(extension(cluster_).claim(ring_name_, {}));
   }
+
+  const base::fork_detector process{};
 
   void count(std::string_view key, std::uint32_t cost) noexcept { counter_.add(key, cost); }
 
@@ -276,7 +279,9 @@ balancer::balancer(cluster& member, balancer_options options) {
   shell_ = std::make_unique<shell>(member, options);
 }
 
-balancer::~balancer() = default;
+balancer::~balancer() {
+  if (shell_->process.is_forked_child()) base::leak_on_purpose(std::move(shell_));
+}
 
 void balancer::count(std::string_view key, std::uint32_t cost) noexcept {
   shell_->count(key, cost);

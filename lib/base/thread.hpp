@@ -59,6 +59,29 @@ class scoped_signal_mask {
   const signal_mask before_;
 };
 
+/// Keeps the calling thread from raising SIGPIPE while it lives. It is for calls into libraries
+/// that write to sockets without MSG_NOSIGNAL, on a thread that has the application's mask.
+class sigpipe_suppressed {
+ public:
+  sigpipe_suppressed() {
+    sigemptyset(&sigpipe_);
+    sigaddset(&sigpipe_, SIGPIPE);
+    pthread_sigmask(SIG_BLOCK, &sigpipe_, &before_);
+  }
+  ~sigpipe_suppressed() {
+    if (sigismember(&before_, SIGPIPE) == 1) return;
+    const timespec at_once{};
+    sigtimedwait(&sigpipe_, nullptr, &at_once);  // Unblocking would deliver a pending one.
+    pthread_sigmask(SIG_UNBLOCK, &sigpipe_, nullptr);
+  }
+  sigpipe_suppressed(const sigpipe_suppressed&) = delete;
+  sigpipe_suppressed& operator=(const sigpipe_suppressed&) = delete;
+
+ private:
+  sigset_t sigpipe_{};
+  sigset_t before_{};
+};
+
 /// Starts a thread that calls `work()` with that mask, and shows the first 15 bytes of `name` in
 /// `top` and in debuggers. Throws std::system_error if the system has no thread to spare.
 template <class Work>

@@ -12,6 +12,7 @@
 #include <thread>
 
 #include "base/descriptor.hpp"
+#include "base/fork.hpp"
 #include "base/mutex.hpp"
 #include "base/option_checks.hpp"
 #include "base/socket_address.hpp"
@@ -85,6 +86,7 @@ class follower {
 
   ring_detail::publication<table> published{std::make_shared<table>()};
   const ring_client_options options;
+  const base::fork_detector process{};
   std::atomic<steady_clock::time_point> confirmed_at{never};
   base::mutex mutex;  ///< Is also held when `confirmed_at` changes.
   std::condition_variable confirmed;
@@ -279,14 +281,17 @@ std::optional<problem> ring_client_options::validate() const {
 ring_client::ring_client(ring_client_options options)
     : follower_(std::make_unique<follower>(std::move(options))) {
   throw_if(follower_->options.validate());
-  follower_->start([&of = *follower_] {
+  follower_->start([&of = *follower_, mask = base::signal_mask::of_this_thread()] {
     if (!of.options.on_change) return;
+    const base::scoped_signal_mask of_application(mask);
     const auto pin = of.published.acquire();
     of.options.on_change({pin.state, pin.hazard});
   });
 }
 
-ring_client::~ring_client() = default;
+ring_client::~ring_client() {
+  if (follower_->process.is_forked_child()) base::leak_on_purpose(std::move(follower_));
+}
 
 table_view ring_client::ring() const noexcept {
   const auto pin = follower_->published.acquire();

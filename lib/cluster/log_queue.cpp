@@ -8,10 +8,10 @@
 #include <system_error>
 #include <utility>
 
+#include "base/fork.hpp"
 #include "base/log.hpp"
 #include "base/mutex.hpp"
 #include "base/thread.hpp"
-#include "cluster/forked.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -31,8 +31,9 @@ struct log_queue::state : std::enable_shared_from_this<state> {
   void deliver(unique_lock& lock, const line& first) LIFERING_REQUIRES(mutex);
   bool await_idle(unique_lock& lock) LIFERING_REQUIRES(mutex);
 
-  const fork_detector process{};
+  const base::fork_detector process{};
   log_sink sink;
+  base::signal_mask mask = base::signal_mask::of_library();
   std::string name;
   std::atomic<std::uint64_t> dropped = 0;
 
@@ -59,7 +60,7 @@ void log_queue::state::add(line next) {
   lines.push_back(std::move(next));
   if (has_thread) return changed.notify_all();
   try {
-    base::start_thread("lifering-log", [self = shared_from_this()] { self->run(); }).detach();
+    base::start_thread("lifering-log", mask, [self = shared_from_this()] { self->run(); }).detach();
     has_thread = true;
   } catch (const std::system_error&) {
     // No thread can be started now. The line stays in the queue, and the next one tries again.
@@ -108,6 +109,7 @@ bool log_queue::state::await_idle(unique_lock& lock) {
 }
 
 log_queue::log_queue(log_sink sink, const std::string& name) : state_(std::make_shared<state>()) {
+  if (sink) state_->mask = base::signal_mask::of_this_thread();
   state_->sink = std::move(sink);
   state_->name = base::in_one_line(name);
 }
@@ -129,7 +131,7 @@ void log_queue::flush() const {
 }
 
 void log_queue::close() {
-  if (state_->process.is_forked_child()) return leak_on_purpose(state_);
+  if (state_->process.is_forked_child()) return base::leak_on_purpose(state_);
   log_sink released;  // Destroying it runs code of the application, so not under the lock.
   base::unique_lock lock(state_->mutex);
   state_->await_idle(lock);

@@ -38,3 +38,14 @@ TEST_CASE("all threads of a pool have the signal mask of the thread that made th
   pool.finish(0, std::chrono::minutes(1));
   CHECK(blocked == std::vector(3, std::set{SIGUSR1}));
 }
+
+TEST_CASE("a suppressed SIGPIPE is not delivered later, and the mask is as it was") {
+  const auto blocked = lifering_test::made_while_blocking(SIGUSR1, [] {
+    {
+      const lifering::base::sigpipe_suppressed suppressed;
+      raise(SIGPIPE);
+    }
+    return blocked_signals();
+  });
+  CHECK(blocked == std::set{SIGUSR1});
+}

@@ -119,7 +119,9 @@ cache_node::cache_node(cluster& members, cache_node_options settings) {
   host_ = std::make_unique<cache_detail::cache_host>(members, settings);
 }
 
-cache_node::~cache_node() = default;
+cache_node::~cache_node() {
+  if (host_->process.is_forked_child()) base::leak_on_purpose(std::move(host_));
+}
 
 result<> cache_node::wait_balanced(std::chrono::milliseconds timeout) {
   return host_->shell.wait_balanced(timeout);

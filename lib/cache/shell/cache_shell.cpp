@@ -57,6 +57,7 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
 }
 
 void cache_shell::stop() {
+  if (host_.process.is_forked_child()) return base::leak_on_purpose(shared_from_this());
   metrics_.remove();
   post_and_wait([this] { flights_.stop(); });
   pool_.finish(0, std::chrono::years{10});

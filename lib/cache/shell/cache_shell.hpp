@@ -18,6 +18,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/fork.hpp"
 #include "base/mutex.hpp"
 #include "base/thread_pool.hpp"
 #include "cache/loading/cache_store.hpp"
@@ -30,6 +31,7 @@ namespace lifering::cache_detail {
 struct cache_host {
   cache_host(cluster& members, const cache_node_options& given);
 
+  const base::fork_detector process{};
   cache_store entries;
   std::atomic<std::size_t> callers = 0;
 

@@ -131,7 +131,9 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
     start_session({});
     schedule_turn();
   }
-  thread_ = base::start_thread("lifering-shards", [this] { io_.run(); });
+  const auto mask = monitor(members).settings().transport ? base::signal_mask::of_this_thread()
+                                                          : base::signal_mask::of_library();
+  thread_ = base::start_thread("lifering-shards", mask, [this] { io_.run(); });
   listener_ = cluster_.on_event([this](const event&) {
     const base::unique_lock lock(mutex_);
     cluster_changed_ = true;

@@ -1,0 +1,35 @@
+// Helpers for surviving fork(). A child process has copies of our objects, but none of our threads,
+// so it must not wait for those threads or for locks that they held. Our sockets are closed there
+// already (see sockets.hpp), so the destructor of a public object only has to leak its state.
+#pragma once
+
+#include <unistd.h>
+
+#include <atomic>
+#include <memory>
+#include <utility>
+
+namespace lifering::base {
+
+/// Remembers the process in which it was constructed.
+class fork_detector {
+ public:
+  bool is_forked_child() const noexcept { return id_ != ::getpid(); }
+
+ private:
+  pid_t id_ = ::getpid();
+};
+
+/// Keeps an object alive for ever, because its destructor would hang in a forked child. The object
+/// stays reachable from a global, so that leak checkers do not report it.
+inline void leak_on_purpose(std::shared_ptr<void> what) {
+  struct kept {
+    std::shared_ptr<void> what;
+    kept* before = nullptr;
+  };
+  static std::atomic<kept*> last{nullptr};
+  auto* mine = new kept{std::move(what)};
+  mine->before = last.exchange(mine);
+}
+
+}  // namespace lifering::base
