@@ -6,8 +6,7 @@
 //     we   -> peer   view_compare   a digest of each of our buckets
 //     peer -> we     view_summary   a hash of each member in the buckets that differ
 //     we   -> peer   view_delta     the rows that the peer lacks, and the names whose rows we want
-//     peer -> we     view_delta     the rows that we wanted, and those that we sent in an old
-//     version
+//     peer -> we     view_delta     the rows that we wanted, and newer versions of ours
 //
 // If the difference needs more than a few datagrams, whole views are exchanged over TCP instead.
 #pragma once

@@ -6,13 +6,12 @@
 // ways. First, a failure normally needs three different accusers (its witnesses), so that one sick
 // member cannot remove a healthy one. Second, the timeout depends on what the accusers found:
 //
-//     The suspect's port is closed.      The process is dead, so a quarter of the shortest
-//     suspicion
-//                                        is enough.
-//     Its host accepts no connection.    The host is gone or cut off. We wait until the outage has
-//                                        lasted for the option `tolerated_outage`.
-//     Anything else.                     The process may only be slow. We use Lifeguard's timeout,
-//                                        which shrinks with each accuser, but no less than above.
+//   - The suspect's port is closed. The process is dead, so a quarter of the shortest suspicion is
+//     enough.
+//   - Its host accepts no connection. The host is gone or cut off. We wait until the outage has
+//     lasted for the option `tolerated_outage`.
+//   - Anything else. The process may only be slow. We use Lifeguard's timeout, which shrinks with
+//     each accuser, but no less than above.
 #pragma once
 
 #include <cstdint>
