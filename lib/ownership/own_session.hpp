@@ -1,5 +1,11 @@
 // Our own record in the store, the writes to it, and the lease that they give us. This is rule 1 of
 // leases.hpp.
+//
+// The lease follows the store: each write names a lease with room for the slowest recent requests.
+// The others revoke by the lease in the version that they erase, and any write may land late or
+// without an answer. Hence the invariant: no write names a lease that ends before the one in use.
+// It holds because wanted_lease() falls only when a write is acknowledged, and because from then on
+// we use no more than that.
 #pragma once
 
 #include <cstdint>
@@ -13,6 +19,7 @@ namespace lifering::ownership_detail {
 
 class own_session {
  public:
+  /// `lease` is the least that a write names.
   own_session(std::string member, std::uint64_t process, milliseconds lease, unsigned shard_bits);
 
   /// Makes the next write, which is sent now. If there is no session, the write begins one.
@@ -22,6 +29,8 @@ class own_session {
   void acknowledge(const std::string& version, time_point sent, time_point now);
   /// That write was refused. Returns whether the one before it was refused too.
   bool refuse();
+  /// Any request has ended after this time, with an answer or with an error.
+  void note_request(duration took, bool was_answered);
   /// Any request has failed. Returns whether may_be_revoked() has just become true.
   bool note_failure(time_point now);
   /// Our record may have another version than we think, until the next list.
@@ -46,12 +55,18 @@ class own_session {
   duration age(time_point now) const { return now - began_at_; }
   /// When our last write was acknowledged.
   time_point written_at() const { return written_at_; }
-  time_point renew_at() const { return renew_at_; }
+  time_point renew_at() const;
+  /// The lease that our next write names.
+  milliseconds wanted_lease() const;
+  /// How much of the last acknowledged write's lease we rely on.
+  milliseconds used_lease() const { return used_lease_; }
+  /// For how long a request may take at present.
+  milliseconds timeout() const;
   /// It lies in the past if there is no session.
   time_point lease_end() const { return lease_end_; }
 
  private:
-  const duration lease_;
+  const milliseconds least_lease_;
   std::string key_;
   std::string version_;
   session_record acknowledged_;
@@ -64,6 +79,9 @@ class own_session {
   time_point written_at_{};
   time_point renew_at_{};
   time_point lease_end_{};
+  milliseconds used_lease_{};
+  duration slowest_answer_{};   ///< It fades with each acknowledged write.
+  duration slowest_failure_{};  ///< It is forgotten then, so an outage leaves no long lease behind.
 };
 
 }  // namespace lifering::ownership_detail

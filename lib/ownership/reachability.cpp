@@ -40,7 +40,7 @@ bool reachability::set_view(gossip_view view) {
 }
 
 void reachability::review(const session_table& sessions, const std::optional<head_record>& head,
-                          time_point now) {
+                          time_point listed_at, time_point now) {
   crashes_.reset();
   if (head) {
     if (announced_.store_id != head->store_id)
@@ -48,7 +48,9 @@ void reachability::review(const session_table& sessions, const std::optional<hea
     if (const auto found = head->crashes.find(member_); found != head->crashes.end())
       crashes_ = found->second;
   }
+  const std::string copy = find_copy(sessions, listed_at);
   conflict_ = find_conflict(sessions, head);
+  if (conflict_.empty()) conflict_ = copy;
   if (!conflict_.empty()) announced_.is_established = false;
   count_reach(sessions, now);
 }
@@ -82,6 +84,35 @@ std::string reachability::find_conflict(const session_table& sessions,
            "; use that value, or stop all members to change it";
   }
   return {};
+}
+
+// A copy of a store has the same identity, so only the missing records give it away.
+std::string reachability::find_copy(const session_table& sessions, time_point listed_at) {
+  std::map<std::uint64_t, bool> is_overdue;  // By process. Its latest session counts.
+  for (const auto& [key, each] : sessions.all())
+    is_overdue[each.record.process] = each.is_overdue;
+  // Only lists count, and no single one is enough, since we may have been paused or cut off.
+  const duration step =
+      std::min(listed_at - std::exchange(listed_at_, listed_at), gossip_lag_max / 4);
+  auto before = std::exchange(absent_for_, {});
+  misses_a_lease_ = false;
+  if (sessions.has_session_with(0)) return {};  // An unreadable record could be anybody's.
+  std::string found;
+  for (const peer& each : view_.peers) {
+    if (!each.is_alive || !each.announced.holds_shards) continue;
+    const std::uint64_t process = each.announced.process;
+    const bool is_absent = !is_overdue.contains(process);
+    misses_a_lease_ |= is_absent || is_overdue.at(process);
+    if (!is_absent) continue;
+    absent_for_[process] = before[process] + step;
+    if (absent_for_[process] > gossip_lag_max &&
+        seniority(each.announced, each.contact->name) < seniority(announced_, member_)) {
+      found = "the older member " + base::quoted(each.contact->name) +
+              " holds keys, but has no lease in our store, so one store is a copy; give all "
+              "members the same store";
+    }
+  }
+  return found;
 }
 
 void reachability::count_reach(const session_table& sessions, time_point now) {

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <lifering/cluster/member.hpp>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -37,6 +38,8 @@ class reachability {
  public:
   /// For how long a member must reach only a minority before it gives its shards away.
   static constexpr duration cut_off_after = std::chrono::seconds{15};
+  /// For how long gossip may still tell of a lease that has ended.
+  static constexpr duration gossip_lag_max = std::chrono::seconds{8};
 
   reachability(std::string member, std::uint64_t process, wall_time since);
 
@@ -45,7 +48,7 @@ class reachability {
 
   /// Draws the conclusions. Call it after each change of the view, the sessions or the head.
   void review(const session_table& sessions, const std::optional<head_record>& head,
-              time_point now);
+              time_point listed_at, time_point now);
 
   /// Gossip takes some seconds to conclude that no peer answers. This says since when that is so.
   void set_isolated_since(time_point since) {
@@ -63,9 +66,11 @@ class reachability {
 
   /// Why we must not take part in this group, for the operator. Empty if we may.
   const std::string& conflict() const { return conflict_; }
+  /// Whether a peer says that it holds shards, but we don't see it renew a lease in our store.
+  bool misses_a_lease() const { return misses_a_lease_; }
   /// The value for session_record::reach.
   std::uint64_t reach() const { return minority_since_ ? reach_ : 0; }
-  /// Its field `has_lapsed` is not set.
+  /// Its fields `has_lapsed` and `holds_shards` are not set.
   const announcement& announced() const { return announced_; }
 
   /// The peer that is the process of this session, or null.
@@ -76,6 +81,7 @@ class reachability {
  private:
   std::string find_conflict(const session_table& sessions,
                             const std::optional<head_record>& head) const;
+  std::string find_copy(const session_table& sessions, time_point listed_at);
   void count_reach(const session_table& sessions, time_point now);
 
   const std::string member_;
@@ -85,6 +91,10 @@ class reachability {
 
   std::uint64_t former_store_id_ = 0;
   std::string conflict_;
+  bool misses_a_lease_ = false;
+  /// The processes that say that they hold shards, but have no record, and for how long.
+  std::map<std::uint64_t, duration> absent_for_;
+  time_point listed_at_{};
   std::optional<crash_history> crashes_;
   std::uint64_t reach_ = 1;
   std::optional<time_point> minority_since_;

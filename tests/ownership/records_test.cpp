@@ -28,7 +28,7 @@ TEST_CASE("recorded records are read, and written again in the same way") {
       "format=1 store=00000000000000cd shard_bits=10 epoch=1798273370000 digest=00000000000000ef "
       "crashes=app-1:2:9000:1798273360000:s1-2";
   CHECK(encode(decode_head(head + " later_field=1").value()) == head);
-  const std::string announced = "p=00000000000000ab t=1798273360000 s=00000000000000cd e=1 l=1";
+  const std::string announced = "p=00000000000000ab t=1798273360000 s=00000000000000cd e=1 l=1 h=1";
   CHECK(encode(decode_announcement(announced + " z=1").value()) == announced);
 }
 

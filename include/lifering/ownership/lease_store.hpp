@@ -57,10 +57,11 @@ struct lease_record {
 /// counts as such an error. A write or erase that has failed may still take effect, at any later
 /// time, provided that its condition holds at that time. Don't repeat it; lifering does that.
 ///
-/// Time. A call may block, and should return within `timeout`, which is half a lease, but at least
-/// a second. While it hangs the member can't renew its lease, but it still stops in time. At rest a
-/// member calls write() and get() three times each for every lease. It calls list() when members
-/// come or go, up to 100 times a second while shards are moving.
+/// Time. A call may block, and should return within `timeout`. That is half a lease, but at least a
+/// second, and it grows after slow calls, by default up to 6.7 s. While a call hangs the member
+/// can't renew its lease, but it still stops in time. At rest a member calls write() and get()
+/// three times each for every lease. It calls list() when members come or go, up to 100 times a
+/// second while shards are moving.
 ///
 /// Threads. One `ownership` object makes one call at a time, on a thread of its own. A store that
 /// is given to several objects must be thread-safe, as those that come with lifering are.
