@@ -120,7 +120,7 @@ cluster_status survey_once(cluster& asker, absence counted) {
   found.connectivity = monitor(asker).connectivity();
   found.members = asker.members();
   found.fingerprint = rings.fingerprint;
-  found.has_owners = asker.ring().size() > 0;
+  found.has_owners = asker.ring(extension(asker).default_ring()).size() > 0;
   found.held_down = monitor(asker).hold_downs();
   found.expected = monitor(asker).settings().bootstrap_expect;
   collect_missing(asker, counted, replies.answers, found);

@@ -72,12 +72,12 @@ session_table::changes session_table::replace(const std::vector<lease_record>& s
   while (ended_.size() > ended_remembered_max)
     ended_.erase(ended_.begin());
 
-  assign_targets();
+  assign_targets(own_key);
   collect_claims(own_key);
   return found;
 }
 
-void session_table::assign_targets() {
+void session_table::assign_targets(const std::string& own_key) {
   std::string offers;
   std::vector<const session*> candidates;
   for (const auto& [key, each] : sessions_) {
@@ -96,7 +96,9 @@ void session_table::assign_targets() {
   for (const session* each : candidates)
     by_name.emplace(each->record.member, each);
   std::vector<ring_node> nodes;
+  includes_us_ = false;
   for (const auto& [name, each] : by_name) {
+    includes_us_ |= each->key == own_key;
     const offer& offered = each->record.offered;
     nodes.push_back({std::string(name), offered.weight, "", 0, offered.claims});
   }

@@ -70,6 +70,8 @@ class session_table {
 
   const place& place_of(shard_id id) const { return places_[id]; }
   std::uint64_t digest() const { return digest_; }
+  /// Whether our session is in the ring.
+  bool includes_us() const { return includes_us_; }
   const shard_set& assigned_to_us() const { return assigned_to_us_; }
   /// Includes all shards if a session with other shards claims any, or can't be read.
   const shard_set& claimed_by_others() const { return claimed_by_others_; }
@@ -79,7 +81,7 @@ class session_table {
   bool is_settled() const { return is_settled_; }
 
  private:
-  void assign_targets();
+  void assign_targets(const std::string& own_key);
   void collect_claims(const std::string& own_key);
 
   const unsigned shard_bits_;
@@ -90,6 +92,7 @@ class session_table {
 
   // These are as of the last list.
   std::vector<place> places_;
+  bool includes_us_ = false;
   shard_set assigned_to_us_;
   shard_set claimed_by_others_;
   shard_set awaited_;
