@@ -124,6 +124,8 @@ void reachability::count_reach(const session_table& sessions, time_point now) {
     const bool is_ours = each.record.process == announced_.process;
     if (!sessions.is_like_ours(each) || each.is_overdue || each.record.age == milliseconds(0))
       continue;
+    // Newcomers that don't reach the running members offer nothing, so they can't outvote them.
+    if (!is_ours && each.record.offered.weight.owns_nothing()) continue;
     const peer* known = peer_of(each);
     const bool is_reached = known != nullptr && known->is_alive;
     if (!reaches_oldest) reaches_oldest = is_ours || is_reached;
@@ -142,8 +144,7 @@ void reachability::count_reach(const session_table& sessions, time_point now) {
     minority_since_ = now;
   }
   knows_better_connected_ = std::ranges::any_of(others, [this](const session* each) {
-    const session_record& other = each->record;
-    return !other.offered.weight.owns_nothing() && (other.reach == 0 || other.reach > reach_);
+    return each->record.reach == 0 || each->record.reach > reach_;
   });
 }
 
