@@ -44,14 +44,15 @@ lease_record own_session::write(offer offered, shard_set claims, std::uint64_t r
   return {key_, version_, encode(sent_)};
 }
 
-void own_session::acknowledge(const std::string& version, time_point sent, time_point now) {
+void own_session::acknowledge(const std::string& version, time_point sent, time_point now,
+                              bool lists_fail) {
   acknowledged_ = sent_;
   version_ = version;
   is_sure_ = true;
   was_refused_ = may_be_revoked_ = false;
   written_at_ = now;
   slowest_answer_ -= slowest_answer_ / 8;
-  slowest_failure_ = {};
+  if (!lists_fail) slowest_failure_ = {};
   // Our next write may name less than this one, so we stop relying on the rest now.
   used_lease_ = std::min(acknowledged_.lease, wanted_lease());
   lease_end_ = sent + used_lease_;

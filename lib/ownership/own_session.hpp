@@ -25,8 +25,9 @@ class own_session {
   /// Makes the next write, which is sent now. If there is no session, the write begins one.
   lease_record write(offer offered, shard_set claims, std::uint64_t reach, time_point now,
                      wall_time wall, base::rng& random);
-  /// That write, which was sent at `sent`, has succeeded.
-  void acknowledge(const std::string& version, time_point sent, time_point now);
+  /// That write, which was sent at `sent`, has succeeded. Unless `lists_fail`, so that they may
+  /// need more time, the requests that have failed no longer lengthen the lease.
+  void acknowledge(const std::string& version, time_point sent, time_point now, bool lists_fail);
   /// That write was refused. Returns whether the one before it was refused too.
   bool refuse();
   /// Any request has ended after this time, with an answer or with an error.
