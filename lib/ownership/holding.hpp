@@ -49,12 +49,22 @@ struct holding {
   /// The term is read first. If that is a new one, `is_live` has been cleared before.
   bool is_valid(base::time_point now) const noexcept { return lease->includes(now) && is_live; }
 
+  void add_guards(std::size_t count, bool are_late) noexcept {
+    guards += count;
+    if (are_late) late_guards += count;
+  }
+  void end_guard(bool is_late) noexcept {
+    if (is_late) --late_guards;
+    --guards;
+  }
+
   const std::string key;
   const std::uint64_t fencing_token;
   const std::shared_ptr<term> lease;
   std::atomic<bool> is_live{true};  ///< It has not been released, lost or paused.
   std::atomic<bool> are_guards_valid{true};
   std::atomic<std::size_t> guards{0};
+  std::atomic<std::size_t> late_guards{0};  ///< Those that began while the shard was draining.
   std::stop_source stop;
   std::any state;
 };

@@ -267,8 +267,14 @@ void keeper::drain(shard& home, time_point now) {
     return tenure && !tenure->lost_at && !tenure->may_release &&
            (!tenure->is_acquired || tenure->held->guards > 0);
   };
-  const time_point deadline = home.going_since + settings_.release_timeout;
+  const auto has_late_guards = [](const auto& each) {
+    return each.second.tenure && each.second.tenure->held->late_guards > 0;
+  };
   base::unique_lock lock(home.mutex);
+  // The gate lets guards in for half the timeout, and those too get the whole of it.
+  time_point deadline = home.going_since + settings_.release_timeout;
+  if (now >= deadline && std::ranges::any_of(home.keys, has_late_guards))
+    deadline += settings_.release_timeout / 2;
   const bool is_drained = now >= deadline || std::ranges::none_of(home.keys, is_busy);
   if (is_drained) home.is_shut = true;
   lock.unlock();
@@ -326,6 +332,7 @@ void keeper::give_up_if_leave_is_stuck(time_point now) {
 void keeper::set_shut(shard& home, bool is_shut) {
   const base::unique_lock lock(home.mutex);
   home.is_shut = is_shut;
+  home.is_draining = home.phase == shard_phase::draining;
 }
 
 // --- One key ---
@@ -614,9 +621,10 @@ void keeper::admit_all(key_state& key) {
     const base::unique_lock lock(shards_[key.shard].mutex);
     key.was_used = true;
   }
-  key.tenure->held->guards += key.requests.size();
+  const bool is_late = shards_[key.shard].is_draining;
+  key.tenure->held->add_guards(key.requests.size(), is_late);
   while (!key.requests.empty())
-    answer(*key.requests.begin(), {{}, {.held = key.tenure->held}});
+    answer(*key.requests.begin(), {{}, {.held = key.tenure->held, .is_late = is_late}});
 }
 
 result<> keeper::reason_of_timeout(const key_state& key, time_point now) const {

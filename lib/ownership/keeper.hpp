@@ -38,6 +38,7 @@ using request_id = std::uint64_t;
 struct enter_result {
   holding_ptr held{};
   std::shared_ptr<const member> holder{};
+  bool is_late = false;  ///< The guard is one of holding::late_guards.
 };
 
 class keeper {
@@ -164,7 +165,7 @@ class keeper {
   /// until all of them have been released.
   enum class shard_phase : std::uint8_t { away, open, draining, closing };
   struct shard {
-    /// Held to change the next four and the guarded fields of the keys. Only try_enter() needs it
+    /// Held to change the next five and the guarded fields of the keys. Only try_enter() needs it
     /// for reading, since all else is serialized, so Clang's annotations can't express this.
     base::mutex mutex;
     std::map<std::string, key_state, std::less<>> keys;
@@ -173,6 +174,7 @@ class keeper {
     std::vector<key_state*> recent;
     std::shared_ptr<const member> holder;  ///< Set if requests can be forwarded at once.
     bool is_shut = true;                   ///< No new guards are admitted.
+    bool is_draining = false;
 
     shard_phase phase = shard_phase::away;
     std::uint64_t epoch = 0;
@@ -268,8 +270,8 @@ enter_result keeper::try_enter(std::string_view key, Clock now) {
   key_state& state = *recent;
   if (!state.open || !state.open->is_valid(now())) return {};
   state.was_used = true;
-  ++state.open->guards;
-  return {.held = state.open};
+  state.open->add_guards(1, home.is_draining);
+  return {.held = state.open, .is_late = home.is_draining};
 }
 
 }  // namespace lifering::ownership_detail

@@ -62,7 +62,7 @@ std::any& tenure::state() const noexcept {
 }
 
 guard::~guard() {
-  if (tenure_.held_) --tenure_.held_->guards;
+  if (tenure_.held_) tenure_.held_->end_guard(tenure_.is_of_late_guard_);
 }
 
 std::optional<problem> ownership_options::validate() const {

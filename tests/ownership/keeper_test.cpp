@@ -92,6 +92,19 @@ TEST_CASE("tenants that call each other without a break don't wait for a timeout
   CHECK(world.clients.longest_wait < 2s);
 }
 
+TEST_CASE("a request that gets in while its shard drains has the whole release_timeout too") {
+  simulator world(GENERATE(1U, 2U, 3U));
+  world.start_group(2);
+  simulator::process& leaver = *world.holder_of("job-0");
+  const auto export_data = [&](auto&, auto&, auto end) { world.after(6500ms, end); };
+  for (int i = 0; i < 60; ++i)
+    world.after(250ms * i, [&] { world.request(leaver, "job-0", export_data); });
+  world.run_for(3s);
+  CHECK(time_to_leave(world, leaver) < 11s);
+  CHECK(world.clients.errors == no_errors);
+  CHECK(!leaver.has_noticed(notice::kind::guards_overdue));
+}
+
 TEST_CASE("a release that fails is repeated until its deadline") {
   simulator world(1);
   world.start_group(2);
