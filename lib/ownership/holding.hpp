@@ -1,4 +1,5 @@
-// What a lifering::tenure refers to. The application's threads read it without a lock.
+// What a lifering::tenure refers to. The application's threads read all but its
+// stop token without a lock.
 #pragma once
 
 #include <any>
@@ -10,6 +11,7 @@
 #include <string>
 #include <utility>
 
+#include "base/mutex.hpp"
 #include "base/time.hpp"
 
 namespace lifering::ownership_detail {
@@ -58,6 +60,17 @@ struct holding {
     --guards;
   }
 
+  std::stop_source stop() const {
+    const base::unique_lock lock(stop_mutex_);
+    return stop_;
+  }
+  /// For a key that is served again after it was told to stop.
+  void renew_stop() {
+    std::stop_source fresh;
+    const base::unique_lock lock(stop_mutex_);
+    stop_.swap(fresh);
+  }
+
   const std::string key;
   const std::uint64_t fencing_token;
   const std::shared_ptr<term> lease;
@@ -65,8 +78,11 @@ struct holding {
   std::atomic<bool> are_guards_valid{true};
   std::atomic<std::size_t> guards{0};
   std::atomic<std::size_t> late_guards{0};  ///< Those that began while the shard was draining.
-  std::stop_source stop;
   std::any state;
+
+ private:
+  mutable base::mutex stop_mutex_;
+  std::stop_source stop_ LIFERING_GUARDED_BY(stop_mutex_);
 };
 
 using holding_ptr = std::shared_ptr<holding>;

@@ -15,6 +15,11 @@ using namespace std::chrono_literals;
 constexpr duration retry_pause_min = 50ms;
 constexpr duration retry_pause_max = 2s;
 
+/// A move that nobody needs is put off when this many calls of `release` for one key have failed.
+constexpr unsigned release_attempts_max = 3;
+constexpr duration move_pause_min = 1s;
+constexpr duration move_pause_max = 20s;
+
 /// For about how long a draining shard keeps new requests out at first; see keeper::turn_gate().
 constexpr duration first_gate_period = 80ms;
 
@@ -71,9 +76,10 @@ void keeper::keep_active(std::string_view key, time_point now) {
 void keeper::deactivate(std::string_view key, time_point now) {
   key_state& state = find_or_add(key);
   state.is_kept = false;
+  if (state.tenure) state.tenure->is_idle = false;
   if (state.tenure && !state.tenure->going_since) {
     state.tenure->going_since = now;
-    if (state.tenure->is_acquired) out_.stops.push_back(state.tenure->held);
+    if (state.tenure->is_acquired) out_.stops.push_back(state.tenure->held->stop());
   }
   step(state, now);
 }
@@ -104,10 +110,10 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
     key.retry_pause = {};
     // The requests that have waited for it get in, even if the key has to go again by now.
     if (held.is_live && !tenure.may_release) admit_all(key);
-    if (tenure.going_since) out_.stops.push_back(tenure.held);
+    if (tenure.going_since) out_.stops.push_back(tenure.held->stop());
   } else if (kind == handler_kind::acquire) {
     // If we have told the handler to stop, its error is not the key's, and the requests wait on.
-    const bool was_disturbed = !held.is_live || held.stop.stop_requested();
+    const bool was_disturbed = !held.is_live || held.stop().stop_requested();
     key.acquire_error = was_disturbed ? std::nullopt : std::optional(outcome);
     note_failure(key, now);
     end_tenure(key);
@@ -133,6 +139,7 @@ time_point keeper::advance(time_point now) {
   while (!timers_.empty() && timers_.begin()->first <= now)
     step(*timers_.begin()->second, now);
   give_up_if_leave_is_stuck(now);
+  put_off_moves(now);
   finish_moves(now);
   begin_moves(now);
   start_calls(now);
@@ -149,6 +156,9 @@ time_point keeper::advance(time_point now) {
   next = std::min(next, gives_up_at_.value_or(base::never));
   for (const shard_id id : moving_) {
     if (shards_[id].phase == shard_phase::draining) next = std::min(next, shards_[id].check_at);
+  }
+  for (const auto& [id, move] : put_off_) {
+    if (move.until > now) next = std::min(next, move.until);
   }
   return next;
 }
@@ -212,6 +222,7 @@ void keeper::follow_shards(time_point now) {
     home.tenures = 0;
     set_shut(home, epoch == 0);
     moving_.erase(id);
+    put_off_.erase(id);
     worn_out_.erase(id);
     visit_keys(home, now, [&](key_state& key) { mark_lost(key, now); });
   }
@@ -237,6 +248,7 @@ void keeper::begin_moves(time_point now) {
   (leases_.to_give(now) | worn_out_).for_each([&](shard_id id) {
     shard& home = shards_[id];
     if (home.phase != shard_phase::open) return;
+    if (put_off_.contains(id) && now < put_off_[id].until && !leases_.is_leaving()) return;
     if (home.holdings > 0 && (load >= settings_.calls_max || !has_lease_)) return;
     home.phase = shard_phase::draining;
     home.going_since = home.gate_turns_at = now;
@@ -248,6 +260,26 @@ void keeper::begin_moves(time_point now) {
   finish_moves(now);
 }
 
+void keeper::put_off_moves(time_point now) {
+  for (auto& [id, key] : std::exchange(failing_, {})) {
+    shard& home = shards_[id];
+    if (home.phase != shard_phase::closing || leases_.is_leaving()) continue;
+    out_.notices.push_back({notice::kind::move_is_put_off,
+                            base::quoted(key) + " can't be released, so its move is put off."});
+    put_off_move& move = put_off_[id];
+    move.key = std::move(key);
+    move.pause = std::clamp(2 * move.pause, move_pause_min, move_pause_max);
+    move.until = now + move.pause;
+    home.phase = shard_phase::open;
+    set_shut(home, false);
+    moving_.erase(id);
+    visit_keys(home, now, [](key_state&) {});
+  }
+  if (put_off_.empty()) return;
+  const shard_set going = leases_.to_give(now) | worn_out_;
+  std::erase_if(put_off_, [&](const auto& each) { return !going.contains(each.first); });
+}
+
 void keeper::finish_moves(time_point now) {
   std::erase_if(moving_, [&](shard_id id) {
     shard& home = shards_[id];
@@ -255,6 +287,7 @@ void keeper::finish_moves(time_point now) {
     if (home.phase != shard_phase::closing || home.holdings > 0) return false;
     home.phase = shard_phase::away;
     home.epoch = 0;
+    put_off_.erase(id);
     worn_out_.erase(id);
     leases_.released(id);
     return true;
@@ -300,8 +333,8 @@ void keeper::turn_gate(shard& home, time_point now) {
   ++home.gate_turns;
   set_shut(home, shuts);
   visit_keys(home, now, [&](key_state& key) {
-    if (shuts && key.tenure && !key.tenure->held->stop.stop_requested())
-      out_.stops.push_back(key.tenure->held);
+    if (shuts && key.tenure && !key.tenure->held->stop().stop_requested())
+      out_.stops.push_back(key.tenure->held->stop());
   });
 }
 
@@ -379,6 +412,7 @@ void keeper::step_tenure(key_state& key, time_point now) {
   auto& tenure = *key.tenure;
   shard& home = shards_[key.shard];
   if (tenure.running && !tenure.is_stuck && now >= tenure.call_deadline) mark_stuck(key, now);
+  if (tenure.may_release && !tenure.lost_at) settle_release(key, now);
   if (settings_.idle_timeout != duration{} && key.open && !key.is_kept) check_idleness(key, now);
   set_open(key, tenure.is_acquired && !tenure.running && !tenure.is_paused &&
                     tenure.held->is_live && !tenure.going_since && !tenure.may_release);
@@ -387,22 +421,48 @@ void keeper::step_tenure(key_state& key, time_point now) {
     const bool is_busy = !tenure.is_acquired || tenure.held->guards > 0;
     if (!is_busy || now >= *tenure.going_since + settings_.release_timeout) end_guards(key, now);
   }
-  // The deadline begins with the first attempt, and for an idle key only when the key is needed.
-  if (home.phase != shard_phase::open || key.is_kept || !key.requests.empty())
-    tenure.is_idle = false;
-  if (tenure.has_tried_release && !tenure.is_idle && !tenure.release_by)
-    tenure.release_by = now + settings_.release_timeout;
-  if (tenure.release_by && now >= *tenure.release_by && has_lease_ && !tenure.lost_at) {
-    out_.notices.push_back(
-        {notice::kind::release_gave_up,
-         base::quoted(*key.name) + " was not released within release_timeout, so it is lost."});
-    mark_lost(key, now);
-  }
   // A lost key holds up its shard until `lose` has finished, but not for longer than it would have
   // had after the end of the lease.
   if (tenure.lost_at && now >= *tenure.lost_at + settings_.lease / 8 &&
       std::exchange(tenure.holds_up_shard, false))
     --home.holdings;
+}
+
+/// Decides what becomes of a key that has not been released yet. Only a leave and deactivate() give
+/// it up. Otherwise its state is worth more than its going.
+void keeper::settle_release(key_state& key, time_point now) {
+  auto& tenure = *key.tenure;
+  const shard& home = shards_[key.shard];
+  const bool is_deactivated = tenure.going_since && !tenure.is_idle;
+  if (is_deactivated || (leases_.is_leaving() && home.phase != shard_phase::open)) {
+    if (tenure.release_attempts > 0 && !tenure.release_by)
+      tenure.release_by = now + settings_.release_timeout;
+    if (!tenure.release_by || now < *tenure.release_by || !has_lease_) return;
+    out_.notices.push_back(
+        {notice::kind::release_gave_up,
+         base::quoted(*key.name) + " was not released within release_timeout, so it is lost."});
+    return mark_lost(key, now);
+  }
+  if (home.phase == shard_phase::closing) {
+    const bool keeps_failing =
+        tenure.running ? tenure.is_stuck : tenure.release_attempts >= release_attempts_max;
+    if (keeps_failing && has_lease_) failing_.emplace(key.shard, *key.name);
+    return;
+  }
+  const bool is_needed = !tenure.is_idle || key.is_kept || !key.requests.empty();
+  if (home.phase != shard_phase::open || tenure.running || !is_needed) return;
+
+  // It is served again. Its job may have stopped or not, so `pause` comes before `resume`.
+  tenure = {.held = tenure.held,
+            .changed_at = now,
+            .used_at = now,
+            .is_acquired = true,
+            .is_paused = tenure.is_paused};
+  key.retry_pause = {};
+  key.retry_at = {};
+  tenure.held->renew_stop();
+  tenure.held->are_guards_valid = true;
+  if (settings_.can_pause) tenure.held->is_live = false;
 }
 
 void keeper::check_idleness(key_state& key, time_point now) {
@@ -442,7 +502,7 @@ void keeper::mark_stuck(key_state& key, time_point now) {
   stuck_.insert(*key.name);
   --lanes_[lane_of(*tenure.running)].running;
   out_.notices.push_back({notice::kind::handler_is_stuck, describe_stuck(key, now) + '.'});
-  // A release may hang only because the database is down. It is given up at `release_by`.
+  // A release may hang only because the database is down; see settle_release().
   if (tenure.running != handler_kind::release) mark_lost(key, now);
 }
 
@@ -459,7 +519,7 @@ void keeper::mark_lost(key_state& key, time_point now) {
   tenure.lost_at = now;
   tenure.held->is_live = false;
   set_open(key, false);
-  if (tenure.running) out_.stops.push_back(tenure.held);
+  if (tenure.running) out_.stops.push_back(tenure.held->stop());
   if (!tenure.is_acquired) return;
   ++counters_.lost;
   if (leases_.is_leaving()) ++counters_.lost_in_leave;
@@ -563,7 +623,7 @@ void keeper::start(handler_kind kind, key_state& key, time_point now) {
   tenure.changed_at = now;
   tenure.call_deadline = now + settings_.handler_timeout;
   if (kind == handler_kind::release) {
-    tenure.has_tried_release = true;
+    ++tenure.release_attempts;
     tenure.call_deadline = tenure.release_by.value_or(now + settings_.release_timeout);
   }
   if (kind == handler_kind::pause) tenure.is_paused = true;
@@ -641,6 +701,13 @@ result<> keeper::reason_of_timeout(const key_state& key, time_point now) const {
 
 // --- For the operator ---
 
+std::vector<std::string> keeper::unreleased_keys() const {
+  std::vector<std::string> keys;
+  for (const auto& [id, move] : put_off_)
+    keys.push_back(move.key);
+  return keys;
+}
+
 std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const {
   std::vector<const key_state*> keys;
   for (const shard& home : shards_) {
@@ -651,9 +718,14 @@ std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const
   const auto is_active = [this](const key_state& key) {
     return key.open && shards_[key.shard].phase == shard_phase::open;
   };
+  const auto is_unreleased = [this](const key_state& key) {
+    const auto found = put_off_.find(key.shard);
+    return found != put_off_.end() && found->second.key == *key.name;
+  };
   const auto shown = keys.begin() + static_cast<std::ptrdiff_t>(std::min(limit, keys.size()));
   std::ranges::partial_sort(keys, shown, {}, [&](const key_state* key) {
-    return std::tuple(!key->tenure->is_stuck, is_active(*key), key->tenure->changed_at);
+    return std::tuple(!key->tenure->is_stuck, !is_unreleased(*key), is_active(*key),
+                      key->tenure->changed_at);
   });
   keys.erase(shown, keys.end());
 
@@ -661,6 +733,7 @@ std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const
   for (const key_state* key : keys) {
     const auto& tenure = *key->tenure;
     const char* stage = is_active(*key) ? "active" : "draining";
+    if (is_unreleased(*key)) stage = "unreleased";
     if (tenure.may_release) stage = "releasing";
     if (!tenure.held->is_live) stage = tenure.lost_at ? "losing" : "paused";
     if (tenure.running) stage = stage_names.at(static_cast<std::size_t>(*tenure.running));

@@ -19,6 +19,7 @@
 #include <memory>
 #include <optional>
 #include <set>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -62,7 +63,7 @@ class keeper {
   struct effects {
     /// Each must be followed by finished(). Before `release` and `lose`, request the stop.
     std::vector<std::pair<handler_kind, holding_ptr>> calls;
-    std::vector<holding_ptr> stops;  ///< Request the stop of these.
+    std::vector<std::stop_source> stops;  ///< Request the stop of these.
     std::vector<std::pair<request_id, result<enter_result>>> answers;
     std::vector<notice> notices;
   };
@@ -104,7 +105,10 @@ class keeper {
   bool has_calls() const;
   /// The keys whose handlers are running past their deadlines.
   const std::set<std::string, std::less<>>& stuck_keys() const { return stuck_; }
-  /// At most `limit` keys: the stuck ones first, then others in a change, each the oldest first.
+  /// For each shard whose move has been put off, the key that could not be released.
+  std::vector<std::string> unreleased_keys() const;
+  /// At most `limit` keys: the stuck and unreleased ones first, then others in a change, each the
+  /// oldest first.
   std::vector<held_key> list_keys(std::size_t limit, time_point now) const;
 
  private:
@@ -155,14 +159,15 @@ class keeper {
       std::optional<time_point> going_since{};  ///< It has to go, although its shard stays.
       bool may_release = false;                 ///< Its guards have ended or become invalid.
       bool is_idle = false;                     ///< It goes only because nobody uses it.
-      bool has_tried_release = false;
+      unsigned release_attempts = 0;            ///< Since it was last served.
       std::optional<time_point> release_by{};
     };
     std::optional<tenure_state> tenure;
   };
 
   /// A shard that has to go is *draining* until none of its keys has a guard, and then *closing*
-  /// until all of them have been released.
+  /// until all of them have been released. If one can't be, and we need not leave, the move is *put
+  /// off*: the shard is open again for a while.
   enum class shard_phase : std::uint8_t { away, open, draining, closing };
   struct shard {
     /// Held to change the next five and the guarded fields of the keys. Only try_enter() needs it
@@ -186,6 +191,12 @@ class keeper {
     unsigned gate_turns = 0;
   };
 
+  struct put_off_move {
+    std::string key;  ///< Whose release has failed.
+    duration pause{};
+    time_point until{};
+  };
+
   struct waiting_request {
     key_state* key;
     time_point arrived_at;
@@ -200,6 +211,7 @@ class keeper {
   void drain(shard& home, time_point now);
   void turn_gate(shard& home, time_point now);
   void close(shard& home, time_point now);
+  void put_off_moves(time_point now);
   void finish_moves(time_point now);
   void give_up_if_leave_is_stuck(time_point now);
   void set_shut(shard& home, bool is_shut);
@@ -209,6 +221,7 @@ class keeper {
   key_state& find_or_add(std::string_view key);
   void step(key_state& key, time_point now);
   void step_tenure(key_state& key, time_point now);
+  void settle_release(key_state& key, time_point now);
   void check_idleness(key_state& key, time_point now);
   void set_open(key_state& key, bool is_open);
   void end_guards(key_state& key, time_point now);
@@ -244,9 +257,11 @@ class keeper {
       followed_revision_;  ///< Of `leases_`, as follow_shards() last saw it.
 
   std::vector<shard> shards_;
-  std::set<shard_id> moving_;              ///< Draining or closing.
-  shard_set worn_out_;                     ///< Those that have used up their epoch.
-  std::optional<time_point> gives_up_at_;  ///< In a leave. Each release puts it off.
+  std::set<shard_id> moving_;                 ///< Draining or closing.
+  std::map<shard_id, put_off_move> put_off_;  ///< Until the shard has gone, or may stay.
+  std::map<shard_id, std::string> failing_;   ///< Closing shards to put off, and for which key.
+  shard_set worn_out_;                        ///< Those that have used up their epoch.
+  std::optional<time_point> gives_up_at_;     ///< In a leave. Each release puts it off.
 
   timer_map timers_;
   std::array<lane, lane_count> lanes_;

@@ -54,7 +54,7 @@ std::uint64_t tenure::fencing_token() const noexcept {
 }
 
 std::stop_token tenure::stop_token() const noexcept {
-  return held_->stop.get_token();
+  return held_->stop().get_token();
 }
 
 std::any& tenure::state() const noexcept {

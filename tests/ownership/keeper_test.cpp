@@ -53,10 +53,10 @@ TEST_CASE("a stream is told that its key has to go, and one that ignores that be
     end_stream = end;
   });
   world.run_for(1s);
-  CHECK(!held->stop.stop_requested());
+  CHECK(!held->stop().stop_requested());
   world.leave(holder);
   world.run_for(100ms);
-  CHECK(held->stop.stop_requested());
+  CHECK(held->stop().stop_requested());
   CHECK(holder.shards.held().size() == 1);
   SECTION("it ends") {
     end_stream();
@@ -105,7 +105,88 @@ TEST_CASE("a request that gets in while its shard drains has the whole release_t
   CHECK(!leaver.has_noticed(notice::kind::guards_overdue));
 }
 
-TEST_CASE("a release that fails is repeated until its deadline") {
+TEST_CASE("a member that joins while the database is down makes nobody lose a key") {
+  const bool can_pause = GENERATE(true, false);
+  simulator world(1);
+  world.start_group(3, {.can_pause = can_pause});
+  world.application = [](handler_kind kind, const std::string&) {
+    return handler_behaviour{.succeeds = kind != handler_kind::release};
+  };
+  world.start_clients(world.jobs, 100ms);
+  simulator::process& late = world.start("late");
+  world.run_for(120s);
+  CHECK(late.keys.count().acquired == 0);
+  // Each of about six keys has had ten rounds of three attempts.
+  CHECK(world.calls(handler_kind::release) < 400);
+  CHECK((world.calls(handler_kind::resume) > 0) == can_pause);
+  world.application = {};
+  CHECK(world.settle() < 21s);
+  CHECK(world.calls(handler_kind::pause) == world.calls(handler_kind::resume));
+  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.clients.errors == no_errors);
+  CHECK(world.clients.longest_wait < 300ms);
+}
+
+TEST_CASE("a drain names a key that it can't release, and serves it with a new stop token") {
+  simulator world(1);
+  world.start_group(2);
+  simulator::process& holder = *world.holder_of("job-0");
+  const auto stop_token_of_a_request = [&] {
+    std::stop_token token;
+    world.request(holder, "job-0", [&](auto& at, const holding_ptr& held, auto end) {
+      if (&at == &holder) token = held->stop().get_token();
+      end();
+    });
+    world.run_for(10ms);
+    return token;
+  };
+  const std::stop_token first = stop_token_of_a_request();
+  misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
+  holder.phase = lifering::member_phase::draining;
+  world.gossip_soon();
+  world.run_for(60s);
+  const std::stop_token later = stop_token_of_a_request();
+  CHECK((first.stop_requested() && later.stop_possible() && !later.stop_requested()));
+  CHECK(holder.shards.held().size() == 1);
+  CHECK(holder.keys.unreleased_keys() == std::vector<std::string>{"job-0"});
+  CHECK(holder.keys.list_keys(1, world.clock_of(holder)).at(0).stage == "unreleased");
+
+  SECTION("the drain is undone") {
+    holder.phase = lifering::member_phase::serving;
+    world.gossip_soon();
+    world.run_for(1s);
+    CHECK(holder.keys.unreleased_keys().empty());
+    CHECK(world.calls(handler_kind::lose) == 0);
+  }
+  SECTION("a leave gives the key up") {
+    CHECK(time_to_leave(world, holder) < 8200ms);
+    CHECK(holder.keys.count().lost_in_leave == 1);
+  }
+  SECTION("so does deactivate()") {
+    world.act(holder, [&](time_point now) { holder.keys.deactivate("job-0", now); });
+    CHECK(world.run_until([&] { return holder.keys.count().lost == 1; }) < 8200ms);
+  }
+}
+
+TEST_CASE("a release that hangs in a drain is waited for, and the rest of its shard is served") {
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 24);
+  world.start_group(2, {.shard_bits = 1});
+  simulator::process& holder = *world.holder_of("job-0");
+  misbehave(world, handler_kind::release, "job-0", {100s, GENERATE(true, false)});
+  holder.phase = lifering::member_phase::draining;
+  world.gossip_soon();
+  world.run_for(9s);
+  world.application = {};
+  CHECK(holder.keys.stuck_keys().contains("job-0"));
+  world.start_clients({world.jobs.begin() + 1, world.jobs.end()}, 100ms);
+  CHECK(world.run_until([&] { return holder.shards.held().empty(); }, 115s) > 90s);
+  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.clients.errors == no_errors);
+  CHECK(world.clients.longest_wait < 300ms);
+}
+
+TEST_CASE("in a leave, a release that fails is repeated until its deadline") {
   simulator world(1);
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
@@ -151,10 +232,12 @@ TEST_CASE("an idle key is released, and is not lost while its release fails") {
   world.run_for(3s);
   CHECK(world.calls(handler_kind::release) > 0);
   world.run_for(60s);
-  world.application = {};
   world.request(only, "tenant");
-  world.run_for(3s);
+  world.run_for(20ms);
   CHECK(world.clients.served == 2);
+  world.application = {};
+  world.run_for(10s);
+  CHECK(only.keys.count().acquired == 1);
   CHECK(only.keys.count().released == 1);
   CHECK(only.keys.count().lost == 0);
 }
