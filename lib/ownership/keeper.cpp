@@ -90,7 +90,8 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
   LIFERING_CHECK(key.tenure && key.tenure->held.get() == &held && key.tenure->running);
   auto& tenure = *key.tenure;
   const handler_kind kind = *std::exchange(tenure.running, std::nullopt);
-  tenure.changed_at = tenure.used_at = now;
+  const duration took = now - std::exchange(tenure.changed_at, now);
+  tenure.used_at = now;
   if (std::exchange(tenure.is_stuck, false)) {
     stuck_.erase(held.key);
   } else {
@@ -119,6 +120,8 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
     end_tenure(key);
   } else if (kind == handler_kind::release && outcome && held.is_live) {
     ++counters_.released;
+    pace_.note(took, tenure.is_alone, now);
+    released_at_ = now;
     if (gives_up_at_) gives_up_at_ = now + 2 * settings_.release_timeout;
     key.retry_pause = {};
     end_tenure(key);
@@ -235,27 +238,36 @@ void keeper::follow_shards(time_point now) {
 
 // Only as many shards move at a time as keep the calls of `release` busy. The others stay open.
 void keeper::begin_moves(time_point now) {
-  const auto load_of = [](const shard& home) {
+  std::size_t closing = 0;  // These count keys.
+  std::size_t draining = 0;
+  const auto count = [&](const shard& home) {
+    if (home.phase == shard_phase::closing) closing += home.holdings;
     // A shard whose guards take long must not keep the others waiting.
-    const bool has_just_begun = home.gate_turns <= 1;
-    return home.phase == shard_phase::closing || has_just_begun ? home.holdings : 0;
+    if (home.phase == shard_phase::draining && home.gate_turns <= 1) draining += home.holdings;
   };
-  std::size_t load = 0;
+  const std::size_t limit = pace_.limit(leases_.is_leaving(), now);
+  // Nothing can be measured while guards last, and a leave has no time to wait for that.
+  const std::size_t drain_limit =
+      leases_.is_leaving() ? std::max(limit, settings_.calls_max) : limit;
+  const auto is_full = [&] {
+    const std::size_t calls = lanes_[release_lane].running + lanes_[release_lane].queued();
+    return closing >= settings_.calls_max || calls >= limit || calls + draining >= drain_limit;
+  };
   for (const shard_id id : moving_)
-    load += load_of(shards_[id]);
-  if (load >= settings_.calls_max) return;
+    count(shards_[id]);
+  if (is_full()) return;
 
   (leases_.to_give(now) | worn_out_).for_each([&](shard_id id) {
     shard& home = shards_[id];
     if (home.phase != shard_phase::open) return;
+    if (home.holdings > 0 && (is_full() || !has_lease_)) return;
     if (put_off_.contains(id) && now < put_off_[id].until && !leases_.is_leaving()) return;
-    if (home.holdings > 0 && (load >= settings_.calls_max || !has_lease_)) return;
     home.phase = shard_phase::draining;
     home.going_since = home.gate_turns_at = now;
     home.gate_turns = 0;
     moving_.insert(id);
     drain(home, now);
-    load += load_of(home);
+    count(home);
   });
   finish_moves(now);
 }
@@ -437,6 +449,9 @@ void keeper::settle_release(key_state& key, time_point now) {
   if (is_deactivated || (leases_.is_leaving() && home.phase != shard_phase::open)) {
     if (tenure.release_attempts > 0 && !tenure.release_by)
       tenure.release_by = now + settings_.release_timeout;
+    // While other calls succeed, this one may only be waiting for its turn at the database.
+    if (tenure.release_by && tenure.running && !is_deactivated)
+      tenure.release_by = std::max(*tenure.release_by, released_at_ + settings_.release_timeout);
     if (!tenure.release_by || now < *tenure.release_by || !has_lease_) return;
     out_.notices.push_back(
         {notice::kind::release_gave_up,
@@ -591,7 +606,10 @@ void keeper::start_calls(time_point now) {
     // The other lanes can't have more stuck calls than we hold keys, and must never be blocked.
     const std::size_t too_many_stuck =
         id == acquire_lane ? std::max(stuck_.size(), stuck_calls_max) - stuck_calls_max : 0;
-    while (its.has_queued()) {
+    const std::size_t limit =
+        id == release_lane ? std::min(settings_.calls_max, pace_.limit(leases_.is_leaving(), now))
+                           : settings_.calls_max;
+    while (its.queued() > 0) {
       const priority rank = its.queues[awaited].empty() ? ordinary : awaited;
       key_state& key = *its.queues[rank].front();
       // Much may have happened while it was waiting for its turn. Keys whose requests have given up
@@ -599,7 +617,7 @@ void keeper::start_calls(time_point now) {
       const auto kind = due_handler(key, now);
       const bool is_due =
           kind && lane_of(*kind) == id && (rank == ordinary || !key.requests.empty());
-      if (is_due && its.running + too_many_stuck >= settings_.calls_max) break;
+      if (is_due && its.running + too_many_stuck >= limit) break;
       its.queues[rank].pop_front();
       key.is_queued[id][rank] = false;
       if (is_due) start(*kind, key, now);
@@ -631,13 +649,13 @@ void keeper::start(handler_kind kind, key_state& key, time_point now) {
     tenure.is_paused = false;
     tenure.held->is_live = true;
   }
-  ++lanes_[lane_of(kind)].running;
+  tenure.is_alone = ++lanes_[lane_of(kind)].running == 1;
   out_.calls.emplace_back(kind, tenure.held);
 }
 
 bool keeper::has_calls() const {
-  return std::ranges::any_of(
-      lanes_, [](const lane& each) { return each.running > 0 || each.has_queued(); });
+  return std::ranges::any_of(lanes_,
+                             [](const lane& each) { return each.running + each.queued() > 0; });
 }
 
 // --- Its requests ---

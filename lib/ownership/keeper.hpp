@@ -28,6 +28,7 @@
 #include "base/mutex.hpp"
 #include "ownership/holding.hpp"
 #include "ownership/leases.hpp"
+#include "ownership/release_pace.hpp"
 
 namespace lifering::ownership_detail {
 
@@ -121,7 +122,7 @@ class keeper {
   /// A key for which a request waits goes before the others, of which there may be thousands.
   enum priority : std::uint8_t { awaited, ordinary, priority_count };
   struct lane {
-    bool has_queued() const { return !queues[awaited].empty() || !queues[ordinary].empty(); }
+    std::size_t queued() const { return queues[awaited].size() + queues[ordinary].size(); }
 
     std::array<std::deque<key_state*>, priority_count> queues;
     std::size_t running = 0;  ///< Without those that are stuck.
@@ -154,6 +155,7 @@ class keeper {
       bool is_acquired = false;
       bool is_paused = false;  ///< `pause` has been called, and `resume` has not.
       bool is_stuck = false;
+      bool is_alone = false;  ///< The running handler began when no other of its lane ran.
       bool holds_up_shard = true;
       std::optional<time_point> lost_at{};
       std::optional<time_point> going_since{};  ///< It has to go, although its shard stays.
@@ -265,6 +267,8 @@ class keeper {
 
   timer_map timers_;
   std::array<lane, lane_count> lanes_;
+  release_pace pace_;
+  time_point released_at_{};  ///< When a release has last succeeded.
   std::set<std::string, std::less<>> stuck_;
   std::map<request_id, waiting_request> requests_;
   std::set<std::pair<time_point, request_id>> request_deadlines_;

@@ -18,6 +18,17 @@ void misbehave(simulator& world, handler_kind kind, const std::string& key,
   };
 }
 
+/// Each call of `release` takes that long on one of so many connections, in the order of the calls.
+void store_through_pool(simulator& world, std::size_t connections, duration each) {
+  world.application = [&world, each, free_at = std::vector<duration>(connections),
+                       next = std::size_t{0}](handler_kind kind, const std::string&) mutable {
+    if (kind != handler_kind::release) return handler_behaviour{};
+    duration& end = free_at[next++ % free_at.size()];
+    end = std::max(end, world.now()) + each;
+    return handler_behaviour{end - world.now()};
+  };
+}
+
 duration time_to_leave(simulator& world, simulator::process& leaver) {
   world.leave(leaver);
   return world.run_until([&] { return leaver.shards.has_left(); });
@@ -29,17 +40,66 @@ TEST_CASE("a leave with many keys takes the time of the database, and a key wait
   simulator::process& leaver = *world.start_group(2, {.shard_bits = 9}).front();
   const auto keys = static_cast<int>(leaver.keys.count().active);
   const auto released_before = leaver.keys.count().released;
-  duration busy_until{};  // The database stores 2000 keys a second.
-  world.application = [&](handler_kind kind, const std::string&) {
-    if (kind != handler_kind::release) return handler_behaviour{};
-    busy_until = std::max(busy_until, world.now()) + 500us;
-    return handler_behaviour{busy_until - world.now()};
-  };
+  store_through_pool(world, 1, 500us);
   world.start_clients(simulator::numbered("job-", 200), 100ms);
   CHECK(time_to_leave(world, leaver) < keys * 500us + 100ms);
   CHECK(leaver.keys.count().released - released_before == static_cast<unsigned>(keys));
   CHECK(world.clients.errors == no_errors);
   CHECK(world.clients.longest_wait < 300ms);
+}
+
+TEST_CASE("a move keeps a slow database busy, but lets no long queue form there") {
+  const bool leaves = GENERATE(true, false);
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 1000);
+  simulator::process& giver = *world.start_group(1, {.shard_bits = 8}).front();
+  store_through_pool(world, 8, 300ms);
+  world.start_clients(simulator::numbered("job-", 100), 500ms);
+  if (leaves) world.after(4400ms, [&] { world.leave(giver); });
+  world.start("taker", {.shard_bits = 8});
+  world.run_for(4500ms);
+  const duration took = world.run_until(
+      [&] { return giver.shards.held() == giver.shards.sessions().assigned_to_us(); });
+  CHECK(took < static_cast<int>(giver.keys.count().released) * 300ms / 8 + 1s);
+  CHECK(giver.keys.count().released > 400);
+  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.clients.errors == no_errors);
+  CHECK(world.clients.longest_wait < (leaves ? 4s : 2500ms));
+}
+
+TEST_CASE("a leave loses no key whose release waits for its turn for longer than release_timeout") {
+  simulator world(1);
+  simulator::process& only = *world.start_group(1).front();
+  store_through_pool(world, 1, 1s);
+  CHECK(time_to_leave(world, only) < 25s);
+  CHECK(only.keys.count().released == world.jobs.size());
+}
+
+TEST_CASE("a leave makes many calls at once if each takes long, but none waits for another") {
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 1000);
+  simulator::process& only = *world.start_group(1, {.shard_bits = 8}).front();
+  store_through_pool(world, 1000, 2s);
+  CHECK(time_to_leave(world, only) < 13s);
+}
+
+TEST_CASE("streams that need time to close don't slow a leave down by that time for each shard") {
+  const milliseconds closing = GENERATE(100ms, 2000ms);
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", is_sanitized ? 4'000 : 16'000);
+  // So each shard alone fills the calls, as with 100,000 keys and the default options.
+  simulator::process& only = *world.start_group(1, {.shard_bits = 9, .calls_max = 8}).front();
+  store_through_pool(world, 8, 2ms);
+  std::list<std::stop_callback<std::function<void()>>> streams;
+  for (std::size_t i = 0; i < world.jobs.size(); i += 10) {
+    world.request(only, world.jobs[i], [&](auto&, const holding_ptr& held, auto end) {
+      streams.emplace_back(held->stop().get_token(), [&, end] { world.after(closing, end); });
+    });
+  }
+  world.run_for(100ms);
+  const duration needed = static_cast<int>(world.jobs.size()) * 250us;
+  CHECK(time_to_leave(world, only) < needed + 2 * closing + 1s);
+  CHECK(only.keys.count().released == world.jobs.size());
 }
 
 TEST_CASE("a stream is told that its key has to go, and one that ignores that becomes invalid") {
