@@ -126,6 +126,7 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
     key.retry_pause = {};
     end_tenure(key);
   } else if (kind == handler_kind::release) {
+    if (outcome) tenure.may_be_torn_down = true;
     note_failure(key, now);
   } else if (kind == handler_kind::lose) {
     end_tenure(key);
@@ -261,7 +262,9 @@ void keeper::begin_moves(time_point now) {
     shard& home = shards_[id];
     if (home.phase != shard_phase::open) return;
     if (home.holdings > 0 && (is_full() || !has_lease_)) return;
-    if (put_off_.contains(id) && now < put_off_[id].until && !leases_.is_leaving()) return;
+    if (const auto move = put_off_.find(id); move != put_off_.end() && !leases_.is_leaving()) {
+      if (now < move->second.until || stuck_.contains(move->second.key)) return;
+    }
     home.phase = shard_phase::draining;
     home.going_since = home.gate_turns_at = now;
     home.gate_turns = 0;
@@ -466,6 +469,7 @@ void keeper::settle_release(key_state& key, time_point now) {
   }
   const bool is_needed = !tenure.is_idle || key.is_kept || !key.requests.empty();
   if (home.phase != shard_phase::open || tenure.running || !is_needed) return;
+  if (tenure.may_be_torn_down) return;
 
   // It is served again. Its job may have stopped or not, so `pause` comes before `resume`.
   tenure = {.held = tenure.held,

@@ -162,6 +162,9 @@ class keeper {
       bool may_release = false;                 ///< Its guards have ended or become invalid.
       bool is_idle = false;                     ///< It goes only because nobody uses it.
       unsigned release_attempts = 0;            ///< Since it was last served.
+      /// A `release` has succeeded after the lease had run out. It must be repeated, and the state
+      /// is not fit to be served.
+      bool may_be_torn_down = false;
       std::optional<time_point> release_by{};
     };
     std::optional<tenure_state> tenure;

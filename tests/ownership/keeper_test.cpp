@@ -306,16 +306,21 @@ TEST_CASE("a release that an outage overtakes is repeated, even if it hangs or s
   simulator world(1);
   world.jobs.clear();
   simulator::process& only = *world.start_group(1, {.can_pause = true, .idle_timeout = 1s}).front();
-  misbehave(world, handler_kind::release, "tenant", {19s, GENERATE(true, false)});
+  const bool seems_to_succeed = GENERATE(true, false);
+  misbehave(world, handler_kind::release, "tenant", {19s, seems_to_succeed});
   world.request(only, "tenant");
   world.run_until([&] { return world.calls(handler_kind::release) == 1; });
   world.application = {};
   world.stores[0].is_down = true;
   world.run_for(20s);
   CHECK(only.keys.count().released == 0);
+  world.request(only, "tenant");
   world.stores[0].is_down = false;
-  world.run_for(2s);
-  CHECK(only.keys.count().released == 1);
+  world.run_for(900ms);
+  // The application may have closed its files, so only a failed release lets the state be served.
+  CHECK(only.keys.count().acquired == (seems_to_succeed ? 2 : 1));
+  world.run_for(3s);
+  CHECK(only.keys.count().released == only.keys.count().acquired);
   CHECK(only.keys.count().lost == 0);
 }
 
