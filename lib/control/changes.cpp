@@ -37,7 +37,10 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
   }
   while (wait && lagging.empty() && !services_are_settled(of)) {
     if (std::chrono::steady_clock::now() >= deadline || !monitor(of).running()) {
-      answer["error"] = "the change is made, but this member's data has not all moved yet";
+      std::string error = "the change is made, but this member's data has not all moved yet";
+      for (const auto& [name, report] : extension(of).service_reports())
+        if (!report.summary.empty()) error += "; " + name + ": " + report.summary;
+      answer["error"] = error;
       return reply(answer, 503);
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));

@@ -29,7 +29,7 @@ std::string unfinished_part(const json& status, const std::string& name, const s
     if (each.at("name") == name) now = each.value("phase", "");
   if (now != phase) return name + " is " + now;
   for (const char* list : {"silent", "differing", "unsettled"})
-    if (!status.at(list).empty()) return problems_of(status);
+    if (!status.at(list).empty()) return problems_and_reports_of(status);
   return "";
 }
 

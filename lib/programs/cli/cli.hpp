@@ -92,6 +92,8 @@ std::string why_command(const std::string& target);
 
 /// The problems in an answer of /status, as one text.
 std::string problems_of(const json& status);
+/// The same, followed by what the services of the unsettled members report.
+std::string problems_and_reports_of(const json& status);
 
 // The commands. Each returns the exit code.
 int run_members(const invocation& call);

@@ -161,7 +161,7 @@ words rolling_restart::plan() const {
 
 /// The reason why the next step can't begin yet. Empty if it can.
 std::string rolling_restart::obstacle(const json& old, bool is_restarted) const {
-  if (!latest_.value("well", false)) return problems_of(latest_);
+  if (!latest_.value("well", false)) return problems_and_reports_of(latest_);
   for (const auto& before : initial_.at("members")) {
     const auto name = before.value("name", "");
     const auto now = member_in(latest_, name);

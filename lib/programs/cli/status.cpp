@@ -47,6 +47,16 @@ std::string problems_of(const json& status) {
   return text;
 }
 
+std::string problems_and_reports_of(const json& status) {
+  std::string text = problems_of(status);
+  const json unsettled = status.value("unsettled", json::array());
+  for (const auto& each : status.value("services", json::array())) {
+    if (std::find(unsettled.begin(), unsettled.end(), each.at("name")) != unsettled.end())
+      text += " (" + each.value("name", "") + " reports " + each.value("report", "") + ')';
+  }
+  return text;
+}
+
 int run_status(const invocation& call) {
   const auto status = call.member.get("/status");
   const bool well = status.value("well", false);
