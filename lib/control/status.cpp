@@ -93,9 +93,10 @@ std::optional<cluster_status::blocked_path> find_blocked_path(cluster& asker,
     const auto& from = answer != answers.end() ? each.name : monitor(asker).settings().name;
     const auto& to = member_after(members, each.name).name;
     if (from == to) continue;
-    // If neither protocol works, the member is gone or hangs, which the survey reports.
     const std::string again = ask(to, {from})[from];
     if (again == "- tcp" || again == "udp -") return {{again == "- tcp" ? "UDP" : "TCP", from, to}};
+    // Both have answered the survey, so gossip keeps them together through a third member.
+    if (again == "- -") return {{"all traffic", from, to}};
   }
   return std::nullopt;
 }
