@@ -73,6 +73,7 @@ set(rules
   "examples/services/tenant_service       : std impure system public local protobuf"
   "examples                      : std impure system public asio local"
   "tests/package                 : std impure system public asio"
+  "tests/support/freezer.hpp     : std impure public cluster"
   "tests/support/named_store.hpp : std public"
   "tests/support                 : std impure system value local support catch"
   "tests/balancer                : std impure public base balancer support catch"
@@ -98,11 +99,10 @@ set(rules
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
   "tests/programs                : std impure system public local support catch"
   "tests/hosts                   : std impure system public base swim wire local support catch"
-  "tests/bench/bench_cluster.cpp : std impure system public asio"
-  "tests/bench/bench_blocking.cpp : std impure system public base ring swim wire net asio"
+  "tests/bench/bench_cluster.cpp : std impure system public cluster asio"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring transport weight without_keys)
+set(value_headers balancer callback claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring transport weight without_keys)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

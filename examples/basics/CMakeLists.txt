@@ -14,9 +14,6 @@ endif()
 # testing.md
 guide_program(service_test)
 
-# embedding.md
-guide_program(on_your_asio)
-
 # security.md
 guide_program(encrypted)
 

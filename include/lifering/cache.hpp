@@ -145,9 +145,9 @@ struct batch_loader {
 /// One named cache on a cache_node. A hit in this member's memory normally takes no lock. If a load
 /// fails, the callers that wait on all members get its error, and the next get() loads again.
 ///
-/// Every function may be called from any thread, and <lifering/asio.hpp> has asynchronous forms. An
-/// empty key throws std::system_error with errc::empty_key. A key that, with the cache's name and
-/// one more byte, exceeds 65,535 bytes throws errc::message_too_large.
+/// Every function may be called from any thread, and <lifering/callback.hpp> describes the forms
+/// with a callback. An empty key throws std::system_error with errc::empty_key. A key that, with
+/// the cache's name and one more byte, exceeds 65,535 bytes throws errc::message_too_large.
 class LIFERING_API cache {
  public:
   /// Returns the value of a key that is not in the cache.
@@ -187,19 +187,27 @@ class LIFERING_API cache {
   /// Fails with errc::not_found, the loader's error, std::errc::value_too_large, errc::timed_out,
   /// errc::busy (more than `cache_node_options::requests_max` callers wait) or errc::stopped.
   result<std::string> get(std::string_view key, std::optional<milliseconds> timeout = {});
+  pending_call get(std::string_view key, callback<result<std::string>> done);
+  pending_call get(std::string_view key, std::optional<milliseconds> timeout,
+                   callback<result<std::string>> done);
 
   /// Like get() for all keys at the same time. A batch_loader is called once, with those keys that
   /// are neither cached nor being loaded already.
   results get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout = {});
+  pending_call get_many(std::vector<std::string> keys, callback<results> done);
+  pending_call get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
+                        callback<results> done);
 
   /// Stores a value, or "not found", without calling the loader. Errors are those of remove().
   /// Throws errc::message_too_large for a value that is too large.
   result<> set(std::string_view key, const loaded& value);
+  pending_call set(std::string_view key, const loaded& value, callback<result<>> done);
 
   /// Removes a key from the cache; call it after you have changed the data that the loader reads.
   /// It waits for up to `cache_node_options::request_timeout` for the key's holders. After
   /// errc::unreachable, timed_out, busy or stopped, the old value may still be there.
   result<> remove(std::string_view key);
+  pending_call remove(std::string_view key, callback<result<>> done);
 
   /// The name of the member that owns the key at the moment, if any.
   std::optional<std::string> owner(std::string_view key) const;

@@ -38,20 +38,19 @@
 // member at a time, use <lifering/ownership.hpp>.
 //
 // Other headers:
+//   <lifering/callback.hpp>           the forms that don't block, for any event loop
+//   <lifering/asio.hpp>               the same with completion tokens of Asio or Boost.Asio
 //   <lifering/cluster/messenger.hpp>  messages and queries between members
 //   <lifering/cluster/monitor.hpp>    metrics, health, connectivity and tools for operators
 //   <lifering/cluster/routing.hpp>    pins, dedicated members, and the events of named rings
-//   <lifering/asio.hpp>       running on your io_context, and asynchronous operations
-//   <lifering/detail/extension.hpp>  for libraries that are built on a cluster
-//   <lifering/testing.hpp>    a network in memory, for the tests of your service
-//   <lifering/error.hpp>      which errors are returned and which are thrown
-//
-// This header does not include Asio, so it can share a source file with any version of Boost.Asio.
+//   <lifering/testing.hpp>            a network in memory, for the tests of your service
+//   <lifering/error.hpp>              which errors are returned and which are thrown
 #pragma once
 
 #include <chrono>
 #include <cstddef>
 #include <functional>
+#include <lifering/callback.hpp>
 #include <lifering/cluster/event.hpp>
 #include <lifering/cluster/member.hpp>
 #include <lifering/cluster/options.hpp>
@@ -68,10 +67,10 @@
 
 namespace lifering {
 
-class executor;  // Defined in <lifering/asio.hpp>.
-
 namespace cluster_detail {
 class engine;
+class shared_threads;
+struct member_threads;
 }  // namespace cluster_detail
 
 /// How long join() and agreed() wait unless you give them a timeout.
@@ -128,12 +127,12 @@ LIFERING_API std::string to_string(const leave_report& report);
 
 /// One member of a cluster. A process may have several, with different ports.
 ///
-/// Threads. Every function may be called from any thread, also from a listener. By default the
-/// object starts two threads: "lifering" runs the protocol, and "lifering-events" calls your
-/// listeners. "lifering-ring" builds rings that might take more than a millisecond,
-/// threads called "lifering-dns" look up seeds that are names, and "lifering-log" exists while
-/// there are log lines to write (see log_sink). These threads block all signals, and the library
-/// handles none.
+/// Threads. Every function may be called from any thread, also from a listener. The object
+/// starts two threads: "lifering" runs the protocol, and "lifering-events" calls your listeners.
+/// When they are first needed, "lifering-calls" calls your callbacks and "lifering-ring" builds
+/// rings that might take more than a millisecond. Threads called "lifering-dns" look up seeds that
+/// are names, and "lifering-log" exists while there are log lines to write (see log_sink). These
+/// threads block all signals, and the library handles none.
 ///
 /// Listeners are called one at a time, never under a lock, and in the order that
 /// <lifering/cluster/event.hpp> describes. A slow listener delays later events, but not the
@@ -143,30 +142,24 @@ LIFERING_API std::string to_string(const leave_report& report);
 ///   - Before start(), functions that act on the cluster throw errc::not_started.
 ///   - After stop() or the event `superseded`, they return errc::stopped, or do nothing if they
 ///     return no result. A call that is waiting at that moment returns errc::canceled.
-///   - If the object runs on your executor, a function that waits throws errc::would_deadlock when
-///     you call it on a thread of that executor. Use <lifering/asio.hpp> there.
+///
+/// Every function that waits also has a form with a callback; see <lifering/callback.hpp>. Only
+/// start(), stop() and the destructor have none, since they don't wait for other members.
 ///
 /// fork(). The child has a copy of the object, but not its threads, and the copy counts as stopped.
 /// The child may call ring() and owns(), which answer from the last ring, and may destroy the
-/// object. It must not read anything else, nor run the object's executor. Our sockets are closed on
+/// object. It must not read anything else. Our sockets are closed on
 /// exec.
 class LIFERING_API cluster {
  public:
-  /// Makes a member that runs on threads of its own. Opens no port yet. Throws std::system_error if
+  /// Makes a member. Opens no port yet. Throws std::system_error if
   /// `options.validate()` finds a problem.
   explicit cluster(lifering::options options);
 
-  /// Makes a member whose protocol and listeners run on your asio::io_context or Asio executor; see
-  /// <lifering/asio.hpp>. Keep it running until stop() has returned or the object is destroyed.
-  cluster(const executor& runs_on, lifering::options options);
-
-  /// Stops without leaving, which peers see as a crash, so call leave() first. No listener runs
-  /// afterwards. May be called from a listener or a completion handler of this object.
-  ///
-  /// With the library's own threads it waits as stop() does. On your executor it waits only for a
-  /// running listener and a running ring build. The ports are then closed when the executor next
-  /// runs, or when its context is destroyed. Either way it waits for the log's sink, but for 4 s at
-  /// most; see log_sink.
+  /// Stops without leaving, which peers see as a crash, so call leave() first. It waits for a
+  /// running listener and for the callbacks of pending calls, and no listener runs afterwards. It
+  /// also waits for the log's sink, but for 4 s at most; see log_sink. May be called from a
+  /// listener or a callback of this object.
   ~cluster();
 
   cluster(const cluster&) = delete;
@@ -190,7 +183,10 @@ class LIFERING_API cluster {
   ///
   /// Throws if this process can't use its options: address_in_use or invalid_address, after which
   /// nothing is open and you may call it again. Also throws already_started and stopped.
-  void start(std::string_view towards = {});
+  ///
+  /// Returns this object. Ownership and the cache need a started cluster, so a class that has all
+  /// of them as members can write `lifering::cache_node caches{cluster.start()};`.
+  cluster& start(std::string_view towards = {});
 
   /// Contacts the seeds, or `options::seeds` if you give none, and waits until one of them has
   /// exchanged its view with ours. members() and ring() then show the cluster. `options::seeds`
@@ -206,6 +202,9 @@ class LIFERING_API cluster {
   /// join() or a leave() is under way. Throws invalid_seed.
   result<std::size_t> join(std::vector<std::string> seeds = {},
                            std::chrono::milliseconds timeout = default_timeout);
+  pending_call join(std::vector<std::string> seeds, callback<result<std::size_t>> done);
+  pending_call join(std::vector<std::string> seeds, std::chrono::milliseconds timeout,
+                    callback<result<std::size_t>> done);
 
   /// Leaves the cluster so that no request is lost. Keep serving requests until it returns. It
   /// first drains, and waits until every member has the ring without us, for at most three quarters
@@ -221,13 +220,12 @@ class LIFERING_API cluster {
   /// not finished, or too few acknowledged the leave; keys_lost if we have left, but `ownership`
   /// could not release all of its keys; stopped if we had left before.
   result<leave_report> leave(std::chrono::milliseconds timeout = default_leave_timeout);
+  pending_call leave(callback<result<leave_report>> done);
+  pending_call leave(std::chrono::milliseconds timeout, callback<result<leave_report>> done);
 
   /// Stops for good without leaving, which peers see as a crash. Closes the port, and ends pending
   /// operations with errc::canceled. members() and ring() keep the last view. May be called twice.
-  ///
-  /// With the library's own threads, it also waits until earlier events and messages have been
-  /// delivered, unless a listener calls it. On a thread of your executor it returns at once. On
-  /// other threads it stops waiting when your executor has run nothing for two seconds.
+  /// It waits until earlier events and messages have been delivered, unless a listener calls it.
   void stop();
 
   /// The current ring, for lookups on the request path; see <lifering/ring.hpp>. Takes a few
@@ -268,23 +266,26 @@ class LIFERING_API cluster {
   /// the options say.
   member self() const;
 
-  // The next three functions change this member, and gossip tells the peers. With the library's own
-  // threads they return when self() and ring() show the change. On your executor they return at
-  // once, and an `updated` event follows. Peers learn of a new weight or phase only after our own
-  // ring has it. A change that is made after leave() is kept for the next join().
+  // The next three functions change this member, and gossip tells the peers. They return when
+  // self() and ring() show the change, which takes as long as building a ring. Peers learn of a new
+  // weight or phase only after our own ring has it. A change that is made after leave() is kept for
+  // the next join(). A callback gets errc::stopped or errc::canceled if the member has stopped.
 
   /// Changes our weight, metadata or service addresses. A new weight moves keys only to us or away
   /// from us. Throws metadata_too_large or service_too_long, and then changes nothing, if a value
   /// exceeds its limit or if all of them together no longer fit into a datagram.
   void update(member_update change);
+  pending_call update(member_update change, callback<result<>> done);
 
   /// Takes our share of the keys, by changing our phase to `serving`. Call it after drain(), or
   /// when a member that started with `options::phase` set to `joining` has warmed up.
   void serve();
+  pending_call serve(callback<result<>> done);
 
   /// Gives our keys to the other members, by changing our phase to `draining`. We stay a member. A
   /// member that may not own keys yet (see `options::bootstrap_expect`) stays `joining` until then.
   void drain();
+  pending_call drain(callback<result<>> done);
 
   /// Waits until every present member has confirmed that it has the same rings as we do, with all
   /// named rings and pins, and including the effect of our earlier calls. After drain() and a
@@ -295,10 +296,14 @@ class LIFERING_API cluster {
   /// Errors: timed_out, and the value then names the members that have not confirmed; stopped after
   /// a leave.
   result<member_names> agreed(std::chrono::milliseconds timeout = default_timeout);
+  pending_call agreed(callback<result<member_names>> done);
+  pending_call agreed(std::chrono::milliseconds timeout, callback<result<member_names>> done);
 
  private:
   friend class cluster_detail::engine;
+  friend class cluster_detail::shared_threads;
 
+  cluster(lifering::options options, std::shared_ptr<cluster_detail::member_threads> shared);
   listener on_any_event(std::function<void(const event&)> function);
 
   std::shared_ptr<cluster_detail::engine> engine_;

@@ -31,6 +31,7 @@
 
 #include <chrono>
 #include <functional>
+#include <lifering/callback.hpp>
 #include <lifering/cluster/event.hpp>
 #include <lifering/cluster/member.hpp>
 #include <lifering/detail/config.hpp>
@@ -99,10 +100,11 @@ class LIFERING_API handler {
   /// Answers one request, and reports errors in the response instead of throwing. May be called
   /// from any number of threads at once.
   ///
-  /// GET /ready and GET /metrics never block. The other routes may wait for the network. If the
-  /// cluster runs on your executor, call them from a thread that does not run that executor; there
-  /// they would deadlock, and return an error instead.
+  /// GET /ready and GET /metrics never block. The other routes may wait for the network. For those
+  /// the callback form takes a thread, "lifering-http", and answers 503 if 64 are at work. A call
+  /// that is canceled gets 503 too. The destructor waits for the requests that have begun.
   response operator()(const request& asked) const;
+  pending_call operator()(request asked, callback<response> done) const;
 
  private:
   const std::unique_ptr<context> context_;

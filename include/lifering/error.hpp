@@ -1,7 +1,8 @@
 // How lifering reports errors. There is one rule:
 //
-//   - What the network, a peer or a file can cause is returned, as a `result`. Examples are a seed
-//     that doesn't answer and a member that has just left. Correct programs meet these errors.
+//   - What the network, a peer, a client or a file can cause is returned, as a `result`. Examples
+//     are a seed that doesn't answer, a member that has just left, and a key that is empty or too
+//     long. Correct programs meet these errors.
 //   - What only the caller can cause is thrown, as std::system_error. Examples are an invalid
 //     option and join() before start().
 //

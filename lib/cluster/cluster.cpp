@@ -1,18 +1,18 @@
 // The functions of lifering::cluster: they check arguments, hand work to the engine, and wait.
-#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
 
 #include "cluster/request.hpp"
+#include "cluster/test_hooks.hpp"
 #include "cluster/validation.hpp"
 
 namespace lifering {
 namespace cluster_detail {
+namespace {
 
-request<result<std::size_t>> join_request(cluster& member, std::vector<std::string> seeds,
+request<result<std::size_t>> join_request(engine& on, std::vector<std::string> seeds,
                                           milliseconds timeout) {
   for (const auto& seed : seeds)
     throw_if(validate_seed(seed));
-  auto& on = engine::of(member);
   if (seeds.empty()) seeds = on.options().seeds;
   return make_request<std::size_t>(
       on, [seeds = std::move(seeds), timeout](engine& e, swim::command_id id) {
@@ -20,45 +20,56 @@ request<result<std::size_t>> join_request(cluster& member, std::vector<std::stri
       });
 }
 
-request<result<leave_report>> leave_request(cluster& member, milliseconds timeout) {
-  return make_request<leave_report>(engine::of(member), [timeout](engine& e, swim::command_id id) {
-    e.leave(id, bounded(timeout));
-  });
+request<result<leave_report>> leave_request(engine& on, milliseconds timeout) {
+  return make_request<leave_report>(
+      on, [timeout](engine& e, swim::command_id id) { e.leave(id, bounded(timeout)); });
 }
 
-request<result<member_names>> agreed_request(cluster& member, milliseconds timeout) {
-  return make_request<member_names>(engine::of(member), [timeout](engine& e, swim::command_id id) {
-    e.agree(id, bounded(timeout));
-  });
+request<result<member_names>> agreed_request(engine& on, milliseconds timeout) {
+  return make_request<member_names>(
+      on, [timeout](engine& e, swim::command_id id) { e.agree(id, bounded(timeout)); });
 }
 
-namespace {
-
-void change_phase(engine& on, member_phase phase) {
-  // It fails only if the member has stopped, and then has no phase.
-  static_cast<void>(run_locally(on, [phase](engine& e, swim::command_id id) {
+request<result<>> phase_request(engine& on, member_phase phase) {
+  return make_request(on, [phase](engine& e, swim::command_id id) {
     e.request_phase(phase);
     e.finish(id);
-  }));
+  });
+}
+
+request<result<>> update_request(engine& on, member_update change) {
+  if (!is_running(on)) return ended_request({errc::stopped});
+  auto changed = swim::fields_of(*on.state().self);
+  throw_if(apply_update(on.options(), change, changed));
+  return make_request(
+      on, [change = std::move(change)](engine& e, swim::command_id id) { e.update(id, change); });
 }
 
 }  // namespace
+
+shared_threads::shared_threads()
+    : threads_(std::make_shared<member_threads>(true, base::signal_mask::of_library())) {}
+
+std::unique_ptr<cluster> shared_threads::make_member(options given) const {
+  return std::unique_ptr<cluster>(new cluster(std::move(given), threads_));
+}
+
+void post_to_protocol_thread(const cluster& member, std::function<void()> work) {
+  engine::of(member).post([work = std::move(work)](engine&) { work(); });
+}
+
 }  // namespace cluster_detail
 
 using cluster_detail::engine;
 using std::chrono::milliseconds;
 
-cluster::cluster(lifering::options options) : engine_(engine::make(std::move(options))) {}
+cluster::cluster(lifering::options options) : cluster(std::move(options), nullptr) {}
 
-cluster::cluster(const executor& runs_on, lifering::options options)
-    : engine_(engine::make(std::move(options), runs_on.inner_, runs_on.threads_)) {}
+cluster::cluster(lifering::options options, std::shared_ptr<cluster_detail::member_threads> shared)
+    : engine_(engine::make(std::move(options), std::move(shared))) {}
 
 cluster::~cluster() {
   engine_->abandon();
-}
-
-asio::any_io_executor get_executor(const cluster& member) noexcept {
-  return engine::of(member).dispatcher().executor();
 }
 
 listener cluster::on_any_event(std::function<void(const event&)> function) {
@@ -66,23 +77,49 @@ listener cluster::on_any_event(std::function<void(const event&)> function) {
   return make_listener(listeners, listeners.on_event(std::move(function)));
 }
 
-void cluster::start(std::string_view towards) {
+cluster& cluster::start(std::string_view towards) {
   throw_if(engine_->start(*this, towards));
+  return *this;
 }
 
 result<std::size_t> cluster::join(std::vector<std::string> seeds, milliseconds timeout) {
-  const auto begin = cluster_detail::join_request(*this, std::move(seeds), timeout);
-  return run_and_wait(*engine_, begin, timeout);
+  return run_and_wait(*engine_, cluster_detail::join_request(*engine_, std::move(seeds), timeout));
+}
+
+pending_call cluster::join(std::vector<std::string> seeds, callback<result<std::size_t>> done) {
+  return run_and_call(
+      *engine_, cluster_detail::join_request(*engine_, std::move(seeds), default_timeout), done);
+}
+
+pending_call cluster::join(std::vector<std::string> seeds, milliseconds timeout,
+                           callback<result<std::size_t>> done) {
+  return run_and_call(*engine_, cluster_detail::join_request(*engine_, std::move(seeds), timeout),
+                      done);
 }
 
 result<leave_report> cluster::leave(milliseconds timeout) {
-  const auto begin = cluster_detail::leave_request(*this, timeout);
-  return run_and_wait(*engine_, begin, timeout);
+  return run_and_wait(*engine_, cluster_detail::leave_request(*engine_, timeout));
+}
+
+pending_call cluster::leave(callback<result<leave_report>> done) {
+  return run_and_call(*engine_, cluster_detail::leave_request(*engine_, default_leave_timeout),
+                      done);
+}
+
+pending_call cluster::leave(milliseconds timeout, callback<result<leave_report>> done) {
+  return run_and_call(*engine_, cluster_detail::leave_request(*engine_, timeout), done);
 }
 
 result<member_names> cluster::agreed(milliseconds timeout) {
-  const auto begin = cluster_detail::agreed_request(*this, timeout);
-  return run_and_wait(*engine_, begin, timeout);
+  return run_and_wait(*engine_, cluster_detail::agreed_request(*engine_, timeout));
+}
+
+pending_call cluster::agreed(callback<result<member_names>> done) {
+  return run_and_call(*engine_, cluster_detail::agreed_request(*engine_, default_timeout), done);
+}
+
+pending_call cluster::agreed(milliseconds timeout, callback<result<member_names>> done) {
+  return run_and_call(*engine_, cluster_detail::agreed_request(*engine_, timeout), done);
 }
 
 void cluster::stop() {
@@ -122,21 +159,35 @@ member cluster::self() const {
 }
 
 void cluster::update(member_update change) {
-  if (!is_running(*engine_)) return;
-  auto changed = swim::fields_of(*engine_->state().self);
-  throw_if(cluster_detail::apply_update(engine_->options(), change, changed));
-  const auto ended = run_locally(
-      *engine_,
-      [change = std::move(change)](engine& e, swim::command_id id) { e.update(id, change); });
+  const auto ended =
+      run_and_wait(*engine_, cluster_detail::update_request(*engine_, std::move(change)));
   if (ended.error != errc::stopped && ended.error != errc::canceled) ended.or_throw();
 }
 
+pending_call cluster::update(member_update change, callback<result<>> done) {
+  return run_and_call(*engine_, cluster_detail::update_request(*engine_, std::move(change)), done);
+}
+
+// These fail only if the member has stopped, and then has no phase.
+
 void cluster::serve() {
-  cluster_detail::change_phase(*engine_, member_phase::serving);
+  static_cast<void>(
+      run_and_wait(*engine_, cluster_detail::phase_request(*engine_, member_phase::serving)));
+}
+
+pending_call cluster::serve(callback<result<>> done) {
+  return run_and_call(*engine_, cluster_detail::phase_request(*engine_, member_phase::serving),
+                      done);
 }
 
 void cluster::drain() {
-  cluster_detail::change_phase(*engine_, member_phase::draining);
+  static_cast<void>(
+      run_and_wait(*engine_, cluster_detail::phase_request(*engine_, member_phase::draining)));
+}
+
+pending_call cluster::drain(callback<result<>> done) {
+  return run_and_call(*engine_, cluster_detail::phase_request(*engine_, member_phase::draining),
+                      done);
 }
 
 }  // namespace lifering

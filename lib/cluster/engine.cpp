@@ -1,9 +1,7 @@
 #include "cluster/engine.hpp"
 
 #include <algorithm>
-#include <asio/io_context.hpp>
 #include <asio/post.hpp>
-#include <asio/thread_pool.hpp>
 #include <lifering/cluster/keyring.hpp>
 #include <utility>
 
@@ -13,7 +11,6 @@
 #include "base/text.hpp"
 #include "cluster/validation.hpp"
 #include "net/advertise.hpp"
-#include "net/asio_threads.hpp"
 #include "net/dns/seed.hpp"
 #include "swim/values/record.hpp"
 
@@ -23,29 +20,6 @@ namespace {
 constexpr std::uint16_t dns_port = 53;
 
 using std::chrono::system_clock;
-using io_executor = asio::io_context::executor_type;
-
-/// Whether this thread is running the executor. False for kinds of executors that can't be asked.
-bool runs_on_this_thread(const asio::any_io_executor& executor, const asio_threads& given_threads) {
-  if (const auto* io = executor.target<io_executor>()) return io->running_in_this_thread();
-  if (const auto* pool = executor.target<asio::thread_pool::executor_type>()) {
-    return pool->running_in_this_thread();
-  }
-  if (const auto* inner = executor.target<asio::strand<io_executor>>()) {
-    return inner->get_inner_executor().running_in_this_thread();
-  }
-  if (const auto* inner = executor.target<asio::strand<asio::any_io_executor>>()) {
-    return inner->running_in_this_thread() || given_threads.runs(*inner) ||
-           runs_on_this_thread(inner->get_inner_executor(), given_threads);
-  }
-  return false;
-}
-
-/// Whether the executor belongs to an io_context that is stopped.
-bool is_stopped(const asio::any_io_executor& executor) {
-  const auto* io = executor.target<io_executor>();
-  return io != nullptr && io->context().stopped();
-}
 
 std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
   std::vector<member> result;
@@ -117,11 +91,9 @@ class responder {
 
 }  // namespace
 
-engine::engine(lifering::options given, std::optional<asio::any_io_executor> executor,
-               const asio_threads& given_threads)
+engine::engine(lifering::options given, std::shared_ptr<member_threads> shared)
     : options_(std::move(given)),
-      given_executor_(std::move(executor)),
-      given_threads_(given_threads),
+      threads_(std::move(shared)),
       publisher_(std::make_shared<cluster_detail::publisher>(options_)),
       log_queue_(options_.log, options_.name),
       log_(log_queue_.input(), options_.level),
@@ -134,25 +106,24 @@ engine::engine(lifering::options given, std::optional<asio::any_io_executor> exe
 }
 
 std::shared_ptr<engine> engine::make(lifering::options given,
-                                     std::optional<asio::any_io_executor> executor,
-                                     const asio_threads& given_threads) {
+                                     std::shared_ptr<member_threads> shared) {
   throw_if(given.validate());
-  if (executor) net::ask_program_threads({given_threads.contains, given_threads.top});
-  const std::shared_ptr<engine> made(new engine(std::move(given), executor, given_threads));
-  const std::weak_ptr<engine> weak = made;
-  if (!executor) {
-    made->protocol_thread_.emplace("lifering");
-    // Completion handlers run on this thread too, and may throw as listeners may.
-    made->event_thread_.emplace("lifering-events", [weak](std::exception_ptr thrown) {
-      if (const auto self = weak.lock()) self->dispatcher_->report_exception(std::move(thrown));
-    });
+  const std::shared_ptr<engine> made(new engine(std::move(given), std::move(shared)));
+  if (!made->threads_) {
+    made->threads_ = std::make_shared<member_threads>(
+        false, made->options_.transport ? base::signal_mask::of_this_thread()
+                                        : base::signal_mask::of_library());
   }
   made->dispatcher_ = std::make_shared<cluster_detail::dispatcher>(
-      executor ? *executor : made->event_thread_->executor(), made->options_.limits,
-      [weak](const std::string& what) {
+      made->threads_->events.executor(), made->options_.limits,
+      [weak = std::weak_ptr(made)](const std::string& what) {
         const auto self = weak.lock();
         if (self)
           self->post([what](engine& e) { e.status_log_.callback_threw(what, steady_now()); });
+      });
+  made->callbacks_ = std::make_shared<base::callback_thread>(
+      [weak = std::weak_ptr(made)](std::exception_ptr thrown) {
+        if (const auto self = weak.lock()) self->dispatcher_->report_exception(std::move(thrown));
       });
   return made;
 }
@@ -205,10 +176,8 @@ std::optional<problem> engine::start(cluster& owner, std::string_view towards) {
     lifecycle_ = lifecycle::starting;
     starting_thread_ = std::this_thread::get_id();
   }
-  // A listener may destroy the cluster object before this function returns. With our own threads
-  // the destructor waits for end_start(). With the application's executor it doesn't, so we hold a
-  // reference to ourselves.
-  const auto keep_alive = has_own_threads() ? nullptr : shared_from_this();
+  // A listener may destroy the cluster object before this function returns. The destructor then
+  // waits for end_start().
   try {
     auto found = open(owner, towards);
     end_start();
@@ -250,7 +219,7 @@ std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
     settings.peers = peers_file_->read();
   }
   auto driver = std::make_shared<net::driver>(
-      given_executor_ ? *given_executor_ : protocol_thread_->executor(), std::move(settings),
+      threads_->protocol.executor(), std::move(settings),
       [weak = weak_from_this()](std::span<const swim::effect> effects) {
         if (const auto self = weak.lock()) self->on_effects(effects);
       });
@@ -267,19 +236,21 @@ void engine::run(std::shared_ptr<net::driver> driver) {
   LIFERING_CHECK(!driver_);
   driver_ = std::move(driver);
   timers_.emplace(driver_->get_strand());
-  // Rings that are quicker to build than this are built on the strand. We promise not to block the
-  // application's executor for a millisecond, and the estimates are rough, so there it is lower.
-  const std::chrono::microseconds inline_build_max{has_own_threads() ? 1000 : 250};
-  publisher_->bind({driver_->get_strand(), dispatcher_, log_, steady_now,
-                    [this](base::time_point when) {
-                      schedule(timers_->ring, when, [](engine& e) { e.publisher_->advance(); });
-                    },
-                    [this](const ring_table& ring, std::uint64_t services_digest) {
-                      driver_->protocol().set_ring_fingerprint(ring.fingerprint() +
-                                                               services_digest);
-                      announced_rings_ = {ring.version(), services_digest};
-                    },
-                    inline_build_max});
+  publisher_->bind({.strand = driver_->get_strand(),
+                    .events = dispatcher_,
+                    .log = log_,
+                    .now = steady_now,
+                    .wake_at =
+                        [this](base::time_point when) {
+                          schedule(timers_->ring, when, [](engine& e) { e.publisher_->advance(); });
+                        },
+                    .on_ring =
+                        [this](const ring_table& ring, std::uint64_t services_digest) {
+                          driver_->protocol().set_ring_fingerprint(ring.fingerprint() +
+                                                                   services_digest);
+                          announced_rings_ = {ring.version(), services_digest};
+                        },
+                    .on_published = [this] { check_members_waits(); }});
   const auto& protocol = driver_->protocol();
   roster_.apply(protocol.self());
   state_ = {protocol.self(),
@@ -324,12 +295,6 @@ std::error_code engine::unavailable() const {
   return lifecycle_ < lifecycle::running ? errc::not_started : errc::stopped;
 }
 
-bool engine::may_wait() const {
-  if (process_.is_forked_child()) return false;
-  if (has_own_threads()) return !protocol_thread_->is_this_thread();
-  return !runs_on_this_thread(*given_executor_, given_threads_);
-}
-
 void engine::post(task work) {
   if (unavailable()) return;
   asio::post(driver_->get_strand(), [self = shared_from_this(), work = std::move(work)] {
@@ -354,29 +319,22 @@ void engine::schedule(net::io::timer& timer, base::time_point when, task work) {
 
 void engine::stop() {
   if (process_.is_forked_child()) return;
-  begin_stop();
-  if (!may_wait()) return;
-  await_stopped();
-  if (has_own_threads() && !event_thread_->is_this_thread()) dispatcher_->await_idle();
-  if (!abandoned_) log_queue_.flush();  // abandon() closes the queue, which flushes it too.
+  if (is_protocol_thread()) return begin_stop();
+  stop_and_wait();
+  log_queue_.flush();
 }
 
 void engine::abandon() {
   if (process_.is_forked_child()) return leak_on_purpose(shared_from_this());
-  abandoned_ = true;
   dispatcher_->close();
-  if (!has_own_threads()) {
-    begin_stop();  // Can't wait: the application may never run its executor again.
-    close_control();
-    publisher_->disconnect();
-    return log_queue_.close();
-  }
-  stop();
+  is_protocol_thread() ? begin_stop() : stop_and_wait();
   close_control();
+  callbacks_->flush();
   log_queue_.close();
-  if (event_thread_->is_this_thread()) return;  // The engine's last owner ends the threads.
-  protocol_thread_->finish();
-  event_thread_->finish();
+  // Otherwise the last owner of the threads ends them.
+  if (threads_->is_shared || threads_->events.is_this_thread()) return;
+  threads_->protocol.finish();
+  threads_->events.finish();
 }
 
 /// Stops the HTTP server. Call it after the engine has begun to stop: the server waits for its
@@ -396,24 +354,17 @@ void engine::begin_stop() {
              [self = shared_from_this()] { self->driver_->stop([self] { self->close(); }); });
 }
 
-/// Waits until close() has finished. If the application's executor is stopped, or has run nothing
-/// for two seconds, that may never happen, and we give up.
-void engine::await_stopped() {
-  constexpr std::chrono::milliseconds poll_interval{100};
-  constexpr int idle_polls_max = 20;
+/// Waits until close() has finished, and the listeners have had what came before.
+void engine::stop_and_wait() {
+  begin_stop();
   base::unique_lock lock(mutex_);
-  // A start() on another thread closes its sockets when it finds the engine stopped.
   lifecycle_changed_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) {
-    return starting_thread_ == std::thread::id() || starting_thread_ == std::this_thread::get_id();
+    // A start() on another thread closes its sockets when it finds the engine stopped.
+    return lifecycle_ == lifecycle::stopped && (starting_thread_ == std::thread::id() ||
+                                                starting_thread_ == std::this_thread::get_id());
   });
-  const auto idle_polls = std::make_shared<std::atomic<int>>(0);
-  const auto stopped = [this]()
-                           LIFERING_REQUIRES(mutex_) { return lifecycle_ == lifecycle::stopped; };
-  while (!lifecycle_changed_.wait_for(lock, poll_interval, stopped)) {
-    if (has_own_threads()) continue;
-    if (++*idle_polls >= idle_polls_max || is_stopped(*given_executor_)) return;
-    asio::post(driver_->get_strand(), [idle_polls] { *idle_polls = 0; });
-  }
+  lock.unlock();
+  if (!threads_->events.is_this_thread()) dispatcher_->await_idle();
 }
 
 /// Runs on the strand once the driver has closed its sockets.
@@ -421,9 +372,9 @@ void engine::close() {
   tick_due_ = base::never;
   publisher_->close();
   may_found_ = false;
-  inspections_.clear();
-  for (auto* timer :
-       {&timers_->tick, &timers_->ring, &timers_->health, &timers_->warm_up, &timers_->services})
+  members_waits_.clear();
+  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health, &timers_->warm_up,
+                      &timers_->services, &timers_->members})
     timer->cancel();
   refresh_measurements();
   // Posted, so that it runs after the completions that the ring builder's thread has posted.
@@ -458,6 +409,42 @@ void engine::begin(std::shared_ptr<operation> done, first_step step) {
     step(*self, id);
     self->commit();
   });
+}
+
+void engine::await_members(members_condition condition, base::time_point deadline,
+                           std::shared_ptr<async_detail::completion<bool>> done) {
+  struct wait final : operation {
+    void complete(outcome ended) override { done->complete(!ended.error); }
+    void on_cancel(std::function<void()> cancel) override { done->on_cancel(std::move(cancel)); }
+    std::shared_ptr<async_detail::completion<bool>> done;
+  };
+  if (process_.is_forked_child()) return done->complete(false);
+  const bool holds = condition(*publisher_->records());
+  if (holds || steady_now() >= deadline) return done->complete(holds);
+  const auto waiting = std::make_shared<wait>();
+  waiting->done = std::move(done);
+  begin(waiting, [condition = std::move(condition), deadline](engine& e, swim::command_id id) {
+    e.members_waits_.push_back({id, condition, deadline});
+    e.check_members_waits();
+  });
+}
+
+void engine::check_members_waits() {
+  if (members_waits_.empty()) return;
+  const auto members = publisher_->records();
+  base::time_point next = base::never;
+  for (members_wait& each : std::exchange(members_waits_, {})) {
+    if (each.condition(*members)) {
+      complete(each.id, {});
+    } else if (steady_now() >= each.deadline) {
+      complete(each.id, {errc::timed_out});
+    } else if (operations_.contains(each.id)) {  // It has not been canceled.
+      next = std::min(next, each.deadline);
+      members_waits_.push_back(std::move(each));
+    }
+  }
+  if (next != base::never)
+    schedule(timers_->members, next, [](engine& e) { e.check_members_waits(); });
 }
 
 void engine::finish(swim::command_id id, outcome result) {
@@ -740,7 +727,7 @@ void engine::advance_health() {
     schedule(timers_->health, deadline, [](engine& e) { e.advance_health(); });
 }
 
-// --- Queries and inspections ---
+// --- Queries ---
 
 void engine::on_query(const swim::query_received& query) {
   const bool is_for_pins = query.topic == pin_topic;
@@ -756,17 +743,6 @@ void engine::on_query(const swim::query_received& query) {
   incoming_query asked{query.from, query.topic, query.payload, max, respond, query.source};
   if (is_for_pins) return post([asked](engine& e) { e.pins_.on_request(asked); });
   dispatcher_->push(std::move(asked));
-}
-
-void engine::inspect(const endpoint& address, inspection_handler done) {
-  const auto id = new_id();
-  inspections_.emplace(id, std::move(done));
-  driver_->command(swim::inspect_command{id, address});
-}
-
-void engine::on_inspection_ended(const swim::inspection_ended& ended) {
-  if (const auto entry = inspections_.extract(ended.command))
-    dispatcher_->invoke(std::bind_front(std::move(entry.mapped()), ended.found));
 }
 
 std::vector<rejection> engine::rejections() const {
@@ -800,7 +776,7 @@ void engine::on_effects(std::span<const swim::effect> effects) {
       refresh_peers();  // Each reply has brought its sender's fingerprint.
       complete(ended->command, {.error = ended->error, .replies = ended->result});
     } else if (const auto* inspected = std::get_if<swim::inspection_ended>(&effect)) {
-      on_inspection_ended(*inspected);
+      complete(inspected->command, {.found = inspected->found});
     }
   }
   commit();

@@ -2,13 +2,10 @@
 // to the application's threads.
 #pragma once
 
-#include <asio/any_io_executor.hpp>
-#include <asio/post.hpp>
 #include <atomic>
 #include <chrono>
 #include <condition_variable>
 #include <functional>
-#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
@@ -20,6 +17,7 @@
 #include <thread>
 #include <vector>
 
+#include "base/callback_thread.hpp"
 #include "base/log.hpp"
 #include "base/mutex.hpp"
 #include "cluster/events/dispatcher.hpp"
@@ -44,6 +42,19 @@ inline base::time_point steady_now() {
   return base::time_point(std::chrono::steady_clock::now().time_since_epoch());
 }
 
+/// The two threads that a member always has.
+struct member_threads {
+  /// `protocol_mask` is that of the application if the protocol's thread runs its transport.
+  member_threads(bool shared, const base::signal_mask& protocol_mask)
+      : is_shared(shared),
+        protocol("lifering", protocol_mask),
+        events("lifering-events", base::signal_mask::of_this_thread()) {}
+
+  const bool is_shared;  ///< See shared_threads.
+  loop_thread protocol;
+  loop_thread events;
+};
+
 /// The protocol runs on one Asio strand. Other threads post tasks to that strand, and read copies
 /// of the protocol's state under a mutex. Every task collects its changes in one batch and ends
 /// with commit(), which hands that batch to the publisher.
@@ -54,14 +65,13 @@ class engine : public std::enable_shared_from_this<engine> {
  public:
   using operation = async_detail::completion<outcome>;
   using task = std::function<void(engine&)>;
-  using inspection_handler = std::function<void(const inspection&)>;
+  using members_condition = std::function<bool(const record_list&)>;
   /// Begins an operation on the strand. The operation ends when finish() is called with this id.
   using first_step = std::function<void(engine&, swim::command_id)>;
 
-  /// Without an executor, the engine starts threads of its own. Throws if the options are invalid.
+  /// Starts threads of its own unless it is given some. Throws if the options are invalid.
   static std::shared_ptr<engine> make(lifering::options given,
-                                      std::optional<asio::any_io_executor> executor = {},
-                                      const asio_threads& given_threads = {});
+                                      std::shared_ptr<member_threads> shared);
 
   static engine& of(const cluster& member) noexcept { return *member.engine_; }
 
@@ -71,20 +81,19 @@ class engine : public std::enable_shared_from_this<engine> {
   cluster_detail::publisher& publisher() const noexcept { return *publisher_; }
   cluster_detail::dispatcher& dispatcher() const noexcept { return *dispatcher_; }
   const base::logger& log() const noexcept { return log_; }
-  bool has_own_threads() const noexcept { return !given_executor_; }
+  const std::shared_ptr<base::callback_thread>& callbacks() const noexcept { return callbacks_; }
 
   std::optional<problem> start(cluster& owner, std::string_view towards);
   void stop();
 
   /// For the cluster's destructor: stops, and calls no listener any more.
   void abandon();
-  bool abandoned() const noexcept { return abandoned_; }
 
   /// Empty while the engine is running, else not_started or stopped. Safe in a forked child.
   std::error_code unavailable() const;
 
-  /// False if this thread runs the strand, so that waiting for the strand would be a deadlock.
-  bool may_wait() const;
+  /// Whether this thread runs the strand, so that waiting for the strand would be a deadlock.
+  bool is_protocol_thread() const noexcept { return threads_->protocol.is_this_thread(); }
 
   /// Runs a task on the strand, unless the engine has stopped by then.
   void post(task work);
@@ -92,6 +101,11 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Begins an operation on the strand. `done` is completed once: by finish(), by a cancellation or
   /// by stop().
   void begin(std::shared_ptr<operation> done, first_step step);
+
+  /// Completes `done` with true as soon as the published members satisfy the condition, and with
+  /// false at the deadline or when the engine stops.
+  void await_members(members_condition condition, base::time_point deadline,
+                     std::shared_ptr<async_detail::completion<bool>> done);
 
   /// The state of the protocol as other threads see it.
   struct published_state {
@@ -137,7 +151,6 @@ class engine : public std::enable_shared_from_this<engine> {
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
   /// For commands that need nothing from the engine but to be passed on to the protocol.
   void pass_on(swim::any_input given) { driver_->command(std::move(given)); }
-  void inspect(const endpoint& address, inspection_handler done);
 
   /// Our record as the protocol has it, which may be ahead of state().
   const swim::record& gossiped_record() const { return *driver_->protocol().self(); }
@@ -177,8 +190,7 @@ class engine : public std::enable_shared_from_this<engine> {
     friend bool operator==(const ring_state&, const ring_state&) = default;
   };
 
-  engine(lifering::options given, std::optional<asio::any_io_executor> executor,
-         const asio_threads& given_threads);
+  engine(lifering::options given, std::shared_ptr<member_threads> shared);
 
   // Starting and stopping.
   net::driver_options driver_options(std::string_view towards) const;
@@ -186,7 +198,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void run(std::shared_ptr<net::driver> driver) LIFERING_REQUIRES(mutex_);
   void end_start();
   void begin_stop();
-  void await_stopped();
+  void stop_and_wait();
   void close();
   void close_control();
   void schedule(net::io::timer& timer, base::time_point when, task work);
@@ -196,6 +208,7 @@ class engine : public std::enable_shared_from_this<engine> {
   template <class Command>
   void issue(Command command, continuation then);
   void post_when_published(task work);
+  void check_members_waits();
   void join_in_background();
   void await_services(base::time_point deadline, outcome so_far, std::function<void(outcome)> then);
   void check_services();
@@ -220,26 +233,21 @@ class engine : public std::enable_shared_from_this<engine> {
   void refresh_tombstones();
   void tick();
 
-  // Queries and inspections.
   void on_query(const swim::query_received& query);
-  void on_inspection_ended(const swim::inspection_ended& ended);
 
   const fork_detector process_;
   const lifering::options options_;
-  const std::optional<asio::any_io_executor> given_executor_;
-  const asio_threads given_threads_;
 
-  // The threads outlive everything that refers to their executors.
-  std::optional<loop_thread> protocol_thread_;
-  std::optional<loop_thread> event_thread_;
+  /// Declared first, because the threads outlive everything that refers to their executors.
+  std::shared_ptr<member_threads> threads_;
 
   /// Made before the threads start: registering a process for the ring's memory barriers is quick
   /// only while the process has one thread.
   const std::shared_ptr<cluster_detail::publisher> publisher_;
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
+  std::shared_ptr<base::callback_thread> callbacks_;
   std::atomic<std::uint64_t> next_id_{1};
   std::atomic<std::uint64_t> times_declared_failed_{0};
-  std::atomic<bool> abandoned_{false};
   std::atomic<bool> may_found_{false};
   std::atomic<base::time_point> tick_due_{base::never};          ///< When tick() should run next.
   std::atomic<base::time_point> next_weight_step_{base::never};  ///< Of `options::warm_up`.
@@ -273,8 +281,8 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<net::driver> driver_;
   struct timers {
     explicit timers(const net::driver::strand& on)
-        : tick(on), ring(on), health(on), warm_up(on), services(on) {}
-    net::io::timer tick, ring, health, warm_up, services;
+        : tick(on), ring(on), health(on), warm_up(on), services(on), members(on) {}
+    net::io::timer tick, ring, health, warm_up, services, members;
   };
   std::optional<timers> timers_;
   std::unique_ptr<peers_file> peers_file_;
@@ -283,7 +291,12 @@ class engine : public std::enable_shared_from_this<engine> {
   batch batch_;
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;
   std::map<swim::command_id, continuation> continuations_;  ///< Of the protocol's pending commands.
-  std::map<swim::command_id, inspection_handler> inspections_;
+  struct members_wait {
+    swim::command_id id;
+    members_condition condition;
+    base::time_point deadline;
+  };
+  std::vector<members_wait> members_waits_;
   health_rule health_;
   warm_up_rule warm_up_;
   std::optional<swim::command_id> background_join_;  ///< For `options::seeds`. It may have ended.

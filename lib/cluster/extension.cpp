@@ -1,5 +1,4 @@
 #include <algorithm>
-#include <lifering/asio.hpp>
 #include <lifering/detail/extension.hpp>
 #include <map>
 
@@ -43,16 +42,14 @@ void add_claim_metrics(const member& of, std::vector<metric>& to) {
 }
 
 result<> change_own_claims(engine& on, cluster_detail::claim_change change) {
-  if (!is_running(on)) return {errc::stopped, "the cluster object was stopped"};
-  // On the application's executor we don't wait for the outcome, so the change is checked here too.
-  auto changed = swim::fields_of(*on.state().self);
-  if (const auto found = apply_claim_change(on.options(), change, changed)) {
-    if (found->code != errc::too_many_claims) throw_if(found);
-    return {found->code, found->text};
-  }
-  return run_locally(on, [change = std::move(change)](engine& e, swim::command_id id) {
+  const auto step = [change = std::move(change)](engine& e, swim::command_id id) {
     e.change_claims(change, [&e, id](cluster_detail::outcome done) { e.complete(id, done); });
-  });
+  };
+  result<> changed = run_and_wait(on, make_request(on, step));
+  const bool is_returned = changed.error == errc::too_many_claims ||
+                           changed.error == errc::stopped || changed.error == errc::canceled;
+  if (!is_returned) changed.or_throw();
+  return changed;
 }
 
 }  // namespace
@@ -81,8 +78,12 @@ std::string extension::default_ring() const {
   return {};
 }
 
+const std::shared_ptr<base::callback_thread>& extension::callbacks() const noexcept {
+  return engine::of(*cluster_).callbacks();
+}
+
 void extension::tell(question asked, std::chrono::milliseconds timeout) const {
-  cluster_detail::query_request(*cluster_, std::move(asked), timeout)(nullptr);
+  query_request(engine::of(*cluster_), std::move(asked), timeout)(nullptr);
 }
 
 void extension::report_service(const std::string& name,

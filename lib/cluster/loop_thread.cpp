@@ -18,36 +18,21 @@ thread_local const void* loop_of_this_thread = nullptr;
 /// The state that the thread uses. The thread shares its ownership, because a handler may destroy
 /// the loop_thread while the thread is still running.
 struct loop_thread::loop {
-  std::function<void(std::exception_ptr)> on_throw;
   asio::io_context context{1};
   asio::executor_work_guard<asio::io_context::executor_type> work{context.get_executor()};
 
   void run() {
     loop_of_this_thread = this;
-    guarded([this] { context.run(); });
+    context.run();
     // After stop(), run the handlers that are ready, but wait for no timer or socket.
     context.restart();
-    guarded([this] { context.poll(); });
-  }
-
-  void guarded(auto turn) {
-    if (!on_throw) return turn();
-    for (bool done = false; !done;) {
-      try {
-        turn();
-        done = true;
-      } catch (...) {
-        on_throw(std::current_exception());
-      }
-    }
+    context.poll();
   }
 };
 
-loop_thread::loop_thread(std::string_view name, std::function<void(std::exception_ptr)> on_throw)
-    : loop_(std::make_shared<loop>()) {
-  loop_->on_throw = std::move(on_throw);
-  thread_ = base::start_thread(name, [loop = loop_] { loop->run(); });
-}
+loop_thread::loop_thread(std::string_view name, const base::signal_mask& mask)
+    : loop_(std::make_shared<loop>()),
+      thread_(base::start_thread(name, mask, [loop = loop_] { loop->run(); })) {}
 
 loop_thread::~loop_thread() {
   finish();

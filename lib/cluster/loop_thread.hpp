@@ -2,24 +2,21 @@
 #pragma once
 
 #include <asio/any_io_executor.hpp>
-#include <functional>
 #include <memory>
 #include <string_view>
 #include <thread>
 
+#include "base/thread.hpp"
 #include "cluster/forked.hpp"
 
 namespace lifering::cluster_detail {
 
-/// One thread with one io_context. Signals are blocked on it, so that the program's handlers run on
-/// the program's threads.
+/// One thread with one io_context. A handler that throws ends the program.
 class loop_thread {
  public:
-  /// Starts the thread. Linux keeps only the first 15 bytes of its name. If a handler throws, the
-  /// exception is passed to `on_throw` and the loop continues; without `on_throw` the program
-  /// terminates.
+  /// Starts the thread. Linux keeps only the first 15 bytes of its name.
   explicit loop_thread(std::string_view name,
-                       std::function<void(std::exception_ptr)> on_throw = {});
+                       const base::signal_mask& mask = base::signal_mask::of_library());
 
   /// Calls finish().
   ~loop_thread();

@@ -1,4 +1,3 @@
-#include <lifering/asio.hpp>
 #include <lifering/cluster/messenger.hpp>
 
 #include "cluster/request.hpp"
@@ -30,19 +29,15 @@ result<> send_detached(engine& on, std::optional<std::string_view> to, std::stri
   return {};
 }
 
-}  // namespace
-
-request<result<>> reliable_request(cluster& member, std::string to, std::string payload) {
+request<result<>> reliable_request(engine& on, std::string_view to, std::string payload) {
   require_fits("message", payload.size(), swim::user_payload_max);
-  auto& on = engine::of(member);
-  if (const auto check = check_peer(on, to); check.error)
-    return [check](const auto& done) { done->complete(outcome(check).as<void>()); };
-  return make_request(on, send_step(std::move(to), true, std::move(payload)));
+  if (auto check = check_peer(on, to); check.error) return ended_request(std::move(check));
+  return make_request(on, send_step(std::string(to), true, std::move(payload)));
 }
 
-request<result<query_result>> query_request(const cluster& member, question asked,
-                                            milliseconds timeout) {
-  auto& on = engine::of(member);
+}  // namespace
+
+request<result<query_result>> query_request(engine& on, question asked, milliseconds timeout) {
   if (is_running(on)) {
     require_fits("question", asked.topic.size() + asked.payload.size(),
                  on.state().query_payload_max);
@@ -56,6 +51,7 @@ request<result<query_result>> query_request(const cluster& member, question aske
 }  // namespace cluster_detail
 
 using cluster_detail::engine;
+using std::chrono::milliseconds;
 
 listener messenger::on_message(std::function<void(const message&)> function) const {
   auto& listeners = engine::of(*cluster_).dispatcher();
@@ -80,15 +76,30 @@ result<> messenger::broadcast(std::string payload) const {
 }
 
 result<> messenger::send_reliably(std::string_view to, std::string payload) const {
-  auto& on = engine::of(*cluster_);
-  const auto begin =
-      cluster_detail::reliable_request(*cluster_, std::string(to), std::move(payload));
-  return run_and_wait(on, begin, on.options().protocol.stream_timeout);
+  engine& on = engine::of(*cluster_);
+  return run_and_wait(on, cluster_detail::reliable_request(on, to, std::move(payload)));
 }
 
-result<query_result> messenger::query(question asked, std::chrono::milliseconds timeout) const {
-  const auto begin = cluster_detail::query_request(*cluster_, std::move(asked), timeout);
-  return run_and_wait(engine::of(*cluster_), begin, timeout);
+pending_call messenger::send_reliably(std::string_view to, std::string payload,
+                                      callback<result<>> done) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_call(on, cluster_detail::reliable_request(on, to, std::move(payload)), done);
+}
+
+result<query_result> messenger::query(question asked, milliseconds timeout) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_wait(on, query_request(on, std::move(asked), timeout));
+}
+
+pending_call messenger::query(question asked, callback<result<query_result>> done) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_call(on, query_request(on, std::move(asked), default_timeout), done);
+}
+
+pending_call messenger::query(question asked, milliseconds timeout,
+                              callback<result<query_result>> done) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_call(on, query_request(on, std::move(asked), timeout), done);
 }
 
 }  // namespace lifering

@@ -3,8 +3,36 @@
 #include "cluster/request.hpp"
 
 namespace lifering {
+namespace cluster_detail {
+namespace {
+
+request<bool> size_request(engine& on, std::size_t n, milliseconds timeout) {
+  is_running(on);
+  return [&on, n, timeout](const std::shared_ptr<async_detail::completion<bool>>& done) {
+    const auto has_enough = [n](const record_list& members) { return members.size() >= n; };
+    on.await_members(has_enough, steady_now() + bounded(timeout, {}), done);
+  };
+}
+
+request<result<>> forget_request(engine& on, std::string_view name) {
+  return make_request(
+      on, [name = std::string(name)](engine& e, swim::command_id id) { e.forget(id, name); });
+}
+
+request<result<inspection>> inspect_request(engine& on, const endpoint& address) {
+  if (address.port == 0 || address.is_unspecified() || address.is_multicast())
+    throw_if(problem{errc::invalid_address, "no member can listen at " + address.to_string() +
+                                                "; one host and its port would be right"});
+  return make_request<inspection>(on, [address](engine& e, swim::command_id id) {
+    e.pass_on(swim::inspect_command{id, address});
+  });
+}
+
+}  // namespace
+}  // namespace cluster_detail
 
 using cluster_detail::engine;
+using std::chrono::milliseconds;
 
 bool monitor::running() const {
   return !engine::of(*cluster_).unavailable();
@@ -44,10 +72,15 @@ void monitor::set_log_level(log_level level) const noexcept {
   engine::of(*cluster_).log().set_threshold(level);
 }
 
-bool monitor::wait_for(std::size_t n, std::chrono::milliseconds timeout) const {
-  const auto& on = engine::of(*cluster_);
-  require_may_wait(on);
-  return on.publisher().wait_for(n, cluster_detail::bounded(timeout, {}));
+bool monitor::wait_for(std::size_t n, milliseconds timeout) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_wait(on, cluster_detail::size_request(on, n, timeout));
+}
+
+pending_call monitor::wait_for(std::size_t n, milliseconds timeout, callback<bool> done) const {
+  engine& on = engine::of(*cluster_);
+  return base::answer_later(on.callbacks(), done, cluster_detail::size_request(on, n, timeout),
+                            false);
 }
 
 std::vector<member> monitor::tombstones() const {
@@ -67,15 +100,7 @@ std::map<std::string, std::chrono::milliseconds> monitor::hold_downs() const {
 }
 
 ring_agreement monitor::agreement() const {
-  auto& on = engine::of(*cluster_);
-  if (on.has_own_threads() && running() && on.may_wait()) {
-    // If that fails, we answer from the copy that is up to a second old.
-    static_cast<void>(run_locally(on, [](engine& e, swim::command_id id) {
-      e.refresh_peers();
-      e.complete(id, {});
-    }));
-  }
-  return on.agreement();
+  return engine::of(*cluster_).agreement();
 }
 
 result<> monitor::suspect(std::string_view name) const {
@@ -87,21 +112,23 @@ result<> monitor::suspect(std::string_view name) const {
 }
 
 result<> monitor::forget(std::string_view name) const {
-  auto& on = engine::of(*cluster_);
-  const auto begin = make_request(
-      on, [name = std::string(name)](engine& e, swim::command_id id) { e.forget(id, name); });
-  return run_and_wait(on, begin, default_timeout);
+  engine& on = engine::of(*cluster_);
+  return run_and_wait(on, cluster_detail::forget_request(on, name));
 }
 
-result<> monitor::inspect(const endpoint& address,
-                          std::function<void(const inspection&)> done) const {
-  auto& on = engine::of(*cluster_);
-  if (!is_running(on)) return cluster_detail::outcome{errc::stopped}.as<void>();
-  if (address.port == 0 || address.is_unspecified() || address.is_multicast())
-    throw_if(problem{errc::invalid_address, "no member can listen at " + address.to_string() +
-                                                "; one host and its port would be right"});
-  on.post([address, done = std::move(done)](engine& e) { e.inspect(address, done); });
-  return {};
+pending_call monitor::forget(std::string_view name, callback<result<>> done) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_call(on, cluster_detail::forget_request(on, name), done);
+}
+
+result<inspection> monitor::inspect(const endpoint& address) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_wait(on, cluster_detail::inspect_request(on, address));
+}
+
+pending_call monitor::inspect(const endpoint& address, callback<result<inspection>> done) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_call(on, cluster_detail::inspect_request(on, address), done);
 }
 
 std::vector<rejection> monitor::rejections() const {

@@ -4,6 +4,7 @@
 #include <cstddef>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/message.hpp>
+#include <lifering/cluster/metrics.hpp>
 #include <string>
 #include <system_error>
 #include <type_traits>
@@ -18,6 +19,7 @@ struct outcome {
   std::size_t count = 0;   ///< Seeds that answered a join, or peers that acknowledged a leave.
   member_names lagging{};  ///< Members that had not confirmed our ring at the deadline.
   query_result replies{};
+  inspection found{};
 
   /// The public result of the operation that returns this type of value.
   template <class Value>
@@ -29,6 +31,7 @@ struct outcome {
     if constexpr (std::is_same_v<Value, member_names>) made.value = std::move(lagging);
     if constexpr (std::is_same_v<Value, leave_report>) made.value = {count, std::move(lagging)};
     if constexpr (std::is_same_v<Value, query_result>) made.value = std::move(replies);
+    if constexpr (std::is_same_v<Value, inspection>) made.value = std::move(found);
     return made;
   }
 };

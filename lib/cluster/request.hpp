@@ -1,13 +1,16 @@
-// What cluster, messenger and monitor share: making an operation of the engine, and waiting for it.
+// What cluster, messenger, monitor and routing share: making an operation of the engine, and its
+// blocking form and its callback form.
 #pragma once
 
 #include <algorithm>
 #include <chrono>
+#include <functional>
 #include <memory>
 #include <string_view>
 #include <system_error>
 #include <utility>
 
+#include "base/calls.hpp"
 #include "base/text.hpp"
 #include "base/wait.hpp"
 #include "cluster/engine.hpp"
@@ -49,14 +52,7 @@ inline bool is_running(const engine& on) {
   return !error;
 }
 
-inline void require_may_wait(const engine& on) {
-  if (on.may_wait()) return;
-  throw_if(problem{errc::would_deadlock,
-                   "this call waits, but it was made on a thread that runs the cluster's executor; "
-                   "use <lifering/asio.hpp>, or call it from another thread"});
-}
-
-/// The request for an operation that begins with `step` on the engine's strand.
+/// The request for an operation that begins with `step` on the protocol's thread.
 template <class Value = void>
 request<result<Value>> make_request(engine& on, engine::first_step step) {
   is_running(on);
@@ -64,6 +60,16 @@ request<result<Value>> make_request(engine& on, engine::first_step step) {
     on.begin(std::make_shared<public_operation<Value>>(std::move(done)), std::move(step));
   };
 }
+
+/// The request for an operation whose outcome is known already.
+template <class Value = void>
+request<result<Value>> ended_request(outcome ended) {
+  return
+      [ended = std::move(ended)](const auto& done) { done->complete(outcome(ended).as<Value>()); };
+}
+
+/// The request for messenger::query(), which is also a step of other operations.
+request<result<query_result>> query_request(engine& on, question asked, milliseconds timeout);
 
 /// Checks that we are a running member, and that `peer`, if given, is another present member.
 inline outcome check_peer(const engine& on, std::optional<std::string_view> peer) {
@@ -74,36 +80,21 @@ inline outcome check_peer(const engine& on, std::optional<std::string_view> peer
   return {errc::unknown_member, "no other member is called " + base::quoted(*peer)};
 }
 
-/// Begins an operation and waits for its outcome. The protocol enforces the timeout. This function
-/// gives up a little later by itself, in case no thread is running the application's executor.
-template <class Value>
-result<Value> run_and_wait(engine& on, const request<result<Value>>& begin, milliseconds timeout) {
-  constexpr milliseconds grace{2000};
-  if (!is_running(on)) return outcome{errc::stopped}.as<Value>();
-  require_may_wait(on);
-  const auto deadline = steady_now() + bounded(timeout) + grace;
-  outcome otherwise{errc::canceled, "the executor of the cluster object was destroyed"};
-  auto ended = base::wait_for_result(begin, [&] {
-    // The cluster's destructor waits for HTTP requests, which may be waiting here. If it runs on
-    // the executor's only thread, the operation would never complete.
-    if (on.abandoned()) {
-      otherwise = {errc::canceled, "the cluster object is being destroyed"};
-      return true;
-    }
-    if (steady_now() < deadline) return false;
-    otherwise = {errc::timed_out, "the executor of the cluster object has not run in time"};
-    return true;
-  });
-  return ended ? std::move(*ended) : std::move(otherwise).as<Value>();
+/// The blocking form of an operation.
+template <class Result>
+Result run_and_wait(const engine& on, const request<Result>& begin) {
+  if (on.is_protocol_thread()) {
+    throw_if(problem{errc::would_deadlock,
+                     "this call waits for the protocol's thread, but it was made on that thread, "
+                     "as from a transport; use its form with a callback"});
+  }
+  return base::wait_for_result(begin);
 }
 
-/// Runs an operation that needs no network. It waits only if the engine has threads of its own,
-/// because the application's executor may not be running yet, or may be running this very call.
-inline result<> run_locally(engine& on, engine::first_step step) {
-  const auto begin = make_request(on, std::move(step));
-  if (on.has_own_threads()) return run_and_wait(on, begin, milliseconds::max());
-  begin(nullptr);
-  return {};
+/// The callback form of an operation.
+template <class Result>
+pending_call run_and_call(const engine& on, const request<Result>& begin, callback<Result>& done) {
+  return base::answer_later(on.callbacks(), done, begin);
 }
 
 /// The public handle of a listener. It doesn't keep the dispatcher alive.

@@ -24,9 +24,6 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   if (!monitor(of).running()) throw std::system_error(errc::stopped);
   phase == member_phase::draining ? of.drain() : of.serve();
-  // When the cluster runs on the application's executor, the call above returns before the phase
-  // has changed. agreed() is queued behind the change, so calling it waits for the change.
-  if (!wait && of.self().phase != phase) lagging_members(of, std::chrono::milliseconds(1));
   const auto lagging = wait ? lagging_members(of, timeout) : member_names{};
   json answer{{"name", monitor(of).settings().name}, {"phase", to_string(of.self().phase)}};
   if (wait) answer["lagging"] = lagging;

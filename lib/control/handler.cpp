@@ -5,6 +5,7 @@
 #include <lifering/detail/extension.hpp>
 #include <utility>
 
+#include "base/calls.hpp"
 #include "base/text.hpp"
 #include "control/routes.hpp"
 
@@ -94,19 +95,14 @@ int status_of(const std::error_code& error) {
   }
 }
 
-}  // namespace
-
-handler::handler(cluster& member) : context_(std::make_unique<context>(member)) {}
-handler::~handler() = default;
-
-response handler::operator()(const request& asked) const {
+response route_request(context& on, const request& asked) {
   try {
     const route& found = find_route(asked);
     // Logged first, since the request may end the process or turn the log off.
     // Runbook: Control request
     if (found.method == "POST")
-      extension(context_->cluster).log(log_level::warning, describe_change(asked));
-    return found.answer(*context_, asked);
+      extension(on.cluster).log(log_level::warning, describe_change(asked));
+    return found.answer(on, asked);
   } catch (const http_error& error) {
     return error_reply(error.status, error.what());
   } catch (const std::system_error& error) {
@@ -114,6 +110,39 @@ response handler::operator()(const request& asked) const {
   } catch (const std::exception& error) {
     return error_reply(500, error.what());
   }
+}
+
+}  // namespace
+
+handler::handler(cluster& member) : context_(std::make_unique<context>(member)) {}
+
+handler::~handler() {
+  context_->workers.reset();
+  extension(context_->cluster).callbacks()->flush();
+}
+
+pending_call handler::operator()(request asked, callback<response> done) const {
+  constexpr int busy_workers_max = 64;
+  context& on = *context_;
+  const auto& thread = extension(on.cluster).callbacks();
+  if (asked.method != "POST" && (asked.path == "/ready" || asked.path == "/metrics"))
+    return base::answer_now(thread, done, route_request(on, asked));
+  std::call_once(on.has_workers, [&on] { on.workers.emplace("lifering-http"); });
+  const auto begin = [&](std::shared_ptr<async_detail::completion<response>> answered) {
+    if (++on.busy_workers > busy_workers_max) {
+      --on.busy_workers;
+      return answered->complete(error_reply(503, "too many requests are waiting; try again later"));
+    }
+    on.workers->post([&on, asked = std::move(asked), answered] {
+      answered->complete(route_request(on, asked));
+      --on.busy_workers;
+    });
+  };
+  return base::answer_later(thread, done, begin, error_reply(503, "the request was canceled"));
+}
+
+response handler::operator()(const request& asked) const {
+  return route_request(*context_, asked);
 }
 
 const std::string& parameter(const request& asked, std::string_view name) {

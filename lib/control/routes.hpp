@@ -2,15 +2,19 @@
 // to its function is in handler.cpp.
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <initializer_list>
 #include <lifering/cluster.hpp>
 #include <lifering/control.hpp>
+#include <mutex>
+#include <optional>
 #include <stdexcept>
 #include <string>
 #include <vector>
 
 #include "base/mutex.hpp"
+#include "base/thread_pool.hpp"
 #include "control/history.hpp"
 #include "control/json.hpp"
 #include "control/peer_service.hpp"
@@ -35,6 +39,11 @@ struct context {
     std::vector<ring_node> nodes LIFERING_GUARDED_BY(mutex);
     response answer LIFERING_GUARDED_BY(mutex);
   } ring_cache;
+
+  // For the callback form of `handler`.
+  std::once_flag has_workers;
+  std::atomic<int> busy_workers{0};
+  std::optional<base::thread_pool> workers;
 };
 
 /// A route throws this to end the request with an HTTP status and an error message.

@@ -11,7 +11,6 @@
 #include "base/socket_address.hpp"
 #include "base/text.hpp"
 #include "base/thread.hpp"
-#include "base/wait.hpp"
 #include "control/diagnosis.hpp"
 #include "control/routes.hpp"
 
@@ -88,19 +87,19 @@ std::optional<endpoint> resolve_target(const std::string& text, const cluster& a
   if (colon != text.npos && !base::parse_number(std::string_view(text).substr(colon + 1), port))
     return std::nullopt;
   // The lookup has a thread that nobody waits for, since stopping the member waits for this one.
-  const async_detail::request<base::resolved_host> lookup = [&](auto done) {
-    base::start_thread("lifering-dns", [done, host = text.substr(0, colon), port, ours] {
-      done->complete(base::resolve_host(host, port, ours.is_v4() ? AF_INET : AF_INET6));
-    }).detach();
-  };
-  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  const auto found = base::wait_for_result(lookup, [&] {
-    return !monitor(asker).running() || std::chrono::steady_clock::now() >= deadline;
+  std::packaged_task<base::resolved_host()> lookup([host = text.substr(0, colon), port, ours] {
+    return base::resolve_host(host, port, ours.is_v4() ? AF_INET : AF_INET6);
   });
-  if (!found)
+  auto pending = lookup.get_future();
+  base::start_thread("lifering-dns", std::move(lookup)).detach();
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
+  while (pending.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready) {
+    if (monitor(asker).running() && std::chrono::steady_clock::now() < deadline) continue;
     throw http_error(503,
                      "looking up " + base::quoted(text) + " takes too long; ask with its IP:PORT");
-  return found->addresses.empty() ? std::nullopt : std::optional(found->addresses.front());
+  }
+  const base::resolved_host found = pending.get();
+  return found.addresses.empty() ? std::nullopt : std::optional(found.addresses.front());
 }
 
 bool is_inspectable(const endpoint& address) {
@@ -115,8 +114,8 @@ class investigation {
   std::vector<finding> run();
 
  private:
-  std::future<inspection> begin_inspection(const endpoint& address);
-  inspection await(std::future<inspection> pending);
+  std::future<result<inspection>> begin_inspection(const endpoint& address);
+  inspection await(std::future<result<inspection>> pending);
   reach_by_member ask_reach(const std::string& name, std::vector<std::string> asked);
   std::vector<std::string> choose_witnesses(const std::string& subject);
   case_file examine(const endpoint& address, std::optional<member> expected);
@@ -137,20 +136,19 @@ class investigation {
   std::ptrdiff_t next_confirmed_ = 0;
 };
 
-std::future<inspection> investigation::begin_inspection(const endpoint& address) {
-  const auto result = std::make_shared<std::promise<inspection>>();
-  auto pending = result->get_future();
-  monitor(cluster_)
-      .inspect(address, [result](const inspection& found) { result->set_value(found); })
-      .or_throw();
+std::future<result<inspection>> investigation::begin_inspection(const endpoint& address) {
+  std::promise<result<inspection>> inspected;
+  auto pending = inspected.get_future();
+  monitor(cluster_).inspect(address, [inspected = std::move(inspected)](auto found) mutable {
+    inspected.set_value(std::move(found));
+  });
   return pending;
 }
 
-inspection investigation::await(std::future<inspection> pending) {
+inspection investigation::await(std::future<result<inspection>> pending) {
   if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
-    throw http_error(503, "a listener of this member is blocked; ask another member");
-  if (!monitor(cluster_).running()) throw std::system_error(errc::stopped);
-  auto found = pending.get();
+    throw http_error(503, "a callback of this member is blocked; ask another member");
+  auto found = pending.get().or_throw();
   if (found.udp == errc::busy || found.udp == errc::stopped) throw std::system_error(found.udp);
   return found;
 }
@@ -334,14 +332,12 @@ void peer_service::answer_reach(const incoming_query& query) {
     name = member_after(members, self).name;
   const auto known = find_known(cluster_, &member::name, name);
   if (!known) return;
-  monitor(cluster_)
-      .inspect(known->address,
-               [name, respond = query.respond](const inspection& found) {
-                 if (found.udp == errc::busy) return;
-                 const auto reached = found.name == name ? reach_of(found) : reach{};
-                 respond(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
-               })
-      .or_throw();
+  monitor(cluster_).inspect(
+      known->address, [name, respond = query.respond](const result<inspection>& found) {
+        if (!found || found.value.udp == errc::busy) return;
+        const auto reached = found.value.name == name ? reach_of(found.value) : reach{};
+        respond(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
+      });
 }
 
 /// Answers with our recent rejections, as a JSON array of [reason, address, name, age in seconds].

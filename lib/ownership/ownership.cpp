@@ -1,7 +1,8 @@
 // The public classes of <lifering/ownership.hpp>. They check their arguments, and call the shell.
-#include <lifering/asio.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
 
+#include "base/calls.hpp"
 #include "base/option_checks.hpp"
 #include "base/text.hpp"
 #include "base/wait.hpp"
@@ -23,22 +24,22 @@ result<> error_of_bad(std::string_view key) {
                                        std::to_string(key_max) + " bytes are allowed"};
 }
 
+/// Sets `entered` and returns true if the request needs no waiting.
+bool try_enter(shell& on, std::string_view key, result<entry>& entered) {
+  if (is_good_key(key)) return on.try_enter(key, entered.value);
+  entered = {error_of_bad(key), {}};
+  return true;
+}
+
+pending_call enter_and_call(shell& on, std::string_view key, milliseconds timeout,
+                            callback<result<entry>>& done) {
+  const auto& thread = extension(on.members()).callbacks();
+  if (result<entry> entered; try_enter(on, key, entered))
+    return base::answer_now(thread, done, std::move(entered));
+  return base::answer_later(thread, done, [&](auto to) { on.enter(key, timeout, std::move(to)); });
+}
+
 }  // namespace
-
-async_detail::request<result<entry>> enter_request(ownership& keys, std::string key,
-                                                   std::optional<milliseconds> timeout) {
-  return [&on = access::shell_of(keys), key = std::move(key), timeout](shell::receiver done) {
-    if (!is_good_key(key)) return done->complete({error_of_bad(key), {}});
-    result<entry> entered;
-    if (on.try_enter(key, entered.value)) return done->complete(std::move(entered));
-    on.enter(key, timeout.value_or(ownership::default_wait), std::move(done));
-  };
-}
-
-const cluster& cluster_of(const ownership& keys) noexcept {
-  return access::shell_of(keys).members();
-}
-
 }  // namespace ownership_detail
 
 const std::string& tenure::key() const noexcept {
@@ -107,18 +108,27 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
 
 ownership::~ownership() {
   // In a forked child the threads are gone, but not their references, so nothing is destroyed.
-  if (!shell_->is_in_forked_child()) shell_->stop();
+  if (shell_->is_in_forked_child()) return;
+  shell_->stop();
+  extension(shell_->members()).callbacks()->flush();
 }
 
 result<entry> ownership::enter(std::string_view key, std::chrono::milliseconds timeout) {
   result<entry> entered;
-  if (!ownership_detail::is_good_key(key)) {
-    entered = {ownership_detail::error_of_bad(key), {}};
-  } else if (!shell_->try_enter(key, entered.value)) {
-    entered = *base::wait_for_result<result<entry>>(
+  if (!ownership_detail::try_enter(*shell_, key, entered)) {
+    entered = base::wait_for_result<result<entry>>(
         [&](auto done) { shell_->enter(key, timeout, std::move(done)); });
   }
   return entered;
+}
+
+pending_call ownership::enter(std::string_view key, callback<result<entry>> done) {
+  return ownership_detail::enter_and_call(*shell_, key, default_wait, done);
+}
+
+pending_call ownership::enter(std::string_view key, std::chrono::milliseconds timeout,
+                              callback<result<entry>> done) {
+  return ownership_detail::enter_and_call(*shell_, key, timeout, done);
 }
 
 result<> ownership::keep_active(std::string_view key) {

@@ -23,8 +23,6 @@ lifering_benchmark(bench_wire wire swim base)
 lifering_benchmark(bench_ring ring base)
 lifering_benchmark(bench_balancer sim_balancing balancer_machine sim wire swim ring base)
 
-lifering_benchmark(bench_blocking cluster net wire ring swim base)
-
 if(TARGET lifering::ownership)
   lifering_program(bench_ownership SOURCES bench_ownership.cpp LINKS lifering::ownership lifering::balancer)
   lifering_program(holder SOURCES holder.cpp
@@ -33,7 +31,7 @@ if(TARGET lifering::ownership)
 endif()
 
 if(TARGET lifering::lifering)
-  lifering_program(bench_cluster SOURCES bench_cluster.cpp)
+  lifering_program(bench_cluster SOURCES bench_cluster.cpp LINKS lifering_usage)
 endif()
 if(TARGET lifering::cache)
   lifering_program(bench_loader SOURCES bench_loader.cpp LINKS lifering::cache)

@@ -30,7 +30,6 @@
 #include <cstdio>
 #include <cstdlib>
 #include <fstream>
-#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/monitor.hpp>
@@ -43,6 +42,8 @@
 #include <thread>
 #include <utility>
 #include <vector>
+
+#include "cluster/test_hooks.hpp"
 
 namespace {
 
@@ -166,10 +167,9 @@ class testbed {
                   clock_type::time_point since);
 
   plan plan_;
-  asio::io_context context_{1};  ///< One thread serves them all.
-  asio::executor_work_guard<asio::io_context::executor_type> work_ = make_work_guard(context_);
+  lifering::cluster_detail::shared_threads threads_;
+  asio::io_context context_;  ///< Of the mute hosts. Nobody runs it.
   std::vector<member> members_;
-  std::thread thread_;
   std::vector<std::unique_ptr<mute_host>> mutes_;
   std::set<std::string> ended_;
   std::size_t next_;
@@ -184,7 +184,6 @@ std::shared_ptr<lifering::keyring> keys_with(std::string_view key) {
 }
 
 testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n) {
-  thread_ = std::thread([this] { context_.run(); });
   std::array<char, lifering::key_text_size> text{};
   lifering::generate_key(text);
   const auto keys = keys_with({text.data(), text.size()});
@@ -197,7 +196,7 @@ testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
     options.limits.streams_per_source = options.limits.streams;  // All come from one address.
     if (plan_.encryption != 0) options.keys = keys;
     auto& one = members_[i];
-    one.cluster = std::make_unique<lifering::cluster>(context_, options);
+    one.cluster = threads_.make_member(options);
     one.cluster->on_event([sees = one.sees.get()](const lifering::event& e) { sees->note(e); });
     one.cluster->start();
   }
@@ -206,9 +205,6 @@ testbed::testbed(const plan& plan) : plan_(plan), members_(plan.n), next_(plan.n
 testbed::~testbed() {
   for (auto& each : members_)
     each.cluster->stop();
-  work_.reset();
-  context_.stop();
-  thread_.join();
 }
 
 bool testbed::join() {
@@ -216,8 +212,8 @@ bool testbed::join() {
   const double used = processor_seconds();
   const std::string seed = "127.0.0.1:" + std::to_string(plan_.port);
   for (std::size_t i = 1; i < members_.size(); ++i) {
-    lifering::async_join(*members_[i].cluster, {seed}, std::chrono::seconds(plan_.limit),
-                         [](const lifering::result<>&) {});
+    members_[i].cluster->join({seed}, std::chrono::seconds(plan_.limit),
+                              [](const lifering::result<>&) {});
   }
   const double issued = seconds_since(since);
   const auto complete = [&] {

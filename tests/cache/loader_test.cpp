@@ -196,7 +196,7 @@ TEST_CASE("slow loads don't hold up a quick one") {
   };
   cache_world world(1, load);
   for (int i = 0; i < 20; ++i)
-    async_get(world[0], std::to_string(i), [](const auto&) {});
+    world[0].get(std::to_string(i), [](const auto&) {});
   CHECK(world[0].get("quick", patience).value == "quick");
   released.count_down();
 }
@@ -378,7 +378,7 @@ TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
   };
   cache_world world(1, load);
   own = &world[0];
-  async_get(*own, "outer", [](const auto&) {});
+  own->get("outer", [](const auto&) {});
   began.wait();
   world.members[0].cache.reset();
   CHECK(last_error == lifering::errc::stopped);

@@ -142,7 +142,7 @@ TEST_CASE("destroying a cache fails the calls that wait") {
   both.held = true;
   auto loading = async_get(*both.a, "key", asio::use_future);
   REQUIRE(eventually([&] { return both.loads == 1; }));
-  async_get(*both.b, "key", [&](const auto& value) { result.set_value(value.error); });
+  both.b->get("key", [&](const auto& value) { result.set_value(value.error); });
   both.b.reset();
   CHECK(result.get_future().get() == lifering::errc::stopped);
   both.held = false;

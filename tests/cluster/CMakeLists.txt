@@ -20,14 +20,14 @@ lifering_test(cluster_facade
     handover_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp first_use_test.cpp testing_test.cpp
     addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
     extension_test.cpp routing_test.cpp upgrade_test.cpp
-  LINKS lifering::lifering
+  LINKS lifering::lifering lifering_usage
   WAITS)
 
 # Has a bound in time: runs by itself, and not under a sanitizer.
 if(NOT LIFERING_SANITIZE)
   lifering_test(cluster_many
     SOURCES many_test.cpp
-    LINKS lifering::lifering
+    LINKS lifering::lifering lifering_usage
     LABELS unit long)
   set_tests_properties(cluster_many PROPERTIES RUN_SERIAL ON)
 endif()

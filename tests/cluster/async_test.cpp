@@ -1,12 +1,16 @@
 // The asynchronous operations with each kind of completion token.
-#include <asio/bind_cancellation_slot.hpp>
 #include <asio/bind_executor.hpp>
-#include <asio/cancellation_signal.hpp>
 #include <asio/co_spawn.hpp>
 #include <asio/detached.hpp>
 #include <asio/ip/tcp.hpp>
 #include <asio/use_awaitable.hpp>
 #include <asio/use_future.hpp>
+#include <lifering/asio.hpp>
+
+#if defined(LIFERING_ASIO_HAS_CANCELLATION)
+#include <asio/bind_cancellation_slot.hpp>
+#include <asio/cancellation_signal.hpp>
+#endif
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
@@ -41,13 +45,11 @@ TEST_CASE("use_future waits for a join and a leave", "[async]") {
   CHECK(lifering::async_leave(second, 10s, asio::use_future).get().or_throw().acknowledged == 1);
 }
 
-TEST_CASE("a mistake is thrown at once, and a fault of the network is in the result", "[async]") {
+TEST_CASE("a mistake is in the result, like a fault of the network", "[async]") {
   cluster member(member_options("a"));
-  CHECK(thrown_by([&] { lifering::async_join(member, {}, asio::use_future); }) ==
-        errc::not_started);
+  CHECK(lifering::async_join(member, {}, asio::use_future).get().error == errc::not_started);
   member.start();
-  CHECK(thrown_by([&] { lifering::async_join(member, {"a b"}, asio::use_future); }) ==
-        errc::invalid_seed);
+  CHECK(lifering::async_join(member, {"a b"}, asio::use_future).get().error == errc::invalid_seed);
   const auto joined = lifering::async_join(member, {"127.0.0.1:1"}, asio::use_future).get();
   CHECK(joined.error == errc::no_seed_answered);
   CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring("127.0.0.1:1"));
@@ -72,45 +74,35 @@ TEST_CASE("a callback may be movable only, and runs on its associated executor",
   CHECK(called);
 }
 
-TEST_CASE("a callback without an executor runs where events are handled", "[async]") {
-  asio::io_context context;
-  cluster member(context, member_options("a"));
-  member.start();
+TEST_CASE("a ready answer is posted too, also from the handler's own executor", "[async]") {
+  asio::io_context own;
+  cluster member(member_options("a"));
+  const monitor watch(member.start());
   bool called = false;
-  lifering::async_join(member, {}, [&](const lifering::result<>& joined) {
-    CHECK(joined);
-    CHECK(context.get_executor().running_in_this_thread());
-    called = true;
-    member.stop();
+  asio::post(own, [&] {
+    lifering::async_call<bool>([&](auto&& done) { return watch.wait_for(1, 1h, std::move(done)); },
+                               asio::bind_executor(own, [&](bool has_one) { called = has_one; }));
+    CHECK_FALSE(called);
   });
-  CHECK_FALSE(called);  // never from within the initiating function
-  context.run();
+  own.run();
   CHECK(called);
 }
 
 TEST_CASE("what is pending when the object goes completes as canceled", "[async]") {
   silent_seed seed;
+  asio::io_context own;
   std::error_code result;
-  SECTION("on its own threads, before the destructor returns") {
+  {
     cluster member(member_options("a"));
-    member.start();
-    lifering::async_join(member, seed.text(),
-                         [&](const lifering::result<>& joined) { result = joined.error; });
+    lifering::async_join(
+        member.start(), seed.text(), patience,
+        asio::bind_executor(own, [&](const lifering::result<>& joined) { result = joined.error; }));
   }
-  SECTION("on the caller's context, in its next turns") {
-    asio::io_context context;
-    {
-      cluster member(context, member_options("a"));
-      member.start();
-      lifering::async_join(member, seed.text(),
-                           [&](const lifering::result<>& joined) { result = joined.error; });
-      context.poll();
-    }
-    context.run();
-  }
+  own.run();
   CHECK(result == errc::canceled);
 }
 
+#if defined(LIFERING_ASIO_HAS_CANCELLATION)
 TEST_CASE("a cancellation slot ends a join at once", "[async]") {
   silent_seed seed;
   asio::io_context own;
@@ -131,12 +123,13 @@ TEST_CASE("a cancellation slot ends a join at once", "[async]") {
   CHECK(std::chrono::steady_clock::now() - begin < patience / 2);
   signal.emit(asio::cancellation_type::terminal);  // too late, does nothing
 }
+#endif
 
 #if defined(ASIO_HAS_CO_AWAIT)
-TEST_CASE("a coroutine awaits a join and a leave on the caller's context", "[async]") {
+TEST_CASE("a coroutine awaits a join and a leave", "[async]") {
   asio::io_context context;
-  cluster first(context, member_options("a"));
-  cluster second(context, member_options("b"));
+  cluster first(member_options("a"));
+  cluster second(member_options("b"));
   first.start();
   second.start();
   std::size_t acknowledged = 0;
@@ -149,8 +142,6 @@ TEST_CASE("a coroutine awaits a join and a leave on the caller's context", "[asy
         CHECK(second.members().size() == 2);
         const auto left = co_await lifering::async_leave(second, asio::use_awaitable);
         acknowledged = left.or_throw().acknowledged;
-        first.stop();
-        second.stop();
       },
       asio::detached);
   context.run();

@@ -1,6 +1,4 @@
-// What may be done inside of event handlers and completions, on both kinds of threads.
-#include <asio/executor_work_guard.hpp>
-#include <asio/thread_pool.hpp>
+// The promises of <lifering/callback.hpp>, and what may be done inside of listeners and callbacks.
 #include <future>
 #include <latch>
 
@@ -16,21 +14,8 @@ using lifering::member_event;
 
 namespace {
 
-/// An io_context with a thread that runs it.
-struct running_context {
-  asio::io_context context;
-  asio::executor_work_guard<asio::io_context::executor_type> work{context.get_executor()};
-  std::thread thread{[this] { context.run(); }};
-
-  ~running_context() {
-    work.reset();
-    context.stop();
-    thread.join();
-  }
-};
-
-/// Calls every function inside of a handler. `waiting` is what the functions that wait throw.
-void call_everything(cluster& member, std::error_code& waiting) {
+/// Calls every function inside of a listener or a callback.
+void call_everything(cluster& member) {
   const monitor watch(member);
   const messenger messages(member);
   CHECK(member.members().size() >= 1);
@@ -43,7 +28,6 @@ void call_everything(cluster& member, std::error_code& waiting) {
   static_cast<void>(watch.stats());
   static_cast<void>(watch.local_address());
   static_cast<void>(watch.tombstones());
-  static_cast<void>(lifering::get_executor(member));
   member.on_event({});      // ignored
   messages.on_message({});  // ignored
   CHECK(thrown_by([&] { member.start(); }) == errc::already_started);
@@ -54,71 +38,183 @@ void call_everything(cluster& member, std::error_code& waiting) {
   CHECK(watch.running());  // On a stopped member, those calls would have done nothing.
   CHECK(messages.broadcast("from inside"));
   CHECK(messages.send("nobody", "from inside").error == errc::unknown_member);
-  lifering::async_join(member, {}, ignore_result);
-  lifering::async_send_reliably(member, "nobody", "from inside", ignore_result);
+  member.join({}, ignore_result);
+  messages.send_reliably("nobody", "from inside", ignore_result);
 
-  waiting = thrown_by([&] { return watch.wait_for(1, 1s); });
-  const auto returned_by = [&](auto call) {
-    std::error_code returned;
-    CHECK(thrown_by([&] { returned = call().error; }) == waiting);
-    return returned;
-  };
-  const auto unknown = waiting ? std::error_code() : errc::unknown_member;
-  CHECK(returned_by([&] { return messages.send_reliably("nobody", "from inside"); }) == unknown);
-  CHECK(returned_by([&] { return watch.forget("nobody"); }) == unknown);
-  CHECK_FALSE(returned_by([&] { return member.agreed(patience); }));
-  const auto join_error = returned_by([&] { return member.join(); });
+  CHECK(watch.wait_for(1, 1s));
+  CHECK(messages.send_reliably("nobody", "from inside").error == errc::unknown_member);
+  CHECK(watch.forget("nobody").error == errc::unknown_member);
+  CHECK(member.agreed(patience));
+  const auto join_error = member.join().error;
   CHECK((!join_error || join_error == errc::busy));
-  CHECK_FALSE(returned_by([&] { return member.leave(); }));
+  CHECK(member.leave());
+}
+
+/// Has `function` called on the thread of the member's callbacks. A call that can't end by itself
+/// is never answered inside the call.
+void call_later(const cluster& member, std::function<void()> function) {
+  monitor(member).wait_for(1000, 1h, [function](bool) { function(); }).cancel();
+}
+
+/// Calls that are answered at once, each from the callback of the one before.
+struct chain {
+  void next() {
+    if (remaining-- == 0) return ended.set_value();
+    monitor(member).wait_for(1, 1h, [this](bool) { next(); });
+  }
+  const cluster& member;
+  int remaining;
+  std::promise<void> ended{};
+};
+
+int plain_calls = 0;
+void plain_function(bool) {
+  ++plain_calls;
 }
 
 }  // namespace
 
-/// The places where an object on threads of its own calls the application.
+TEST_CASE("an answer that is ready is given inside the call, to any kind of function",
+          "[callback]") {
+  cluster member(member_options("a"));
+  const monitor watch(member.start());
+  plain_calls = 0;
+  const std::function<void(bool)> constant = plain_function;
+  watch.wait_for(1, 1h, plain_function);
+  watch.wait_for(1, 1h, &plain_function);
+  watch.wait_for(1, 1h, constant);
+  watch.wait_for(1, 1h, [one = std::make_unique<int>(1)](auto) { plain_calls += *one; }).cancel();
+  CHECK(plain_calls == 4);
+  CHECK_THROWS_AS(watch.wait_for(1, 1h, [](bool) { throw 7; }), int);
+}
+
+TEST_CASE("a chain of ready answers doesn't overflow the stack", "[callback]") {
+  auto member = std::make_unique<cluster>(member_options("a"));
+  chain calls{member->start(), 100'000};
+  auto ended = calls.ended.get_future();
+  calls.next();
+  ended.get();
+  member.reset();
+}
+
+TEST_CASE("a later answer doesn't wait for a listener that is stuck", "[callback]") {
+  std::latch stuck(1);
+  std::latch release(1);
+  cluster first(member_options("a"));
+  first.on_event([&](const lifering::connectivity_event& change) {
+    if (change.connectivity == lifering::connectivity::alone && !stuck.try_wait())
+      stuck.count_down();
+    release.wait();
+  });
+  first.start();
+  stuck.wait();
+  std::future<bool> has_two;
+  monitor(first).wait_for(2, 1h, into(has_two));
+  cluster second(member_options("b"));
+  second.start().join(seeds_of(first)).or_throw();
+  CHECK(has_two.wait_for(patience) == std::future_status::ready);
+  release.count_down();
+  CHECK(has_two.get());
+}
+
+TEST_CASE("a pending call ends once: at its timeout, when it is canceled, or with its object",
+          "[callback]") {
+  std::atomic<int> calls{0};
+  std::atomic<bool> is_elsewhere{false};
+  const auto count = [&, caller = std::this_thread::get_id()](bool has_enough) {
+    is_elsewhere = std::this_thread::get_id() != caller;
+    calls += has_enough ? 100 : 1;
+  };
+  lifering::pending_call call;
+  {
+    cluster member(member_options("a"));
+    const monitor watch(member.start());
+    CHECK_FALSE(watch.wait_for(2, 1ms));
+    call = watch.wait_for(2, 1h, count);
+    if (GENERATE(false, true)) {
+      call.cancel();
+      call.cancel();
+      CHECK(eventually([&] { return calls == 1; }));
+    }
+  }
+  call.cancel();
+  CHECK(calls == 1);
+  CHECK(is_elsewhere);
+}
+
+TEST_CASE("a mistake of the caller is thrown, and the callback is not called", "[callback]") {
+  bool called = false;
+  {
+    cluster member(member_options("a"));
+    const auto note = [&](const lifering::result<>&) { called = true; };
+    CHECK(thrown_by([&] { member.join({}, note); }) == errc::not_started);
+    CHECK(thrown_by([&] { member.start().join({"a b"}, note); }) == errc::invalid_seed);
+  }
+  CHECK_FALSE(called);
+}
+
+TEST_CASE("the changes of a member and of its pins have callback forms", "[callback]") {
+  cluster first(member_options("a"));
+  cluster second(member_options("b"));
+  second.start().join(seeds_of(first.start())).or_throw();
+  const lifering::routing pins(second);
+  std::future<lifering::result<>> done;
+  pins.pin("key", "a", patience, into(done));
+  CHECK(done.get());
+  CHECK(second.owner("key")->name == "a");
+  pins.unpin("key", patience, into(done));
+  CHECK(done.get());
+  CHECK(pins.pins().empty());
+  pins.pin("", "a", into(done));
+  CHECK(done.get().error == errc::empty_key);
+  second.drain(into(done));
+  CHECK(done.get());
+  CHECK(second.ring().find("b") == nullptr);
+  second.update({.metadata = "new"}, into(done));
+  CHECK(done.get());
+  CHECK(second.self().metadata == "new");
+  std::future<lifering::result<lifering::inspection>> found;
+  monitor(second).inspect(first.self().address, into(found));
+  CHECK(found.get().value.name == "a");
+  second.stop();
+  second.serve(into(done));
+  CHECK(done.get().error == errc::stopped);
+}
+
+/// The places where a member calls the application.
 enum class call_site { in_event, in_message, in_completion };
 
-/// Runs `act` once at that call site of `member`, which `peer` helps to reach. The member has
-/// threads of its own unless it is given a context.
+/// Runs `act` once at that call site of `member`, which `peer` helps to reach.
 struct caller {
-  explicit caller(call_site where, std::function<void(cluster&)> act,
-                  asio::io_context* context = nullptr) {
+  explicit caller(call_site where, std::function<void(cluster&)> act) {
     auto once = [this, act = std::move(act), called = std::make_shared<bool>(false)] {
       if (std::exchange(*called, true)) return;
       act(*member);
       done.set_value();
     };
-    auto options = member_options("a");
-    member = context != nullptr ? std::make_unique<cluster>(*context, options)
-                                : std::make_unique<cluster>(options);
     if (where == call_site::in_event) member->on_event([once](const event&) { once(); });
     if (where == call_site::in_message) {
       messenger(*member).on_message([once](const lifering::message&) { once(); });
     }
     member->start();
-    if (where == call_site::in_completion) {
-      lifering::async_join(*member, {}, [once](const lifering::result<>&) { once(); });
-    }
+    if (where == call_site::in_completion) call_later(*member, once);
     if (where == call_site::in_message) {
-      peer.start();
-      lifering::async_join(peer, seeds_of(*member), [this](const lifering::result<>&) {
-        static_cast<void>(messenger(peer).send("a", "now"));
-      });
+      peer.start().join(seeds_of(*member)).or_throw();
+      messenger(peer).send("a", "now").or_throw();
     }
   }
 
   bool is_done() { return done.get_future().wait_for(patience) == std::future_status::ready; }
 
   std::promise<void> done;
-  std::unique_ptr<cluster> member;
+  std::unique_ptr<cluster> member = std::make_unique<cluster>(member_options("a"));
   cluster peer{member_options("peer")};
 };
 
-TEST_CASE("every call works inside every callback on the library's own threads", "[callback]") {
+TEST_CASE("every call works inside every listener and callback", "[callback]") {
   const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_completion);
-  std::error_code waiting = errc::busy;
-  caller on(where, [&](cluster& member) { call_everything(member, waiting); });
+  caller on(where, call_everything);
   REQUIRE(on.is_done());
-  CHECK_FALSE(waiting);
   CHECK(on.member->self().metadata == "from inside");
 }
 
@@ -138,96 +234,15 @@ TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[ca
   }
 }
 
-TEST_CASE("on the caller's context every callback may stop or destroy the object", "[callback]") {
-  const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_completion);
-  const bool destroys = GENERATE(false, true);
-  asio::io_context context;
-  caller* made = nullptr;
-  caller on(
-      where,
-      [&](cluster& member) {
-        if (destroys) {
-          made->member.reset();
-        } else {
-          member.stop();
-        }
-      },
-      &context);
-  made = &on;
-  context.run();  // Returns as nothing is pending any more.
-  REQUIRE(on.is_done());
-  CHECK((on.member == nullptr) == destroys);
-}
-
-TEST_CASE("inside a handler on the caller's thread waiting calls are refused, the others work",
-          "[callback]") {
-  asio::io_context context;
-  std::error_code waiting;
-  bool first = true;
-  cluster member(context, member_options("a"));
-  member.on_event([&](const event&) {
-    if (std::exchange(first, false)) call_everything(member, waiting);
-  });
-  member.start();
-  while (first)
-    context.run_one();
-  CHECK(waiting == errc::would_deadlock);
-  lifering::async_leave(member, [&](const lifering::result<>&) { member.stop(); });
-  context.run();
-}
-
-TEST_CASE("an object may be stopped inside its own handler", "[callback]") {
-  SECTION("on its own threads") {
-    std::promise<void> stopped;
-    cluster member(member_options("a"));
-    member.on_event([&](const event& value) {
-      member.stop();
-      if (std::holds_alternative<lifering::connectivity_event>(value)) stopped.set_value();
-    });
-    member.start();
-    REQUIRE(stopped.get_future().wait_for(patience) == std::future_status::ready);
-    member.stop();
-  }
-  SECTION("on the caller's") {
-    asio::io_context context;
-    cluster member(context, member_options("a"));
-    member.on_event([&](const event&) { member.stop(); });
-    member.start();
-    context.run();  // Returns as nothing is pending any more.
-    auto error = member.leave().error;
-    CHECK(error == errc::stopped);
-  }
-}
-
-TEST_CASE("an object may be destroyed inside its own handler", "[callback]") {
-  SECTION("on its own threads, also before start() has returned") {
-    for (int i = 0; i < 50; ++i) {
-      std::promise<void> gone;
-      auto member = std::make_unique<cluster>(member_options("a"));
-      member->on_event([&](const event&) {
-        member.reset();
-        gone.set_value();
-      });
-      member->start();
-      REQUIRE(gone.get_future().wait_for(patience) == std::future_status::ready);
-    }
-  }
-  SECTION("on the caller's") {
-    asio::io_context context;
-    auto member = std::make_unique<cluster>(context, member_options("a"));
-    member->on_event([&](const event&) { member.reset(); });
-    member->start();
-    context.run();
-    CHECK_FALSE(member);
-  }
-  SECTION("in a completion on its own threads") {
+TEST_CASE("a listener may destroy the object before start() has returned", "[callback]") {
+  for (int i = 0; i < 50; ++i) {
     std::promise<void> gone;
     auto member = std::make_unique<cluster>(member_options("a"));
-    member->start();
-    lifering::async_leave(*member, [&](const lifering::result<>&) {
+    member->on_event([&](const event&) {
       member.reset();
       gone.set_value();
     });
+    member->start();
     REQUIRE(gone.get_future().wait_for(patience) == std::future_status::ready);
   }
 }
@@ -248,11 +263,10 @@ TEST_CASE("a handler that throws is counted and the next event comes", "[callbac
   CHECK(eventually([&] { return stat(first, "callbacks_thrown") >= 2; }));
 }
 
-TEST_CASE("a completion that throws on the library's thread is counted", "[callback]") {
+TEST_CASE("a callback that throws on the library's thread is counted", "[callback]") {
   cluster member(member_options("a"));
   member.start();
-  lifering::async_join(member, {},
-                       [](const lifering::result<>&) { throw std::runtime_error("here"); });
+  call_later(member, [] { throw std::runtime_error("here"); });
   CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 1; }));
 }
 
@@ -325,12 +339,11 @@ TEST_CASE("while handlers are stuck the member probes, answers and takes what is
 }
 
 TEST_CASE("no handler runs after the destructor, which waits for the one under way", "[callback]") {
-  asio::thread_pool pool(2);
   std::atomic<bool> inside{false};
   std::atomic<bool> destroyed{false};
   std::atomic<bool> too_late{false};
   {
-    cluster member(pool.get_executor(), member_options("a"));
+    cluster member(member_options("a"));
     member.on_event([&](const event&) {
       inside = true;
       std::this_thread::sleep_for(50ms);
@@ -340,60 +353,5 @@ TEST_CASE("no handler runs after the destructor, which waits for the one under w
     REQUIRE(eventually([&] { return inside.load(); }));
   }
   destroyed = true;
-  pool.join();
   CHECK_FALSE(too_late);
-}
-
-TEST_CASE("on a context that somebody runs, waiting calls work from other threads", "[callback]") {
-  running_context on;
-  cluster first(on.context, member_options("a"));
-  first.start();
-  cluster second(on.context, member_options("b"));
-  second.start();
-  CHECK(second.join(seeds_of(first)).or_throw() == 1);
-  CHECK(monitor(first).wait_for(2, patience));
-  CHECK(second.leave().or_throw().acknowledged == 1);
-  second.stop();
-  first.stop();
-}
-
-TEST_CASE("a context that nobody runs any more holds up neither stop nor the destructor",
-          "[callback]") {
-  SECTION("it was stopped") {
-    asio::io_context context;
-    cluster member(context, member_options("a"));
-    member.start();
-    context.run_one();
-    context.stop();
-    member.stop();
-  }
-  SECTION("it never ran") {
-    asio::io_context context;
-    cluster member(context, member_options("a"));
-    member.start();
-  }
-  SECTION("it never ran, and stop waits for two seconds in vain") {
-    asio::io_context context;
-    cluster member(context, member_options("a"));
-    member.start();
-    std::error_code error;
-    member.stop();
-    error = member.leave().error;
-    CHECK(error == errc::stopped);
-    context.run();  // Ends, since nothing is left to do.
-    member.stop();
-  }
-  SECTION("it ends before what was destroyed on it") {
-    auto context = std::make_unique<asio::io_context>();
-    auto member = std::make_unique<cluster>(*context, member_options("a"));
-    member->start();
-    for (int i = 0; i < 3; ++i)
-      context->run_one();
-    std::error_code result;
-    lifering::async_join(*member, {"127.0.0.1:1"},
-                         [&](const lifering::result<>& joined) { result = joined.error; });
-    context->poll();
-    member.reset();
-    context.reset();
-  }
 }

@@ -1,6 +1,4 @@
 // The public interface, on the library's own threads and on loopback sockets.
-#include <asio/executor_work_guard.hpp>
-#include <asio/io_context.hpp>
 #include <future>
 #include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
@@ -339,16 +337,12 @@ TEST_CASE("a leave ends when the hosts of all peers say that nobody is there", "
 }
 
 TEST_CASE("stop ends a leave that waits in vain, from another thread", "[cluster]") {
-  asio::io_context context;
-  cluster first(context, member_options("a"));
+  cluster first(member_options("a"));
   first.start();
-  auto work = asio::make_work_guard(context);
-  std::thread runner([&] { context.run(); });
   cluster second(never_failing_options("b"));
   second.start();
   second.join(seeds_of(first)).or_throw();
-  context.stop();  // From now on nobody reads at the other end, nor says that nobody is there.
-  runner.join();
+  const freezer frozen(first);
   std::error_code error;
   auto leaving = std::async(std::launch::async, [&] { error = second.leave(patience).error; });
   CHECK(eventually([&] { return second.ring().find("b") == nullptr; }));

@@ -100,7 +100,7 @@ TEST_CASE("a refused member knows it, and has the ring of the others", "[connect
   options.advertise = "127.0.0.1:1";
   cluster second(options);
   second.start();
-  lifering::async_join(second, seeds_of(first), ignore_result);
+  second.join(seeds_of(first), ignore_result);
   REQUIRE(eventually([&] { return monitor(second).connectivity() == connectivity::refused; }));
   CHECK(second.ring().fingerprint() == first.ring().fingerprint());
   CHECK_FALSE(second.owns("key"));

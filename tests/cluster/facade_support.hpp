@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <chrono>
 #include <condition_variable>
-#include <lifering/asio.hpp>
+#include <future>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/messenger.hpp>
@@ -19,6 +19,7 @@
 #include <vector>
 
 #include "support/eventually.hpp"
+#include "support/freezer.hpp"
 #include "support/own_host.hpp"
 #include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
@@ -83,8 +84,17 @@ inline std::optional<lifering::problem> start_problem(lifering::cluster& member)
   return lifering::problem{static_cast<lifering::errc>(error.code().value()), error.what()};
 }
 
-/// A completion handler for operations whose outcome doesn't matter to the test.
+/// A callback for operations whose outcome doesn't matter to the test.
 inline constexpr auto ignore_result = [](const lifering::result<>&) {};
+
+/// A callback that fulfills a future.
+template <class Result>
+auto into(std::future<Result>& future) {
+  std::promise<Result> promise;
+  future = promise.get_future();
+  return
+      [promise = std::move(promise)](Result ended) mutable { promise.set_value(std::move(ended)); };
+}
 
 /// Keeps all events, and lets a test wait for one.
 class event_memory {
@@ -131,34 +141,20 @@ class event_memory {
   std::vector<lifering::event> all_;
 };
 
-/// A member that has joined a seed, and can be frozen as by SIGSTOP: its port stays open.
+/// A member that has joined a seed, and can be frozen.
 struct freezable_member {
   freezable_member(lifering::options options, const lifering::cluster& seed)
-      : member(context, std::move(options)) {
+      : member(std::move(options)) {
     events.attach(member);
-    member.start();
-    thaw();
-    // An exception would leave the thread running. The test's first check fails instead.
-    static_cast<void>(member.join(seeds_of(seed)));
+    member.start().join(seeds_of(seed)).or_throw();
   }
-  ~freezable_member() { freeze(); }
 
-  void freeze() {
-    context.stop();
-    if (thread.joinable()) thread.join();
-  }
-  void thaw() {
-    context.restart();
-    thread = std::thread([this] {
-      const auto work = asio::make_work_guard(context);
-      context.run();
-    });
-  }
+  void freeze() { frozen.emplace(member); }
+  void thaw() { frozen.reset(); }
 
   event_memory events;
-  asio::io_context context;
   lifering::cluster member;
-  std::thread thread;
+  std::optional<freezer> frozen;
 };
 
 inline std::uint64_t stat(const lifering::cluster& of, std::string_view name,

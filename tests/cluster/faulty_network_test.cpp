@@ -122,7 +122,7 @@ void talk(dwellers& all, int round) {
     static_cast<void>(messenger(*each->member).broadcast("broadcast " + text));
     for (std::uint8_t to = 1; to <= members; ++to) {
       static_cast<void>(messenger(*each->member).send(name_of(to), "direct " + text));
-      lifering::async_send_reliably(*each->member, name_of(to), "reliable " + text, ignore_result);
+      messenger(*each->member).send_reliably(name_of(to), "reliable " + text, ignore_result);
     }
   }
 }

@@ -3,7 +3,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <asio/io_context.hpp>
 #include <lifering/detail/extension.hpp>
 #include <memory>
 #include <thread>
@@ -38,13 +37,12 @@ bool fails_in_child(cluster& member) {
   lifering::extension(member).log(lifering::log_level::off, "The child has no thread for this.");
   member.update({.metadata = "child"});
   return member.join({"127.0.0.1:1"}).error == errc::stopped &&
-         thrown_by([&] { return monitor(member).wait_for(3, patience); });
+         !monitor(member).wait_for(3, patience);
 }
 
 }  // namespace
 
-TEST_CASE("a forked child reads the ring and ends a member that has threads of its own",
-          "[cluster][fork]") {
+TEST_CASE("a forked child reads the ring and ends its copy of a member", "[cluster][fork]") {
   auto first = std::make_unique<cluster>(member_options("a"));
   cluster second(member_options("b"));
   first->start();
@@ -62,33 +60,4 @@ TEST_CASE("a forked child reads the ring and ends a member that has threads of i
   // The parent's member doesn't notice.
   first->update({.metadata = "parent"});
   CHECK(eventually([&] { return find_member(second, "a")->metadata == "parent"; }));
-}
-
-TEST_CASE("a forked child ends a member that runs on the application's executor, and the executor",
-          "[cluster][fork]") {
-  auto context = std::make_unique<asio::io_context>();
-  auto first = std::make_unique<cluster>(*context, member_options("a"));
-  cluster second(member_options("b"));
-  first->start();
-  second.start();
-  std::thread runner([&] { context->run(); });
-  REQUIRE(second.join(seeds_of(*first)).or_throw() == 1);
-  REQUIRE(monitor(*first).wait_for(2, patience));
-
-  CHECK(holds_in_child([&] {
-    const bool failed = fails_in_child(*first);
-    first->stop();
-    first.reset();
-    return failed;
-  }));
-  first->update({.metadata = "parent"});
-  CHECK(eventually([&] { return find_member(second, "a")->metadata == "parent"; }));
-  first->stop();
-  runner.join();
-  // Nobody holds a lock of the context now.
-  CHECK(holds_in_child([&] {
-    first.reset();
-    context.reset();
-    return true;
-  }));
 }

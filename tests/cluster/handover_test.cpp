@@ -1,5 +1,4 @@
 // Following a change of owners: ring events, waiting for agreement, and leaving without loss.
-#include <asio/use_future.hpp>
 #include <future>
 #include <list>
 
@@ -111,7 +110,7 @@ TEST_CASE("drain, ready and leave return when every member has the new ring", "[
   CHECK(last.agreed(patience));
   CHECK(rings_with_last() == 0);
   last.serve();
-  CHECK(lifering::async_agreed(last, asio::use_future).get().or_throw().empty());
+  CHECK(last.agreed().or_throw().empty());
   CHECK(rings_with_last() == 6);
   CHECK(monitor(last).agreement().all_agree());
   last.leave(patience).or_throw();
@@ -162,7 +161,8 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
     REQUIRE(first.agreed(patience));
   }
   second.freeze();
-  auto unhurried = lifering::async_leave(first, 10min, asio::use_future);
+  std::future<lifering::result<lifering::leave_report>> unhurried;
+  first.leave(10min, into(unhurried));
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
   auto error = first.leave(100ms).error;

@@ -1,11 +1,8 @@
 // Hundreds of members in one process, on one thread: how soon all see all, and nothing but that.
 #include <array>
-#include <asio/executor_work_guard.hpp>
-#include <asio/io_context.hpp>
 #include <atomic>
 #include <chrono>
 #include <iostream>
-#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/monitor.hpp>
@@ -14,6 +11,7 @@
 #include <thread>
 #include <vector>
 
+#include "cluster/test_hooks.hpp"
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
 
@@ -49,7 +47,7 @@ class crowd {
       options.level = lifering::log_level::off;
       options.limits.streams_per_source = options.limits.streams;  // All come from one address.
       options.keys = keys;
-      members_.push_back(std::make_unique<lifering::cluster>(context_, options));
+      members_.push_back(threads_.make_member(options));
       members_.back()->on_event([this](const lifering::event& event) {
         if (const auto* change = std::get_if<lifering::member_event>(&event)) note(change->kind);
       });
@@ -60,9 +58,6 @@ class crowd {
   ~crowd() {
     for (auto& each : members_)
       each->stop();
-    work_.reset();
-    context_.stop();
-    thread_.join();
   }
   crowd(const crowd&) = delete;
   crowd& operator=(const crowd&) = delete;
@@ -71,7 +66,7 @@ class crowd {
     const std::vector<std::string> seeds{
         lifering::monitor(*members_[0]).local_address().to_string()};
     for (std::size_t i = 1; i < count; ++i)
-      lifering::async_join(*members_[i], seeds, 60s, [](const lifering::result<>&) {});
+      members_[i]->join(seeds, 60s, [](const lifering::result<>&) {});
   }
 
   bool all_see_all() const { return joined_ >= count * (count - 1); }
@@ -89,9 +84,7 @@ class crowd {
 
   std::atomic<std::size_t> joined_{0};
   std::atomic<std::size_t> others_{0};
-  asio::io_context context_{1};
-  asio::executor_work_guard<asio::io_context::executor_type> work_ = make_work_guard(context_);
-  std::thread thread_{[this] { context_.run(); }};
+  lifering::cluster_detail::shared_threads threads_;
   std::vector<std::unique_ptr<lifering::cluster>> members_;
 };
 

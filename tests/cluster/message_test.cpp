@@ -1,8 +1,4 @@
 // Messages between applications, on loopback sockets.
-#include <asio/bind_cancellation_slot.hpp>
-#include <asio/bind_executor.hpp>
-#include <asio/cancellation_signal.hpp>
-#include <asio/use_future.hpp>
 #include <future>
 #include <latch>
 #include <set>
@@ -152,12 +148,14 @@ TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes no
     CHECK(error == code);
     error = messenger(alone).send_reliably("b", "x").error;
     CHECK(error == code);
-    CHECK(lifering::async_send_reliably(alone, "b", "x", asio::use_future).get().error == code);
+    std::future<lifering::result<>> sent;
+    messenger(alone).send_reliably("b", "x", into(sent));
+    CHECK(sent.get().error == code);
   };
   CHECK(thrown_by([&] { return messenger(alone).send("b", "x"); }) == errc::not_started);
   CHECK(thrown_by([&] { return messenger(alone).send_reliably("b", "x"); }) == errc::not_started);
   CHECK(thrown_by([&] { return messenger(alone).broadcast("x"); }) == errc::not_started);
-  CHECK(thrown_by([&] { lifering::async_send_reliably(alone, "b", "x", ignore_result); }) ==
+  CHECK(thrown_by([&] { messenger(alone).send_reliably("b", "x", ignore_result); }) ==
         errc::not_started);
   alone.start();
   all_refused_with(errc::unknown_member);
@@ -176,9 +174,9 @@ TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes no
 TEST_CASE("a reliable message is awaited by any token", "[message]") {
   std::promise<std::error_code> told;
   company of(2);
-  lifering::async_send_reliably(*of.all[1], "n0", "future", asio::use_future).get().or_throw();
-  CHECK(of.boxes[0]->await(1).back().payload == "future");
-  lifering::async_send_reliably(*of.all[1], "n0", "callback", [&](const lifering::result<>& sent) {
+  messenger(*of.all[1]).send_reliably("n0", "blocking").or_throw();
+  CHECK(of.boxes[0]->await(1).back().payload == "blocking");
+  messenger(*of.all[1]).send_reliably("n0", "callback", [&](const lifering::result<>& sent) {
     told.set_value(sent.error);
   });
   CHECK_FALSE(told.get_future().get());
@@ -199,19 +197,10 @@ TEST_CASE("a reliable message may be given up", "[message]") {
   second.start();
   second.join(seeds_of(first)).or_throw();
   REQUIRE(monitor(first).wait_for(2, patience));
-  asio::io_context own;
-  asio::cancellation_signal signal;
-  std::optional<std::error_code> result;
-  lifering::async_send_reliably(
-      first, "b", std::string(1 << 20, 'x'),
-      asio::bind_cancellation_slot(
-          signal.slot(),
-          asio::bind_executor(own, [&](const lifering::result<>& sent) { result = sent.error; })));
-  signal.emit(asio::cancellation_type::terminal);
-  own.run();
-  REQUIRE(result.has_value());
-  // The receiver has no listener, so its refusal may come before the cancellation.
-  CHECK((*result == errc::canceled || *result == errc::not_listening));
+  const freezer frozen(second);
+  std::future<lifering::result<>> sent;
+  messenger(first).send_reliably("b", std::string(1 << 20, 'x'), into(sent)).cancel();
+  CHECK(sent.get().error == errc::canceled);
 }
 
 TEST_CASE("behind a stuck handler reliable messages are refused, others dropped, all counted",
@@ -282,8 +271,8 @@ TEST_CASE("a message may be answered as soon as it is heard", "[message]") {
 
 TEST_CASE("stop completes what was being sent", "[message]") {
   company of(2);
-  auto sent =
-      lifering::async_send_reliably(*of.all[1], "n0", std::string(1 << 20, 'x'), asio::use_future);
+  std::future<lifering::result<>> sent;
+  messenger(*of.all[1]).send_reliably("n0", std::string(1 << 20, 'x'), into(sent));
   of.all[1]->stop();
   const auto result = sent.get().error;
   CHECK((!result || result == errc::canceled));

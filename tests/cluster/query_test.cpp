@@ -1,8 +1,4 @@
 // Queries through the public interface; tests/sim has them under packet loss.
-#include <asio/bind_cancellation_slot.hpp>
-#include <asio/bind_executor.hpp>
-#include <asio/cancellation_signal.hpp>
-#include <asio/use_future.hpp>
 #include <future>
 
 #include "cluster/facade_support.hpp"
@@ -55,7 +51,8 @@ TEST_CASE_METHOD(query_pair, "a query is declined unless a listener responds", "
 
 TEST_CASE_METHOD(query_pair, "a query may be answered later, on another thread", "[query]") {
   auto arrived = hold_query();
-  auto result = lifering::async_query(asker, {"load"}, asio::use_future);
+  std::future<lifering::result<lifering::query_result>> result;
+  messenger(asker).query({"load"}, into(result));
   const auto query = arrived.get();
   query.respond("first");
   query.respond("second");
@@ -64,22 +61,16 @@ TEST_CASE_METHOD(query_pair, "a query may be answered later, on another thread",
 
 TEST_CASE_METHOD(query_pair, "cancellation and stop() end a query", "[query]") {
   auto arrived = hold_query();
-  asio::io_context context;
-  asio::cancellation_signal signal;
-  std::error_code ended;
-  const auto done = [&](const lifering::result<>& outcome) { ended = outcome.error; };
-  lifering::async_query(
-      asker, {"load"}, 1h,
-      asio::bind_cancellation_slot(signal.slot(), asio::bind_executor(context, done)));
+  std::future<lifering::result<lifering::query_result>> ended;
+  const lifering::pending_call call = messenger(asker).query({"load"}, 1h, into(ended));
   const auto query = arrived.get();
   SECTION("cancellation") {
-    signal.emit(asio::cancellation_type::terminal);
+    call.cancel();
   }
   SECTION("stop") {
     asker.stop();
   }
-  context.run();
-  CHECK(ended == lifering::errc::canceled);
+  CHECK(ended.get().error == lifering::errc::canceled);
   peer.stop();
   query.respond("too late");
 }

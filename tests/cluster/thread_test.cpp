@@ -1,5 +1,4 @@
 // Everything at once from many threads: what ThreadSanitizer and the checks of the library watch.
-#include <asio/thread_pool.hpp>
 #include <thread>
 
 #include "cluster/facade_support.hpp"
@@ -65,7 +64,7 @@ std::error_code change_everything(cluster& member, int round) {
   // This call waits, so that requests don't pile up in front of the joining threads.
   error = monitor(member).forget("nobody").error;
   note();
-  lifering::async_send_reliably(member, "a", "hello", ignore_result);
+  messenger(member).send_reliably("a", "hello", ignore_result);
   return found;
 }
 
@@ -179,8 +178,7 @@ TEST_CASE("An object that is stopped while it starts stays stopped", "[threads]"
   }
 }
 
-TEST_CASE("an object of its own threads stands everything at once, and a stop in the midst",
-          "[thread]") {
+TEST_CASE("an object stands everything at once, and a stop in the midst", "[thread]") {
   cluster first(member_options("a"));
   messenger(first).on_message([](const lifering::message&) {});
   first.start();
@@ -192,25 +190,6 @@ TEST_CASE("an object of its own threads stands everything at once, and a stop in
     second.start();
     storm(second, seeds_of(first));
   }
-  CHECK(inside == 0);
-  CHECK_FALSE(overlap);
-}
-
-TEST_CASE("an object on a pool of threads stands everything at once, and a stop in the midst",
-          "[thread]") {
-  asio::thread_pool pool(3);
-  std::atomic<int> inside{0};
-  std::atomic<bool> overlap{false};
-  {
-    cluster first(pool.get_executor(), member_options("a"));
-    messenger(first).on_message([](const lifering::message&) {});
-    first.start();
-    cluster second(pool.get_executor(), member_options("b"));
-    watch(second, inside, overlap);
-    second.start();
-    storm(second, seeds_of(first));
-  }
-  pool.join();
   CHECK(inside == 0);
   CHECK_FALSE(overlap);
 }

@@ -1,7 +1,5 @@
 // A cluster over a transport of the application: no socket, the same promises.
 #include <array>
-#include <asio/executor_work_guard.hpp>
-#include <asio/io_context.hpp>
 #include <atomic>
 #include <filesystem>
 #include <lifering/cluster/keyring.hpp>
@@ -188,25 +186,4 @@ TEST_CASE("what was opened is closed when a stop during the start returns", "[tr
     starter.join();
     REQUIRE_FALSE(taken);
   }
-}
-
-TEST_CASE("members over a transport run on the application's own executor", "[transport]") {
-  const auto network = std::make_shared<memory_network>();
-  asio::io_context context;
-  auto work = asio::make_work_guard(context);
-  lifering::cluster one(context, memory_member::options_of(network, 1));
-  std::string heard;
-  messenger(one).on_message([&](const lifering::message& message) { heard = message.payload; });
-  one.start();
-  std::thread runner([&] { context.run(); });
-  std::error_code error;
-  memory_member two(network, 2);
-  error = two.member->join({host_address(1).to_string()}).error;
-  CHECK_FALSE(error);
-  error = messenger(*two.member).send_reliably("member-1", "hello").error;
-  CHECK_FALSE(error);
-  one.stop();
-  work.reset();
-  runner.join();
-  CHECK(heard == "hello");
 }

@@ -4,7 +4,6 @@
 
 #include <fstream>
 #include <future>
-#include <lifering/asio.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <list>
@@ -14,6 +13,7 @@
 #include "control/server/access.hpp"
 #include "control/server/listener.hpp"
 #include "support.hpp"
+#include "support/freezer.hpp"
 #include "support/log_memory.hpp"
 #include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
@@ -255,19 +255,17 @@ TEST_CASE("more guessers than there are connections lock out neither the token n
 }
 
 TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
-  asio::io_context context;
-  lifering::cluster member(context, controlled());
+  lifering::cluster member(controlled());
   member.start();
-  const auto runs_and_is_ready = [&] {
-    context.poll();
-    return status_for(http("GET /ready")) == 200;
-  };
-  REQUIRE(eventually(runs_and_is_ready));
-  // Nobody runs the executor now. Asking after the promised time can't be spoilt by a busy machine.
+  const auto is_ready = [&] { return status_for(http("GET /ready")) == 200; };
+  REQUIRE(eventually(is_ready));
+  std::optional<freezer> frozen(member);
+  // Asking after the promised time can't be spoilt by a busy machine.
   std::this_thread::sleep_for(4200ms);
   CHECK(status_for(http("GET /ready")) == 503);
   CHECK(http_client(http("GET /ready")).receives("stuck"));
-  CHECK(eventually(runs_and_is_ready));
+  frozen.reset();
+  CHECK(eventually(is_ready));
 }
 
 TEST_CASE("a mounted handler says when the member is ready") {
@@ -370,33 +368,33 @@ TEST_CASE("a collector that hangs holds up /metrics, and nothing else") {
   collector.remove();
 }
 
-TEST_CASE("on the application's executor, a change is answered when it is made") {
-  asio::io_context context;
-  lifering::cluster member(context, controlled());
+TEST_CASE("a mounted handler answers by callback, and blocks for no route") {
+  std::promise<int> drained;
+  lifering::cluster member(controlled(""));
+  const control::handler handle(member);
   member.start();
-  http_client drain(http("POST /drain"));
-  REQUIRE(status_for(http("GET /metrics")) == 200);  // Needs no executor.
-  const std::jthread loop([&] { context.run(); });
-  CHECK(drain.receives(R"("phase":"draining")"));
-  member.stop();
-  context.stop();
+  int status = 0;
+  handle({"GET", "/metrics"}, [&](const control::response& answer) { status = answer.status; });
+  CHECK(status == 200);
+  {
+    const freezer frozen(member);
+    handle({"POST", "/drain"},
+           [&](const control::response& answer) { drained.set_value(answer.status); });
+  }
+  CHECK(drained.get_future().get() == 200);
+  CHECK(member.self().phase == lifering::member_phase::draining);
 }
 
 TEST_CASE("destroying a member answers the requests that wait, and ends its streams") {
-  asio::io_context context;
-  std::optional<lifering::cluster> member;
-  GENERATE(true, false) ? member.emplace(context, controlled()) : member.emplace(controlled());
+  std::optional<lifering::cluster> member(controlled());
   member->start();
-  context.poll();
   http_client stream(http("GET /events"));
   REQUIRE(stream.receives("alone"));
   const control::listener silent(control_host + ":17948");
   http_client join(http("POST /join?timeout_ms=600000&seed=" + control_host + ":17948"));
   int accepted = -1;
-  REQUIRE(eventually([&] {
-    context.poll();
-    return (accepted = ::accept(silent.socket(), nullptr, nullptr)) >= 0;
-  }));
+  REQUIRE(
+      eventually([&] { return (accepted = ::accept(silent.socket(), nullptr, nullptr)) >= 0; }));
   const lifering::base::descriptor held(accepted);
   member.reset();
   CHECK(join.receives("HTTP/1.1 503"));

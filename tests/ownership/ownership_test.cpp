@@ -6,10 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <asio/bind_cancellation_slot.hpp>
-#include <asio/cancellation_signal.hpp>
 #include <future>
-#include <lifering/asio.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
@@ -163,7 +160,6 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   world here;
   std::promise<void> unblock;
   std::promise<lifering::key_handler::completion> deferred;
-  asio::cancellation_signal cancel;
   std::promise<std::error_code> ended;
   const auto acquire = [&, blocker = unblock.get_future().share()](
                            const tenure& held, lifering::key_handler::completion done) {
@@ -182,10 +178,7 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   const auto done = deferred.get_future().get();
 
   const auto note = [&](lifering::result<lifering::entry> got) { ended.set_value(got.error); };
-  lifering::async_enter(*a.keys, "later", patience,
-                        asio::bind_cancellation_slot(cancel.slot(), note));
-  // A signal must be emitted on the handler's executor.
-  asio::post(lifering::get_executor(a.member), [&] { cancel.emit(asio::cancellation_type::all); });
+  a.keys->enter("later", patience, note).cancel();
   CHECK(ended.get_future().get() == errc::canceled);
 
   done();

@@ -54,6 +54,8 @@ class LIFERING_API messenger {
   /// Errors: busy if too many connections are open or the receiver's queue is full; not_listening;
   /// unreachable; timed_out after `protocol.stream_timeout`.
   result<> send_reliably(std::string_view to, std::string payload) const;
+  pending_call send_reliably(std::string_view to, std::string payload,
+                             callback<result<>> done) const;
 
   /// Asks members a question, and waits until all have replied or the timeout has passed. Members
   /// that don't reply are listed in the value, and are not an error. If you call it from a
@@ -64,6 +66,9 @@ class LIFERING_API messenger {
   /// cluster. Errors: busy if 128 queries of this member are under way.
   result<query_result> query(question asked,
                              std::chrono::milliseconds timeout = default_timeout) const;
+  pending_call query(question asked, callback<result<query_result>> done) const;
+  pending_call query(question asked, std::chrono::milliseconds timeout,
+                     callback<result<query_result>> done) const;
 
  private:
   cluster* cluster_;

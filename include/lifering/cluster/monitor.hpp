@@ -22,7 +22,7 @@ namespace lifering {
 
 /// Observes and operates a cluster object. It is only a reference to that object, which must
 /// outlive it, so it costs nothing to make or to copy. The rules of `cluster` for threads,
-/// listeners and errors apply here too. Only wait_for() and forget() wait for the network.
+/// listeners and errors apply here too. Only the functions that have a callback form wait.
 class LIFERING_API monitor {
  public:
   /// Refers to a cluster object, which need not have been started.
@@ -50,7 +50,7 @@ class LIFERING_API monitor {
 
   /// How far the protocol is behind its schedule. It has a task that is due once a second, and this
   /// is how long that task is overdue. So the value is normally 0, and starts to grow within a
-  /// second after the protocol's thread, or your executor, has stopped making progress for any
+  /// second after the protocol's thread has stopped making progress for any
   /// reason. Use it for a liveness check; GET /ready fails above 3 s. It is 0 before start() and
   /// after stop(). Takes no lock.
   std::chrono::milliseconds protocol_lag() const noexcept;
@@ -70,8 +70,10 @@ class LIFERING_API monitor {
   // The other members.
 
   /// Waits until at least `n` members are present, ourselves included. Returns false if there are
-  /// fewer when the timeout has passed or the object stops.
+  /// fewer when the timeout has passed, the object stops or the call is canceled.
   [[nodiscard]] bool wait_for(std::size_t n, std::chrono::milliseconds timeout) const;
+  pending_call wait_for(std::size_t n, std::chrono::milliseconds timeout,
+                        callback<bool> done) const;
 
   /// The failed and left members that we still remember, sorted by name. `limits.tombstones` and
   /// `protocol.tombstone_time` say how many and for how long. The list is at most a second old.
@@ -93,8 +95,8 @@ class LIFERING_API monitor {
   std::map<std::string, std::chrono::milliseconds> hold_downs() const;
 
   /// Which peers have the same ring as we do, with the round-trip time to each and when we last
-  /// heard from it. Linear in the number of members. If the object runs on your executor, the data
-  /// is up to a second old.
+  /// heard from it. Linear in the number of members. The data is at most a second old, and newer
+  /// just after cluster::agreed() or a query.
   ring_agreement agreement() const;
 
   // Failures.
@@ -108,11 +110,13 @@ class LIFERING_API monitor {
   /// and nobody tries to reconnect to it (Serf's force-leave). Waits until tombstones() shows that.
   /// Errors: unknown_member if no failed member has this name.
   result<> forget(std::string_view name) const;
+  pending_call forget(std::string_view name, callback<result<>> done) const;
 
   /// Asks the process at an address who it is, over UDP and over TCP, without joining it. This
-  /// shows which protocol a firewall blocks, or which setting differs. On success, `done` is called
-  /// like a listener within 14 probe timeouts, unless we stop first. Throws invalid_address.
-  result<> inspect(const endpoint& address, std::function<void(const inspection&)> done) const;
+  /// shows which protocol a firewall blocks, or which setting differs. It takes at most 14 probe
+  /// timeouts. Whatever is wrong at that address is in the value. Throws invalid_address.
+  result<inspection> inspect(const endpoint& address) const;
+  pending_call inspect(const endpoint& address, callback<result<inspection>> done) const;
 
   /// The last 32 senders that we have turned away, oldest first. At most a second old.
   std::vector<rejection> rejections() const;

@@ -85,10 +85,13 @@ class LIFERING_API routing {
   ///
   /// Errors: pin_conflict if another key of the same segment is pinned to another member, or if
   /// somebody changes this key's pin at the same time and that change wins; too_many_claims if the
-  /// member's record is full; unknown_member also if the member doesn't offer this ring's service.
-  /// Throws empty_key, and invalid_claim if the key is too long.
+  /// member's record is full; unknown_member also if the member doesn't offer this ring's service;
+  /// empty_key; invalid_claim if the key is too long.
   result<> pin(std::string_view key, std::string_view member,
                std::chrono::milliseconds timeout = default_timeout) const;
+  pending_call pin(std::string_view key, std::string_view member, callback<result<>> done) const;
+  pending_call pin(std::string_view key, std::string_view member, std::chrono::milliseconds timeout,
+                   callback<result<>> done) const;
 
   /// Removes a key's pin, so that the key goes back to the member that the hash chooses. It is no
   /// error if the key is not pinned.
@@ -96,10 +99,16 @@ class LIFERING_API routing {
   /// Errors: unreachable if a failed member has a pin of the key, which would return with that
   /// member; the pins of all others are removed then. Members that have left are not considered.
   result<> unpin(std::string_view key, std::chrono::milliseconds timeout = default_timeout) const;
+  pending_call unpin(std::string_view key, callback<result<>> done) const;
+  pending_call unpin(std::string_view key, std::chrono::milliseconds timeout,
+                     callback<result<>> done) const;
 
   /// Makes a member take only what is pinned to it, or ends that. It applies to all rings alike.
   result<> dedicate(std::string_view member, bool dedicated = true,
                     std::chrono::milliseconds timeout = default_timeout) const;
+  pending_call dedicate(std::string_view member, bool dedicated, callback<result<>> done) const;
+  pending_call dedicate(std::string_view member, bool dedicated, std::chrono::milliseconds timeout,
+                        callback<result<>> done) const;
 
  private:
   cluster* cluster_;

@@ -16,12 +16,17 @@
 #include <lifering/cluster/message.hpp>
 #include <lifering/cluster/metrics.hpp>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 namespace lifering {
+
+namespace base {
+class callback_thread;
+}  // namespace base
 
 /// The condition of a service that keeps data on this member, such as a cache_node.
 struct service_report {
@@ -111,6 +116,9 @@ class LIFERING_API extension {
   /// `default_ring_service`. Otherwise the name is empty, which means the main ring. So a single
   /// new member doesn't redirect everybody's clients. The time is linear in the number of members.
   std::string default_ring() const;
+
+  /// The thread "lifering-calls", for the callback forms of a part; see lib/base/calls.hpp.
+  const std::shared_ptr<base::callback_thread>& callbacks() const noexcept;
 
   // Other members.
 

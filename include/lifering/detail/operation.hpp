@@ -1,17 +1,19 @@
 // Internal. How the library and those that are built on it begin an operation that ends later.
 //
 // An operation is written once, as a function that checks its arguments and returns a `request`.
-// The blocking form of the operation waits for that request, and the `async_` form in
-// <lifering/asio.hpp> connects it to a completion token. So no other header needs Asio.
+// The blocking form of the operation waits for that request, and the callback form connects it to
+// the application's function; see <lifering/callback.hpp>.
 #pragma once
 
 #include <functional>
 #include <lifering/detail/config.hpp>
 #include <memory>
+#include <type_traits>
+#include <utility>
 
 namespace lifering::async_detail {
 
-/// Receives the result of one operation: a completion handler, or a thread that waits.
+/// Receives the result of one operation: a callback, or a thread that waits.
 template <class Result>
 class completion {
  public:
@@ -23,12 +25,59 @@ class completion {
 
   /// Offers a function that cancels the operation. Call this from within the request, before
   /// another thread can complete it. `cancel` may be called from any thread and at any later time,
-  /// and must do nothing once the operation has ended. Without it the operation can't be canceled.
+  /// and must do nothing once the operation has ended. It frees what the operation holds.
   virtual void on_cancel([[maybe_unused]] std::function<void()> cancel) {}
 };
 
 /// An operation whose arguments have been checked. Calling it, once, begins the operation.
 template <class Result>
 using request = std::function<void(std::shared_ptr<completion<Result>>)>;
+
+/// Reaches the private parts of `callback` and `pending_call`.
+struct access;
+
+/// What a `pending_call` refers to.
+class cancelable {
+ public:
+  virtual ~cancelable() = default;
+  virtual void cancel() = 0;
+};
+
+/// The application's function, kept until the answer comes. Unlike std::function, this can hold a
+/// function that is not copyable.
+template <class Result>
+class kept_function {
+ public:
+  virtual ~kept_function() = default;
+  virtual void operator()(Result&& answer) = 0;
+};
+
+// The next three functions erase the type of the function that a `callback` refers to. `Function`
+// is a reference if the argument was an lvalue, which is then copied instead of moved.
+
+template <class Function>
+void* address_of(Function& function) noexcept {
+  if constexpr (std::is_function_v<Function>) {
+    return reinterpret_cast<void*>(&function);
+  } else {
+    return const_cast<std::remove_const_t<Function>*>(std::addressof(function));
+  }
+}
+
+template <class Function, class Result>
+void call_borrowed(void* function, Result&& answer) {
+  (*reinterpret_cast<std::remove_reference_t<Function>*>(function))(std::move(answer));
+}
+
+template <class Function, class Result>
+std::unique_ptr<kept_function<Result>> keep_borrowed(void* function) {
+  struct kept final : kept_function<Result> {
+    explicit kept(Function&& given) : own(std::forward<Function>(given)) {}
+    void operator()(Result&& answer) override { own(std::move(answer)); }
+    std::decay_t<Function> own;
+  };
+  return std::make_unique<kept>(
+      std::forward<Function>(*reinterpret_cast<std::remove_reference_t<Function>*>(function)));
+}
 
 }  // namespace lifering::async_detail

@@ -1,9 +1,10 @@
 // The public classes of <lifering/cache.hpp>, and the requests behind their asynchronous forms.
 #include <algorithm>
 #include <atomic>
-#include <lifering/asio.hpp>
 #include <lifering/cache.hpp>
+#include <lifering/detail/extension.hpp>
 
+#include "base/calls.hpp"
 #include "base/option_checks.hpp"
 #include "base/wait.hpp"
 #include "cache/shell/cache_shell.hpp"
@@ -45,8 +46,6 @@ struct gathering {
   std::shared_ptr<async_detail::completion<cache::results>> done;
   std::atomic<std::size_t> missing = 1;
 };
-
-}  // namespace
 
 async_detail::request<result<std::string>> get_request(cache& from, std::string_view key,
                                                        std::optional<milliseconds> timeout) {
@@ -95,10 +94,27 @@ async_detail::request<result<>> change_request(cache& in, std::string_view key,
   };
 }
 
-const cluster& cluster_of(const cache& any) noexcept {
-  return cache_shell::of(any).node().member();
+const base::callback_thread_ptr& callbacks_of(const cache& any) noexcept {
+  return extension(cache_shell::of(any).node().member()).callbacks();
 }
 
+pending_call get_and_call(cache& from, std::string_view key, std::optional<milliseconds> timeout,
+                          callback<result<std::string>>& done) {
+  if (result<std::string> found; cache_shell::of(from).try_hit(key, found))
+    return base::answer_now(callbacks_of(from), done, std::move(found));
+  return base::answer_later(callbacks_of(from), done, get_request(from, key, timeout));
+}
+
+pending_call get_many_and_call(cache& from, std::vector<std::string> keys,
+                               std::optional<milliseconds> timeout,
+                               callback<cache::results>& done) {
+  cache::results if_canceled(keys.size(), base::canceled<result<std::string>>());
+  return base::answer_later(callbacks_of(from), done,
+                            get_many_request(from, std::move(keys), timeout),
+                            std::move(if_canceled));
+}
+
+}  // namespace
 }  // namespace cache_detail
 
 const std::string& pending_load::key() const noexcept {
@@ -174,26 +190,54 @@ cache::cache(cache_node& shared, const std::string& name,
 
 cache::~cache() {
   shell_->stop();
+  cache_detail::callbacks_of(*this)->flush();
 }
 
 result<std::string> cache::get(std::string_view key, std::optional<milliseconds> timeout) {
   result<std::string> outcome;
   if (!shell_->try_hit(key, outcome))
-    outcome = base::wait_for_result(cache_detail::get_request(*this, key, timeout)).value();
+    outcome = base::wait_for_result(cache_detail::get_request(*this, key, timeout));
   return outcome;
 }
 
 cache::results cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout) {
-  return base::wait_for_result(cache_detail::get_many_request(*this, std::move(keys), timeout))
-      .value();
+  return base::wait_for_result(cache_detail::get_many_request(*this, std::move(keys), timeout));
 }
 
 result<> cache::set(std::string_view key, const loaded& value) {
-  return base::wait_for_result(cache_detail::change_request(*this, key, &value)).value();
+  return base::wait_for_result(cache_detail::change_request(*this, key, &value));
 }
 
 result<> cache::remove(std::string_view key) {
-  return base::wait_for_result(cache_detail::change_request(*this, key, nullptr)).value();
+  return base::wait_for_result(cache_detail::change_request(*this, key, nullptr));
+}
+
+pending_call cache::get(std::string_view key, callback<result<std::string>> done) {
+  return cache_detail::get_and_call(*this, key, std::nullopt, done);
+}
+
+pending_call cache::get(std::string_view key, std::optional<milliseconds> timeout,
+                        callback<result<std::string>> done) {
+  return cache_detail::get_and_call(*this, key, timeout, done);
+}
+
+pending_call cache::get_many(std::vector<std::string> keys, callback<results> done) {
+  return cache_detail::get_many_and_call(*this, std::move(keys), std::nullopt, done);
+}
+
+pending_call cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
+                             callback<results> done) {
+  return cache_detail::get_many_and_call(*this, std::move(keys), timeout, done);
+}
+
+pending_call cache::set(std::string_view key, const loaded& value, callback<result<>> done) {
+  return base::answer_later(cache_detail::callbacks_of(*this), done,
+                            cache_detail::change_request(*this, key, &value));
+}
+
+pending_call cache::remove(std::string_view key, callback<result<>> done) {
+  return base::answer_later(cache_detail::callbacks_of(*this), done,
+                            cache_detail::change_request(*this, key, nullptr));
 }
 
 std::optional<std::string> cache::owner(std::string_view key) const {

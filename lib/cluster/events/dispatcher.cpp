@@ -120,7 +120,7 @@ void dispatcher::schedule() {
 }
 
 void dispatcher::deliver_some() {
-  // After this many calls, other work on the application's executor gets a turn.
+  // After this many calls, queries get a turn.
   constexpr int deliveries_max = 64;
   base::unique_lock lock(mutex_);
   for (int i = 0; i < deliveries_max && !closed_; ++i) {
@@ -174,13 +174,6 @@ void dispatcher::call_unlocked(unique_lock& lock, listener_id id,
   lock.lock();
   calling_thread_ = {};
   progressed_.notify_all();
-}
-
-void dispatcher::invoke(std::function<void()> function) {
-  asio::post(strand_, [self = shared_from_this(), function = std::move(function)] {
-    base::unique_lock lock(self->mutex_);
-    self->call_unlocked(lock, {}, function);
-  });
 }
 
 void dispatcher::report_exception(std::exception_ptr thrown) {

@@ -62,9 +62,6 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Whether push() would accept a payload of that size. Counts a refusal if not.
   bool has_room(std::size_t payload);
 
-  /// Calls a function of the application once, under the same rules as a listener.
-  void invoke(std::function<void()> function);
-
   /// After this returns, no listener is called any more. If one is running on another thread, waits
   /// for it to return.
   void close();
@@ -72,8 +69,6 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Waits until the queues are empty and no listener is running. A listener must not call this,
   /// since it would wait for itself; an assertion checks that.
   void await_idle();
-
-  asio::any_io_executor executor() const { return strand_; }
 
   /// Counts and logs an exception that the application threw.
   void report_exception(std::exception_ptr thrown);

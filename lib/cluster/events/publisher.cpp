@@ -66,19 +66,6 @@ std::vector<member> publisher::owners(std::string_view key, std::size_t n,
                           : named_.build(service, records())->owners(key, n);
 }
 
-bool publisher::wait_for(std::size_t n, std::chrono::milliseconds timeout) const {
-  return wait_until([n](const record_list& members) { return members.size() >= n; }, timeout);
-}
-
-bool publisher::wait_until(const std::function<bool(const record_list&)>& condition,
-                           std::chrono::milliseconds timeout) const {
-  base::unique_lock lock(mutex_);
-  changed_.wait_for(lock, timeout, [&]() LIFERING_REQUIRES(mutex_) {
-    return disconnected_ || condition(*records_);
-  });
-  return condition(*records_);
-}
-
 publisher::counts publisher::count() const {
   const base::unique_lock lock(mutex_);
   return counts_;
@@ -164,7 +151,7 @@ bool publisher::hand_to_builder() try {
 } catch (const std::system_error& error) {
   environment_->log(
       log_level::warning,
-      std::string("Building a ring on the event loop, as no thread can be started: ") +
+      std::string("Building a ring on the protocol's thread, as no thread can be started: ") +
           error.what());
   return false;
 }
@@ -189,7 +176,7 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
     self->advance();
   });
   me.builder_running_ = false;
-  me.changed_.notify_all();
+  me.build_ended_.notify_all();
 }
 
 /// Runs on the strand or on the builder's thread, never on both at once.
@@ -203,7 +190,6 @@ void publisher::publish(batch& next) {
     if (!next.connectivity_events.empty())
       connectivity_ = next.connectivity_events.back().connectivity;
     ++counts_.publications;
-    changed_.notify_all();
   }
   environment_->events->push(std::move(next.changes), std::move(rings), next.connectivity_events);
 }
@@ -245,6 +231,7 @@ void publisher::conclude(const batch& done) {
   if (done.ring_changes > 0 && done.can_wait()) start_gathering(environment_->now() - build_began_);
   for (const auto& each : done.when_published)
     each();
+  environment_->on_published();
 }
 
 void publisher::close() {
@@ -256,8 +243,7 @@ void publisher::close() {
 void publisher::disconnect() {
   base::unique_lock lock(mutex_);
   disconnected_ = true;
-  changed_.notify_all();
-  changed_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return !builder_running_; });
+  build_ended_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return !builder_running_; });
 }
 
 }  // namespace lifering::cluster_detail

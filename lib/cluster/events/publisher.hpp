@@ -63,11 +63,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   member_view owner(std::string_view key) const { return ring_.owner(key); }
   std::vector<member> owners(std::string_view key, std::size_t n,
                              std::string_view service = {}) const;
-  bool wait_for(std::size_t n, std::chrono::milliseconds timeout) const;
-
-  /// Waits until the published members satisfy `condition`, which is called under the lock.
-  bool wait_until(const std::function<bool(const record_list&)>& condition,
-                  std::chrono::milliseconds timeout) const;
 
   struct counts {
     std::uint64_t publications = 0;
@@ -88,6 +83,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
     std::function<void(const ring_table&, std::uint64_t services_digest)> on_ring;
     /// A build that is estimated to take longer than this runs on the thread of ring_builder.
     std::chrono::microseconds inline_build_max{1000};
+    /// Called on the strand after each publication. It must not call submit().
+    std::function<void()> on_published = [] {};
   };
 
   /// Must be called once, before the first batch.
@@ -110,7 +107,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// called earlier, nobody reads any more, and the batch is dropped.
   void close();
 
-  /// Wakes wait_for(), waits for a running build, and starts no further one. Afterwards the
+  /// Waits for a running build, and starts no further one. Afterwards the
   /// strand's context may be destroyed. Safe from any thread.
   void disconnect();
 
@@ -133,7 +130,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   std::atomic<lifering::connectivity> connectivity_{connectivity::alone};
 
   mutable base::mutex mutex_;
-  mutable std::condition_variable changed_;
+  std::condition_variable build_ended_;
   roster::list records_ LIFERING_GUARDED_BY(mutex_) = std::make_shared<const record_list>();
   mutable std::optional<member_list> members_
       LIFERING_GUARDED_BY(mutex_);  ///< `records_` in public form, made on demand.

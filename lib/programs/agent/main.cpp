@@ -9,7 +9,6 @@
 #include <chrono>
 #include <csignal>
 #include <latch>
-#include <lifering/asio.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/messenger.hpp>
@@ -190,16 +189,14 @@ void agent::print_ready() {
 void agent::join() {
   if (!joins_) return notify_service_manager("READY=1");
   // The library logs why a join failed, and keeps trying.
-  lifering::async_join(cluster_, seeds_,
-                       [alone = lifering::monitor(cluster_).settings().serve_alone](
-                           const lifering::result<std::size_t>& joined) {
-                         // The first member of a cluster finds nobody to join, and must start all
-                         // the same. Any other member is ready when its connectivity is `joined`.
-                         const bool first =
-                             joined ? joined.value == 0
-                                    : alone && joined.error == lifering::errc::no_seed_answered;
-                         if (first) notify_service_manager("READY=1");
-                       });
+  cluster_.join(seeds_, [alone = lifering::monitor(cluster_).settings().serve_alone](
+                            const lifering::result<std::size_t>& joined) {
+    // The first member of a cluster finds nobody to join, and must start all
+    // the same. Any other member is ready when its connectivity is `joined`.
+    const bool first =
+        joined ? joined.value == 0 : alone && joined.error == lifering::errc::no_seed_answered;
+    if (first) notify_service_manager("READY=1");
+  });
 }
 
 int agent::run() {

@@ -104,17 +104,14 @@ TEST_CASE("without a handler there is no room", "[dispatcher]") {
   CHECK(on.made->count().messages_dropped == 1);
 }
 
-TEST_CASE("once closed nothing is called, neither messages nor what was invoked", "[dispatcher]") {
+TEST_CASE("once closed nothing is called", "[dispatcher]") {
   dispatching on;
   on.push_message("m");
   on.push_event("e");
-  bool called = false;
-  on.made->invoke([&] { called = true; });
   on.made->close();
   on.push_message("later");
   on.run();
   CHECK(on.calls.empty());
-  CHECK_FALSE(called);
   CHECK_FALSE(on.made->has_room(0));
 }
 
@@ -122,7 +119,7 @@ TEST_CASE("a handler that throws is complained of, and the next is called", "[di
   dispatching on;
   on.made->remove_listener(on.message_listener);
   on.made->on_message([](const message&) { throw std::runtime_error("on purpose"); });
-  on.made->invoke([] { throw 7; });
+  on.made->on_message([](const message&) { throw 7; });
   on.push_message("m");
   on.push_event("e");
   on.run();

@@ -449,14 +449,4 @@ TEST_CASE("an owner that the ring names is found with its addresses", "[publishe
   CHECK(on.published->owners("", 1).empty());
 }
 
-TEST_CASE("waiting for members ends when they are there, when time is up or when it is over",
-          "[publisher]") {
-  publishing on(placement_options::classic());
-  on.published->submit(on.joining({"a", "b"}));
-  CHECK(on.published->wait_for(2, 0ms));
-  CHECK_FALSE(on.published->wait_for(3, 1ms));
-  on.published->disconnect();
-  CHECK_FALSE(on.published->wait_for(3, 1h));
-}
-
 }  // namespace publisher_test

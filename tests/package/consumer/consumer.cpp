@@ -1,5 +1,6 @@
-// A user's program, as far as linking can tell: a ring of its own, a cluster of two on its own
-// io_context, and an error code that must compare equal across the library's boundary.
+// A user's program, as far as linking can tell: a ring of its own, a cluster of two that answers
+// on its own io_context, and an error code that must compare equal across the library's boundary.
+#include <asio/bind_executor.hpp>
 #include <asio/io_context.hpp>
 #include <cstddef>
 #include <cstdio>
@@ -86,27 +87,26 @@ bool two_members_meet_and_one_leaves() {
   options.level = lifering::log_level::off;
 
   asio::io_context context;
-  lifering::cluster first(context, options);
+  lifering::cluster first(options);
   first.start();
   options.name = "second";
 #if defined(LIFERING_CONTROL)
   options.control =
       "consumer-" + std::to_string(lifering::monitor(first).local_address().port) + ".sock";
 #endif
-  lifering::cluster second(context, options);
+  lifering::cluster second(options);
   second.start();
   bool met = false;
   bool told = false;
+  const auto after_leave = [&](const lifering::result<lifering::leave_report>& left) {
+    told = left && left.value.acknowledged == 1;
+  };
+  const auto after_join = [&](const lifering::result<>& joined) {
+    met = joined && second.members().size() == 2;
+    lifering::async_leave(second, asio::bind_executor(context, after_leave));
+  };
   lifering::async_join(second, {lifering::monitor(first).local_address().to_string()},
-                       [&](const lifering::result<>& joined) {
-                         met = joined && second.members().size() == 2;
-                         lifering::async_leave(
-                             second, [&](const lifering::result<lifering::leave_report>& left) {
-                               told = left && left.value.acknowledged == 1;
-                               first.stop();
-                               second.stop();
-                             });
-                       });
+                       asio::bind_executor(context, after_join));
   context.run();
   return met && told;
 }

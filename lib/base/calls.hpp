@@ -1,0 +1,145 @@
+// The callback form of every operation. This keeps the promises of <lifering/callback.hpp>, so that
+// an operation has only to complete its request.
+#pragma once
+
+#include <lifering/callback.hpp>
+#include <lifering/error.hpp>
+#include <memory>
+#include <optional>
+#include <type_traits>
+#include <utility>
+
+#include "base/callback_thread.hpp"
+#include "base/mutex.hpp"
+
+namespace lifering::async_detail {
+
+struct access {
+  template <class Result>
+  static void call(callback<Result>& done, Result&& answer) {
+    done.call_(done.function_, std::move(answer));
+  }
+  template <class Result>
+  static auto keep(callback<Result>& done) {
+    return done.keep_(done.function_);
+  }
+  static pending_call handle_of(std::weak_ptr<cancelable> call) {
+    pending_call handle;
+    handle.call_ = std::move(call);
+    return handle;
+  }
+};
+
+}  // namespace lifering::async_detail
+
+namespace lifering::base {
+
+using callback_thread_ptr = std::shared_ptr<callback_thread>;
+
+/// How many callbacks are running inside their calls on this thread, and how many may.
+inline thread_local int nested_callbacks = 0;
+inline constexpr int nested_callbacks_max = 16;
+
+template <class Result>
+void post_answer(callback_thread& to, std::shared_ptr<async_detail::kept_function<Result>> function,
+                 Result answer) {
+  // A task must be copyable, which an answer need not be.
+  to.post([function = std::move(function), kept = std::make_shared<Result>(std::move(answer))] {
+    (*function)(std::move(*kept));
+  });
+}
+
+/// Gives the application an answer that is ready. The caller must hold no lock, and must not touch
+/// its object afterwards, since the callback may have destroyed it.
+template <class Result>
+pending_call answer_now(const callback_thread_ptr& thread, callback<Result>& done,
+                        std::type_identity_t<Result>&& answer) {
+  if (nested_callbacks == nested_callbacks_max) [[unlikely]] {
+    thread->start();
+    post_answer<Result>(*thread, async_detail::access::keep(done), std::move(answer));
+    return {};
+  }
+  struct nesting {
+    nesting() { ++nested_callbacks; }
+    ~nesting() { --nested_callbacks; }
+  } const counted;
+  async_detail::access::call(done, std::move(answer));
+  return {};
+}
+
+/// One call that has begun. The first answer counts, whether it is that of the operation or that of
+/// a cancellation. The operation owns this object.
+template <class Result>
+class open_call final : public async_detail::completion<Result>, public async_detail::cancelable {
+ public:
+  open_call(callback_thread_ptr thread, Result if_canceled)
+      : thread_(std::move(thread)), answer_(std::move(if_canceled)) {}
+
+  /// An operation that is destroyed without an answer counts as canceled.
+  ~open_call() override { end(std::nullopt); }
+
+  void complete(Result ended) override { end(std::move(ended)); }
+
+  void on_cancel(std::function<void()> cancel) override {
+    const unique_lock lock(mutex_);
+    cancel_ = std::move(cancel);
+  }
+
+  void cancel() override {
+    if (const auto free_operation = end(std::nullopt)) free_operation();
+  }
+
+  /// Returns the answer if it has come already. Otherwise keeps the callback until it comes.
+  std::optional<Result> take_answer_or_keep(callback<Result>& done) {
+    unique_lock lock(mutex_);
+    if (has_ended_) return std::move(answer_);
+    lock.unlock();  // Moving the function runs the application's code.
+    thread_->start();
+    std::shared_ptr<async_detail::kept_function<Result>> kept = async_detail::access::keep(done);
+    lock.lock();
+    function_ = std::move(kept);
+    if (has_ended_) post_answer(*thread_, std::move(function_), std::move(answer_));
+    return std::nullopt;
+  }
+
+ private:
+  /// Returns the function that cancels the operation, if this is the first end.
+  std::function<void()> end(std::optional<Result> answer) {
+    const unique_lock lock(mutex_);
+    if (std::exchange(has_ended_, true)) return nullptr;
+    if (answer) answer_ = *std::move(answer);
+    if (function_) post_answer(*thread_, std::move(function_), std::move(answer_));
+    return std::move(cancel_);
+  }
+
+  const callback_thread_ptr thread_;
+  mutex mutex_;
+  Result answer_ LIFERING_GUARDED_BY(mutex_);
+  std::shared_ptr<async_detail::kept_function<Result>> function_ LIFERING_GUARDED_BY(mutex_);
+  std::function<void()> cancel_ LIFERING_GUARDED_BY(mutex_);
+  bool has_ended_ LIFERING_GUARDED_BY(mutex_) = false;
+};
+
+/// The answer to a call that was canceled, for any `result<Value>`.
+template <class Result>
+Result canceled() {
+  Result made;
+  made.error = errc::canceled;
+  made.message = "the call was canceled";
+  return made;
+}
+
+/// Begins an operation, and gives the application its answer: as answer_now() does if it comes
+/// within `begin`, and otherwise on `thread`.
+template <class Result>
+pending_call answer_later(const callback_thread_ptr& thread, callback<Result>& done,
+                          const std::type_identity_t<async_detail::request<Result>>& begin,
+                          std::type_identity_t<Result> if_canceled = canceled<Result>()) {
+  const auto call = std::make_shared<open_call<Result>>(thread, std::move(if_canceled));
+  begin(call);
+  if (auto answer = call->take_answer_or_keep(done))
+    return answer_now(thread, done, *std::move(answer));
+  return async_detail::access::handle_of(call);
+}
+
+}  // namespace lifering::base

@@ -1,0 +1,29 @@
+// What our own tests and benchmarks need of a member, and no application should do.
+#pragma once
+
+#include <functional>
+#include <lifering/cluster.hpp>
+#include <memory>
+
+namespace lifering::cluster_detail {
+
+struct member_threads;
+
+/// One protocol thread and one thread for listeners, which any number of members share. With
+/// threads for each of them, hundreds of members in one process would measure the scheduler.
+class LIFERING_API shared_threads {
+ public:
+  shared_threads();
+
+  /// Destroy the member before this object.
+  std::unique_ptr<cluster> make_member(options given) const;
+
+ private:
+  std::shared_ptr<member_threads> threads_;
+};
+
+/// Calls `work` on the protocol's thread of a running member. While it blocks, the member is frozen
+/// as by SIGSTOP: its port stays open, and nothing answers there.
+LIFERING_API void post_to_protocol_thread(const cluster& member, std::function<void()> work);
+
+}  // namespace lifering::cluster_detail
