@@ -2,10 +2,11 @@
 
 lifering_layer(cluster
   SOURCES
-    cluster.cpp engine.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp metrics.cpp monitor.cpp options.cpp
-    status_log.cpp to_string.cpp validation.cpp files/peers_file.cpp
+    cluster.cpp engine.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp options.cpp
+    to_string.cpp validation.cpp files/peers_file.cpp
+    monitor/metrics.cpp monitor/monitor.cpp monitor/status_log.cpp
     routing/pins.cpp routing/pins_file.cpp routing/routing.cpp
     events/dispatcher.cpp events/event_queue.cpp events/named_rings.cpp events/published_ring.cpp
-    events/publisher.cpp events/roster.cpp
+    events/publisher.cpp events/present_members.cpp
   USES base swim ring wire net
   LINKS lifering::asio Threads::Threads)

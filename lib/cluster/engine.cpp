@@ -252,22 +252,22 @@ void engine::run(std::shared_ptr<net::driver> driver) {
                         },
                     .on_published = [this] { check_members_waits(); }});
   const auto& protocol = driver_->protocol();
-  roster_.apply(protocol.self());
+  members_.apply(protocol.self());
   state_ = {protocol.self(),
-            roster_.publish(),
+            members_.publish(),
             driver_->local_address(),
             protocol.direct_payload_max(),
             protocol.broadcast_payload_max(),
             protocol.query_payload_max()};
   batch first;
   first.members = state_.members;
-  first.ring_changes = roster_.take_ring_changes();
-  first.services_digest = roster_.services_digest();
+  first.ring_changes = members_.take_ring_changes();
+  first.services_digest = members_.services_digest();
   first.connectivity_events.push_back({0, system_clock::now(), connectivity::alone});
   first.urgent = true;
   publisher_->publish_now(std::move(first));
   driver_->protocol().set_ring_fingerprint(publisher_->ring().fingerprint() +
-                                           roster_.services_digest());  // Even if it is empty.
+                                           members_.services_digest());  // Even if it is empty.
   asio::post(driver_->get_strand(), [self = shared_from_this()] {
     if (self->unavailable()) return;
     self->driver_->start();
@@ -758,7 +758,7 @@ void engine::on_effects(std::span<const swim::effect> effects) {
     if (const auto* change = std::get_if<swim::member_changed>(&effect)) {
       on_member_changed(*change);
     } else if (const auto* same = std::get_if<swim::member_renewed>(&effect)) {
-      roster_.apply(with_own_role(swim::believed(same->subject, same->incarnation, same->state)));
+      members_.apply(with_own_role(swim::believed(same->subject, same->incarnation, same->state)));
     } else if (const auto* done = std::get_if<swim::completed>(&effect)) {
       if (const auto entry = continuations_.extract(done->command)) entry.mapped()(*done);
     } else if (const auto* received = std::get_if<swim::user_received>(&effect)) {
@@ -797,7 +797,7 @@ void engine::on_member_changed(const swim::member_changed& effect) {
   if (effect.kind == event_kind::superseded) superseded_ = true;
   if (!is_notice(effect.kind)) {
     change.after = with_own_role(std::move(change.after));
-    change.before = roster_.apply(change.after);
+    change.before = members_.apply(change.after);
     if (change.before && change.after->present())
       status_log_.member_updated(*change.before, *change.after);
   }
@@ -814,9 +814,9 @@ void engine::commit() {
   collect_own_record();
   collect_founding();
   batch next = std::exchange(batch_, {});
-  next.members = roster_.publish();
-  next.ring_changes = roster_.take_ring_changes();
-  next.services_digest = roster_.services_digest();
+  next.members = members_.publish();
+  next.ring_changes = members_.take_ring_changes();
+  next.services_digest = members_.services_digest();
   if (next.members == state_.members && next.can_wait()) return;
   if (next.members != state_.members && !state_.self->text(swim::text_field::claims).empty())
     post([](engine& e) { e.pins_.drop_replaced(); });
@@ -844,9 +844,10 @@ void engine::collect_founding() {
   batch_.when_published.push_back([this] { may_found_ = collected_may_found_ && !unavailable(); });
 }
 
-/// Brings our own entry in the roster up to date. It needs this special treatment for two reasons.
-/// The protocol reports no effect when we refute a suspicion, leave or rejoin. And a new role must
-/// be in our own ring before it is gossiped, or peers would send us requests that we don't expect.
+/// Brings our own entry in the list of present members up to date. It needs this special treatment
+/// for two reasons. The protocol reports no effect when we refute a suspicion, leave or rejoin. And
+/// a new role must be in our own ring before it is gossiped, or peers would send us requests that
+/// we don't expect.
 void engine::collect_own_record() {
   if (options_.warm_up.count() > 0)
     advance_warm_up(effective_role().phase == member_phase::serving);
@@ -861,7 +862,7 @@ void engine::collect_own_record() {
   const auto self = with_own_role(swim::believed(protocol.self(), protocol.self()->incarnation,
                                                  is_listed ? row.state : member_state::left));
   if (*self == *state_.self) return;
-  const auto before = roster_.apply(self);
+  const auto before = members_.apply(self);
   if (static_cast<bool>(before) != self->present()) {
     batch_.urgent = true;
   } else if (before && role_ != old_role) {

@@ -21,19 +21,19 @@
 #include "base/log.hpp"
 #include "base/mutex.hpp"
 #include "cluster/events/dispatcher.hpp"
+#include "cluster/events/present_members.hpp"
 #include "cluster/events/publisher.hpp"
-#include "cluster/events/roster.hpp"
 #include "cluster/files/peers_file.hpp"
 #include "cluster/forked.hpp"
 #include "cluster/function_table.hpp"
-#include "cluster/health.hpp"
 #include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
-#include "cluster/measurements.hpp"
+#include "cluster/monitor/measurements.hpp"
+#include "cluster/monitor/status_log.hpp"
 #include "cluster/outcome.hpp"
+#include "cluster/role/health.hpp"
+#include "cluster/role/warm_up.hpp"
 #include "cluster/routing/pins.hpp"
-#include "cluster/status_log.hpp"
-#include "cluster/warm_up.hpp"
 #include "net/driver.hpp"
 
 namespace lifering::cluster_detail {
@@ -110,7 +110,8 @@ class engine : public std::enable_shared_from_this<engine> {
   /// The state of the protocol as other threads see it.
   struct published_state {
     swim::record_ptr self;
-    roster::list members;  ///< Newer than the publisher's list while that waits for its ring.
+    present_members::list
+        members;  ///< Newer than the publisher's list while that waits for its ring.
     endpoint local_address;
     std::size_t direct_payload_max = 0;
     std::size_t broadcast_payload_max = 0;
@@ -287,7 +288,7 @@ class engine : public std::enable_shared_from_this<engine> {
   std::optional<timers> timers_;
   std::unique_ptr<peers_file> peers_file_;
   pin_keeper pins_{*this};
-  roster roster_;
+  present_members members_;
   batch batch_;
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;
   std::map<swim::command_id, continuation> continuations_;  ///< Of the protocol's pending commands.
@@ -321,7 +322,8 @@ class engine : public std::enable_shared_from_this<engine> {
       connectivity::alone;      ///< The last one that was put into a batch.
   ring_state announced_rings_;  ///< The rings whose fingerprint the protocol has.
   role requested_role_;         ///< What the application has asked for.
-  role role_;  ///< Our role in the roster. The protocol is told only after the ring is published.
+  role role_;  ///< Our role among the present members. The protocol is told only after the ring is
+               ///< published.
 };
 
 }  // namespace lifering::cluster_detail

@@ -1,4 +1,5 @@
-// The counters and gauges of the network layer. cluster/metrics.cpp turns them into metrics.
+// The counters and gauges of the network layer. cluster/monitor/metrics.cpp turns them into
+// metrics.
 #pragma once
 
 #include <cstdint>

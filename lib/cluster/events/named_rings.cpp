@@ -13,7 +13,7 @@ ring_view named_rings::view(std::string_view service) {
 }
 
 std::shared_ptr<const published_ring> named_rings::build(std::string_view service,
-                                                         const roster::list& members) {
+                                                         const present_members::list& members) {
   const base::unique_lock lock(cache_mutex_);
   const auto found = std::ranges::find_if(
       cache_, [service](const cached_ring& each) { return each.ring->service() == service; });
@@ -41,7 +41,7 @@ const published_ring& named_rings::add(std::string_view service) {
   auto made = std::make_unique<published_ring>(service, placement_);
   // The first build is the slow one, and a publication must not wait for it. If members keep
   // changing, only the small rest is built under the lock.
-  roster::list members;
+  present_members::list members;
   for (int tries = 0; tries < 3 && members != members_; ++tries) {
     members = members_;
     lock.unlock();
@@ -62,7 +62,7 @@ const published_ring& named_rings::add(std::string_view service) {
   return *rings_[count];
 }
 
-void named_rings::rebuild(const roster::list& members, std::vector<ring_event>& events) {
+void named_rings::rebuild(const present_members::list& members, std::vector<ring_event>& events) {
   const base::unique_lock lock(mutex_);
   members_ = members;
   for (std::size_t i = 0; i < count_.load(std::memory_order_relaxed); ++i) {
@@ -70,7 +70,7 @@ void named_rings::rebuild(const roster::list& members, std::vector<ring_event>& 
   }
 }
 
-void named_rings::set_members(const roster::list& members) {
+void named_rings::set_members(const present_members::list& members) {
   const base::unique_lock lock(mutex_);
   members_ = members;
   for (std::size_t i = 0; i < count_.load(std::memory_order_relaxed); ++i)

@@ -35,21 +35,21 @@ class named_rings {
   /// Returns the ring of these members without keeping it. The latest `rings_max` results are
   /// cached, so that a call is quick unless the members have changed. Any thread.
   std::shared_ptr<const published_ring> build(std::string_view service,
-                                              const roster::list& members);
+                                              const present_members::list& members);
 
   /// Whether any ring is kept. Any thread.
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
 
   /// Publishes the rings of these members, and appends an event for each ring that has changed.
-  void rebuild(const roster::list& members, std::vector<ring_event>& events);
+  void rebuild(const present_members::list& members, std::vector<ring_event>& events);
 
   /// Publishes members whose changes affect no ring.
-  void set_members(const roster::list& members);
+  void set_members(const present_members::list& members);
 
  private:
   struct cached_ring {
     std::shared_ptr<published_ring> ring;
-    roster::list members{};
+    present_members::list members{};
   };
 
   const published_ring& add(std::string_view service);
@@ -61,7 +61,8 @@ class named_rings {
   std::array<std::unique_ptr<published_ring>, rings_max> rings_;
 
   base::mutex mutex_;  ///< Also held to add a ring, and to change one.
-  roster::list members_ LIFERING_GUARDED_BY(mutex_) = std::make_shared<const record_list>();
+  present_members::list members_ LIFERING_GUARDED_BY(mutex_) =
+      std::make_shared<const record_list>();
 
   base::mutex cache_mutex_;
   /// The most recently used comes first.

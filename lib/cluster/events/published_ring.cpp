@@ -33,7 +33,7 @@ class orphaned_states {
 }  // namespace
 
 published_ring::state::state(std::shared_ptr<const ring_detail::snapshot> built,
-                             roster::list present)
+                             present_members::list present)
     : ring(std::move(built)), members(std::move(present)), decoded(ring->nodes().size() + 1) {}
 
 published_ring::state::~state() {
@@ -81,7 +81,7 @@ std::vector<member> published_ring::owners(std::string_view key, std::size_t n) 
   return result;
 }
 
-std::optional<ring_event> published_ring::rebuild(const roster::list& members) {
+std::optional<ring_event> published_ring::rebuild(const present_members::list& members) {
   const auto current = published_.latest()->ring;
   placement_options placement = placement_;
   auto nodes = ring_nodes(*members, service_, placement);
@@ -103,7 +103,7 @@ std::optional<ring_event> published_ring::rebuild(const roster::list& members) {
                     .service = service_};
 }
 
-void published_ring::set_members(const roster::list& members) {
+void published_ring::set_members(const present_members::list& members) {
   if (members != published_.latest()->members)
     published_.publish(std::make_shared<const state>(published_.latest()->ring, members));
 }

@@ -11,7 +11,7 @@
 #include <string_view>
 #include <vector>
 
-#include "cluster/events/roster.hpp"
+#include "cluster/events/present_members.hpp"
 #include "ring/publication/publication.hpp"
 #include "ring/snapshot.hpp"
 
@@ -38,20 +38,20 @@ class published_ring {
 
   /// Publishes the ring of these members, and returns the event if it differs from the last one.
   /// Throws as hash_ring::assign() does, and then changes nothing.
-  std::optional<ring_event> rebuild(const roster::list& members);
+  std::optional<ring_event> rebuild(const present_members::list& members);
 
   /// Publishes members whose changes don't affect the ring. A node of the ring that is not among
   /// them, as after a rebuild that has failed, is left out by owner() and owners().
-  void set_members(const roster::list& members);
+  void set_members(const present_members::list& members);
 
  private:
   struct state {
-    state(std::shared_ptr<const ring_detail::snapshot> built, roster::list present);
+    state(std::shared_ptr<const ring_detail::snapshot> built, present_members::list present);
     ~state();
     const member* member_of(const ring_node& node) const;
 
     const std::shared_ptr<const ring_detail::snapshot> ring;
-    const roster::list members;
+    const present_members::list members;
     /// The public form of each node's record, by node number. The first reader that needs one makes
     /// it, because it is several times larger than the record, and most are never asked for.
     mutable std::vector<std::atomic<const member*>> decoded;

@@ -32,13 +32,13 @@ void gather(batch& earlier, batch later) {
 
 // --- Readers ---
 
-roster::list publisher::records() const {
+present_members::list publisher::records() const {
   const base::unique_lock lock(mutex_);
   return records_;
 }
 
 member_list publisher::members() const {
-  roster::list present;
+  present_members::list present;
   {
     const base::unique_lock lock(mutex_);
     if (members_) return *members_;

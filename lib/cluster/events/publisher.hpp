@@ -20,17 +20,17 @@
 #include "base/time.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/named_rings.hpp"
-#include "cluster/events/roster.hpp"
+#include "cluster/events/present_members.hpp"
 
 namespace lifering::cluster_detail {
 
 /// The changes of one protocol step, or of several steps that are published together.
 struct batch {
-  roster::list members;  ///< The present members after the changes.
+  present_members::list members;  ///< The present members after the changes.
   std::vector<member_change> changes;
   std::vector<connectivity_event> connectivity_events;
   std::size_t ring_changes = 0;       ///< How many changes affect the ring.
-  std::uint64_t services_digest = 0;  ///< roster::services_digest() after the changes.
+  std::uint64_t services_digest = 0;  ///< present_members::services_digest() after the changes.
   /// Called on the strand once the batch is published. They must not call submit().
   std::vector<std::function<void()>> when_published;
   bool urgent = false;      ///< Concerns our own member, so `ring_gather` doesn't delay it.
@@ -58,7 +58,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   }
   ring_snapshot snapshot(std::string_view service) const;  ///< See routing::snapshot().
   lifering::connectivity connectivity() const noexcept { return connectivity_; }
-  roster::list records() const;
+  present_members::list records() const;
   member_list members() const;
   member_view owner(std::string_view key) const { return ring_.owner(key); }
   std::vector<member> owners(std::string_view key, std::size_t n,
@@ -131,7 +131,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
 
   mutable base::mutex mutex_;
   std::condition_variable build_ended_;
-  roster::list records_ LIFERING_GUARDED_BY(mutex_) = std::make_shared<const record_list>();
+  present_members::list records_ LIFERING_GUARDED_BY(mutex_) =
+      std::make_shared<const record_list>();
   mutable std::optional<member_list> members_
       LIFERING_GUARDED_BY(mutex_);  ///< `records_` in public form, made on demand.
   /// The gathered batch. The mutex guards it only while `handed_over_` is set, since at other

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <vector>
 
-#include "cluster/events/roster.hpp"
+#include "cluster/events/present_members.hpp"
 #include "cluster/routing/pins_file.hpp"
 
 namespace lifering::cluster_detail {

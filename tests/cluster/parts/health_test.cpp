@@ -1,5 +1,5 @@
 // When health reports take effect, with each time checked from both sides.
-#include "cluster/health.hpp"
+#include "cluster/role/health.hpp"
 
 #include "support/catch.hpp"
 

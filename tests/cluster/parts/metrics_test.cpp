@@ -8,7 +8,7 @@
 #include <set>
 #include <sstream>
 
-#include "cluster/measurements.hpp"
+#include "cluster/monitor/measurements.hpp"
 #include "support/catch.hpp"
 
 using lifering::metric;

@@ -70,11 +70,11 @@ struct publishing {
     detail::batch next;
     for (const auto& name : names) {
       const auto subject = record_of(name, member_state::alive);
-      roster.apply(subject);
+      present.apply(subject);
       next.changes.push_back({event_kind::joined, {}, {}, subject});
     }
-    next.members = roster.publish();
-    next.ring_changes = roster.take_ring_changes();
+    next.members = present.publish();
+    next.ring_changes = present.take_ring_changes();
     return next;
   }
 
@@ -122,7 +122,7 @@ struct publishing {
   std::shared_ptr<detail::dispatcher> events = std::make_shared<detail::dispatcher>(
       context.get_executor(), lifering::limit_options{}, [](const std::string&) {});
   std::shared_ptr<detail::publisher> published;
-  detail::roster roster;
+  detail::present_members present;
   std::vector<std::string> story;
   std::uint64_t last_fingerprint = 0;
   int warnings = 0;
@@ -155,10 +155,10 @@ TEST_CASE("a batch that moves no key publishes no ring", "[publisher]") {
   const auto version = on.published->ring().version();
   const auto changed = record_of("a", member_state::alive, "new");
   detail::batch next;
-  const auto before = on.roster.apply(changed);
+  const auto before = on.present.apply(changed);
   next.changes.push_back({event_kind::updated, {}, before, changed});
-  next.members = on.roster.publish();
-  next.ring_changes = on.roster.take_ring_changes();
+  next.members = on.present.publish();
+  next.ring_changes = on.present.take_ring_changes();
   on.published->submit(std::move(next));
   on.run();
   CHECK(on.published->ring().version() == version);
@@ -309,10 +309,10 @@ TEST_CASE("what changes no ring waits for no other ring, but not before one that
   const auto suspicion_of_a = [&] {
     const auto subject = record_of("a", member_state::suspect);
     detail::batch next;
-    const auto before = on.roster.apply(subject);
+    const auto before = on.present.apply(subject);
     next.changes.push_back({event_kind::suspected, {}, before, subject});
-    next.members = on.roster.publish();
-    next.ring_changes = on.roster.take_ring_changes();
+    next.members = on.present.publish();
+    next.ring_changes = on.present.take_ring_changes();
     return next;
   };
   on.published->submit(suspicion_of_a());

@@ -1,5 +1,5 @@
 // The log lines about lasting faults: their words and their times.
-#include "cluster/status_log.hpp"
+#include "cluster/monitor/status_log.hpp"
 
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"

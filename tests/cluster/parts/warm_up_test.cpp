@@ -1,4 +1,4 @@
-#include "cluster/warm_up.hpp"
+#include "cluster/role/warm_up.hpp"
 
 #include <chrono>
 

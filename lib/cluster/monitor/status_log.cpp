@@ -1,4 +1,4 @@
-#include "cluster/status_log.hpp"
+#include "cluster/monitor/status_log.hpp"
 
 #include <algorithm>
 

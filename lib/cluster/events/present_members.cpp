@@ -1,4 +1,4 @@
-#include "cluster/events/roster.hpp"
+#include "cluster/events/present_members.hpp"
 
 #include <algorithm>
 #include <utility>
@@ -21,7 +21,7 @@ member services_and_claims(const swim::record& of) {
   return result;
 }
 
-/// The member's term in roster::services_digest().
+/// The member's term in present_members::services_digest().
 std::uint64_t digest_of_services(const swim::record* subject) {
   if (!in_ring(subject) || subject->text(swim::text_field::services).empty()) return 0;
   const member parts = services_and_claims(*subject);
@@ -55,7 +55,7 @@ swim::record_ptr find_member(const record_list& in, std::string_view name) {
   return position != in.end() && (*position)->name() == name ? *position : nullptr;
 }
 
-swim::record_ptr roster::apply(swim::record_ptr subject) {
+swim::record_ptr present_members::apply(swim::record_ptr subject) {
   if (!draft_) draft_ = std::make_shared<record_list>(*published_);
   auto& members = *draft_;
   const auto position = std::ranges::lower_bound(members, subject->name(), {}, &swim::record::name);
@@ -75,7 +75,7 @@ swim::record_ptr roster::apply(swim::record_ptr subject) {
   return before;
 }
 
-roster::list roster::publish() {
+present_members::list present_members::publish() {
   if (draft_) {
     draft_->shrink_to_fit();  // In a stable cluster this list is kept for a long time.
     published_ = std::exchange(draft_, nullptr);
@@ -83,7 +83,7 @@ roster::list roster::publish() {
   return published_;
 }
 
-std::size_t roster::take_ring_changes() noexcept {
+std::size_t present_members::take_ring_changes() noexcept {
   return std::exchange(ring_changes_, 0);
 }
 

@@ -1,5 +1,5 @@
-// The roster: immutable member lists, and which changes affect the ring.
-#include "cluster/events/roster.hpp"
+// The present members: immutable member lists, and which changes affect the ring.
+#include "cluster/events/present_members.hpp"
 
 #include <lifering/cluster/member.hpp>
 
@@ -9,8 +9,8 @@ using lifering::member_phase;
 using lifering::member_state;
 using lifering::weight;
 using lifering::cluster_detail::find_member;
+using lifering::cluster_detail::present_members;
 using lifering::cluster_detail::ring_nodes;
-using lifering::cluster_detail::roster;
 using lifering::swim::make_record;
 using lifering::swim::record_fields;
 
@@ -23,14 +23,14 @@ record_fields make(std::string name) {
   return result;
 }
 
-auto apply(roster& names, const record_fields& subject) {
+auto apply(present_members& names, const record_fields& subject) {
   return names.apply(make_record(subject));
 }
 
 }  // namespace
 
-TEST_CASE("a published list is sorted by bytes and never changes", "[roster]") {
-  roster names;
+TEST_CASE("a published list is sorted by bytes and never changes", "[present_members]") {
+  present_members names;
   for (const auto* name : {"b", "\xff", "a", "ab"})
     apply(names, make(name));
   const auto first = names.publish();
@@ -48,7 +48,7 @@ TEST_CASE("a published list is sorted by bytes and never changes", "[roster]") {
   CHECK(find_member(*second, "c")->name() == "c");
 }
 
-TEST_CASE("an application finds a member of its list by name", "[roster]") {
+TEST_CASE("an application finds a member of its list by name", "[present_members]") {
   std::vector<lifering::member> members(3);
   members[0].name = "a";
   members[1].name = "ab";
@@ -61,14 +61,14 @@ TEST_CASE("an application finds a member of its list by name", "[roster]") {
   CHECK(lifering::member_list().find("a") == nullptr);
 }
 
-TEST_CASE("a list without changes is published without a copy", "[roster]") {
-  roster names;
+TEST_CASE("a list without changes is published without a copy", "[present_members]") {
+  present_members names;
   apply(names, make("a"));
   CHECK(names.publish() == names.publish());
 }
 
-TEST_CASE("what is known before a change is told", "[roster]") {
-  roster names;
+TEST_CASE("what is known before a change is told", "[present_members]") {
+  present_members names;
   auto subject = make("a");
   CHECK_FALSE(apply(names, subject));
   subject.state = member_state::suspect;
@@ -80,8 +80,8 @@ TEST_CASE("what is known before a change is told", "[roster]") {
 }
 
 TEST_CASE("the ring changes with the serving instances, their weights and zones, and nothing else",
-          "[roster]") {
-  roster names;
+          "[present_members]") {
+  present_members names;
   auto subject = make("a");
   const auto changes_ring = [&] {
     apply(names, subject);
@@ -110,8 +110,8 @@ TEST_CASE("the ring changes with the serving instances, their weights and zones,
   CHECK(changes_ring());
 }
 
-TEST_CASE("only members that serve are nodes", "[roster]") {
-  roster names;
+TEST_CASE("only members that serve are nodes", "[present_members]") {
+  present_members names;
   auto joining = make("joining");
   joining.phase = member_phase::joining;
   auto draining = make("draining");

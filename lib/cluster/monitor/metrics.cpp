@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/counter.hpp"
-#include "cluster/measurements.hpp"
+#include "cluster/monitor/measurements.hpp"
 #include "cluster/validation.hpp"
 #include "wire/envelope.hpp"
 

@@ -17,7 +17,7 @@ using record_list = std::vector<swim::record_ptr>;
 /// A published list is never modified, so other threads can read it without a lock. The first
 /// change after publish() copies the list, which holds only pointers, and later changes go to that
 /// copy. Not thread-safe.
-class roster {
+class present_members {
  public:
   using list = std::shared_ptr<const record_list>;
 
