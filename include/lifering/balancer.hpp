@@ -92,7 +92,7 @@ struct balancer_options {
 /// whatever keys you count. A round briefly takes up to 48 bytes for each segment that had
 /// requests. A child made by fork() may only destroy the object.
 ///
-/// extension::service_metrics() and the status page show the load of each member, and the ten
+/// monitor::stats() and the status page show the load of each member, and the ten
 /// hottest tenants of this member, by the first 100 bytes of their keys.
 class LIFERING_API balancer {
  public:

@@ -13,8 +13,11 @@
 //     else if (owner->name == cluster.name() || was_forwarded) serve(key);
 //     else forward_to(owner->service);  // Mark the request, so that it is forwarded only once.
 //
-//     // Before the process ends:
-//     if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
+//     // For a readiness probe:
+//     const lifering::readiness state = cluster.readiness();
+//
+//     // On SIGTERM. A listener for `end_event` learns when the process has to end for another
+//     reason. if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
 //
 // The members find each other and detect failures by gossip (SWIM with the Lifeguard extensions).
 // Each member keeps its own *view*, the list of members that it believes to be present, and
@@ -166,9 +169,9 @@ class LIFERING_API cluster {
   cluster& operator=(const cluster&) = delete;
 
   /// Registers a function that is called for events. Its parameter selects the events: `const
-  /// event&` for all of them, or `const member_event&`, `const ring_event&` or `const
-  /// connectivity_event&` for one kind. Listeners are called in the order of their registration.
-  /// Register before start(), or you miss the first events. An empty std::function is ignored.
+  /// event&` for all of them, or one kind such as `const member_event&`, `const readiness_event&`
+  /// or `const end_event&`. Listeners are called in the order of their registration. Register
+  /// before start(), or you miss the first events. An empty std::function is ignored.
   template <class Function = std::function<void(const event&)>>
   listener on_event(Function function);
 
@@ -192,7 +195,8 @@ class LIFERING_API cluster {
   /// exchanged its view with ours. members() and ring() then show the cluster. `options::seeds`
   /// describes how a seed is written. The value is 1 if a seed answered. It is 0, and that is no
   /// error, if the only seed is this member itself. To join `options::seeds` with another timeout,
-  /// write `join({}, 2s)`.
+  /// write `join({}, 2s)`. With `options::seeds` you need this call only to learn how the join
+  /// ends, for example to end a process that is refused; it takes over the join that start() began.
   ///
   /// After these errors the member runs alone and keeps trying in the background:
   ///   - no_seed_answered, which is normal for the first member of a new cluster;
@@ -266,6 +270,18 @@ class LIFERING_API cluster {
   /// the options say.
   member self() const;
 
+  /// Whether a load balancer should send requests to this member, and if not, why. Answer your
+  /// readiness probe with it, or feed a health service from `readiness_event`. GET /ready of the
+  /// control address reports the same. It takes a few short locks, and never waits for the network.
+  ///
+  /// We are ready if our phase is `serving`, and parts such as `ownership` can answer requests,
+  /// except:
+  ///   - until our seeds have first answered or refused, but for 10 s after start() at most. We
+  ///     would otherwise take every key for our own;
+  ///   - while our peers refuse us, or our protocol is more than 3 s behind its schedule;
+  ///   - with `options::serve_alone` off, while we are isolated or all our peers have failed.
+  lifering::readiness readiness() const;
+
   // The next three functions change this member, and gossip tells the peers. They return when
   // self() and ring() show the change, which takes as long as building a ring. Peers learn of a new
   // weight or phase only after our own ring has it. A change that is made after leave() is kept for
@@ -317,9 +333,10 @@ listener cluster::on_event(Function function) {
   } else {
     static_assert(std::is_invocable_v<Function&, const member_event&> ||
                       std::is_invocable_v<Function&, const ring_event&> ||
-                      std::is_invocable_v<Function&, const connectivity_event&>,
-                  "A listener takes a const reference to lifering::event, member_event, ring_event "
-                  "or connectivity_event.");
+                      std::is_invocable_v<Function&, const connectivity_event&> ||
+                      std::is_invocable_v<Function&, const readiness_event&> ||
+                      std::is_invocable_v<Function&, const end_event&>,
+                  "A listener takes a const reference to lifering::event, or to one of its kinds.");
     if constexpr (requires { function.target_type(); }) {
       if (!function) return {};
     }

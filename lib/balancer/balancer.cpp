@@ -31,7 +31,7 @@ std::optional<problem> balancer_options::validate() const {
   return check.result();
 }
 
-class balancer::shell {
+class balancer::shell : part {
  public:
   shell(cluster& member, const balancer_options& options)
       : cluster_(member),
@@ -40,6 +40,7 @@ class balancer::shell {
         max_width_(options.max_width),
         counter_(member.ring().placement()),
         machine_(name_, options, base::rng(base::random_seed())) {
+    extension(member).attach(*this);
     listeners_ = {
         messenger(member).on_query(std::string(balancer_detail::topic),
                                    [this](const incoming_query& asked) { answer(asked); }),
@@ -50,14 +51,14 @@ class balancer::shell {
           if (!machine_.awaits_ring()) return;
           machine_.ring_changed(ring());
           publish();
-        }),
-        extension(member).add_collector([this](auto& metrics) { add_metrics(metrics); })};
+        })};
     thread_ = base::start_thread("lifering-weigh", [this] { run(); });
   }
 
-  ~shell() {
+  ~shell() override {
     for (const listener& each : listeners_)
       each.remove();
+    extension(cluster_).detach(*this);
     {
       const base::unique_lock lock(mutex_);
       is_stopping_ = true;
@@ -214,7 +215,11 @@ class balancer::shell {
       hottest_.push_back({segment, counted.names[segment], load});
   }
 
-  void add_metrics(std::vector<metric>& metrics) {
+  bool changes_member(std::string_view topic, std::string_view payload) const override {
+    return topic == balancer_detail::operator_topic && payload != "status";
+  }
+
+  void add_metrics(std::vector<metric>& metrics) override {
     const base::unique_lock lock(mutex_);
     using labels = decltype(metric::labels);
     const auto gauge = [&](const char* name, const char* help, double value, labels given = {}) {

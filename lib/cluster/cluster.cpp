@@ -158,6 +158,10 @@ member cluster::self() const {
   return swim::to_member(*engine_->state().self);
 }
 
+readiness cluster::readiness() const {
+  return readiness_in(engine_->current_situation(), engine_->options());
+}
+
 void cluster::update(member_update change) {
   const auto ended =
       run_and_wait(*engine_, cluster_detail::update_request(*engine_, std::move(change)));

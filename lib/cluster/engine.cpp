@@ -21,21 +21,6 @@ constexpr std::uint16_t dns_port = 53;
 
 using std::chrono::system_clock;
 
-std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
-  std::vector<member> result;
-  for (const auto& row : rows)
-    result.push_back(swim::to_member(*swim::believed(row.subject, row.incarnation, row.state)));
-  std::ranges::sort(result, {}, &member::name);
-  return result;
-}
-
-/// Whether a member that has gone had keys. A member drains just before it leaves, so the last
-/// phase of one that has left says nothing.
-bool had_keys(const swim::view_row& gone) {
-  return !gone.subject->weight.owns_nothing() &&
-         (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
-}
-
 /// The placement with its parameters, for the refusal of a member whose placement differs.
 std::string describe(const placement_options& placement) {
   std::string text = placement.text();
@@ -45,13 +30,6 @@ std::string describe(const placement_options& placement) {
   if (placement.label != placement_options().label) text += ", label " + placement.label;
   if (placement.hash != nullptr) text += ", hash " + std::to_string(placement.hash_id);
   return text;
-}
-
-/// The queries of lifering's own that have a lasting effect: a pin, a drain, and an operator's
-/// order to a balancer. Changes of keys need no entry, since they are refused without encryption.
-bool changes_member(const swim::query_request& asked) {
-  return asked.topic == pin_topic || asked.topic == "lifering.phase" ||
-         (asked.topic == "lifering.balancer.operator" && asked.payload != "status");
 }
 
 problem to_problem(errc code) {
@@ -96,13 +74,8 @@ engine::engine(lifering::options given, std::shared_ptr<member_threads> shared)
       threads_(std::move(shared)),
       publisher_(std::make_shared<cluster_detail::publisher>(options_)),
       log_queue_(options_.log, options_.name),
-      log_(log_queue_.input(), options_.level),
-      status_log_(log_),
-      health_(options_.health),
-      warm_up_(options_.warm_up),
-      requested_role_{options_.phase, options_.weight},
-      role_(effective_role()) {
-  state_.self = with_own_role(swim::make_record(initial_record(options_)));
+      log_(log_queue_.input(), options_.level) {
+  state_.self = role_.applied_to(swim::make_record(initial_record(options_)));
 }
 
 std::shared_ptr<engine> engine::make(lifering::options given,
@@ -154,8 +127,13 @@ net::driver_options engine::driver_options(std::string_view towards) const {
     return events->takes_messages() ? swim::refusal_reason::busy
                                     : swim::refusal_reason::not_listening;
   };
-  result.protocol.needs_stream = [keys = options_.keys](const swim::query_request& asked) {
-    return changes_member(asked) && !(keys && keys->mode() == encryption_mode::require);
+  result.protocol.needs_stream = [this](const swim::query_request& asked) {
+    if (options_.keys && options_.keys->mode() == encryption_mode::require) return false;
+    bool changes_member = asked.topic == pin_topic;
+    services_.for_each([&](part& each) {
+      changes_member = changes_member || each.changes_member(asked.topic, asked.payload);
+    });
+    return changes_member;
   };
   result.self = swim::fields_of(*state_.self);
   result.seed = base::random_seed();
@@ -200,11 +178,10 @@ std::optional<problem> engine::open(cluster& owner, std::string_view towards) {
   std::shared_ptr<void> control_server;  // Opened first, so that it misses no event.
   if (auto found = options_.control.open(owner, control_server)) return found;
   const swim::record_ptr first_record = pins_.restore(state_.self);
-  {  // Our first record has the first step of a slow start already.
-    warm_up_.advance(role_.phase == member_phase::serving, steady_now());
-    role_ = effective_role();
+  role_.start(!options_.seeds.empty() || !towards.empty(), steady_now());
+  {
     const base::unique_lock lock(mutex_);
-    state_.self = with_own_role(first_record);
+    state_.self = role_.applied_to(first_record);
   }
   auto settings = driver_options(towards);
   if (const auto given = net::advertise_text::parse(options_.advertise)) {
@@ -248,9 +225,9 @@ void engine::run(std::shared_ptr<net::driver> driver) {
                         [this](const ring_table& ring, std::uint64_t services_digest) {
                           driver_->protocol().set_ring_fingerprint(ring.fingerprint() +
                                                                    services_digest);
-                          announced_rings_ = {ring.version(), services_digest};
+                          observed_.set_announced_rings(ring.version(), services_digest);
                         },
-                    .on_published = [this] { check_members_waits(); }});
+                    .on_built = [this] { post([](engine&) {}); }});
   const auto& protocol = driver_->protocol();
   members_.apply(protocol.self());
   state_ = {protocol.self(),
@@ -278,10 +255,10 @@ void engine::run(std::shared_ptr<net::driver> driver) {
                      " members have met (bootstrap_expect), or a running cluster is joined.");
     }
     if (!self->options_.seeds.empty()) self->join_in_background();
-    self->has_asked_seeds_ = true;
+    self->role_.seeds_were_asked();
     self->commit();
   });
-  tick_due_ = steady_now();
+  observed_.start(steady_now());
   lifecycle_ = lifecycle::running;
 }
 
@@ -369,14 +346,21 @@ void engine::stop_and_wait() {
 
 /// Runs on the strand once the driver has closed its sockets.
 void engine::close() {
-  tick_due_ = base::never;
+  observed_.stop();
   publisher_->close();
-  may_found_ = false;
+  role_.stop();
   members_waits_.clear();
-  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->health, &timers_->warm_up,
-                      &timers_->services, &timers_->members})
+  for (auto* timer : {&timers_->tick, &timers_->ring, &timers_->wake})
     timer->cancel();
   refresh_measurements();
+  report_readiness();
+  if (superseded_) {
+    dispatcher_->push(end_event{
+        .time = system_clock::now(),
+        .cause = end_cause::superseded,
+        .outcome = {errc::name_in_use,
+                    "another process has taken the name " + base::quoted(options_.name)}});
+  }
   // Posted, so that it runs after the completions that the ring builder's thread has posted.
   asio::post(driver_->get_strand(), [self = shared_from_this()] {
     for (const auto& [id, done] : std::exchange(self->operations_, {}))
@@ -425,26 +409,21 @@ void engine::await_members(members_condition condition, base::time_point deadlin
   waiting->done = std::move(done);
   begin(waiting, [condition = std::move(condition), deadline](engine& e, swim::command_id id) {
     e.members_waits_.push_back({id, condition, deadline});
-    e.check_members_waits();
   });
 }
 
 void engine::check_members_waits() {
   if (members_waits_.empty()) return;
   const auto members = publisher_->records();
-  base::time_point next = base::never;
   for (members_wait& each : std::exchange(members_waits_, {})) {
     if (each.condition(*members)) {
       complete(each.id, {});
     } else if (steady_now() >= each.deadline) {
       complete(each.id, {errc::timed_out});
     } else if (operations_.contains(each.id)) {  // It has not been canceled.
-      next = std::min(next, each.deadline);
       members_waits_.push_back(std::move(each));
     }
   }
-  if (next != base::never)
-    schedule(timers_->members, next, [](engine& e) { e.check_members_waits(); });
 }
 
 void engine::finish(swim::command_id id, outcome result) {
@@ -483,12 +462,16 @@ void engine::join(swim::command_id id, std::vector<std::string> seeds, base::dur
   // The protocol remembers the seeds of both.
   if (const auto earlier = std::exchange(background_join_, std::nullopt))
     driver_->command(swim::cancel_command{*earlier});
-  announce(role_);  // Seeds must not learn a role that the application has already given up.
+  role_.begin_join();
+  announce(
+      role_.current());  // Seeds must not learn a role that the application has already given up.
   publisher_->expect_join();
   const bool has_seeds = !seeds.empty();
   issue(swim::join_command{id, std::move(seeds), timeout}, [=, this](const swim::completed& done) {
     // The driver has logged the failed lookups.
-    status_log_.join_ended({done.error, done.detail, done.count}, has_seeds, may_own_keys());
+    status_log_.join_ended({done.error, done.detail, done.count}, has_seeds, role_.may_own_keys());
+    if (done.error != errc::canceled && done.error != errc::busy)
+      batch_.when_published.push_back([this] { role_.end_join(); });
     finish(id, to_outcome(done));
   });
 }
@@ -499,8 +482,9 @@ void engine::agree(swim::command_id id, base::duration timeout) {
   post_when_published([this, id, deadline = steady_now() + timeout](engine&) {
     if (!operations_.contains(id)) return;  // Canceled meanwhile.
     issue(swim::agree_command{id, time_until(deadline)}, [=, this](const swim::completed& done) {
-      refresh_peers();
-      await_services(deadline, to_outcome(done), [this, id](outcome all) { finish(id, all); });
+      observed_.refresh_peers(driver_->protocol(), steady_now());
+      services_.await_hand_over(deadline, to_outcome(done),
+                                [this, id](outcome all) { finish(id, all); });
     });
   });
 }
@@ -508,47 +492,19 @@ void engine::agree(swim::command_id id, base::duration timeout) {
 void engine::leave(swim::command_id id, base::duration timeout) {
   const auto deadline = steady_now() + timeout;
   if (!leaving_) leaving_ = pending_leave{{}, deadline, false};
+  role_.begin_leave();
   leaving_->calls.push_back(id);
   leaving_->deadline = std::min(leaving_->deadline, deadline);
   if (leaving_->announced)  // The protocol is leaving already, and only adopts the new deadline.
     return issue(swim::leave_command{new_id(), timeout}, [](const swim::completed&) {});
   if (!state_.self->present()) return announce_leave(id, {});  // We are in no ring.
-  command_services(service_command::leave);
+  services_.for_each([](part& each) { each.on_leave(); });
   post_when_published([=, this, until = deadline - timeout / 4](engine&) {
     issue(swim::agree_command{new_id(), time_until(until)}, [=, this](const swim::completed& done) {
-      await_services(until, to_outcome(done), [=, this](outcome all) { announce_leave(id, all); });
+      services_.await_hand_over(until, to_outcome(done),
+                                [=, this](outcome all) { announce_leave(id, all); });
     });
   });
-}
-
-/// While we drain or leave, waits until the services have handed their data over. Then calls `then`
-/// with `so_far`, or with an error if that is a success and the deadline has passed.
-void engine::await_services(base::time_point deadline, outcome so_far,
-                            std::function<void(outcome)> then) {
-  services_waits_.push_back({deadline, std::move(so_far), std::move(then)});
-  check_services();
-}
-
-void engine::check_services() {
-  constexpr std::chrono::milliseconds poll_interval{10};
-  member_names busy;
-  if (leaving_ || role_.phase == member_phase::draining) {
-    for (const auto& [name, report] : service_reports())
-      if (report.available && report.settled_in != role_.phase) busy.push_back(name);
-  }
-  for (services_wait& each : std::exchange(services_waits_, {})) {
-    if (!busy.empty() && !each.so_far.error) {
-      if (steady_now() < each.deadline) {
-        services_waits_.push_back(std::move(each));
-        continue;
-      }
-      each.so_far = {errc::timed_out, base::name_list(busy) + " had not handed everything over"};
-    }
-    each.then(std::move(each.so_far));
-  }
-  if (!services_waits_.empty())
-    schedule(timers_->services, steady_now() + poll_interval,
-             [](engine& e) { e.check_services(); });
 }
 
 /// The second half of a leave, which tells the peers. Several calls of leave() may share one leave;
@@ -561,27 +517,38 @@ void engine::announce_leave(swim::command_id id, outcome agreement) {
         "the ring without us was not confirmed by " + base::name_list(agreement.lagging);
   }
   bool incomplete = agreement.error == errc::timed_out;
-  for (const auto& [name, report] : service_reports()) {
+  for (const auto& [name, report] : services_.reports()) {
     if (report.handed_over) continue;
     agreement.error = report.handed_over.error;
     agreement.reason = report.handed_over.message + (incomplete ? ", and " + agreement.reason : "");
     incomplete = true;
   }
   if (incomplete) log_(log_level::warning, "Leaving, although " + agreement.reason + '.');
+  const bool was_member = state_.self->present();
   issue(swim::leave_command{new_id(), time_until(leaving_->deadline)},
         [=, this](const swim::completed& done) {
           auto result = incomplete ? agreement : to_outcome(done);
           result.count = done.count;
-          for (const auto call : leaving_->calls)
-            finish(call, result);
-          leaving_.reset();
-          has_joined_ = false;
+          end_leave(result, was_member && !superseded_ && done.error != errc::canceled);
         });
+}
+
+void engine::end_leave(const outcome& result, bool has_left) {
+  for (const auto call : leaving_->calls)
+    finish(call, result);
+  leaving_.reset();
+  role_.end_leave();
+  if (!has_left) return;
+  status_log_.left();
+  batch_.when_published.push_back([this, ended = outcome(result).as<void>()] {
+    dispatcher_->push(
+        end_event{.time = system_clock::now(), .cause = end_cause::left, .outcome = ended});
+  });
 }
 
 void engine::forget(swim::command_id id, const std::string& name) {
   issue(swim::forget_command{id, name}, [=, this](const swim::completed& done) {
-    refresh_tombstones();
+    observed_.refresh_tombstones(driver_->protocol());
     if (done.error != errc::unknown_member) return finish(id, to_outcome(done));
     finish(id, {done.error, "no failed member that is remembered is called " + base::quoted(name) +
                                 "; tombstones() lists them"});
@@ -601,7 +568,7 @@ void engine::update(swim::command_id id, const member_update& change) {
     log_(log_level::error, "Our record stays as it was: " + found->text + '.');
     return finish(id, {found->code, found->text});
   }
-  if (change.weight) requested_role_.weight = *change.weight;
+  if (change.weight) role_.request(*change.weight);
   if (!change.metadata && !change.service && change.services.empty()) return finish(id);
   swim::update_command command{};
   command.id = id;
@@ -629,44 +596,10 @@ void engine::change_claims(const claim_change& change, std::function<void(outcom
 
 // --- Our role ---
 
-/// The role that the application asked for, except that we don't serve while we are leaving, are
-/// unhealthy, or have yet to join and must not serve alone, and that our weight is lower while we
-/// warm up.
-engine::role engine::effective_role() const {
-  role result = requested_role_;
-  if (result.phase == member_phase::serving) {
-    result.weight = warm_up_.part_of(result.weight);
-    if (leaving_ || health_.unhealthy()) result.phase = member_phase::draining;
-  }
-  // Peers take any other phase, also `draining`, for proof that the cluster has been founded.
-  if (!may_own_keys()) result.phase = member_phase::joining;
-  return result;
-}
-
-void engine::advance_warm_up(bool is_serving) {
-  warm_up_.advance(is_serving, steady_now());
-  const auto deadline = warm_up_.next_deadline();
-  // The task is empty because every task ends with commit(), which calls this function again.
-  if (next_weight_step_.exchange(deadline) != deadline && deadline != base::never)
-    schedule(timers_->warm_up, deadline, [](engine&) {});
-}
-
-/// If the record is our own, returns it with `role_`, which the protocol may not have been told
-/// yet.
-swim::record_ptr engine::with_own_role(swim::record_ptr record) const {
-  if (record->name() != options_.name || role{record->phase, record->weight} == role_)
-    return record;
-  auto fields = swim::fields_of(*record);
-  fields.phase = role_.phase;
-  fields.weight = role_.weight;
-  return swim::make_record(fields);
-}
-
 /// Tells the protocol to gossip our new role. The application has already had the `updated` event
 /// for it, so `announcing_role_` suppresses the one that the protocol reports.
 void engine::announce(role value) {
-  const auto& gossiped = *driver_->protocol().self();
-  if (role{gossiped.phase, gossiped.weight} == value) return;
+  if (role::of(*driver_->protocol().self()) == value) return;
   swim::update_command command{};
   command.id = new_id();
   command.phase = value.phase;
@@ -675,56 +608,27 @@ void engine::announce(role value) {
   issue(std::move(command), [this](const swim::completed&) { announcing_role_ = false; });
 }
 
-// --- For libraries that are built on a cluster ---
-
-void engine::report_service(const std::string& name, std::optional<service_report> report) {
-  const base::unique_lock lock(mutex_);
-  if (report) {
-    service_reports_[name] = *report;
-  } else {
-    service_reports_.erase(name);
-  }
+situation engine::current_situation() const {
+  // This comes first because it takes no lock, which a stuck thread might be holding.
+  if (process_.is_forked_child()) return {};
+  if (observed_.protocol_lag(steady_now()) > protocol_lag_max) return {.is_stuck = true};
+  if (unavailable()) return {};
+  // end_join() follows the publication of what the join has found, so it is read before that.
+  situation now{.is_running = true, .awaits_seeds = role_.awaits_seeds()};
+  const auto members = publisher_->records();
+  if (const auto self = find_member(*members, options_.name)) now.phase = self->phase;
+  now.members = members->size();
+  now.connectivity = publisher_->connectivity();
+  now.misses_failed_members =
+      now.connectivity == connectivity::alone && observed_.misses_failed_members();
+  now.unavailable_services = services_.unavailable();
+  return now;
 }
 
-std::map<std::string, service_report> engine::service_reports() const {
-  const base::unique_lock lock(mutex_);
-  return service_reports_;
-}
-
-listener engine::on_command(std::function<void(service_command)> obey) {
-  return command_listeners_.add(
-      [events = std::weak_ptr(dispatcher_), obey = std::move(obey)](service_command given) {
-        try {
-          obey(given);
-        } catch (...) {  // It would end the protocol's thread.
-          if (const auto alive = events.lock()) alive->report_exception(std::current_exception());
-        }
-      });
-}
-
-std::vector<metric> engine::service_metrics() const {
-  std::vector<metric> all;
-  collectors_.call_all(all);
-  return all;
-}
-
-// --- Health ---
-
-void engine::report_health(bool good) {
-  health_.report(good, steady_now());
-  advance_health();
-}
-
-void engine::advance_health() {
-  if (health_.advance(steady_now())) {
-    log_(log_level::warning, health_.unhealthy()
-                                 ? "The application is unhealthy; giving our keys away."
-                                 : "The application is healthy again; taking our keys back.");
-    refresh_measurements();
-  }
-  const auto deadline = health_.next_deadline();
-  if (deadline != base::never)
-    schedule(timers_->health, deadline, [](engine& e) { e.advance_health(); });
+void engine::report_readiness() {
+  const readiness now = readiness_in(current_situation(), options_);
+  if (std::exchange(reported_readiness_, now) != now)
+    dispatcher_->push(readiness_event{.time = system_clock::now(), .readiness = now});
 }
 
 // --- Queries ---
@@ -745,11 +649,6 @@ void engine::on_query(const swim::query_received& query) {
   dispatcher_->push(std::move(asked));
 }
 
-std::vector<rejection> engine::rejections() const {
-  const base::unique_lock lock(mutex_);
-  return rejections_;
-}
-
 // --- The protocol's effects ---
 
 void engine::on_effects(std::span<const swim::effect> effects) {
@@ -758,14 +657,16 @@ void engine::on_effects(std::span<const swim::effect> effects) {
     if (const auto* change = std::get_if<swim::member_changed>(&effect)) {
       on_member_changed(*change);
     } else if (const auto* same = std::get_if<swim::member_renewed>(&effect)) {
-      members_.apply(with_own_role(swim::believed(same->subject, same->incarnation, same->state)));
+      members_.apply(
+          role_.applied_to(swim::believed(same->subject, same->incarnation, same->state)));
     } else if (const auto* done = std::get_if<swim::completed>(&effect)) {
       if (const auto entry = continuations_.extract(done->command)) entry.mapped()(*done);
     } else if (const auto* received = std::get_if<swim::user_received>(&effect)) {
       messages.push_back({received->from, received->kind, received->payload, system_clock::now()});
     } else if (const auto* begun = std::get_if<swim::bootstrapped>(&effect)) {
-      if (begun->is_founder && !may_own_keys()) log_(log_level::info, "Founded a new cluster.");
-      has_joined_ = true;
+      if (begun->is_founder && !role_.may_own_keys())
+        log_(log_level::info, "Founded a new cluster.");
+      role_.set_joined();
     } else if (const auto* refusal = std::get_if<swim::join_refused>(&effect)) {
       status_log_.join_refused(*refusal, steady_now());
       driver_->rejections().add(refusal->reason, refusal->address, refusal->is_advertised,
@@ -773,7 +674,8 @@ void engine::on_effects(std::span<const swim::effect> effects) {
     } else if (const auto* query = std::get_if<swim::query_received>(&effect)) {
       on_query(*query);
     } else if (const auto* ended = std::get_if<swim::query_ended>(&effect)) {
-      refresh_peers();  // Each reply has brought its sender's fingerprint.
+      // Each reply has brought its sender's fingerprint.
+      observed_.refresh_peers(driver_->protocol(), steady_now());
       complete(ended->command, {.error = ended->error, .replies = ended->result});
     } else if (const auto* inspected = std::get_if<swim::inspection_ended>(&effect)) {
       complete(inspected->command, {.found = inspected->found});
@@ -790,13 +692,14 @@ void engine::on_member_changed(const swim::member_changed& effect) {
   member_change change{effect.kind, system_clock::now(), nullptr,
                        swim::believed(effect.subject, effect.incarnation, effect.state)};
   if (effect.kind == event_kind::declared_failed)
-    ++times_declared_failed_;  // Before the log sink, which may be slow.
+    observed_.count_declared_failed();  // Before the log sink, which may be slow.
   status_log_.member_changed(effect.kind, *change.after);
   // This event doesn't wait for the publisher: the application may be serving stale data.
-  if (effect.kind == event_kind::declared_failed) return dispatcher_->push({std::move(change)});
+  if (effect.kind == event_kind::declared_failed)
+    return dispatcher_->push(std::vector{std::move(change)});
   if (effect.kind == event_kind::superseded) superseded_ = true;
   if (!is_notice(effect.kind)) {
-    change.after = with_own_role(std::move(change.after));
+    change.after = role_.applied_to(std::move(change.after));
     change.before = members_.apply(change.after);
     if (change.before && change.after->present())
       status_log_.member_updated(*change.before, *change.after);
@@ -808,11 +711,22 @@ void engine::on_member_changed(const swim::member_changed& effect) {
   batch_.changes.push_back(std::move(change));
 }
 
-/// Hands what the current task has changed to the publisher.
+/// Ends every task: lets the rules advance, and hands what has changed to the publisher.
 void engine::commit() {
   collect_connectivity();
   collect_own_record();
-  collect_founding();
+  if (role_.consider_founding(driver_->protocol().awaits_seed()))
+    batch_.when_published.push_back([this] { role_.confirm_founding(); });
+  const member_phase phase = role_.current().phase;
+  const bool hands_over = leaving_ || phase == member_phase::draining;
+  services_.advance(hands_over ? std::optional(phase) : std::nullopt, steady_now());
+  submit_batch();
+  check_members_waits();
+  report_readiness();
+  wake_at_next_deadline();
+}
+
+void engine::submit_batch() {
   batch next = std::exchange(batch_, {});
   next.members = members_.publish();
   next.ring_changes = members_.take_ring_changes();
@@ -827,6 +741,15 @@ void engine::commit() {
   publisher_->submit(std::move(next));
 }
 
+void engine::wake_at_next_deadline() {
+  auto next = std::min(role_.next_deadline(), services_.next_deadline());
+  for (const members_wait& each : members_waits_)
+    next = std::min(next, each.deadline);
+  // The task is empty, because every task ends with commit().
+  if (std::exchange(timers_->wake_due, next) != next && next != base::never)
+    schedule(timers_->wake, next, [](engine&) {});
+}
+
 void engine::collect_connectivity() {
   const auto current = driver_->protocol().connectivity();
   if (std::exchange(collected_connectivity_, current) == current) return;
@@ -834,38 +757,32 @@ void engine::collect_connectivity() {
   batch_.urgent = true;
 }
 
-/// A service may found its group only after it can see the members that the seeds have named. So a
-/// yes waits for their publication, while a no applies at once.
-void engine::collect_founding() {
-  const bool allowed = has_asked_seeds_ && may_own_keys() && !driver_->protocol().awaits_seed();
-  if (std::exchange(collected_may_found_, allowed) == allowed) return;
-  may_found_ = false;
-  if (!allowed) return;
-  batch_.when_published.push_back([this] { may_found_ = collected_may_found_ && !unavailable(); });
-}
-
 /// Brings our own entry in the list of present members up to date. It needs this special treatment
 /// for two reasons. The protocol reports no effect when we refute a suspicion, leave or rejoin. And
 /// a new role must be in our own ring before it is gossiped, or peers would send us requests that
 /// we don't expect.
 void engine::collect_own_record() {
-  if (options_.warm_up.count() > 0)
-    advance_warm_up(effective_role().phase == member_phase::serving);
-  const auto old_role = std::exchange(role_, effective_role());
-  if (role_ != old_role) {
+  const own_role::changes changed = role_.advance(steady_now());
+  if (changed.health) {
+    log_(log_level::warning, role_.is_unhealthy()
+                                 ? "The application is unhealthy; giving our keys away."
+                                 : "The application is healthy again; taking our keys back.");
+    refresh_measurements();
+  }
+  if (changed.role) {
     batch_.when_published.push_back(
-        [this, value = role_] { post([value](engine& e) { e.announce(value); }); });
+        [this, value = role_.current()] { post([value](engine& e) { e.announce(value); }); });
   }
   const auto& protocol = driver_->protocol();
   swim::view_row row;
   const bool is_listed = !superseded_ && protocol.find_member(options_.name, row);
-  const auto self = with_own_role(swim::believed(protocol.self(), protocol.self()->incarnation,
-                                                 is_listed ? row.state : member_state::left));
+  const auto self = role_.applied_to(swim::believed(protocol.self(), protocol.self()->incarnation,
+                                                    is_listed ? row.state : member_state::left));
   if (*self == *state_.self) return;
   const auto before = members_.apply(self);
   if (static_cast<bool>(before) != self->present()) {
     batch_.urgent = true;
-  } else if (before && role_ != old_role) {
+  } else if (before && changed.role) {
     status_log_.member_updated(*before, *self);
     batch_.changes.push_back({event_kind::updated, system_clock::now(), before, self});
   }
@@ -876,80 +793,19 @@ void engine::collect_own_record() {
 // --- Copies for other threads ---
 
 void engine::tick() {
-  using namespace std::chrono_literals;
   const auto now = steady_now();
   const auto& protocol = driver_->protocol();
-  refresh_tombstones();
-  refresh_measurements();
-  refresh_peers();
+  observed_.advance(*driver_, role_.is_unhealthy(), now);
   if (state_.self->state != member_state::left) {
     status_log_.connectivity(protocol.connectivity(), state_.self->address, protocol.seed_reports(),
                              now);
     status_log_.blocked_paths(protocol.blocked_paths(), state_.self->address, now);
   }
   if (peers_file_) {
-    const base::unique_lock lock(mutex_);
-    peers_file_->save(peers_file::choose(*state_.members, options_.name, tombstones_));
+    peers_file_->save(
+        peers_file::choose(*state_.members, options_.name, observed_.tombstone_rows()));
   }
-  // Once a second, on a multiple of 100 ms, so that members on one machine wake it together.
-  tick_due_ = base::round_up(now + 950ms, 100ms);
-  schedule(timers_->tick, tick_due_, [](engine& e) { e.tick(); });
-}
-
-std::chrono::milliseconds engine::protocol_lag() const noexcept {
-  const auto now = steady_now();
-  return std::chrono::floor<std::chrono::milliseconds>(now - std::min(now, tick_due_.load()));
-}
-
-void engine::refresh_measurements() {
-  const auto& protocol = driver_->protocol();
-  base::unique_lock lock(mutex_);
-  // Any newcomer may replace a missing member.
-  const bool may_be_replaced =
-      !unreplaced_.empty() && measurements_.view_digest != protocol.view_digest();
-  if (tombstones_.size() != protocol.tombstones() || may_be_replaced) {
-    lock.unlock();
-    refresh_tombstones();
-    lock.lock();
-  }
-  measurements_.protocol = protocol.stats();
-  measurements_.protocol_gauges = protocol.gauges();
-  measurements_.transport = driver_->count();
-  measurements_.transport_gauges = driver_->gauges();
-  measurements_.view_digest = protocol.view_digest();
-  measurements_.local_health = protocol.local_health();
-  measurements_.unhealthy = health_.unhealthy();
-  rejections_ = driver_->rejections().entries();
-}
-
-void engine::refresh_tombstones() {
-  std::vector<swim::view_row> rows;
-  const auto collect = [&](const swim::record_ptr& subject, std::uint64_t incarnation,
-                           member_state state) {
-    const bool gone = state == member_state::failed || state == member_state::left;
-    if (gone && subject->name() != options_.name) rows.push_back({subject, incarnation, state});
-  };
-  const auto& protocol = driver_->protocol();
-  if (protocol.tombstones() > 0) protocol.for_each_member(collect);
-  auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
-  auto hold_down_ends = protocol.hold_down_ends();
-  const base::unique_lock lock(mutex_);
-  hold_down_ends_ = std::move(hold_down_ends);
-  tombstones_ = std::move(rows);
-  unreplaced_ = std::move(unreplaced);
-}
-
-void engine::refresh_peers() {
-  auto peers = driver_->protocol().peers();
-  const bool all_agree =
-      !peers.empty() && std::all_of(peers.begin(), peers.end(), [](const auto& peer) {
-        return peer.agreement == swim::peer_agreement::agrees;
-      });
-  const base::unique_lock lock(mutex_);
-  if (!all_agree || peers_compared_with_ != announced_rings_) agreed_since_ = base::never;
-  if (all_agree) agreed_since_ = std::min(agreed_since_, steady_now());
-  peers_ = std::move(peers);
-  peers_compared_with_ = announced_rings_;
+  schedule(timers_->tick, observed_.next_deadline(), [](engine& e) { e.tick(); });
 }
 
 engine::published_state engine::state() const {
@@ -957,87 +813,11 @@ engine::published_state engine::state() const {
   return state_;
 }
 
-std::vector<member> engine::tombstones() const {
-  base::unique_lock lock(mutex_);
-  const auto rows = tombstones_;
-  lock.unlock();
-  return sorted_members(rows);
-}
-
-std::vector<member> engine::unreplaced() const {
-  base::unique_lock lock(mutex_);
-  const auto rows = unreplaced_;
-  lock.unlock();
-  return sorted_members(rows);
-}
-
-std::vector<member> engine::missing() const {
-  base::unique_lock lock(mutex_);
-  auto rows = unreplaced_;
-  lock.unlock();
-  std::erase_if(rows, [this](const swim::view_row& each) {
-    return !had_keys(each) ||
-           std::chrono::seconds(each.age_seconds) >= options_.protocol.missing_time;
-  });
-  return sorted_members(rows);
-}
-
-std::map<std::string, std::chrono::milliseconds> engine::hold_downs() const {
-  std::map<std::string, std::chrono::milliseconds> remaining;
-  const auto now = steady_now();
-  const base::unique_lock lock(mutex_);
-  for (const auto& [name, end] : hold_down_ends_)
-    if (now < end) remaining[name] = std::chrono::ceil<std::chrono::milliseconds>(end - now);
-  return remaining;
-}
-
-ring_agreement engine::agreement() const {
-  using namespace std::chrono;
-  const auto ring = publisher_->ring();
-  const auto members = publisher_->records();
-  ring_agreement result;
-  result.fingerprint = ring.fingerprint();
-  for (const auto& each : *members) {
-    if (each->name() != options_.name) result.peers.push_back({std::string(each->name())});
-  }
-  const base::unique_lock lock(mutex_);
-  const auto now = steady_now();
-  for (const auto& report : peers_) {
-    const auto name = report.record->name();
-    const auto peer =
-        std::ranges::lower_bound(result.peers, name, std::less<>(), &peer_status::name);
-    if (peer == result.peers.end() || peer->name != name) continue;
-    if (report.heard) peer->heard_ago = duration_cast<milliseconds>(now - *report.heard);
-    if (report.round_trip) peer->round_trip = duration_cast<microseconds>(*report.round_trip);
-    // This gives the fingerprint of the peer's main ring, if it knows the same services as we do.
-    if (report.heard) peer->fingerprint = report.fingerprint - peers_compared_with_.services_digest;
-    if (report.agreement == swim::peer_agreement::unknown ||
-        peers_compared_with_.version != ring.version())
-      continue;
-    peer->agrees = report.agreement == swim::peer_agreement::agrees;
-    ++(*peer->agrees ? result.agreeing : result.differing);
-  }
-  result.unheard = result.peers.size() - result.agreeing - result.differing;
-  if (result.all_agree())
-    result.agreed_for = duration_cast<milliseconds>(now - std::min(now, agreed_since_));
-  return result;
-}
-
 measurements engine::measure() const {
-  base::unique_lock lock(mutex_);
-  measurements result = measurements_;
-  for (const auto& row : tombstones_)
-    ++(row.state == member_state::left ? result.left : result.failed);
-  for (const auto& row : unreplaced_)
-    if (row.state == member_state::failed && had_keys(row)) ++result.unreplaced;
-  lock.unlock();
-  const auto members = publisher_->records();
-  for (const auto& each : *members)
-    ++(each->state == member_state::suspect ? result.suspect : result.alive);
+  measurements result = observed_.measure(*publisher_->records());
   result.events = dispatcher_->count();
   result.publications = publisher_->count();
   result.connectivity = publisher_->connectivity();
-  result.times_declared_failed = times_declared_failed_;
   result.log_lines_dropped = log_queue_.dropped();
   return result;
 }

@@ -25,15 +25,15 @@
 #include "cluster/events/publisher.hpp"
 #include "cluster/files/peers_file.hpp"
 #include "cluster/forked.hpp"
-#include "cluster/function_table.hpp"
 #include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
-#include "cluster/monitor/measurements.hpp"
+#include "cluster/monitor/observations.hpp"
 #include "cluster/monitor/status_log.hpp"
 #include "cluster/outcome.hpp"
-#include "cluster/role/health.hpp"
-#include "cluster/role/warm_up.hpp"
+#include "cluster/role/own_role.hpp"
+#include "cluster/role/readiness.hpp"
 #include "cluster/routing/pins.hpp"
+#include "cluster/services.hpp"
 #include "net/driver.hpp"
 
 namespace lifering::cluster_detail {
@@ -80,6 +80,9 @@ class engine : public std::enable_shared_from_this<engine> {
   const lifering::options& options() const noexcept { return options_; }
   cluster_detail::publisher& publisher() const noexcept { return *publisher_; }
   cluster_detail::dispatcher& dispatcher() const noexcept { return *dispatcher_; }
+  const own_role& own() const noexcept { return role_; }
+  cluster_detail::services& services() noexcept { return services_; }
+  const observations& observed() const noexcept { return observed_; }
   const base::logger& log() const noexcept { return log_; }
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept { return callbacks_; }
 
@@ -119,29 +122,8 @@ class engine : public std::enable_shared_from_this<engine> {
   };
   published_state state() const;
 
-  std::uint64_t times_declared_failed() const noexcept { return times_declared_failed_; }
-  bool may_found() const noexcept { return may_found_; }
-  bool warming_up() const noexcept { return next_weight_step_.load() != base::never; }
-  std::chrono::milliseconds protocol_lag() const noexcept;
-  std::vector<member> tombstones() const;
-  std::vector<member> unreplaced() const;
-  std::vector<member> missing() const;
-  std::map<std::string, std::chrono::milliseconds> hold_downs() const;
-  ring_agreement agreement() const;
+  situation current_situation() const;
   measurements measure() const;
-  void report_service(const std::string& name, std::optional<service_report> report);
-  std::map<std::string, service_report> service_reports() const;
-  using collector = std::function<void(std::vector<metric>&)>;
-  listener add_collector(collector collect) { return collectors_.add(std::move(collect)); }
-  listener on_command(std::function<void(service_command)> obey);
-  std::size_t command_services(service_command given) { return command_listeners_.call_all(given); }
-  std::vector<metric> service_metrics() const;
-  struct key_listing {
-    std::size_t limit;
-    std::vector<held_keys> found{};
-  };
-  function_table<key_listing&>& key_listers() { return key_listers_; }
-  std::vector<rejection> rejections() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
 
@@ -160,11 +142,8 @@ class engine : public std::enable_shared_from_this<engine> {
   void update(swim::command_id id, const member_update& change);
   /// Likewise for our claims. Calls `done` when our rings show the change, or with the error.
   void change_claims(const claim_change& change, std::function<void(outcome)> done);
-  void request_phase(member_phase phase) { requested_role_.phase = phase; }
-  void report_health(bool good);
-
-  /// Copies what the protocol knows about its peers, for agreement().
-  void refresh_peers();
+  void request_phase(member_phase phase) { role_.request(phase); }
+  void report_health(bool good) { role_.report_health(good, steady_now()); }
 
   /// Completes an operation as soon as all changes so far are published.
   void finish(swim::command_id id, outcome result = {});
@@ -175,21 +154,6 @@ class engine : public std::enable_shared_from_this<engine> {
  private:
   enum class lifecycle { created, starting, running, stopping, stopped };
   using continuation = std::function<void(const swim::completed&)>;
-
-  /// The changeable part of our record that decides which keys we own.
-  struct role {
-    member_phase phase;
-    lifering::weight weight;
-    friend bool operator==(const role&, const role&) = default;
-  };
-
-  /// Identifies one state of all rings. The fingerprint that the protocol sends to the peers is the
-  /// main ring's plus `services_digest`, so that agreed() covers the named rings too.
-  struct ring_state {
-    std::uint64_t version = 0;  ///< Of the main ring.
-    std::uint64_t services_digest = 0;
-    friend bool operator==(const ring_state&, const ring_state&) = default;
-  };
 
   engine(lifering::options given, std::shared_ptr<member_threads> shared);
 
@@ -204,37 +168,31 @@ class engine : public std::enable_shared_from_this<engine> {
   void close_control();
   void schedule(net::io::timer& timer, base::time_point when, task work);
 
-  // Commands, our role and the application's health.
+  // Commands.
   swim::command_id new_id() { return swim::command_id{next_id_++}; }
   template <class Command>
   void issue(Command command, continuation then);
   void post_when_published(task work);
-  void check_members_waits();
   void join_in_background();
-  void await_services(base::time_point deadline, outcome so_far, std::function<void(outcome)> then);
-  void check_services();
   void announce_leave(swim::command_id id, outcome agreement);
-  role effective_role() const;
-  bool may_own_keys() const {
-    return has_joined_ || (options_.serve_alone && options_.bootstrap_expect == 0);
-  }
-  swim::record_ptr with_own_role(swim::record_ptr record) const;
+  void end_leave(const outcome& result, bool has_left);
   void announce(role value);
-  void advance_warm_up(bool is_serving);
-  void advance_health();
 
   // The protocol's effects.
   void on_effects(std::span<const swim::effect> effects);
   void on_member_changed(const swim::member_changed& effect);
+  void on_query(const swim::query_received& query);
+  void tick();
+  void refresh_measurements() { observed_.refresh_measurements(*driver_, role_.is_unhealthy()); }
+
+  // The end of each task.
   void commit();
   void collect_connectivity();
   void collect_own_record();
-  void collect_founding();
-  void refresh_measurements();
-  void refresh_tombstones();
-  void tick();
-
-  void on_query(const swim::query_received& query);
+  void submit_batch();
+  void check_members_waits();
+  void report_readiness();
+  void wake_at_next_deadline();
 
   const fork_detector process_;
   const lifering::options options_;
@@ -248,15 +206,9 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
   std::shared_ptr<base::callback_thread> callbacks_;
   std::atomic<std::uint64_t> next_id_{1};
-  std::atomic<std::uint64_t> times_declared_failed_{0};
-  std::atomic<bool> may_found_{false};
-  std::atomic<base::time_point> tick_due_{base::never};          ///< When tick() should run next.
-  std::atomic<base::time_point> next_weight_step_{base::never};  ///< Of `options::warm_up`.
   log_queue log_queue_;
-
-  function_table<std::vector<metric>&> collectors_;
-  function_table<key_listing&> key_listers_;
-  function_table<service_command> command_listeners_;
+  cluster_detail::services services_;
+  observations observed_{options_};
 
   mutable base::mutex mutex_;
   std::condition_variable lifecycle_changed_;
@@ -265,25 +217,15 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<void> control_server_ LIFERING_GUARDED_BY(mutex_);
   /// Only the strand writes it, with the mutex. So the strand alone may read it without the mutex.
   published_state state_;
-  measurements measurements_ LIFERING_GUARDED_BY(mutex_);
-  std::map<std::string, service_report> service_reports_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<swim::view_row> tombstones_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<swim::view_row> unreplaced_
-      LIFERING_GUARDED_BY(mutex_);  ///< Those in whose place no new member has joined.
-  std::map<std::string, base::time_point> hold_down_ends_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);
-  ring_state peers_compared_with_ LIFERING_GUARDED_BY(mutex_);
-  base::time_point agreed_since_ LIFERING_GUARDED_BY(mutex_) = base::never;
 
   // Set up by start(), and used on the strand only from then on.
   const base::logger log_;
-  status_log status_log_;
+  status_log status_log_{log_};
   std::shared_ptr<net::driver> driver_;
   struct timers {
-    explicit timers(const net::driver::strand& on)
-        : tick(on), ring(on), health(on), warm_up(on), services(on), members(on) {}
-    net::io::timer tick, ring, health, warm_up, services, members;
+    explicit timers(const net::driver::strand& on) : tick(on), ring(on), wake(on) {}
+    net::io::timer tick, ring, wake;
+    base::time_point wake_due = base::never;
   };
   std::optional<timers> timers_;
   std::unique_ptr<peers_file> peers_file_;
@@ -298,32 +240,20 @@ class engine : public std::enable_shared_from_this<engine> {
     base::time_point deadline;
   };
   std::vector<members_wait> members_waits_;
-  health_rule health_;
-  warm_up_rule warm_up_;
+  /// Our role among the present members. The protocol is told only after the ring is published.
+  own_role role_{options_};
   std::optional<swim::command_id> background_join_;  ///< For `options::seeds`. It may have ended.
-  bool has_joined_ = false;  ///< This instance has joined or founded a cluster.
-  struct services_wait {
-    base::time_point deadline;
-    outcome so_far;
-    std::function<void(outcome)> then;
-  };
-  std::vector<services_wait> services_waits_;
   struct pending_leave {
     std::vector<swim::command_id> calls;
     base::time_point deadline;  ///< The earliest deadline of these calls.
     bool announced;
   };
   std::optional<pending_leave> leaving_;
-  bool has_asked_seeds_ = false;  ///< The join that start() makes, if any, has begun.
-  bool collected_may_found_ = false;
   bool superseded_ = false;
   bool announcing_role_ = false;
-  lifering::connectivity collected_connectivity_ =
-      connectivity::alone;      ///< The last one that was put into a batch.
-  ring_state announced_rings_;  ///< The rings whose fingerprint the protocol has.
-  role requested_role_;         ///< What the application has asked for.
-  role role_;  ///< Our role among the present members. The protocol is told only after the ring is
-               ///< published.
+  /// The last one that was put into a batch.
+  lifering::connectivity collected_connectivity_ = connectivity::alone;
+  std::optional<readiness> reported_readiness_;
 };
 
 }  // namespace lifering::cluster_detail

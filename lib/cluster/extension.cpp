@@ -55,11 +55,11 @@ result<> change_own_claims(engine& on, cluster_detail::claim_change change) {
 }  // namespace
 
 bool extension::may_found() const noexcept {
-  return engine::of(*cluster_).may_found();
+  return engine::of(*cluster_).own().may_found();
 }
 
 bool extension::warming_up() const noexcept {
-  return engine::of(*cluster_).warming_up();
+  return engine::of(*cluster_).own().is_warming_up();
 }
 
 std::string extension::default_ring() const {
@@ -86,46 +86,46 @@ void extension::tell(question asked, std::chrono::milliseconds timeout) const {
   query_request(engine::of(*cluster_), std::move(asked), timeout)(nullptr);
 }
 
-void extension::report_service(const std::string& name,
-                               std::optional<service_report> report) const {
-  engine::of(*cluster_).report_service(name, report);
+std::string extension::reason_out_of_touch() const {
+  const engine& on = engine::of(*cluster_);
+  return cluster_detail::reason_out_of_touch(on.current_situation(), on.options(), true);
+}
+
+void extension::attach(part& added, std::string name) const {
+  engine::of(*cluster_).services().attach(added, std::move(name));
+}
+
+void extension::detach(const part& removed) const {
+  engine& on = engine::of(*cluster_);
+  on.services().detach(removed);
+  on.post([](engine&) {});  // As in report().
+}
+
+void extension::report(const part& of, std::optional<service_report> condition) const {
+  engine& on = engine::of(*cluster_);
+  // Every task looks at readiness and at the waits for a hand-over.
+  if (on.services().report(of, std::move(condition))) on.post([](engine&) {});
 }
 
 std::map<std::string, service_report> extension::service_reports() const {
-  return engine::of(*cluster_).service_reports();
-}
-
-listener extension::on_command(std::function<void(service_command)> obey) const {
-  return engine::of(*cluster_).on_command(std::move(obey));
-}
-
-std::size_t extension::command_services(service_command command) const {
-  return engine::of(*cluster_).command_services(command);
-}
-
-listener extension::add_collector(std::function<void(std::vector<metric>&)> collect) const {
-  return engine::of(*cluster_).add_collector(std::move(collect));
+  return engine::of(*cluster_).services().reports();
 }
 
 std::vector<metric> extension::service_metrics() const {
-  auto all = engine::of(*cluster_).service_metrics();
+  std::vector<metric> all;
+  engine::of(*cluster_).services().for_each([&](part& each) { each.add_metrics(all); });
   for (const member& each : cluster_->members())
     add_claim_metrics(each, all);
   std::ranges::stable_sort(all, {}, &metric::name);
   return all;
 }
 
-listener extension::add_key_lister(std::function<held_keys(std::size_t)> list) const {
-  return engine::of(*cluster_).key_listers().add(
-      [list = std::move(list)](engine::key_listing& into) {
-        into.found.push_back(list(into.limit));
-      });
-}
-
 std::vector<held_keys> extension::list_held_keys(std::size_t limit) const {
-  engine::key_listing listing{limit};
-  engine::of(*cluster_).key_listers().call_all(listing);
-  return std::move(listing.found);
+  std::vector<held_keys> all;
+  engine::of(*cluster_).services().for_each([&](part& each) {
+    if (auto held = each.list_keys(limit)) all.push_back(*std::move(held));
+  });
+  return all;
 }
 
 void extension::log(log_level level, std::string_view line) const {

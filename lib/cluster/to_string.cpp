@@ -88,6 +88,22 @@ std::string to_string(const connectivity_event& change) {
   return fields("connectivity", change.connectivity);
 }
 
+std::string_view to_string(end_cause cause) noexcept {
+  return cause == end_cause::left ? "left" : "superseded";
+}
+
+std::string to_string(const readiness& state) {
+  return state ? "ready" : state.reason;
+}
+
+std::string to_string(const readiness_event& change) {
+  return fields("readiness", change.readiness);
+}
+
+std::string to_string(const end_event& change) {
+  return fields("cause", change.cause, "outcome", change.outcome);
+}
+
 std::string to_string(const event& change) {
   return std::visit([](const auto& one) { return to_string(one); }, change);
 }

@@ -10,13 +10,10 @@
 namespace lifering::control {
 namespace {
 
-/// lib/balancer/machine.hpp describes the questions and the answers.
-constexpr char balancer_topic[] = "lifering.balancer.operator";
-
 response order_balancers(cluster& asker, const request& asked, const std::string& order) {
   accept_only(asked, {});
   const auto replies =
-      messenger(asker).query({balancer_topic, order}, query_timeout(asker)).or_throw();
+      messenger(asker).query({topic::balancer, order}, query_timeout(asker)).or_throw();
   if (replies.answers.empty() && replies.silent.empty())
     throw http_error(409, "no member has a lifering::balancer");
   json answer{{"members", replies.answers.size()}, {"silent", replies.silent}};
@@ -40,7 +37,7 @@ response post_balancer_resume(context& on, const request& asked) {
 std::vector<std::string> describe_balancers(cluster& asker, std::vector<std::string> members) {
   if (members.empty()) return {};
   const auto replies =
-      messenger(asker).query({balancer_topic, "status", std::move(members)}, query_timeout(asker));
+      messenger(asker).query({topic::balancer, "status", std::move(members)}, query_timeout(asker));
   std::map<std::string, std::vector<std::string>> names_by_phrase;
   for (const auto& [name, phrase] : replies.value.answers)
     if (!phrase.empty()) names_by_phrase[phrase].push_back(name);

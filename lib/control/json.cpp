@@ -34,6 +34,17 @@ void add_fields(json& to, const connectivity_event& change) {
   to["connectivity"] = to_string(change.connectivity);
 }
 
+void add_fields(json& to, const readiness_event& change) {
+  to["kind"] = "readiness";
+  to["ready"] = change.readiness.ready;
+  to["reason"] = change.readiness.reason;
+}
+
+void add_fields(json& to, const end_event& change) {
+  to["kind"] = "end";
+  to["cause"] = to_string(change.cause);
+}
+
 }  // namespace
 
 json parse_answer(const std::string& text) {

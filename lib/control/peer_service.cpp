@@ -9,6 +9,7 @@
 namespace lifering::control {
 
 peer_service::peer_service(cluster& member) : cluster_(member) {
+  extension(cluster_).attach(*this);
   const auto serve = [this](const char* name, auto answer) {
     listeners_.push_back(messenger(cluster_).on_query(name, std::bind_front(answer, this)));
   };
@@ -23,6 +24,12 @@ peer_service::peer_service(cluster& member) : cluster_(member) {
 peer_service::~peer_service() {
   for (const auto& each : listeners_)
     each.remove();
+  extension(cluster_).detach(*this);
+}
+
+// Changes of keys are not among these, since they are refused without encryption.
+bool peer_service::changes_member(std::string_view asked, std::string_view payload) const {
+  return asked == topic::phase || (asked == topic::balancer && payload != "status");
 }
 
 void peer_service::log_change(const incoming_query& query, const std::string& what) const {

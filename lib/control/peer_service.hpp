@@ -5,6 +5,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 #include <span>
 #include <string>
 #include <vector>
@@ -18,18 +19,20 @@ inline constexpr char phase[] = "lifering.phase";
 inline constexpr char keys[] = "lifering.keys";
 inline constexpr char reach[] = "lifering.reach";
 inline constexpr char rejections[] = "lifering.rejections";
+inline constexpr char balancer[] = "lifering.balancer.operator";  ///< Balancers answer this one.
 }  // namespace topic
 
 /// Answers those queries for as long as it exists, on the thread that runs the cluster's listeners.
 /// Each answer_ function is defined in the source file of the route that sends the query.
-class peer_service {
+class peer_service : part {
  public:
   explicit peer_service(cluster& member);
-  ~peer_service();
+  ~peer_service() override;
   peer_service(const peer_service&) = delete;
   peer_service& operator=(const peer_service&) = delete;
 
  private:
+  bool changes_member(std::string_view asked, std::string_view payload) const override;
   void answer_view(const incoming_query& query);
   void answer_services(const incoming_query& query);
   void answer_phase(const incoming_query& query);

@@ -78,10 +78,6 @@ std::string ring_name_of(const context& on, const request& asked);
 /// the cache is a port on which only members are understood, so `service` stands in for it.
 std::string address_for_clients(const member& of, const std::string& ring);
 
-/// The reason why this member's view of the cluster can't be trusted, such as "not running", or an
-/// empty string. With `serve_alone`, an isolated member is trusted, unless `distrust_isolated`.
-std::string_view reason_out_of_touch(const cluster& of, bool distrust_isolated);
-
 // table_feed.cpp
 response get_table(context& on, const request& asked);
 

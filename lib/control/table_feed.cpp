@@ -7,6 +7,7 @@
 #include <charconv>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/cluster/routing.hpp>
+#include <lifering/detail/extension.hpp>
 #include <lifering/ring/hash.hpp>
 #include <unordered_map>
 
@@ -141,8 +142,8 @@ table_request table_feed::read(const request& asked) const {
 }
 
 std::shared_ptr<const table_edition> table_feed::current(const std::string& name) try {
-  if (const auto reason = reason_out_of_touch(cluster_, true); !reason.empty())
-    return refusal(503, "this member is " + std::string(reason) + "; ask another one");
+  if (const auto reason = extension(cluster_).reason_out_of_touch(); !reason.empty())
+    return refusal(503, "this member is " + reason + "; ask another one");
   const base::unique_lock lock(mutex_);
   // All services that nobody offers share one empty table, so that wrong names take no room.
   const auto offers = [&name](const member& each) { return each.services.contains(name); };

@@ -12,9 +12,6 @@ namespace {
 constexpr std::chrono::minutes failed_shown{60};
 constexpr std::chrono::minutes left_shown{1};
 
-/// A protocol that is further behind its schedule than this counts as stuck.
-constexpr std::chrono::seconds protocol_lag_max{3};
-
 /// Present members, ourselves, and recent or all tombstones, sorted by name.
 std::vector<member> listed_members(const context& on, bool all) {
   const auto present = on.cluster.members();
@@ -61,37 +58,7 @@ ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_nod
   return full.snapshot();
 }
 
-/// The reason why a load balancer should send no requests to this member, or an empty string if it
-/// is ready.
-std::string_view reason_not_ready(const cluster& of) {
-  if (const auto reason = reason_out_of_touch(of, false); !reason.empty()) return reason;
-  const auto self = of.self();
-  for (const auto& [name, report] : extension(of).service_reports())
-    if (!report.available) return "not able to serve requests";
-  if (self.phase == member_phase::joining &&
-      of.members().size() < monitor(of).settings().bootstrap_expect)
-    return "joining: fewer members are present than bootstrap_expect";
-  return self.phase == member_phase::serving ? "" : to_string(self.phase);
-}
-
 }  // namespace
-
-std::string_view reason_out_of_touch(const cluster& of, bool distrust_isolated) {
-  // This check comes first because it takes no lock, which a stuck thread might be holding.
-  if (monitor(of).protocol_lag() > protocol_lag_max) return "stuck: its protocol makes no progress";
-  if (!monitor(of).running()) return "not running";
-  if (!of.self().present()) return "out of the cluster";
-  const auto now = monitor(of).connectivity();
-  if (now == connectivity::refused ||
-      (now == connectivity::isolated && (distrust_isolated || !monitor(of).settings().serve_alone)))
-    return to_string(now);
-  // A member whose peers have all failed may be the one that is cut off, while the others go on
-  // serving its keys. It waits for them for as long as they count as missing.
-  if (now == connectivity::alone && !monitor(of).settings().serve_alone &&
-      std::ranges::count(monitor(of).missing(), member_state::failed, &member::state) > 0)
-    return to_string(now);
-  return {};
-}
 
 response get_page(context&, const request&) {
   return {.content_type = "text/html; charset=utf-8", .body = std::string(to_html())};
@@ -182,8 +149,6 @@ response get_metrics(context& on, const request&) {
                  {{"fingerprint", fingerprint_text(on.cluster.ring().fingerprint())}},
                  false,
                  1});
-  for (metric& each : extension(on.cluster).service_metrics())
-    all.push_back(std::move(each));
   return {.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = to_prometheus(all)};
 }
 
@@ -202,9 +167,8 @@ response get_services(context& on, const request&) {
 }
 
 response get_ready(context& on, const request&) {
-  const auto reason = reason_not_ready(on.cluster);
-  if (reason.empty()) return reply({{"ready", true}});
-  return reply({{"ready", false}, {"error", "this member is " + std::string(reason)}}, 503);
+  const readiness now = on.cluster.readiness();
+  return now ? reply({{"ready", true}}) : reply({{"ready", false}, {"error", now.reason}}, 503);
 }
 
 }  // namespace lifering::control

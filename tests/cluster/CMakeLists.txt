@@ -11,7 +11,7 @@ lifering_test(cluster_parts
     parts/dispatcher_test.cpp parts/event_queue_test.cpp parts/health_test.cpp parts/metrics_test.cpp
     parts/log_queue_test.cpp parts/recorded_test.cpp
     parts/options_test.cpp parts/peers_file_test.cpp parts/publisher_test.cpp parts/present_members_test.cpp
-    parts/status_log_test.cpp parts/warm_up_test.cpp
+    parts/own_role_test.cpp parts/status_log_test.cpp parts/warm_up_test.cpp
     ${compat}
   LAYERS ${all_layers})
 
@@ -19,7 +19,7 @@ lifering_test(cluster_facade
   SOURCES async_test.cpp callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp
     handover_test.cpp query_test.cpp connectivity_test.cpp thread_test.cpp first_use_test.cpp testing_test.cpp
     addresses_test.cpp memory_network.cpp replay_test.cpp transport_test.cpp faulty_network_test.cpp
-    extension_test.cpp routing_test.cpp upgrade_test.cpp
+    extension_test.cpp readiness_test.cpp routing_test.cpp upgrade_test.cpp
   LINKS lifering::lifering lifering_usage
   WAITS)
 

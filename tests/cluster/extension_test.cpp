@@ -12,44 +12,54 @@ namespace {
 using namespace lifering_test;
 using lifering::cluster;
 using lifering::extension;
-using lifering::listener;
 using lifering::metric;
 
-TEST_CASE("a function for commands may remove itself, register another, or throw", "[extension]") {
+/// A part that does what the test tells it to.
+struct scripted_part : lifering::part {
+  void on_leave() override { when_leaving(); }
+  void add_metrics(std::vector<metric>& all) override {
+    when_measured();
+    all.push_back({"scripted", "Scripted."});
+  }
+  std::function<void()> when_leaving = [] {};
+  std::function<void()> when_measured = [] {};
+};
+
+TEST_CASE("a part hears of a leave, and may detach itself then", "[extension]") {
   int calls = 0;
-  listener own;
+  scripted_part own;
   cluster member(member_options("a"));
-  member.start();
-  const extension host(member);
-  own = host.on_command([&](auto) {
+  const extension host(member.start());
+  own.when_leaving = [&] {
     ++calls;
-    own.remove();
-    host.on_command([](auto) {});
-  });
-  host.on_command([](auto) { throw std::runtime_error("from a service"); });
+    host.detach(own);
+  };
+  host.attach(own);
   CHECK(member.leave(patience));
-  host.command_services(lifering::service_command::leave);
   CHECK(calls == 1);
-  CHECK(stat(member, "callbacks_thrown") == 2);
+  CHECK(host.service_metrics().empty());
 }
 
-TEST_CASE("a slow collector holds up only its own removal", "[extension]") {
-  const cluster member(member_options("a"));
-  const extension host(member);
+TEST_CASE("a slow part holds up only its caller and its own removal", "[extension]") {
   std::promise<void> entered, released;
-  const listener slow = host.add_collector([&](std::vector<metric>& all) {
+  scripted_part slow, other;
+  cluster member(member_options("a"));
+  const extension host(member.start());
+  slow.when_measured = [&] {
     entered.set_value();
     released.get_future().wait();
-    all.push_back({"slow", "Slow."});
-  });
-  auto collected = std::async(std::launch::async, [&] { return host.service_metrics(); });
+  };
+  host.attach(slow);
+  auto collected = std::async(std::launch::async, [&] { return monitor(member).stats(); });
   entered.get_future().wait();
-  host.add_collector([](auto&) {}).remove();
-  auto removed = std::async(std::launch::async, [&] { slow.remove(); });
+  host.attach(other);
+  CHECK(member.leave(patience));
+  host.detach(other);
+  auto removed = std::async(std::launch::async, [&] { host.detach(slow); });
   CHECK(removed.wait_for(20ms) == std::future_status::timeout);
   released.set_value();
   removed.get();
-  CHECK(collected.get().size() == 1);
+  CHECK(std::ranges::count(collected.get(), "scripted", &metric::name) == 1);
   CHECK(host.service_metrics().empty());
 }
 

@@ -271,7 +271,9 @@ TEST_CASE("a member whose protocol makes no progress is not ready", "[long]") {
 TEST_CASE("a mounted handler says when the member is ready") {
   auto options = controlled("");
   options.serve_alone = false;
+  lifering::part store;
   lifering::cluster member(options);
+  lifering::extension(member).attach(store, "store");
   const control::handler handle(member);
   const auto readiness = [&] { return handle({"GET", "/ready"}); };
   CHECK(readiness().status == 503);
@@ -281,22 +283,22 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(handle({"POST", "/ready"}).status == 503);
   member.join({}).or_throw();
   CHECK(readiness().status == 200);
-  lifering::extension(member).report_service("store", lifering::service_report{.available = false});
+  lifering::extension(member).report(store, lifering::service_report{.available = false});
   CHECK(readiness().status == 503);
-  lifering::extension(member).report_service(
-      "store", lifering::service_report{true, lifering::member_phase::serving});
+  lifering::extension(member).report(
+      store, lifering::service_report{true, lifering::member_phase::serving});
   CHECK(readiness().status == 200);
   const auto drain = [&] {
     return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
   };
   CHECK_THAT(drain().body, ContainsSubstring("has not all moved"));
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("unsettled":["a"])"));
-  lifering::extension(member).report_service(
-      "store", lifering::service_report{true, lifering::member_phase::draining});
+  lifering::extension(member).report(
+      store, lifering::service_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("degraded":[])"));
-  lifering::extension(member).report_service(
-      "store", {{.settled_in = lifering::member_phase::draining, .degraded = true}});
+  lifering::extension(member).report(
+      store, {{.settled_in = lifering::member_phase::draining, .degraded = true}});
   CHECK(drain().status == 200);
   const auto status = handle({"GET", "/status"}).body;
   CHECK_THAT(status,
@@ -323,39 +325,48 @@ TEST_CASE("why explains that a member waits for bootstrap_expect") {
   }));
 }
 
-TEST_CASE("the metrics of services are served until their collector is removed") {
-  lifering::cluster member(controlled(""));
-  const control::handler handle(member);
-  const auto collect = [&member](const std::string& cache) {
-    return lifering::extension(member).add_collector([cache](auto& metrics) {
+struct measured_part : lifering::part {
+  explicit measured_part(std::function<void(std::vector<lifering::metric>&)> given)
+      : add(std::move(given)) {}
+  void add_metrics(std::vector<lifering::metric>& all) override { add(all); }
+  std::function<void(std::vector<lifering::metric>&)> add;
+};
+
+TEST_CASE("the metrics of a part are served until it is detached") {
+  const auto cache_called = [](const std::string& cache) {
+    return measured_part([cache](auto& metrics) {
       metrics.push_back({"cache_hits", "Hits.", {{"cache", cache}}, true, 1234567});
       metrics.push_back({"cache_fill", "Used share.", {}, false, 0.25});
     });
   };
-  const auto first = collect("users");
+  measured_part first = cache_called("users");
+  measured_part second = cache_called("a\"\xff");
+  lifering::cluster member(controlled(""));
+  const control::handler handle(member);
+  lifering::extension(member).attach(first);
   CHECK_THAT(handle({"GET", "/metrics"}).body,
              ContainsSubstring("# TYPE lifering_cache_fill gauge\nlifering_cache_fill 0.25\n"));
   CHECK_THAT(handle({"GET", "/services"}).body, ContainsSubstring(R"("labels":{"cache":"users"})"));
-  collect("a\"\xff");
+  lifering::extension(member).attach(second);
   CHECK_THAT(handle({"GET", "/metrics"}).body,
              ContainsSubstring("# TYPE lifering_cache_hits_total counter\n"
                                "lifering_cache_hits_total{cache=\"users\"} 1234567\n"
                                "lifering_cache_hits_total{cache=\"a\\\"%FF\"} 1234567\n"));
-  first.remove();
+  lifering::extension(member).detach(first);
   CHECK_THAT(handle({"GET", "/metrics"}).body, !ContainsSubstring("users"));
 }
 
-TEST_CASE("a collector that hangs holds up /metrics, and nothing else") {
+TEST_CASE("a part that hangs holds up /metrics, and nothing else") {
   lifering::cluster member(controlled());
   std::promise<void> entered, released;
   const auto may_return = released.get_future().share();
   std::atomic<int> calls = 0;
-  const auto collector = lifering::extension(member).add_collector([&](auto& metrics) {
+  measured_part slow([&](auto& metrics) {
     if (++calls == 1) entered.set_value();
     may_return.wait();
     metrics.push_back({"slow", "Slow.", {}, false, 7});
   });
-  member.start();
+  lifering::extension(member.start()).attach(slow);
   std::list<http_client> scrapers;
   for (int i = 0; i < 200; ++i)
     scrapers.emplace_back(http("GET /metrics"));
@@ -365,7 +376,7 @@ TEST_CASE("a collector that hangs holds up /metrics, and nothing else") {
   released.set_value();
   for (http_client& each : scrapers)
     CHECK(each.receives("lifering_slow 7"));
-  collector.remove();
+  lifering::extension(member).detach(slow);
 }
 
 TEST_CASE("a mounted handler answers by callback, and blocks for no route") {

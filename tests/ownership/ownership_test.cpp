@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include <future>
+#include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
 #include <lifering/testing.hpp>
@@ -185,7 +186,7 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   CHECK(a.keys->enter("later", patience));
   unblock.set_value();
   CHECK(eventually([&] { return a.keys->status().acquired == 22; }, patience));
-  CHECK_THAT(lifering::to_prometheus(lifering::extension(a.member).service_metrics()),
+  CHECK_THAT(lifering::to_prometheus(lifering::monitor(a.member).stats()),
              Catch::Matchers::ContainsSubstring("ownership_active_keys{group=\"ownership\"} 22"));
 }
 

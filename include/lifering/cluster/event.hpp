@@ -14,7 +14,8 @@
 //     Intermediate states are then lost, but the last state is always right.
 //   - `declared_failed` is delivered before all waiting events and messages, because the
 //     application may be serving stale data.
-//   - start() causes a ring event, if we own keys, and then a connectivity event. There is no
+//   - start() causes a ring event, if we own keys, then a connectivity event and a readiness event.
+//   There is no
 //     `joined` about ourselves. Changes of our own metadata, weight or phase come as `updated`.
 //   - The events of named rings go only to routing::on_change(). They follow the main ring's event
 //     of the same change, are merged like it, and have the number 0.
@@ -25,6 +26,7 @@
 #include <cstdint>
 #include <lifering/cluster/member.hpp>
 #include <lifering/detail/config.hpp>
+#include <lifering/error.hpp>
 #include <lifering/ring.hpp>
 #include <string>
 #include <string_view>
@@ -89,13 +91,54 @@ struct connectivity_event {
   lifering::connectivity connectivity{};       ///< The new value.
 };
 
+/// Whether a load balancer should send requests to this member; see cluster::readiness().
+struct readiness {
+  bool ready = false;    ///< True if it should.
+  std::string reason{};  ///< Otherwise why not, such as "this member is draining".
+
+  /// The same as `ready`.
+  explicit operator bool() const noexcept { return ready; }
+  friend bool operator==(const readiness&, const readiness&) = default;
+};
+
+/// cluster::readiness() has changed, or its reason has. Feed a health service from this event. The
+/// first one comes at start(), and the last one when the member stops. A protocol's thread that is
+/// stuck can't send one, so only cluster::readiness() reports that.
+struct readiness_event {
+  std::uint64_t number = 0;                    ///< Counts the events of all kinds, from 1.
+  std::chrono::system_clock::time_point time;  ///< When it changed.
+  lifering::readiness readiness{};             ///< The new value.
+};
+
+/// Why a member has ended.
+enum class end_cause : std::uint8_t {
+  left,        ///< A leave has finished, be it your own call or an operator's `lifering leave`.
+  superseded,  ///< Another process has our name, and this member has stopped.
+};
+
+/// This member is out of the cluster, and won't return by itself. A service should finish its
+/// requests and end, as it does after SIGTERM. It need not call leave() any more. There is no such
+/// event for stop().
+struct end_event {
+  std::uint64_t number = 0;                    ///< Counts the events of all kinds, from 1.
+  std::chrono::system_clock::time_point time;  ///< When the member ended.
+  end_cause cause{};                           ///< Why it has ended.
+  /// The error of the leave, if any, or errc::name_in_use. It suits the process's exit code.
+  result<> outcome{};
+};
+
 /// An event of any kind.
-using event = std::variant<member_event, ring_event, connectivity_event>;
+using event =
+    std::variant<member_event, ring_event, connectivity_event, readiness_event, end_event>;
 
 LIFERING_API std::string_view to_string(event_kind kind) noexcept;
 LIFERING_API std::string to_string(const member_event& change);
 LIFERING_API std::string to_string(const ring_event& change);
 LIFERING_API std::string to_string(const connectivity_event& change);
+LIFERING_API std::string_view to_string(end_cause cause) noexcept;
+LIFERING_API std::string to_string(const readiness& state);
+LIFERING_API std::string to_string(const readiness_event& change);
+LIFERING_API std::string to_string(const end_event& change);
 LIFERING_API std::string to_string(const event& change);
 
 }  // namespace lifering

@@ -51,12 +51,12 @@ class LIFERING_API monitor {
   /// How far the protocol is behind its schedule. It has a task that is due once a second, and this
   /// is how long that task is overdue. So the value is normally 0, and starts to grow within a
   /// second after the protocol's thread has stopped making progress for any
-  /// reason. Use it for a liveness check; GET /ready fails above 3 s. It is 0 before start() and
-  /// after stop(). Takes no lock.
+  /// reason. Use it for a liveness check; cluster::readiness() is false above 3 s. It is 0 before
+  /// start() and after stop(). Takes no lock.
   std::chrono::milliseconds protocol_lag() const noexcept;
 
-  /// The counters and gauges of the cluster object. Those of the protocol are at most a second old.
-  /// extension::service_metrics() has those of a cache or another library.
+  /// The counters and gauges of the cluster object and of all parts that are built on it, such as
+  /// `ownership`, the cache and the balancer. Those of the protocol are at most a second old.
   std::vector<metric> stats() const;
 
   /// Reports whether the application can serve. After reports have been bad for `health.bad_for`,

@@ -1,11 +1,11 @@
-// For libraries that are built on a cluster, such as the cache, ownership and the balancer. An
-// application that only uses a cluster needs nothing from here.
+// Internal. What the parts that are built on a cluster need from it: the cache, ownership, the
+// balancer and the control address. An application needs nothing from here.
 //
-//     const lifering::extension host(cluster);
-//     host.report_service("queue", lifering::service_report{.available = false});
-//     const auto collector = host.add_collector([&](std::vector<lifering::metric>& all) {
-//       all.push_back({"queue_length", "Jobs that wait.", {}, false, queue.length()});
-//     });
+//     class queue : lifering::part {
+//       void add_metrics(std::vector<lifering::metric>& all) override { ... }
+//     };
+//     lifering::extension(cluster).attach(*this, "queue");
+//     lifering::extension(cluster).report(*this, lifering::service_report{.available = false});
 #pragma once
 
 #include <chrono>
@@ -64,7 +64,7 @@ struct held_key {
   bool is_stuck = false;            ///< One of its handlers is running past its deadline.
 };
 
-/// The keys that one service holds on this member; see extension::add_key_lister().
+/// The keys that one service holds on this member; see part::list_keys().
 struct held_keys {
   std::string service;           ///< The name of the service.
   std::size_t total = 0;         ///< How many keys it holds.
@@ -76,20 +76,34 @@ struct held_keys {
 /// such entries, and the control address doesn't offer them as rings.
 inline constexpr std::string_view default_ring_service = "lifering.default-ring";
 
-/// What a member asks of the services that are built on it; see extension::on_command().
-enum class service_command : std::uint8_t {
-  leave,  ///< cluster::leave() has begun.
-};
-
 LIFERING_API std::string to_string(const service_report& report);
+
+/// What the member asks of a part that is built on it; see extension::attach(). The functions are
+/// called under no lock, on any thread, and also on several at once.
+class LIFERING_API part {
+ public:
+  virtual ~part() = default;
+
+  /// cluster::leave() has begun. Called on the protocol's thread, so it must not block or throw.
+  virtual void on_leave() {}
+
+  /// Whether a query of this part has a lasting effect on its receiver. Without encryption such a
+  /// query travels over TCP only, because anybody could forge a datagram. Asked of the sender's
+  /// parts and of the receiver's, on the protocol's thread.
+  virtual bool changes_member(std::string_view /*topic*/, std::string_view /*payload*/) const {
+    return false;
+  }
+
+  /// Appends the part's metrics, for monitor::stats().
+  virtual void add_metrics(std::vector<metric>& /*all*/) {}
+
+  /// Lists at most `limit` of the keys that the part holds, if it is one that holds keys.
+  virtual std::optional<held_keys> list_keys(std::size_t /*limit*/) { return std::nullopt; }
+};
 
 /// What a library needs from the cluster object that it is built on. It is only a reference to that
 /// object, which must outlive it, so it costs nothing to make or to copy. The rules of `cluster`
 /// for threads and errors apply here too.
-///
-/// The functions that you register are never called under a lock, and each is never called twice at
-/// once. They may call anything here, and may remove themselves or each other. Call remove() on the
-/// returned `listener` before you destroy what the function uses.
 class LIFERING_API extension {
  public:
   /// Refers to a cluster object, which need not have been started.
@@ -107,6 +121,10 @@ class LIFERING_API extension {
   /// is false before start() and after stop(), and again during a later join. No event reports a
   /// change, so ask again while you wait. Takes no lock.
   bool may_found() const noexcept;
+
+  /// Completes "this member is ..." with the reason why nobody should follow its ring, such as "not
+  /// running" or "isolated". Empty if its view of the cluster can be trusted.
+  std::string reason_out_of_touch() const;
 
   /// Whether `options::warm_up` is still raising our weight. Takes no lock.
   bool warming_up() const noexcept;
@@ -126,42 +144,32 @@ class LIFERING_API extension {
   /// a message, it is repeated if it is lost, and the application's listeners don't see it.
   void tell(question asked, std::chrono::milliseconds timeout) const;
 
-  // Readiness and leaving.
+  // Parts.
 
-  /// Replaces the report of the service with this name, or withdraws it if `report` is empty.
-  /// Reports move no keys and are not gossiped. The control address reads them: /ready succeeds
-  /// only if every service is available, and `lifering status`, `drain --wait` and `rolling` also
-  /// need every service to have settled in our current phase. So do cluster::leave(), and
-  /// cluster::agreed() while we drain, but they don't wait for a service that is not available.
-  void report_service(const std::string& name, std::optional<service_report> report) const;
+  /// Registers a part. `name` is that of its report, if it makes any.
+  void attach(part& added, std::string name = {}) const;
 
-  /// The current reports, by the name of the service.
+  /// Withdraws the part and its report, and waits until its functions have returned on other
+  /// threads. Call it before you destroy what those use. Does nothing if it is not attached.
+  void detach(const part& removed) const;
+
+  /// Replaces the report of an attached part, or withdraws it. Never waits. Reports move no keys
+  /// and are not gossiped. The member is ready only if every service is available, and `lifering
+  /// status`, `drain --wait` and `rolling` also need every service to have settled in our current
+  /// phase. So do cluster::leave(), and cluster::agreed() while we drain, but they don't wait for a
+  /// service that is not available.
+  void report(const part& of, std::optional<service_report> condition) const;
+
+  /// The current reports, by the name of the part.
   std::map<std::string, service_report> service_reports() const;
 
-  /// Registers a service's function for commands. It may be called on the protocol's thread, so it
-  /// must not block. If it throws, the exception is caught, logged and counted.
-  listener on_command(std::function<void(service_command)> obey) const;
-
-  /// Passes a command to all these functions, and returns how many there are.
-  std::size_t command_services(service_command command) const;
-
-  // Metrics and the log.
-
-  /// Registers a function that appends a service's metrics to a list. The control address serves
-  /// them in /metrics and shows them on the status page. The function is called by
-  /// service_metrics(), on that caller's thread.
-  listener add_collector(std::function<void(std::vector<metric>&)> collect) const;
-
-  /// Calls all collectors, and returns their metrics and those of pins and claims, sorted by name.
-  /// If a collector throws, so does this function.
+  /// The metrics of all parts, and those of pins and claims, sorted by name.
   std::vector<metric> service_metrics() const;
 
-  /// Registers a function that lists at most `limit` of the keys that a service holds. It is called
-  /// by list_held_keys(), on that caller's thread.
-  listener add_key_lister(std::function<held_keys(std::size_t limit)> list) const;
-
-  /// Calls all these functions, for GET /held.
+  /// The keys of all parts, for GET /held.
   std::vector<held_keys> list_held_keys(std::size_t limit) const;
+
+  // The log.
 
   /// Writes a line to this member's log, if its level is enabled. Never waits for the log's sink.
   void log(log_level level, std::string_view line) const;

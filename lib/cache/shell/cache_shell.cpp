@@ -53,12 +53,12 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
   }
   host_.longest_load_timeout = std::max(host_.longest_load_timeout, settings_.load_timeout);
   lock.unlock();
-  metrics_ = extension(node().member()).add_collector([this](auto& all) { collect(all); });
+  extension(node().member()).attach(*this);
 }
 
 void cache_shell::stop() {
   if (host_.process.is_forked_child()) return base::leak_on_purpose(shared_from_this());
-  metrics_.remove();
+  extension(node().member()).detach(*this);
   post_and_wait([this] { flights_.stop(); });
   pool_.finish(0, std::chrono::years{10});
   loader_ = nullptr;
@@ -295,7 +295,7 @@ cache_stats cache_shell::stats() const {
   return counted;
 }
 
-void cache_shell::collect(std::vector<metric>& all) const {
+void cache_shell::add_metrics(std::vector<metric>& all) {
   const auto add = [&](const char* name, std::uint64_t value, const char* help) {
     all.push_back({name,
                    help,

@@ -11,6 +11,7 @@
 #include <functional>
 #include <lifering/cache.hpp>
 #include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/extension.hpp>
 #include <memory>
 #include <optional>
 #include <set>
@@ -59,7 +60,7 @@ struct load_state {
 
 /// Requests and loads keep this object alive. After stop(), loads no longer use the host, since
 /// they may outlive it.
-class cache_shell final : flights::effects, public std::enable_shared_from_this<cache_shell> {
+class cache_shell final : flights::effects, part, public std::enable_shared_from_this<cache_shell> {
  public:
   using load_function = std::function<void(std::vector<pending_load>)>;
   using reply = flights::reply;
@@ -128,7 +129,7 @@ class cache_shell final : flights::effects, public std::enable_shared_from_this<
   shard_id shard_of(std::string_view key) const;
   void count_passed_value(std::size_t size);
   void run_loader(const std::vector<pending_load>& loads);
-  void collect(std::vector<metric>& all) const;
+  void add_metrics(std::vector<metric>& all) override;
 
   cache_host& host_;
   const std::string prefix_;
@@ -138,7 +139,6 @@ class cache_shell final : flights::effects, public std::enable_shared_from_this<
   const bool batches_;
   per_processor<std::atomic<std::uint64_t>> hits_;
   load_function loader_;
-  listener metrics_;
 
   alignas(64) std::atomic<std::uint64_t> misses_ = 0;
   std::atomic<std::uint64_t> loads_ = 0;

@@ -133,29 +133,30 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
   }
   const auto mask = monitor(members).settings().transport ? base::signal_mask::of_this_thread()
                                                           : base::signal_mask::of_library();
-  thread_ = base::start_thread("lifering-shards", mask, [this] { io_.run(); });
+  {
+    const base::unique_lock lock(mutex_);  // The first turn waits, so that its report counts.
+    thread_ = base::start_thread("lifering-shards", mask, [this] { io_.run(); });
+    extension(cluster_).attach(*this, settings().name);
+  }
   listener_ = cluster_.on_event([this](const event&) {
     const base::unique_lock lock(mutex_);
     cluster_changed_ = true;
     schedule_turn();
   });
-  metrics_ = extension(cluster_).add_collector([this](std::vector<metric>& all) { collect(all); });
-  commands_ = extension(cluster_).on_command([this](service_command) { leave_with_cluster(); });
 }
 
 // A node that has only given its shards away would still be missed by its group when it ends.
-void node_shell::leave_with_cluster() {
+void node_shell::on_leave() {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
   asked_to_leave_ = cluster_changed_ = true;
   // At once, so that cluster::leave() doesn't go by a report from before.
-  extension(cluster_).report_service(settings().name, service_report{});
+  extension(cluster_).report(*this, service_report{});
   schedule_turn();
 }
 
 node_shell::~node_shell() {
-  commands_.remove();
-  metrics_.remove();
+  extension(cluster_).detach(*this);
   listener_.remove();
   stop();
 }
@@ -477,7 +478,7 @@ void node_shell::turn() {
   network_.flush();
   if (stops) {
     network_.stop();
-    extension(cluster_).report_service(settings().name, std::nullopt);
+    extension(cluster_).report(*this, std::nullopt);
   } else if (maintains) {
     network_.maintain(std::move(addresses), std::move(fingerprints));
   }
@@ -522,13 +523,12 @@ void node_shell::observe_cluster() {
 void node_shell::report_to_cluster() {
   std::optional<condition> now = machine_->report_condition();
   if (!now) return;
-  extension(cluster_).report_service(
-      settings().name,
-      service_report{.available = now->available,
-                     .settled_in = now->settled ? std::optional(phase_) : std::nullopt,
-                     .waiting_for = std::move(now->waiting_for),
-                     .summary = std::move(now->summary),
-                     .degraded = now->degraded});
+  extension(cluster_).report(
+      *this, service_report{.available = now->available,
+                            .settled_in = now->settled ? std::optional(phase_) : std::nullopt,
+                            .waiting_for = std::move(now->waiting_for),
+                            .summary = std::move(now->summary),
+                            .degraded = now->degraded});
 }
 
 void node_shell::advance_machine(instant now) {
@@ -579,7 +579,7 @@ void node_shell::shut_down() {
   timer_.cancel();
 }
 
-void node_shell::collect(std::vector<metric>& all) {
+void node_shell::add_metrics(std::vector<metric>& all) {
   const auto add = [&](const char* name, bool counter, std::uint64_t value, const char* help) {
     all.push_back(
         {name, help, {{"service", settings().name}}, counter, static_cast<double>(value)});

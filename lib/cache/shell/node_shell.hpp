@@ -9,6 +9,7 @@
 #include <functional>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/extension.hpp>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -34,7 +35,7 @@ using multi_reply = std::function<void(read_results)>;
 ///   - Not executed: errc::unreachable, errc::busy and errc::stopped.
 ///   - Perhaps executed, possibly even later: errc::timed_out.
 ///   - Executed: std::errc::io_error (the store threw) and std::errc::value_too_large.
-class node_shell final : effects, network::listener {
+class node_shell final : effects, part, network::listener {
  public:
   /// The cluster must have been started and the store must be empty. Both must outlive the node.
   node_shell(cluster& members, memory_store& entries, cache_node_options given = {},
@@ -105,7 +106,7 @@ class node_shell final : effects, network::listener {
 
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   std::uint32_t timeout_ms(std::optional<std::chrono::milliseconds> given) const;
-  void leave_with_cluster();
+  void on_leave() override;
   void stop_machine();
   void feed(auto input);
   void turn();
@@ -114,7 +115,7 @@ class node_shell final : effects, network::listener {
   void publish_address(const std::string& address) const;
   std::string own_address() const;
   void warn(const std::string& explanation) const;
-  void collect(std::vector<metric>& all);
+  void add_metrics(std::vector<metric>& all) override;
 
   void schedule_turn() LIFERING_REQUIRES(mutex_);
   std::optional<result<std::string>> refusal() const LIFERING_REQUIRES(mutex_);
@@ -132,8 +133,6 @@ class node_shell final : effects, network::listener {
   credentials ours_;
   endpoint bound_;
   lifering::listener listener_;
-  lifering::listener metrics_;
-  lifering::listener commands_;
 
   // Used on our thread only.
   asio::io_context io_{1};

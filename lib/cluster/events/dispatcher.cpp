@@ -69,6 +69,13 @@ void dispatcher::push(std::vector<member_change> members, std::vector<ring_event
   schedule();
 }
 
+void dispatcher::push(own_event change) {
+  const base::unique_lock lock(mutex_);
+  if (closed_ || event_listeners_.empty()) return;
+  events_.push(std::move(change));
+  schedule();
+}
+
 void dispatcher::push(message value) {
   const base::unique_lock lock(mutex_);
   if (!fits(value.payload.size())) {

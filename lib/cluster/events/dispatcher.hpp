@@ -48,6 +48,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Queues the events of one batch, in the order of the arguments.
   void push(std::vector<member_change> members, std::vector<ring_event> rings = {},
             std::span<const connectivity_event> connectivity_events = {});
+  void push(own_event change);
 
   /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);

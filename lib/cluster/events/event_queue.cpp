@@ -37,7 +37,8 @@ event_queue::merge_key event_queue::key_of(const entry& value) {
   if (const auto* ring = std::get_if<ring_event>(&value))
     return {value.index(), event_kind{}, ring->service};
   const auto* change = std::get_if<member_change>(&value);
-  if (change == nullptr) return {value.index(), event_kind{}, {}};
+  if (change == nullptr)
+    return {value.index() + std::get<own_event>(value).index(), event_kind{}, {}};
   return {value.index(), is_notice(change->kind) ? change->kind : event_kind{},
           change->after->name()};
 }
@@ -94,9 +95,9 @@ void event_queue::push(ring_event change) {
   insert(entries_.end(), std::move(change));
 }
 
-void event_queue::push(connectivity_event change) {
+void event_queue::push(own_event change) {
   if (size() >= events_max_) take_last_like(change);
-  insert(entries_.end(), change);
+  insert(entries_.end(), std::move(change));
 }
 
 std::optional<event> event_queue::pop() {
@@ -107,8 +108,13 @@ std::optional<event> event_queue::pop() {
     return std::move(*ring);
   }
   const auto number = ++last_number_;
-  if (const auto* own = std::get_if<connectivity_event>(&first))
-    return connectivity_event{number, own->time, own->connectivity};
+  if (auto* own = std::get_if<own_event>(&first)) {
+    const auto numbered = [number](auto& each) -> event {
+      each.number = number;
+      return std::move(each);
+    };
+    return std::visit(numbered, *own);
+  }
   const auto& [kind, time, before, after, merged] = std::get<member_change>(first);
   const bool restarted = before && after->present() && before->epoch != after->epoch;
   return member_event{kind, number, time, merged, swim::to_member(*after), restarted};

@@ -29,6 +29,9 @@ constexpr bool is_notice(event_kind kind) noexcept {
          kind == event_kind::declared_failed;
 }
 
+/// An event about the state of our own member, of which only the latest matters.
+using own_event = std::variant<connectivity_event, readiness_event, end_event>;
+
 /// A queue that accepts every event and still stays bounded, by merging events when it is full.
 ///
 /// A new event about a member is then merged with the last queued event about that member. The
@@ -37,8 +40,8 @@ constexpr bool is_notice(event_kind kind) noexcept {
 /// disappear. An event with nothing to merge with is still queued, so the limit can be exceeded by
 /// one event for each member and each kind of notice.
 ///
-/// In a full queue, a connectivity event replaces the previous one. Ring events hold whole rings,
-/// so they are merged when those exceed a limit in bytes.
+/// In a full queue, an event about our own state replaces the previous one of its type. Ring events
+/// hold whole rings, so they are merged when those exceed a limit in bytes.
 ///
 /// Events are numbered when they leave the queue, so merging leaves no gap in the numbers. Those
 /// of named rings get no number, because most listeners don't see them. Not thread-safe.
@@ -54,7 +57,7 @@ class event_queue {
   /// application must learn at once that others have taken over its keys.
   void push(member_change change);
   void push(ring_event change);
-  void push(connectivity_event change);
+  void push(own_event change);
 
   std::optional<event> pop();
 
@@ -64,7 +67,7 @@ class event_queue {
   std::uint64_t merged() const noexcept { return merged_; }
 
  private:
-  using entry = std::variant<member_change, ring_event, connectivity_event>;
+  using entry = std::variant<member_change, ring_event, own_event>;
   using position = std::list<entry>::iterator;
 
   /// Events with equal keys can be merged: {type of entry, kind of notice, name of the member or

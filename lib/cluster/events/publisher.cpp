@@ -174,6 +174,7 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
     self->handed_over_ = false;
     self->conclude(work);
     self->advance();
+    self->environment_->on_built();
   });
   me.builder_running_ = false;
   me.build_ended_.notify_all();
@@ -231,7 +232,6 @@ void publisher::conclude(const batch& done) {
   if (done.ring_changes > 0 && done.can_wait()) start_gathering(environment_->now() - build_began_);
   for (const auto& each : done.when_published)
     each();
-  environment_->on_published();
 }
 
 void publisher::close() {

@@ -83,8 +83,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
     std::function<void(const ring_table&, std::uint64_t services_digest)> on_ring;
     /// A build that is estimated to take longer than this runs on the thread of ring_builder.
     std::chrono::microseconds inline_build_max{1000};
-    /// Called on the strand after each publication. It must not call submit().
-    std::function<void()> on_published = [] {};
+    /// Called on the strand after a publication by that thread. All others happen within a call.
+    std::function<void()> on_built = [] {};
   };
 
   /// Must be called once, before the first batch.

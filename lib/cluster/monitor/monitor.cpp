@@ -1,4 +1,5 @@
 #include <lifering/cluster/monitor.hpp>
+#include <lifering/detail/extension.hpp>
 
 #include "cluster/request.hpp"
 
@@ -51,16 +52,19 @@ lifering::connectivity monitor::connectivity() const noexcept {
 }
 
 std::chrono::milliseconds monitor::protocol_lag() const noexcept {
-  return engine::of(*cluster_).protocol_lag();
+  return engine::of(*cluster_).observed().protocol_lag(cluster_detail::steady_now());
 }
 
 std::uint64_t monitor::times_declared_failed() const noexcept {
-  return engine::of(*cluster_).times_declared_failed();
+  return engine::of(*cluster_).observed().times_declared_failed();
 }
 
 std::vector<metric> monitor::stats() const {
-  const auto& on = engine::of(*cluster_);
-  return to_metrics(on.measure(), cluster_->ring(), on.agreement());
+  std::vector<metric> all =
+      to_metrics(engine::of(*cluster_).measure(), cluster_->ring(), agreement());
+  for (metric& each : extension(*cluster_).service_metrics())
+    all.push_back(std::move(each));
+  return all;
 }
 
 void monitor::set_health(bool good) const {
@@ -84,23 +88,25 @@ pending_call monitor::wait_for(std::size_t n, milliseconds timeout, callback<boo
 }
 
 std::vector<member> monitor::tombstones() const {
-  return engine::of(*cluster_).tombstones();
+  return engine::of(*cluster_).observed().tombstones();
 }
 
 std::vector<member> monitor::missing() const {
-  return engine::of(*cluster_).missing();
+  return engine::of(*cluster_).observed().missing();
 }
 
 std::vector<member> monitor::unreplaced() const {
-  return engine::of(*cluster_).unreplaced();
+  return engine::of(*cluster_).observed().unreplaced();
 }
 
 std::map<std::string, std::chrono::milliseconds> monitor::hold_downs() const {
-  return engine::of(*cluster_).hold_downs();
+  return engine::of(*cluster_).observed().hold_downs(cluster_detail::steady_now());
 }
 
 ring_agreement monitor::agreement() const {
-  return engine::of(*cluster_).agreement();
+  const engine& on = engine::of(*cluster_);
+  return on.observed().agreement(cluster_->ring(), *on.publisher().records(),
+                                 cluster_detail::steady_now());
 }
 
 result<> monitor::suspect(std::string_view name) const {
@@ -132,7 +138,7 @@ pending_call monitor::inspect(const endpoint& address, callback<result<inspectio
 }
 
 std::vector<rejection> monitor::rejections() const {
-  return engine::of(*cluster_).rejections();
+  return engine::of(*cluster_).observed().rejections();
 }
 
 }  // namespace lifering

@@ -42,9 +42,11 @@ void status_log::member_updated(const swim::record& before, const swim::record& 
   if (before.phase != after.phase) log(std::string(to_string(after.phase)));
 }
 
-void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_alone) const {
+void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_alone) {
   if (result.error == errc::canceled || result.error == errc::busy) return;
-  if (!result.error && result.count > 0) return log_(log_level::info, "Joined.");
+  const bool has_joined = !result.error && result.count > 0;
+  if (std::exchange(has_logged_join_, has_joined) && has_joined) return;
+  if (has_joined) return log_(log_level::info, "Joined.");
   if (!result.error) {
     // This is either the first member of a cluster, or a member that advertises the address of a
     // seed by mistake. The line gives the reason, so that the operator can tell.

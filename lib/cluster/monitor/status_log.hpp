@@ -27,7 +27,8 @@ class status_log {
 
   /// Logs that a present member has restarted or has changed its phase.
   void member_updated(const swim::record& before, const swim::record& after) const;
-  void join_ended(const outcome& result, bool has_seeds, bool serves_alone) const;
+  void join_ended(const outcome& result, bool has_seeds, bool serves_alone);
+  void left() { has_logged_join_ = false; }
   void join_refused(const swim::join_refused& refusal, base::time_point now);
   void callback_threw(const std::string& what, base::time_point now);
 
@@ -47,6 +48,8 @@ class status_log {
   lifering::connectivity connectivity_ =
       connectivity::joined;  ///< At the previous call of connectivity().
   base::time_point connectivity_due_{};
+  /// A join() after the one that start() has made would say the same again.
+  bool has_logged_join_ = false;
   /// When the blocked paths of the last minute were logged, by peer name and protocol.
   std::map<std::pair<std::string, swim::transport_protocol>, base::time_point> paths_logged_;
 };

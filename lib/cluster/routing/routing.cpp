@@ -136,7 +136,8 @@ request<result<>> pin_key_request(engine& on, const std::string& service, std::s
   const auto deadline = steady_now() + bounded(timeout);
   return change_request(on, [=, &on](const next_step& then) {
     if (auto checked = check_pin(on, service, key, name); !checked) return then(std::move(checked));
-    const auto generation = next_generation(*on.state().members, on.tombstones(), service, key);
+    const auto generation =
+        next_generation(*on.state().members, on.observed().tombstones(), service, key);
     ask_member(on, name, pin_request(pin_verb::pin, service, key, generation), deadline,
                [=, &on](result<> asked) {
                  if (!asked) return then(std::move(asked));
@@ -157,7 +158,7 @@ void unpin_at(engine& on, const std::string& service, const std::string& key,
                         unpin_at(on, service, key, others, deadline, then);
                       });
   }
-  for (const member& gone : on.tombstones()) {
+  for (const member& gone : on.observed().tombstones()) {
     if (gone.state == member_state::failed && generation_of_pin(gone, service, key)) {
       return then(
           {errc::unreachable,

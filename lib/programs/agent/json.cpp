@@ -34,6 +34,21 @@ json describe(const lifering::connectivity_event& event) {
   return object;
 }
 
+json describe(const lifering::readiness_event& event) {
+  json object = event_object("readiness", event.time);
+  object["ready"] = event.readiness.ready;
+  if (!event.readiness) object["reason"] = event.readiness.reason;
+  object["number"] = event.number;
+  return object;
+}
+
+json describe(const lifering::end_event& event) {
+  json object = event_object("end", event.time);
+  object["cause"] = to_string(event.cause);
+  object["number"] = event.number;
+  return object;
+}
+
 }  // namespace
 
 std::string hex(std::uint64_t value) {

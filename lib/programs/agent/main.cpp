@@ -46,9 +46,6 @@ constexpr auto leave_timeout = 4500ms;
 /// Bounds the time from SIGTERM to the exit even if a thread or a disk is stuck.
 constexpr auto exit_timeout = 8s;
 
-/// How often the main loop looks whether the member has left by a request to its control address.
-constexpr auto left_poll_interval = 250ms;
-
 enum class wakeup : char { none, terminate, reload, leave, quit };
 
 /// Wakes the main loop from signal handlers and other threads: a pipe to itself.
@@ -58,11 +55,11 @@ void wake(wakeup why) {
   [[maybe_unused]] const auto written = ::write(wake_pipe[1], &why, 1);
 }
 
-/// Waits for the next call of wake(). A negative timeout waits without limit.
-wakeup await_wakeup(std::chrono::milliseconds timeout) {
+/// Waits for the next call of wake(). A signal may end the wait before that.
+wakeup await_wakeup() {
   pollfd readable{wake_pipe[0], POLLIN, 0};
   auto why = wakeup::none;
-  if (poll(&readable, 1, static_cast<int>(timeout.count())) <= 0) return why;
+  if (poll(&readable, 1, -1) <= 0) return why;
   return ::read(wake_pipe[0], &why, 1) == 1 ? why : wakeup::none;
 }
 
@@ -156,13 +153,14 @@ void agent::on_event(const lifering::event& event) {
   ready_.wait();
   out_.write(event_line(event));
   if (std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
+  if (const auto* end = std::get_if<lifering::end_event>(&event))
+    wake(end->cause == lifering::end_cause::left ? wakeup::terminate : wakeup::quit);
   const auto* change = std::get_if<lifering::member_event>(&event);
   if (change == nullptr || change->kind != lifering::event_kind::superseded) return;
   log(log_level::error, "the member at " + change->subject.address.to_string() +
                             " already has the name " + json_text(change->subject.name) +
                             "; stop that process first, or choose another --name");
   name_taken_ = true;
-  wake(wakeup::quit);
 }
 
 void agent::print_placement_warnings() {
@@ -223,15 +221,13 @@ int agent::run() {
 }
 
 void agent::serve(console& input) {
-  const bool has_control = !lifering::monitor(cluster_).settings().control.text().empty();
   for (;;) {
-    switch (await_wakeup(has_control ? left_poll_interval : -1ms)) {
+    switch (await_wakeup()) {
       case wakeup::reload:
         reload_keys();
         break;
       case wakeup::none:
-        if (!has_left() || !lifering::monitor(cluster_).running()) break;
-        [[fallthrough]];
+        break;
       case wakeup::terminate:
         input.close();
         return leave({});

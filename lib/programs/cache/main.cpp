@@ -66,9 +66,10 @@ void publish_clients_address(lifering::cluster& cluster, const memcache::argumen
 
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
+  lifering::part clients_port;  // The member is not ready while that port is closed.
   lifering::cluster cluster(given.member.options);
-  lifering::extension(cluster).report_service("clients",
-                                              lifering::service_report{.available = false});
+  lifering::extension(cluster).attach(clients_port, "clients");
+  lifering::extension(cluster).report(clients_port, lifering::service_report{.available = false});
   cluster.start();
   const programs::watchdog liveness(cluster);
   memcache::item_store items(given.node.memory);
@@ -84,7 +85,7 @@ int run(const memcache::arguments& given) {
     publish_clients_address(cluster, given);
     if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
     clients.start();
-    lifering::extension(cluster).report_service("clients", std::nullopt);
+    lifering::extension(cluster).detach(clients_port);
     programs::notify_service_manager("READY=1");
     programs::write_line(STDOUT_FILENO, "ready");
     ready = true;

@@ -66,10 +66,10 @@ server::server(const lifering::endpoint& at, unsigned threads, const lifering::c
       each.io.run();
     });
   }
-  metrics_ = lifering::extension(cluster).add_collector([this](auto& all) { collect(all); });
+  lifering::extension(cluster).attach(*this);
 }
 
-void server::collect(std::vector<lifering::metric>& all) const {
+void server::add_metrics(std::vector<lifering::metric>& all) {
   const auto retrievals = [this](outcome result) {
     std::uint64_t total = 0;
     for (const worker& each : workers_)
@@ -95,7 +95,7 @@ server::~server() {
 
 lifering::result<> server::leave(std::chrono::milliseconds timeout) {
   has_left_ = true;
-  metrics_.remove();
+  lifering::extension(node_.member()).detach(*this);
   asio::post(acceptor_.get_executor(), std::packaged_task<void()>([this] {
                acceptor_.close();
                flush_timer_.cancel();

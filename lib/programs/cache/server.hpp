@@ -24,7 +24,7 @@ namespace memcache {
 /// them accept nothing but three numbers.
 inline constexpr std::string_view protocol_version = "1.6.18";
 
-class server {
+class server : lifering::part {
  public:
   /// Takes the port, but refuses clients until start(). Throws if the port can't be had.
   ///
@@ -59,7 +59,7 @@ class server {
   worker& next_home();
   std::size_t clients() const;
   std::string general_stats() const;
-  void collect(std::vector<lifering::metric>& all) const;
+  void add_metrics(std::vector<lifering::metric>& all) override;
 
   lifering::cache_detail::node_shell& node_;
   const std::size_t memory_;
@@ -72,7 +72,6 @@ class server {
   std::deque<own_thread> own_threads_;  ///< At least one.
   std::deque<worker> workers_;          ///< That of the node's thread, and one for each own thread.
   bool has_left_ = false;
-  lifering::listener metrics_;
 
   // Used on the first of our own threads.
   asio::ip::tcp::acceptor acceptor_;

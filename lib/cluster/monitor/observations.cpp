@@ -1,0 +1,182 @@
+#include "cluster/monitor/observations.hpp"
+
+#include <algorithm>
+#include <utility>
+
+namespace lifering::cluster_detail {
+namespace {
+
+std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
+  std::vector<member> result;
+  for (const auto& row : rows)
+    result.push_back(swim::to_member(*swim::believed(row.subject, row.incarnation, row.state)));
+  std::ranges::sort(result, {}, &member::name);
+  return result;
+}
+
+/// Whether a member that has gone had keys. A member drains just before it leaves, so the last
+/// phase of one that has left says nothing.
+bool had_keys(const swim::view_row& gone) {
+  return !gone.subject->weight.owns_nothing() &&
+         (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
+}
+
+}  // namespace
+
+void observations::advance(net::driver& driver, bool is_unhealthy, base::time_point now) {
+  using namespace std::chrono_literals;
+  refresh_tombstones(driver.protocol());
+  refresh_measurements(driver, is_unhealthy);
+  refresh_peers(driver.protocol(), now);
+  // Once a second, on a multiple of 100 ms, so that members on one machine wake it together.
+  due_ = base::round_up(now + 950ms, 100ms);
+}
+
+std::chrono::milliseconds observations::protocol_lag(base::time_point now) const noexcept {
+  return std::chrono::floor<std::chrono::milliseconds>(now - std::min(now, due_.load()));
+}
+
+void observations::refresh_measurements(net::driver& driver, bool is_unhealthy) {
+  const auto& protocol = driver.protocol();
+  base::unique_lock lock(mutex_);
+  // Any newcomer may replace a missing member.
+  const bool may_be_replaced =
+      !unreplaced_.empty() && measurements_.view_digest != protocol.view_digest();
+  if (tombstones_.size() != protocol.tombstones() || may_be_replaced) {
+    lock.unlock();
+    refresh_tombstones(protocol);
+    lock.lock();
+  }
+  measurements_.protocol = protocol.stats();
+  measurements_.protocol_gauges = protocol.gauges();
+  measurements_.transport = driver.count();
+  measurements_.transport_gauges = driver.gauges();
+  measurements_.view_digest = protocol.view_digest();
+  measurements_.local_health = protocol.local_health();
+  measurements_.unhealthy = is_unhealthy;
+  rejections_ = driver.rejections().entries();
+}
+
+void observations::refresh_tombstones(const swim::protocol& protocol) {
+  std::vector<swim::view_row> rows;
+  const auto collect = [&](const swim::record_ptr& subject, std::uint64_t incarnation,
+                           member_state state) {
+    const bool gone = state == member_state::failed || state == member_state::left;
+    if (gone && subject->name() != name_) rows.push_back({subject, incarnation, state});
+  };
+  if (protocol.tombstones() > 0) protocol.for_each_member(collect);
+  auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
+  auto hold_down_ends = protocol.hold_down_ends();
+  const base::unique_lock lock(mutex_);
+  hold_down_ends_ = std::move(hold_down_ends);
+  tombstones_ = std::move(rows);
+  unreplaced_ = std::move(unreplaced);
+}
+
+void observations::refresh_peers(const swim::protocol& protocol, base::time_point now) {
+  auto peers = protocol.peers();
+  const bool all_agree =
+      !peers.empty() && std::all_of(peers.begin(), peers.end(), [](const auto& peer) {
+        return peer.agreement == swim::peer_agreement::agrees;
+      });
+  const base::unique_lock lock(mutex_);
+  if (!all_agree || peers_compared_with_ != announced_rings_) agreed_since_ = base::never;
+  if (all_agree) agreed_since_ = std::min(agreed_since_, now);
+  peers_ = std::move(peers);
+  peers_compared_with_ = announced_rings_;
+}
+
+std::vector<swim::view_row> observations::tombstone_rows() const {
+  const base::unique_lock lock(mutex_);
+  return tombstones_;
+}
+
+std::vector<member> observations::tombstones() const {
+  return sorted_members(tombstone_rows());
+}
+
+std::vector<member> observations::unreplaced() const {
+  base::unique_lock lock(mutex_);
+  const auto rows = unreplaced_;
+  lock.unlock();
+  return sorted_members(rows);
+}
+
+std::vector<member> observations::missing() const {
+  base::unique_lock lock(mutex_);
+  auto rows = unreplaced_;
+  lock.unlock();
+  std::erase_if(rows, [this](const swim::view_row& each) { return !is_missing(each); });
+  return sorted_members(rows);
+}
+
+bool observations::misses_failed_members() const {
+  const base::unique_lock lock(mutex_);
+  return std::ranges::any_of(unreplaced_, [this](const swim::view_row& each) {
+    return each.state == member_state::failed && is_missing(each);
+  });
+}
+
+bool observations::is_missing(const swim::view_row& unreplaced) const {
+  return had_keys(unreplaced) && std::chrono::seconds(unreplaced.age_seconds) < missing_time_;
+}
+
+std::vector<rejection> observations::rejections() const {
+  const base::unique_lock lock(mutex_);
+  return rejections_;
+}
+
+std::map<std::string, std::chrono::milliseconds> observations::hold_downs(
+    base::time_point now) const {
+  std::map<std::string, std::chrono::milliseconds> remaining;
+  const base::unique_lock lock(mutex_);
+  for (const auto& [name, end] : hold_down_ends_)
+    if (now < end) remaining[name] = std::chrono::ceil<std::chrono::milliseconds>(end - now);
+  return remaining;
+}
+
+ring_agreement observations::agreement(const ring_table& ring, const record_list& members,
+                                       base::time_point now) const {
+  using namespace std::chrono;
+  ring_agreement result;
+  result.fingerprint = ring.fingerprint();
+  for (const auto& each : members) {
+    if (each->name() != name_) result.peers.push_back({std::string(each->name())});
+  }
+  const base::unique_lock lock(mutex_);
+  for (const auto& report : peers_) {
+    const auto name = report.record->name();
+    const auto peer =
+        std::ranges::lower_bound(result.peers, name, std::less<>(), &peer_status::name);
+    if (peer == result.peers.end() || peer->name != name) continue;
+    if (report.heard) peer->heard_ago = duration_cast<milliseconds>(now - *report.heard);
+    if (report.round_trip) peer->round_trip = duration_cast<microseconds>(*report.round_trip);
+    // This gives the fingerprint of the peer's main ring, if it knows the same services as we do.
+    if (report.heard) peer->fingerprint = report.fingerprint - peers_compared_with_.services_digest;
+    if (report.agreement == swim::peer_agreement::unknown ||
+        peers_compared_with_.version != ring.version())
+      continue;
+    peer->agrees = report.agreement == swim::peer_agreement::agrees;
+    ++(*peer->agrees ? result.agreeing : result.differing);
+  }
+  result.unheard = result.peers.size() - result.agreeing - result.differing;
+  if (result.all_agree())
+    result.agreed_for = duration_cast<milliseconds>(now - std::min(now, agreed_since_));
+  return result;
+}
+
+measurements observations::measure(const record_list& members) const {
+  base::unique_lock lock(mutex_);
+  measurements result = measurements_;
+  for (const auto& row : tombstones_)
+    ++(row.state == member_state::left ? result.left : result.failed);
+  for (const auto& row : unreplaced_)
+    if (row.state == member_state::failed && had_keys(row)) ++result.unreplaced;
+  lock.unlock();
+  for (const auto& each : members)
+    ++(each->state == member_state::suspect ? result.suspect : result.alive);
+  result.times_declared_failed = times_declared_failed_;
+  return result;
+}
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,91 @@
+// Copies of the protocol's state for other threads: tombstones, peers, rejections and measurements.
+#pragma once
+
+#include <atomic>
+#include <chrono>
+#include <cstdint>
+#include <lifering/cluster/metrics.hpp>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/mutex.hpp"
+#include "base/time.hpp"
+#include "cluster/events/present_members.hpp"
+#include "cluster/monitor/measurements.hpp"
+#include "net/driver.hpp"
+
+namespace lifering::cluster_detail {
+
+/// The protocol's thread renews all copies once a second, and some of them when it knows of a
+/// change. The time is passed in.
+class observations {
+ public:
+  explicit observations(const options& given)
+      : name_(given.name), missing_time_(given.protocol.missing_time) {}
+
+  // Functions for the protocol's thread.
+
+  /// Renews all copies. Call it again at next_deadline().
+  void advance(net::driver& driver, bool is_unhealthy, base::time_point now);
+  base::time_point next_deadline() const noexcept { return due_; }
+  void start(base::time_point now) { due_ = now; }
+  void stop() { due_ = base::never; }
+
+  void refresh_measurements(net::driver& driver, bool is_unhealthy);
+  void refresh_tombstones(const swim::protocol& protocol);
+  void refresh_peers(const swim::protocol& protocol, base::time_point now);
+  void count_declared_failed() { ++times_declared_failed_; }
+
+  /// Says which rings the protocol has the fingerprint of. That fingerprint is the main ring's plus
+  /// `services_digest`, so that agreed() covers the named rings too.
+  void set_announced_rings(std::uint64_t version, std::uint64_t services_digest) {
+    announced_rings_ = {version, services_digest};
+  }
+
+  // Functions for any thread. Those of `monitor` with the same names document them.
+
+  std::uint64_t times_declared_failed() const noexcept { return times_declared_failed_; }
+  std::chrono::milliseconds protocol_lag(base::time_point now) const noexcept;
+  std::vector<swim::view_row> tombstone_rows() const;
+  std::vector<member> tombstones() const;
+  std::vector<member> unreplaced() const;
+  std::vector<member> missing() const;
+  bool misses_failed_members() const;
+  std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
+  std::vector<rejection> rejections() const;
+  ring_agreement agreement(const ring_table& ring, const record_list& members,
+                           base::time_point now) const;
+
+  /// The measurements of the protocol, the network and these members. The others are left at 0.
+  measurements measure(const record_list& members) const;
+
+ private:
+  struct ring_state {
+    std::uint64_t version = 0;  ///< Of the main ring.
+    std::uint64_t services_digest = 0;
+    friend bool operator==(const ring_state&, const ring_state&) = default;
+  };
+
+  bool is_missing(const swim::view_row& unreplaced) const;
+
+  const std::string name_;
+  const base::duration missing_time_;
+  ring_state announced_rings_;
+  std::atomic<base::time_point> due_{base::never};
+  std::atomic<std::uint64_t> times_declared_failed_{0};
+
+  mutable base::mutex mutex_;
+  measurements measurements_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<swim::view_row> tombstones_ LIFERING_GUARDED_BY(mutex_);
+  /// The tombstones in whose place no new member has joined.
+  std::vector<swim::view_row> unreplaced_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::string, base::time_point> hold_down_ends_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);
+  ring_state peers_compared_with_ LIFERING_GUARDED_BY(mutex_);
+  base::time_point agreed_since_ LIFERING_GUARDED_BY(mutex_) = base::never;
+};
+
+}  // namespace lifering::cluster_detail
