@@ -107,7 +107,7 @@ class LIFERING_API handler {
   pending_call operator()(request asked, callback<response> done) const;
 
  private:
-  const std::unique_ptr<context> context_;
+  std::unique_ptr<context> context_;
 };
 
 inline std::string to_string(const request& asked) {

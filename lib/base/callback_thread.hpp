@@ -10,6 +10,7 @@
 #include <thread>
 #include <utility>
 
+#include "base/fork.hpp"
 #include "base/mutex.hpp"
 #include "base/thread.hpp"
 
@@ -50,8 +51,10 @@ class callback_thread {
     queue_->has_task_.notify_one();
   }
 
-  /// Waits until the tasks that were posted so far have ended. In a task, it returns at once.
+  /// Waits until the tasks that were posted so far have ended. In a task, or in a forked child, it
+  /// returns at once.
   void flush() {
+    if (process_.is_forked_child()) return;
     unique_lock lock(queue_->mutex_);
     if (thread_.get_id() == std::this_thread::get_id()) return;
     const std::uint64_t last = queue_->posted_;
@@ -95,6 +98,7 @@ class callback_thread {
     bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
   };
 
+  const fork_detector process_;
   const signal_mask mask_ = signal_mask::of_this_thread();
   const std::shared_ptr<queue> queue_;
   std::jthread thread_;  ///< Guarded by the queue's mutex.

@@ -302,7 +302,7 @@ void engine::stop() {
 }
 
 void engine::abandon() {
-  if (process_.is_forked_child()) return leak_on_purpose(shared_from_this());
+  if (process_.is_forked_child()) return base::leak_on_purpose(shared_from_this());
   dispatcher_->close();
   is_protocol_thread() ? begin_stop() : stop_and_wait();
   close_control();

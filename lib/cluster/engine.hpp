@@ -18,13 +18,13 @@
 #include <vector>
 
 #include "base/callback_thread.hpp"
+#include "base/fork.hpp"
 #include "base/log.hpp"
 #include "base/mutex.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/present_members.hpp"
 #include "cluster/events/publisher.hpp"
 #include "cluster/files/peers_file.hpp"
-#include "cluster/forked.hpp"
 #include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
 #include "cluster/monitor/observations.hpp"
@@ -194,7 +194,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void report_readiness();
   void wake_at_next_deadline();
 
-  const fork_detector process_;
+  const base::fork_detector process_;
   const lifering::options options_;
 
   /// Declared first, because the threads outlive everything that refers to their executors.

@@ -48,10 +48,6 @@ bool loop_thread::is_this_thread() const noexcept {
 
 void loop_thread::finish() {
   if (!thread_.joinable()) return;
-  if (process_.is_forked_child()) {
-    leak_on_purpose(loop_);
-    return leak_on_purpose(std::make_shared<std::jthread>(std::move(thread_)));
-  }
   loop_->context.stop();
   if (is_this_thread()) {
     thread_.detach();

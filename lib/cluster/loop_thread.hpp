@@ -7,7 +7,6 @@
 #include <thread>
 
 #include "base/thread.hpp"
-#include "cluster/forked.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -26,13 +25,12 @@ class loop_thread {
   bool is_this_thread() const noexcept;
 
   /// Lets the thread run the handlers that are ready, and waits for it to end. When called on the
-  /// thread itself, it detaches the thread instead of waiting. Does nothing in a forked child.
+  /// thread itself, it detaches the thread instead of waiting.
   void finish();
 
  private:
   struct loop;
   std::shared_ptr<loop> loop_;
-  fork_detector process_;
   std::jthread thread_;
 };
 

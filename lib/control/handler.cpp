@@ -117,6 +117,10 @@ response route_request(context& on, const request& asked) {
 handler::handler(cluster& member) : context_(std::make_unique<context>(member)) {}
 
 handler::~handler() {
+  if (context_->process.is_forked_child()) {
+    base::leak_on_purpose(std::move(context_));
+    return;
+  }
   context_->workers.reset();
   extension(context_->cluster).callbacks()->flush();
 }

@@ -13,6 +13,7 @@
 #include <string>
 #include <vector>
 
+#include "base/fork.hpp"
 #include "base/mutex.hpp"
 #include "base/thread_pool.hpp"
 #include "control/history.hpp"
@@ -26,6 +27,7 @@ namespace lifering::control {
 struct context {
   explicit context(lifering::cluster& member) : cluster(member), events(member) {}
 
+  const base::fork_detector process;
   lifering::cluster& cluster;
   history events;
   peer_service peers{cluster};
