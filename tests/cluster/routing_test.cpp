@@ -101,7 +101,7 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
   CHECK(std::ranges::count(extension(b).service_metrics(), "routing_pin", &metric::name) == 1);
   CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error == errc::pin_conflict);
   CHECK(routing(b).pin("big", "nobody").error == errc::unknown_member);
-  CHECK_THROWS(routing(b).pin("", "a"));
+  CHECK(routing(b).pin("", "a").error == lifering::errc::empty_key);
   REQUIRE(routing(b).unpin("big", long_enough));
   CHECK(b.ring().fingerprint() == unpinned);
 }
