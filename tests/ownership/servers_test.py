@@ -194,8 +194,8 @@ class Kubernetes(StoreTest):
         server.refusal = None
         self.assert_once(lambda: ask("write") == "ok")
 
-        server.refusal, server.retry_after = "Too many requests, please try again later.", 3
-        self.await_answer(ask, 'status 429, "Too many requests')
+        server.refusal, server.retry_after = "Too many requests, please try again later.\n", 3
+        self.await_answer(ask, 'status 429, "Too many requests, please try again later."')
         server.refusal, refused = None, len(server.asked_at) - 1
         self.await_answer(ask, "ok")
         self.assertGreaterEqual(server.asked_at[refused + 1] - server.asked_at[refused], 3)

@@ -1,10 +1,10 @@
 // A lease store in etcd, through its JSON gateway. A record is one key with the value
 // "VERSION VALUE". etcd's own revisions won't do as versions, because they repeat after a restore.
-#include <fstream>
 #include <lifering/ownership/etcd.hpp>
 #include <optional>
 
 #include "base/mutex.hpp"
+#include "base/replace_file.hpp"
 #include "ownership/stores/http_client.hpp"
 
 namespace lifering::ownership_detail {
@@ -198,12 +198,14 @@ class etcd_store final : public lease_store {
   }
 
   std::string password() const {
-    std::string line = settings_.password;
-    if (line.empty() && !std::getline(std::ifstream(settings_.password_file), line)) {
-      throw store_error{errc::unreachable, "can't read the password of etcd from " +
-                                               base::quoted_path(settings_.password_file)};
+    if (!settings_.password.empty()) return settings_.password;
+    std::string text;
+    if (const std::error_code error = base::read_file(settings_.password_file, text)) {
+      throw store_error{error, "can't read the password of etcd from " +
+                                   base::quoted_path(settings_.password_file) + ": " +
+                                   error.message()};
     }
-    return line;
+    return first_line(text);
   }
 
   std::string advice(const http_response& response) const {

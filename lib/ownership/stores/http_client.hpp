@@ -3,7 +3,6 @@
 #pragma once
 
 #include <curl/curl.h>
-#include <fcntl.h>
 
 #include <algorithm>
 #include <chrono>
@@ -14,7 +13,9 @@
 #include <string>
 #include <vector>
 
+#include "base/sockets.hpp"
 #include "base/text.hpp"
+#include "base/thread.hpp"
 #include "ownership/stores/support.hpp"
 
 namespace lifering::ownership_detail {
@@ -50,7 +51,7 @@ struct http_response {
     return "status " + std::to_string(status) + ", " +
            (message != verdict.end() && message->is_string()
                 ? base::in_one_line(message->get<std::string>())
-                : base::quoted_start(body));
+                : base::quoted_start(first_line(body)));
   }
 };
 
@@ -59,6 +60,11 @@ class http_client {
  public:
   explicit http_client(tls_files files) : files_(std::move(files)) {
     [[maybe_unused]] static const CURLcode once = curl_global_init(CURL_GLOBAL_DEFAULT);
+  }
+
+  ~http_client() {
+    const base::sigpipe_suppressed while_tls_says_goodbye;
+    connections_.reset();
   }
 
   /// `server` is `SCHEME://HOST:PORT`. A request that has a body is sent at most once.
@@ -70,6 +76,7 @@ class http_client {
   /// have come, up to the first that `wins`.
   std::vector<http_response> race(std::span<const std::string> servers, const http_request& request,
                                   deadline_type limit, bool (*wins)(const http_response&)) {
+    const base::sigpipe_suppressed while_we_send;
     if (!connections_) connections_.reset(curl_multi_init());
     std::list<transfer> running;
     for (const std::string& server : servers)
@@ -130,7 +137,7 @@ class http_client {
       set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
       set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::max(milliseconds_until(limit), 1)));
       set(CURLOPT_NOSIGNAL, 1L);
-      set(CURLOPT_SOCKOPTFUNCTION, &close_on_exec);
+      set(CURLOPT_OPENSOCKETFUNCTION, &open_socket);
       set(CURLOPT_ERRORBUFFER, error_);
       set(CURLOPT_WRITEFUNCTION, &take_body);
       set(CURLOPT_WRITEDATA, this);
@@ -185,9 +192,8 @@ class http_client {
       return body.append(bytes, size).size() <= response_max ? size : 0;
     }
 
-    static int close_on_exec(void*, curl_socket_t socket, curlsocktype) {
-      ::fcntl(socket, F_SETFD, FD_CLOEXEC);
-      return CURL_SOCKOPT_OK;
+    static curl_socket_t open_socket(void*, curlsocktype, curl_sockaddr* to) {
+      return base::open_socket(to->family, to->socktype);
     }
 
     CURLM* const connections_;

@@ -21,11 +21,6 @@ namespace lifering::ownership_detail {
 
 using postgres_link = std::unique_ptr<PGconn, decltype(&PQfinish)>;
 
-/// The first line of a message of libpq.
-inline std::string first_line(std::string_view message) {
-  return std::string(message.substr(0, message.find('\n')));
-}
-
 inline std::string server_of(const postgres_link& link) {
   const char* const host = PQhost(link.get());
   const char* const port = PQport(link.get());
@@ -130,7 +125,7 @@ class postgres_connector {
       if (name == "port") read(*each, &server::port);
     }
     const auto last = std::ranges::find(found, last_used_, &server::position);
-    std::ranges::rotate(found, last);
+    std::rotate(found.begin(), last, found.end());
     return found;
   }
 

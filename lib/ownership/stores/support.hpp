@@ -6,6 +6,7 @@
 #include <climits>
 #include <lifering/error.hpp>
 #include <string>
+#include <string_view>
 
 #include "base/system.hpp"
 
@@ -14,6 +15,10 @@ namespace lifering::ownership_detail {
 /// A version that no record has had before, even in a store that was restored from a backup.
 inline std::string random_version() {
   return std::to_string(base::random_seed());
+}
+
+inline std::string first_line(std::string_view text) {
+  return std::string(text.substr(0, text.find_first_of("\r\n")));
 }
 
 using deadline_type = std::chrono::steady_clock::time_point;
