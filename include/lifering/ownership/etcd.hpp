@@ -4,11 +4,13 @@
 //         {.endpoints = {"http://etcd-1:2379", "http://etcd-2:2379", "http://etcd-3:2379"}});
 //     lifering::ownership tenants(cluster, store, handlers);
 //
-// The servers must be etcd 3.4 or later, and need two settings:
+// The servers must be etcd 3.4 or later, and need these settings:
 //
 //   - `auto-compaction-retention: 1h` or similar, unless somebody else compacts. By default etcd
 //     keeps every old value, so the renewals would fill it within weeks.
 //   - `enable-grpc-gateway: true`. That is the default, except in a configuration file.
+//   - `pre-vote: true`. That is the default from 3.5 on. Without it, a server that returns from a
+//     partition causes elections that can outlast the lease.
 #pragma once
 
 #include <lifering/detail/config.hpp>
@@ -58,9 +60,9 @@ struct etcd_options {
 ///
 /// The store keeps one connection. At first, and after each error, it asks all endpoints at once,
 /// and takes the first that can reach a majority. That may take one more timeout of the call. So a
-/// server that is dead, silent or cut off from the others fails at most one call, and with the
-/// default lease and etcd's default timing the members keep their keys through an election. When
-/// etcd's token has expired, the store logs in again.
+/// server that is dead, silent or cut off from the others costs one failed call. An election takes
+/// 1 to 2 s with etcd's default timing, which the default lease outlasts. A write that may have
+/// reached a server is never sent again. When etcd's token has expired, the store logs in again.
 ///
 /// Restoring a snapshot of etcd undoes acknowledged writes. <lifering/ownership.hpp> says what that
 /// can cost.
