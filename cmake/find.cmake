@@ -86,7 +86,7 @@ function(lifering_find_links missing_list)
   lifering_take_target(spdlog spdlog::spdlog)
 
   lifering_find_c_library(microhttpd microhttpd.h libmicrohttpd::libmicrohttpd microhttpd)
-  lifering_find_package(CURL::libcurl CURL)
+  lifering_find_package(CURL::libcurl CURL 7.66)
   lifering_find_package(PostgreSQL::PostgreSQL PostgreSQL)
 
   set(names ${${missing_list}})
