@@ -24,7 +24,6 @@ set(rules
   "include/lifering/asio.hpp     : std public asio"
   "include/lifering/cache.hpp    : std public"
   "include/lifering/cluster.hpp  : std value"
-  "include/lifering/detail/config.hpp   : std asio"
   "include/lifering/detail/extension.hpp : std public"
   "include/lifering/cluster/member.hpp   : std impure value"
   "include/lifering/cluster/messenger.hpp : std public"

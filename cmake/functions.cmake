@@ -91,11 +91,11 @@ endfunction()
 
 # lifering_program(<name> SOURCES <file>... [LINKS <target>...])
 #
-# A program on the public interface alone, in <build>/bin.
+# A program on the public interface alone, in <build>/bin. It may use the system's Asio, as a user's program would.
 function(lifering_program name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SOURCES;LINKS")
   add_executable(${name} ${arg_SOURCES})
-  target_link_libraries(${name} PRIVATE lifering::lifering ${arg_LINKS} lifering_development)
+  target_link_libraries(${name} PRIVATE lifering::lifering ${arg_LINKS} lifering::asio lifering_development)
   set_target_properties(${name} PROPERTIES
     CXX_EXTENSIONS OFF
     RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)

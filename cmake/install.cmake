@@ -49,7 +49,7 @@ function(install_library library description cflags)
   install(FILES ${PROJECT_BINARY_DIR}/${library}.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 endfunction()
 
-set(cflags "-I\${includedir} -DASIO_STANDALONE -DASIO_DISABLE_STD_ALIGNED_ALLOC ${LIFERING_PC_ASIO}")
+set(cflags "-I\${includedir}")
 set(library_suffix ${CMAKE_STATIC_LIBRARY_SUFFIX})
 get_target_property(library_type lifering TYPE)
 if(library_type STREQUAL "SHARED_LIBRARY")

@@ -15,7 +15,7 @@ set(CPACK_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS
   OWNER_READ OWNER_WRITE OWNER_EXECUTE GROUP_READ GROUP_EXECUTE WORLD_READ WORLD_EXECUTE)
 
 # A static library leaves the linking of what it uses to the program, so its users need these packages too.
-set(library_needs libasio-dev libc-ares-dev libprotobuf-dev libsodium-dev libspdlog-dev)
+set(library_needs libc-ares-dev libprotobuf-dev libsodium-dev libspdlog-dev)
 if(TARGET lifering-control)
   list(APPEND library_needs libmicrohttpd-dev)
 endif()

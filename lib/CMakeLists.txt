@@ -14,11 +14,6 @@ endforeach()
 add_library(lifering)
 add_library(lifering::lifering ALIAS lifering)
 get_property(layers GLOBAL PROPERTY LIFERING_LAYERS)
-include(../cmake/private_asio.cmake)
-if(joined)
-  target_sources(lifering PRIVATE ${joined})
-  list(REMOVE_ITEM layers ${asio_layers})
-endif()
 foreach(layer IN LISTS layers)
   target_sources(lifering PRIVATE $<TARGET_OBJECTS:${layer}>)
 endforeach()
@@ -32,16 +27,14 @@ target_include_directories(lifering ${system} INTERFACE $<BUILD_INTERFACE:${PROJ
 target_include_directories(lifering INTERFACE $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 
 target_compile_features(lifering PUBLIC cxx_std_20)
-target_compile_definitions(lifering PUBLIC
-  ${asio_definitions}
-  $<$<BOOL:${BUILD_SHARED_LIBS}>:LIFERING_SHARED>)
+target_compile_definitions(lifering PUBLIC $<$<BOOL:${BUILD_SHARED_LIBS}>:LIFERING_SHARED>)
 
-# Asio and the threads show in the public headers; whatever else a layer links stays inside.
+# The threads show in the public headers; whatever else a layer links stays inside.
 get_property(links GLOBAL PROPERTY LIFERING_LAYER_LINKS)
 list(REMOVE_DUPLICATES links)
-list(REMOVE_ITEM links lifering::asio Threads::Threads)
+list(REMOVE_ITEM links Threads::Threads)
 target_link_libraries(lifering
-  PUBLIC $<BUILD_INTERFACE:lifering::asio> Threads::Threads
+  PUBLIC Threads::Threads
   PRIVATE ${links} $<BUILD_INTERFACE:lifering_development>)
 target_link_options(lifering PRIVATE ${LIFERING_NO_UNDEFINED})
 

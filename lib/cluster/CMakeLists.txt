@@ -9,4 +9,4 @@ lifering_layer(cluster
     events/dispatcher.cpp events/event_queue.cpp events/named_rings.cpp events/published_ring.cpp
     events/publisher.cpp events/present_members.cpp
   USES base swim ring wire net
-  LINKS lifering::asio Threads::Threads)
+  LINKS Threads::Threads)

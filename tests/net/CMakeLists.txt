@@ -5,7 +5,6 @@ lifering_test(net
     driver_log_test.cpp driver_stop_test.cpp driver_test.cpp handshake_disturbed_test.cpp handshake_test.cpp
     encryption_test.cpp keyless_test.cpp transport_test.cpp
   LAYERS base swim wire net
-  LINKS lifering::asio
   WAITS)
 
 if(TARGET net_test)
@@ -20,6 +19,5 @@ if(NOT LIFERING_SANITIZE)
   lifering_test(net_allocation
     SOURCES allocation_test.cpp
     LAYERS base swim wire net
-    LINKS lifering::asio
     LABELS unit long)
 endif()

@@ -18,6 +18,23 @@ lifering_add_test(package.include_check_can_fail
 # Builds run under `nice`: they use every processor that is idle, and delay no other test. On a slow machine they may
 # therefore last as long as all other tests together, which their timeout allows for.
 
+# The consumer uses another version of Asio than the libraries: this one, with headers changed so that what they define
+# can't be shared.
+set(other_asio ${scratch}/other_asio)
+foreach(change IN ITEMS
+    "version.hpp|(#define ASIO_VERSION) [0-9]+|\\1 999900"
+    "detail/thread_info_base.hpp|void\\* reusable_memory_|void* moved_[100], *reusable_memory_"
+    "detail/scheduler.hpp|atomic_count outstanding_work_|atomic_count moved_[100], outstanding_work_")
+  string(REPLACE "|" ";" change "${change}")
+  list(POP_FRONT change header from to)
+  file(READ ${LIFERING_ASIO_INCLUDE_DIR}/asio/${header} text)
+  string(REGEX REPLACE "${from}" "${to}" changed "${text}")
+  if(changed STREQUAL text)
+    message(FATAL_ERROR "asio/${header} has no ${from}")
+  endif()
+  file(CONFIGURE OUTPUT ${other_asio}/asio/${header} CONTENT "${changed}" @ONLY)
+endforeach()
+
 # consumer_test(<name> OPTIONS <cmake argument>... [LABELS <label>...] [PROPERTIES <name> <value>...])
 #
 # Configures, builds and runs consumer/.
@@ -26,6 +43,7 @@ function(consumer_test name)
   lifering_add_test(package.${name} LABELS ${arg_LABELS} TIMEOUT 2400
     COMMAND nice ${CMAKE_CTEST_COMMAND} --build-and-test ${here}/consumer ${scratch}/${name}
       --build-noclean --build-target consumer --build-generator ${CMAKE_GENERATOR} --build-options ${arg_OPTIONS}
+        -D OTHER_ASIO=${other_asio} -D ASIO=${LIFERING_ASIO_INCLUDE_DIR}
       --test-command consumer
     PROPERTIES ${arg_PROPERTIES})
 endfunction()
@@ -34,7 +52,7 @@ endfunction()
 set(static_build ${PROJECT_BINARY_DIR})
 set(shared_build ${scratch}/shared_build)
 set(shared_options -D BUILD_SHARED_LIBS=ON -D LIFERING_BUILD_EXAMPLES=OFF -D LIFERING_BUILD_PROGRAMS=OFF
-  -D LIFERING_BUILD_SIMULATOR=OFF -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-Og)
+  -D LIFERING_BUILD_SIMULATOR=OFF -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0)
 set(shared_labels long)
 add_dependencies(short_tests lifering lifering-balancer)
 if(LIFERING_CONTROL)
@@ -63,6 +81,7 @@ foreach(kind static shared)
 
   lifering_add_test(package.pkg_config_${kind} LABELS long
     COMMAND bash ${here}/pkg_config.sh ${prefix} ${CMAKE_CXX_COMPILER} ${here}/consumer/consumer.cpp ${scratch}
+      -I ${other_asio} -idirafter ${LIFERING_ASIO_INCLUDE_DIR} -D ASIO_DISABLE_STD_ALIGNED_ALLOC
     PROPERTIES FIXTURES_REQUIRED installed_${kind})
 endforeach()
 
@@ -70,6 +89,7 @@ set(launcher)
 if(LIFERING_CCACHE)
   set(launcher -D CMAKE_CXX_COMPILER_LAUNCHER=${LIFERING_CCACHE})
 endif()
+# The same consumer as a parent project, with link-time optimisation.
 consumer_test(fetch_content
   OPTIONS -D LIFERING_SOURCE=${PROJECT_SOURCE_DIR} -D CMAKE_BUILD_TYPE=Debug -D CMAKE_CXX_FLAGS_DEBUG=-O0 ${launcher}
   LABELS long)
@@ -105,26 +125,7 @@ lifering_add_test(package.next_minor_version_is_refused
     FIXTURES_REQUIRED installed_static
     PASS_REGULAR_EXPRESSION "compatible with requested version")
 
-# --- Programs that see other types than the library ---
-
-# Another version of Asio: two headers of this one, changed so that what they define can't be shared.
-set(other_asio ${scratch}/other_asio)
-foreach(change IN ITEMS
-    "version.hpp|(#define ASIO_VERSION) [0-9]+|\\1 999900"
-    "detail/thread_info_base.hpp|void\\* reusable_memory_|void* moved_[100], *reusable_memory_"
-    "detail/scheduler.hpp|atomic_count outstanding_work_|atomic_count moved_[100], outstanding_work_")
-  string(REPLACE "|" ";" change "${change}")
-  list(POP_FRONT change header from to)
-  file(READ ${LIFERING_ASIO_INCLUDE_DIR}/asio/${header} text)
-  string(REGEX REPLACE "${from}" "${to}" changed "${text}")
-  if(changed STREQUAL text)
-    message(FATAL_ERROR "asio/${header} has no ${from}")
-  endif()
-  file(CONFIGURE OUTPUT ${other_asio}/asio/${header} CONTENT "${changed}" @ONLY)
-endforeach()
-add_library(other_asio OBJECT other_asio.cpp)
-target_include_directories(other_asio BEFORE PRIVATE ${other_asio})
-target_link_libraries(other_asio PRIVATE lifering::asio)
+# --- Programs with other flags and other headers than the library ---
 
 # program_test(<name> <kind> <source> ARGUMENTS <argument of the compiler>... [SAYS <regular expression>])
 function(program_test name kind source)
@@ -140,18 +141,13 @@ function(program_test name kind source)
 endfunction()
 
 foreach(kind static shared)
-  program_test(another_asio_in_another_file ${kind} two_asios.cpp ARGUMENTS $<TARGET_OBJECTS:other_asio>)
-  program_test(another_asio_in_the_same_file ${kind} two_asios.cpp
-    ARGUMENTS -I ${other_asio} -include ${here}/other_asio.cpp)
-  program_test(another_layout_is_refused ${kind} two_asios.cpp ARGUMENTS -D_GLIBCXX_DEBUG $<TARGET_OBJECTS:other_asio>
+  program_test(another_layout_is_refused ${kind} without_exceptions.cpp ARGUMENTS -D_GLIBCXX_DEBUG
     SAYS "undefined reference to .lifering::needs_a_lifering::built_with_GLIBCXX_DEBUG")
 endforeach()
-program_test(another_asio_for_an_executor_is_refused static consumer/consumer.cpp ARGUMENTS -I ${other_asio}
-  SAYS "lifering was built with Asio [0-9]+, and this file sees Asio 999900")
 program_test(without_exceptions static without_exceptions.cpp ARGUMENTS -fno-exceptions -fno-rtti
   SAYS "terminate called.*what\\(\\): .*nowhere:x")
 
-# Boost.Asio can't share a file with standalone Asio, so the main headers must not include that.
+# Boost.Asio can't share a file with standalone Asio, so no header may include that by itself.
 find_path(LIFERING_BEAST_INCLUDE_DIR boost/beast.hpp)
 mark_as_advanced(LIFERING_BEAST_INCLUDE_DIR)
 if(LIFERING_BEAST_INCLUDE_DIR)
@@ -170,7 +166,11 @@ if(TARGET lifering-agent)
     PROPERTIES FIXTURES_REQUIRED installed_shared)
 endif()
 
-# --- The symbols of the shared library ---
+# --- The symbols ---
+
+lifering_add_test(package.archives_have_no_symbol_of_asio
+  COMMAND bash ${here}/check_private_asio.sh ${scratch}/static/prefix
+  PROPERTIES FIXTURES_REQUIRED installed_static)
 
 lifering_add_test(package.symbols_are_the_public_ones LABELS long
   COMMAND bash ${here}/check_symbols.sh ${scratch}/shared/prefix/${CMAKE_INSTALL_LIBDIR}/liblifering.so
@@ -181,6 +181,9 @@ target_compile_features(leaky_library PRIVATE cxx_std_20)
 lifering_add_test(package.symbol_check_can_fail
   COMMAND bash ${here}/check_symbols.sh $<TARGET_FILE:leaky_library>
   PROPERTIES PASS_REGULAR_EXPRESSION "must not export stray_leak.*must not export lifering::swim::leak")
+lifering_add_test(package.asio_check_can_fail
+  COMMAND bash ${here}/check_private_asio.sh $<TARGET_FILE:leaky_library>
+  PROPERTIES PASS_REGULAR_EXPRESSION "_ZN4asio4leak.*_ZN9asio_leak4leak.*asio_thread_leak")
 
 # --- The first command of the README ---
 

@@ -1,36 +1,44 @@
-// A service on Boost.Beast that is a member of a cluster, all in one source file.
-#include <boost/asio/io_context.hpp>
-#include <boost/asio/post.hpp>
-#include <boost/beast/core/tcp_stream.hpp>
-#include <boost/beast/http.hpp>
-#include <lifering/cluster.hpp>
-#include <lifering/cluster/messenger.hpp>
-#include <lifering/cluster/monitor.hpp>
-#include <lifering/detail/extension.hpp>
-#include <lifering/ownership.hpp>
-#include <lifering/testing.hpp>
+// A service on Boost.Beast that awaits lifering's calls, all in one source file.
+#include <utility>  // Boost 1.74 needs it, and doesn't include it.
 
-#if defined(LIFERING_CACHE)
-#include <lifering/cache.hpp>
-#endif
+// clang-format off
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/use_awaitable.hpp>
+#include <boost/beast/core/tcp_stream.hpp>
+#include <boost/beast/http/empty_body.hpp>
+#include <lifering/asio.hpp>
+// clang-format on
 
 #if defined(ASIO_VERSION)
-#error "These headers of lifering must not include standalone Asio."
+#error "After Boost.Asio, no header of lifering may include standalone Asio."
 #endif
 
-int main() {
-  namespace http = boost::beast::http;
-  boost::asio::io_context context;
-  const boost::beast::tcp_stream connection(context);
-  lifering::cluster member({.name = "a", .cluster = "with beast", .bind = "127.0.0.1:0"});
-  member.start();
+namespace asio = boost::asio;
+namespace http = boost::beast::http;
+
+asio::awaitable<bool> handle(lifering::cluster& member) {
+  const std::chrono::minutes timeout{1};
+  const boost::beast::tcp_stream connection(co_await asio::this_coro::executor);
   http::request<http::empty_body> request(http::verb::get, "/", 11);
-  boost::asio::post(context, [&] { request.set("Owner", member.owner("key").value().name); });
-  context.run();
+  request.set("Owner", member.owner("key").value().name);
 #if defined(LIFERING_CACHE)
   lifering::cache_node caches(member);
   lifering::cache echo(caches, "echo", [](const std::string& key) { return key; });
-  if (echo.get("key", std::chrono::minutes{1}).value != "key") return 1;
+  const auto got = co_await lifering::async_get(echo, "key", timeout, asio::use_awaitable);
+  if (got.value != "key") co_return false;
 #endif
-  return request["Owner"] == "a" ? 0 : 1;
+  const auto left = co_await lifering::async_leave(member, timeout, asio::use_awaitable);
+  co_return left&& request["Owner"] == "a";
+}
+
+int main() {
+  lifering::cluster member({.name = "a", .cluster = "with beast", .bind = "127.0.0.1:0"});
+  member.start();
+  asio::io_context context;
+  bool is_fine = false;
+  asio::co_spawn(context, handle(member),
+                 [&](std::exception_ptr, bool handled) { is_fine = handled; });
+  context.run();
+  return is_fine ? 0 : 1;
 }

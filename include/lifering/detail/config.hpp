@@ -37,14 +37,6 @@ LIFERING_API extern const char LIFERING_LAYOUT;
 [[gnu::used, gnu::retain]] static const char* const reference = &LIFERING_LAYOUT;
 }  // namespace lifering::needs_a_lifering
 
-// The library normally keeps its copy of Asio private. A few builds can't (the guide lists
-// them), and a program with another version of Asio would then crash, so we refuse to compile it.
-#if defined(LIFERING_ASIO_IS_SHARED) && __has_include(<asio/version.hpp>)
-#include <asio/version.hpp>
-static_assert(ASIO_VERSION == LIFERING_ASIO_VERSION,
-              "This build of lifering needs the whole program to use its version of Asio.");
-#endif
-
 // Marks a function whose result points into its object. Clang then warns if the result is kept
 // longer than the object, as in `const auto* owner = cluster.ring().owner(key);`.
 #if defined(__clang__)

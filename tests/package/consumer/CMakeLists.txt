@@ -16,8 +16,19 @@ else()
 endif()
 
 add_executable(consumer consumer.cpp)
-target_link_libraries(consumer PRIVATE lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat>)
-if(NOT DEFINED LIFERING_SOURCE)
-  target_link_libraries(consumer PRIVATE $<TARGET_NAME_IF_EXISTS:lifering::balancer>
-    $<TARGET_NAME_IF_EXISTS:lifering::control> $<TARGET_NAME_IF_EXISTS:lifering::cache>)
+foreach(name lifering balancer cache compat control ownership)
+  target_link_libraries(consumer PRIVATE $<TARGET_NAME_IF_EXISTS:lifering::${name}>)
+endforeach()
+
+# lifering brings no Asio, so this is the project's own.
+find_path(ASIO asio.hpp)
+target_include_directories(consumer SYSTEM PRIVATE ${OTHER_ASIO} ${ASIO})
+target_compile_definitions(consumer PRIVATE ASIO_DISABLE_STD_ALIGNED_ALLOC)
+
+if(DEFINED LIFERING_SOURCE)
+  target_compile_options(consumer PRIVATE -w -fexceptions -frtti)
+  # The parent's own code, with all of parent.cmake's flags.
+  add_library(strict OBJECT ../without_exceptions.cpp)
+  target_link_libraries(strict PRIVATE lifering::lifering)
+  add_dependencies(consumer strict)
 endif()

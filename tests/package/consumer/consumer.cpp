@@ -2,6 +2,8 @@
 // on its own io_context, and an error code that must compare equal across the library's boundary.
 #include <asio/bind_executor.hpp>
 #include <asio/io_context.hpp>
+#include <asio/ip/tcp.hpp>
+#include <asio/steady_timer.hpp>
 #include <cstddef>
 #include <cstdio>
 #include <lifering/asio.hpp>
@@ -20,7 +22,27 @@
 #include <lifering/control.hpp>
 #endif
 
+#if defined(ASIO_DISABLE_VISIBILITY) || defined(asio)
+#error "lifering must not pass its definitions for Asio on."
+#endif
+
 namespace {
+
+/// Uses the same parts of Asio as the library does, so that the linker sees both copies of them.
+bool our_own_asio_works() {
+  asio::io_context context;
+  int completions = 0;
+  const auto count = [&](std::error_code error) { completions += !error; };
+  asio::steady_timer timer(context, std::chrono::milliseconds(1));
+  timer.async_wait(count);
+  asio::ip::tcp::acceptor acceptor(context, {asio::ip::address_v4::loopback(), 0});
+  asio::ip::tcp::socket client(context);
+  asio::ip::tcp::socket server(context);
+  acceptor.async_accept(server, count);
+  client.async_connect(acceptor.local_endpoint(), count);
+  context.run();
+  return completions == 3;
+}
 
 bool ring_places_keys() {
   lifering::hash_ring ring{lifering::placement_options::classic()};
@@ -132,6 +154,17 @@ bool a_cache_loads_a_key() {
 #endif
 }
 
+bool a_key_is_held() {
+#if defined(LIFERING_OWNERSHIP)
+  lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
+  alone.start();
+  lifering::ownership keys(alone, std::make_shared<lifering::testing::memory_lease_store>(), {});
+  return static_cast<bool>(keys.enter("a", std::chrono::minutes{1}));
+#else
+  return true;
+#endif
+}
+
 bool a_balancer_shows_its_metrics() {
 #if defined(LIFERING_BALANCER)
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
@@ -152,12 +185,14 @@ bool holds(const char* what, bool (*rule)()) {
 }  // namespace
 
 int main() {
-  const bool all = holds("a ring places keys", ring_places_keys) &&
+  const bool all = holds("our own Asio works", our_own_asio_works) &&
+                   holds("a ring places keys", ring_places_keys) &&
                    holds("a ring places keys as others do", ring_places_keys_as_others_do) &&
                    holds("no flag moves a key", no_flag_moves_a_key) &&
                    holds("error codes compare equal", error_codes_compare_equal) &&
                    holds("members meet in memory", members_meet_in_memory) &&
                    holds("a cache loads a key", a_cache_loads_a_key) &&
+                   holds("a key is held", a_key_is_held) &&
                    holds("a balancer shows its metrics", a_balancer_shows_its_metrics) &&
                    holds("two members meet and one leaves", two_members_meet_and_one_leaves);
   return all ? 0 : 1;
