@@ -7,27 +7,39 @@ if(LIFERING_CONTROL AND lifering_httplib_FOUND)
   lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
 endif()
 
-# guide_service(<name> <target>...): services/<name>.cpp becomes the program <name>, if all of these targets exist.
-# services/CMakeLists.txt is the reader's file.
-function(guide_service name)
-  set(links lifering::control PkgConfig::lifering_httplib ${ARGN})
-  foreach(link IN LISTS links)
-    if(NOT TARGET ${link})
-      message(STATUS "${name} left out: it needs ${link}")
-      return()
-    endif()
-  endforeach()
-  lifering_program(${name} SOURCES services/${name}.cpp LINKS ${links})
-endfunction()
+# The services on Boost.Beast, which is slow to compile. services/CMakeLists.txt is the reader's file.
+find_package(Boost 1.74 CONFIG QUIET)
+if(Boost_FOUND AND NOT LIFERING_SANITIZE)
+  add_library(http_server STATIC services/http_server.cpp)
+  target_include_directories(http_server PUBLIC services)
+  target_compile_features(http_server PUBLIC cxx_std_20)
+  target_link_libraries(http_server PUBLIC Boost::headers PRIVATE lifering_development)
+  set_target_properties(http_server PROPERTIES CXX_EXTENSIONS OFF)
+  # Boost 1.74 doesn't know that clang has standard coroutines.
+  target_compile_definitions(http_server PUBLIC BOOST_ASIO_HAS_CO_AWAIT BOOST_ASIO_HAS_STD_COROUTINE)
 
-find_package(PostgreSQL QUIET)
-guide_service(user_cache lifering::cache)
-guide_service(route_tenants lifering::balancer)
-guide_service(pins)
-guide_service(hold_tenants lifering::postgres PostgreSQL::PostgreSQL)
-guide_service(shop lifering::cache lifering::balancer lifering::postgres PostgreSQL::PostgreSQL)
+  # guide_service(<name> <target>...): services/<name>.cpp becomes the program <name>, if all of these targets exist.
+  function(guide_service name)
+    foreach(link IN ITEMS lifering::control ${ARGN})
+      if(NOT TARGET ${link})
+        message(STATUS "${name} left out: it needs ${link}")
+        return()
+      endif()
+    endforeach()
+    lifering_program(${name} SOURCES services/${name}.cpp LINKS http_server lifering::control ${ARGN})
+  endfunction()
 
-add_subdirectory(services/tenant_router)
+  find_package(PostgreSQL QUIET)
+  guide_service(user_cache lifering::cache)
+  guide_service(route_tenants lifering::balancer)
+  guide_service(pins)
+  guide_service(shop lifering::cache lifering::balancer lifering::postgres PostgreSQL::PostgreSQL)
+
+  lifering_program(tenant_router SOURCES services/tenant_router/tenant_router.cpp
+    LINKS http_server lifering::balancer $<TARGET_NAME_IF_EXISTS:lifering::control>)
+elseif(NOT Boost_FOUND)
+  message(STATUS "shop, tenant_router and the guide's other services left out: they need Boost 1.74 or later")
+endif()
 
 # gRPC's libraries aren't built with sanitizers, and its classes differ in a program that is.
 if(TARGET lifering::postgres AND LIFERING_CONTROL AND NOT LIFERING_SANITIZE)

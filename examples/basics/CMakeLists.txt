@@ -14,6 +14,11 @@ endif()
 # testing.md
 guide_program(service_test)
 
+# embedding.md
+if(TARGET lifering::ownership)
+  guide_program(on_epoll LINKS lifering::ownership)
+endif()
+
 # security.md
 guide_program(encrypted)
 

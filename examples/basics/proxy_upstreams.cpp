@@ -101,6 +101,7 @@ int run(const std::vector<std::string>& given) {
   options.name = given[1];
   options.bind = given[2];
   options.cluster = given[3];
+  options.seeds.assign(given.begin() + 6, given.end());
   options.keys = keys_from_environment();
   options.weight = *lifering::weight::from_thousandths(0);
   lifering::compat::haproxy haproxy;
@@ -129,7 +130,7 @@ int run(const std::vector<std::string>& given) {
     std::cout << servers.size() << " servers" << std::endl;
   });
   cluster.start();
-  join_or_try_on(cluster, {given.begin() + 6, given.end()});
+  wait_for_seeds(cluster);
 
   for (std::string line; std::getline(std::cin, line);) {
   }

@@ -1,14 +1,20 @@
 # The reader's file: the tutorial's project adds this folder. lifering's own build lists the programs in ../CMakeLists.txt.
+find_package(Boost 1.74 CONFIG REQUIRED)
 find_package(PostgreSQL REQUIRED)
+
+add_library(http_server STATIC http_server.cpp)
+target_compile_features(http_server PUBLIC cxx_std_20)
+target_link_libraries(http_server PUBLIC Boost::headers)
+# Boost 1.74 doesn't know that clang has standard coroutines.
+target_compile_definitions(http_server PUBLIC BOOST_ASIO_HAS_CO_AWAIT BOOST_ASIO_HAS_STD_COROUTINE)
 
 function(add_service name)
   add_executable(${name} ${name}.cpp)
-  target_link_libraries(${name} PRIVATE lifering::control PkgConfig::httplib ${ARGN})
+  target_link_libraries(${name} PRIVATE http_server lifering::control ${ARGN})
   set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
 endfunction()
 
 add_service(user_cache lifering::cache)
 add_service(route_tenants lifering::balancer)
 add_service(pins)
-add_service(hold_tenants lifering::postgres PostgreSQL::PostgreSQL)
 add_service(shop lifering::cache lifering::balancer lifering::postgres PostgreSQL::PostgreSQL)

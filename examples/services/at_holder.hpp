@@ -1,78 +1,121 @@
-// The glue between HTTP and lifering::ownership. It knows nothing about carts, so you can copy it.
+// The glue between Boost.Beast and lifering::ownership. It needs no other file of this folder, so
+// you can copy it as it is. Every member must publish its HTTP address as `member::service`, and
+// each io_context must be run by one thread.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
-#include <cstddef>
-#include <lifering/ownership.hpp>
-#include <optional>
-#include <regex>
-#include <semaphore>
-#include <stdexcept>
+#include <list>
 #include <string>
-#include <thread>
+#include <utility>  // Boost 1.74 uses std::exchange without including it.
+// Boost comes second for that reason, and before <lifering/asio.hpp>, which then uses it.
+#include <boost/asio.hpp>
+#include <boost/beast/core.hpp>
+#include <boost/beast/http.hpp>
+#include <lifering/asio.hpp>
+#include <lifering/ownership.hpp>
 
-#include "http_server.hpp"
+namespace web {
 
-// Lets a request wait for another instance. If all threads could do so, none might be left to
-// answer that instance, or the tenants that are here. Throws if half of them are waiting already.
-class permit_to_wait {
- public:
-  permit_to_wait() {
-    if (!free_.try_acquire()) throw std::runtime_error("too many requests are being forwarded");
-  }
-  permit_to_wait(const permit_to_wait&) = delete;
-  ~permit_to_wait() { free_.release(); }
+namespace asio = boost::asio;
+namespace http = boost::beast::http;
+using asio::awaitable, asio::use_awaitable, asio::ip::tcp, std::chrono::steady_clock;
+using namespace std::chrono_literals;
+using response = http::response<http::string_body>;
 
- private:
-  static inline std::counting_semaphore<> free_{http_server::threads / 2};
+// The two ways in which an attempt fails. A handler must not answer with either.
+inline constexpr auto not_executed = http::status::misdirected_request;
+inline constexpr auto maybe_executed = http::status::bad_gateway;
+
+struct idle_connection {
+  std::string address;
+  tcp::socket socket;
+  steady_clock::time_point since;
 };
 
-// Passes the request on. Returns false if there is no answer, or if the answer is "try again".
-inline bool forward(const std::string& address, const httplib::Request& in,
-                    httplib::Response& out) {
-  httplib::Request onward;
-  onward.method = in.method;
-  onward.path = in.target;
-  onward.body = in.body;
-  onward.set_header("X-Tenant", in.get_header_value("X-Tenant"));
-  for (std::size_t hop = 0; hop <= in.get_header_value_count("X-Hop"); ++hop)
-    onward.set_header("X-Hop", "1");
-  httplib::Client client(address);
-  client.set_tcp_nodelay(true);
-  client.set_connection_timeout(std::chrono::seconds(1));
-  client.set_read_timeout(std::chrono::seconds(3));  // A frozen holder never answers.
+/// As a service, each io_context has one, which ends with it.
+struct kept_connections : asio::execution_context::service {
+  explicit kept_connections(asio::execution_context& context) : service(context) {}
+  void shutdown() override { newest_first.clear(); }
+  static inline asio::execution_context::id id;
+  std::list<idle_connection> newest_first;
+};
 
-  const auto answer = client.send(onward);
-  if (!answer || answer->status == 503) return false;
-  out.status = answer->status;
-  out.set_content(answer->body, answer->get_header_value("Content-Type"));
-  return true;
-}
-
-// Returns an HTTP handler that runs `handle(tenure, in, out)` on the instance that holds the tenant
-// of the header X-Tenant. The request must be idempotent, since it is repeated if that one fails.
-httplib::Server::Handler at_holder(lifering::ownership& tenants, auto handle) {
-  return [&tenants, handle](const httplib::Request& in, httplib::Response& out) {
-    static const std::regex name(R"([\w-]{1,64})");
-    const std::string tenant = in.get_header_value("X-Tenant");
-    if (!std::regex_match(tenant, name))
-      return reply(out, "the header X-Tenant must have 1 to 64 letters, digits, _ or -", 400);
-
-    const std::size_t hops = in.get_header_value_count("X-Hop");
-    const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(15);
-    std::optional<permit_to_wait> permit;
-    for (;; std::this_thread::sleep_for(std::chrono::milliseconds(50))) {
-      const auto entered = tenants.enter(tenant);  // Waits while the tenant is moving.
-      const auto& [guard, holder] = entered.value;
-      if (guard) {
-        handle(*guard, in, out);
-        if (guard->valid()) return;
-      }
-      if (!permit) permit.emplace();
-      if (holder && hops < 4 && forward(holder->service, in, out)) return;
-      // Only the instance that the client has called repeats, so that attempts don't multiply.
-      if (hops > 0 || std::chrono::steady_clock::now() > deadline)
-        return reply(out, entered ? "the tenant's holder is changing" : entered.message, 503);
+/// Sends the request to IP:PORT or [IPV6]:PORT, and returns the answer or one of the two failures.
+awaitable<response> forward(std::string address, const auto& in, steady_clock::time_point limit) {
+  boost::beast::tcp_stream stream(co_await asio::this_coro::executor);
+  auto& idle = asio::use_service<kept_connections>(stream.get_executor().context()).newest_first;
+  // Servers keep an idle connection for longer, even while they end. So no request meets one that
+  // is just being closed, which would leave us in doubt whether it was executed.
+  while (!idle.empty() && idle.back().since < steady_clock::now() - 1s)
+    idle.pop_back();
+  if (auto kept = std::ranges::find(idle, address, &idle_connection::address); kept != idle.end()) {
+    // If there is anything to read, the server has crashed meanwhile.
+    pollfd readable{kept->socket.native_handle(), POLLIN, 0};
+    if (::poll(&readable, 1, 0) == 0) stream.socket() = std::move(kept->socket);
+    idle.erase(kept);
+  }
+  http::status failure = not_executed;
+  try {
+    if (!stream.socket().is_open()) {
+      const auto peer = lifering::endpoint::parse(address).value();
+      asio::ip::address ip = asio::ip::address_v6(peer.bytes, peer.scope);
+      if (peer.is_v4()) ip = asio::ip::make_address_v4(asio::ip::v4_mapped, ip.to_v6());
+      stream.expires_after(1s);
+      co_await stream.async_connect(tcp::endpoint(ip, peer.port), use_awaitable);
+      stream.socket().set_option(tcp::no_delay(true));
     }
-  };
+    failure = maybe_executed;
+    stream.expires_at(limit);
+    co_await http::async_write(stream, in, use_awaitable);
+    boost::beast::flat_buffer buffer;
+    http::response_parser<http::string_body> parser;
+    parser.skip(in.method() == http::verb::head);
+    co_await http::async_read(stream, buffer, parser, use_awaitable);
+    if (parser.keep_alive())
+      idle.push_front({address, stream.release_socket(), steady_clock::now()});
+    co_return parser.release();
+  } catch (const std::exception& error) {
+    co_return response(failure, 11, address + " has not answered: " + error.what() + '\n');
+  }
 }
+
+/// Answers with `co_await handle(tenure)` on the instance that holds the key, and forwards the
+/// request if that is another one. For up to 15 s it repeats what has failed, and then answers 503.
+/// But it never repeats a POST or PATCH that may have been executed; that gets 502.
+awaitable<response> at_holder(lifering::ownership& keys, std::string key, auto& in, auto handle) {
+  using enum http::verb;
+  const bool is_idempotent =
+      in.method() == get || in.method() == head || in.method() == put || in.method() == delete_;
+  const auto deadline = steady_clock::now() + 15s;
+  const std::size_t hops = in.count("X-Hop");
+  in.insert("X-Hop", "1");
+  for (;;) {
+    const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - steady_clock::now());
+    const auto entered = co_await lifering::async_enter(keys, key, left, use_awaitable);
+    const auto& [guard, holder] = entered.value;
+    response out;
+    if (guard) {
+      out = co_await handle(*guard);
+      if (!guard->valid()) out = response(maybe_executed, 11, "the key was lost\n");
+    } else if (holder && hops < 4) {
+      // A frozen holder never answers. If we may try its successor, we give up on it sooner.
+      const auto limit = is_idempotent ? std::min(deadline, steady_clock::now() + 3s) : deadline;
+      out = co_await forward(holder->service, in, limit);
+    } else if (entered.error == lifering::errc::empty_key ||
+               entered.error == lifering::errc::message_too_large) {
+      out = response(http::status::bad_request, 11, entered.message + '\n');
+    } else {
+      out = response(not_executed, 11, (holder ? "too many hops" : entered.message) + '\n');
+    }
+    const bool may_repeat =
+        out.result() == not_executed || (out.result() == maybe_executed && is_idempotent);
+    // Only the instance that the client has called repeats, so that attempts don't multiply.
+    if (!may_repeat || hops > 0) co_return out;
+    if (left <= 50ms) co_return response(http::status::service_unavailable, 11, out.body());
+    asio::steady_timer pause(co_await asio::this_coro::executor, 50ms);
+    co_await pause.async_wait(use_awaitable);
+  }
+}
+
+}  // namespace web

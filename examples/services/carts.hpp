@@ -18,6 +18,10 @@ class cart {
     const std::lock_guard lock(mutex_);
     quantities_[product] = quantity;
   }
+  void add_one(const std::string& product) {
+    const std::lock_guard lock(mutex_);
+    ++quantities_[product];
+  }
   std::map<std::string, int> items() const {
     const std::lock_guard lock(mutex_);
     return quantities_;

@@ -1,68 +1,90 @@
-// cpp-httplib's server, set up for load and for restarts. Nothing here has to do with lifering, so
-// replace it with the HTTP or RPC server that you already use.
+// An HTTP server on Boost.Beast, in which every request is a coroutine. A few threads serve
+// thousands of kept connections, and a server that ends fails no request. Nothing here has to do
+// with lifering, so replace it with the server that you already use.
 #pragma once
 
-#include <httplib.h>
-#include <sys/socket.h>
-
 #include <chrono>
-#include <exception>
-#include <stdexcept>
+#include <cstddef>
+#include <functional>
+#include <memory>
 #include <string>
-#include <thread>
+#include <string_view>
+#include <utility>  // Boost 1.74 uses std::exchange without including it.
+#include <vector>
+// Boost comes second for that reason.
+#include <boost/asio/awaitable.hpp>
+#include <boost/asio/use_awaitable.hpp>
+#include <boost/beast/http/message.hpp>
+#include <boost/beast/http/string_body.hpp>
 
-class http_server : public httplib::Server {
- public:
-  // A request has a thread to itself for as long as it waits, so allow one for each client.
-  static constexpr int threads = 256;
+namespace web {
 
-  http_server() {
-    new_task_queue = [] { return new httplib::ThreadPool(threads); };
-    set_keep_alive_max_count(1);  // An idle connection would keep its thread too.
-    set_tcp_nodelay(true);
-    set_payload_max_length(64 << 10);
-    // The default is SO_REUSEPORT, with which a second process would share the port unnoticed.
-    set_socket_options([](int socket) {
-      const int on = 1;
-      ::setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    });
-    // A handler throws if the request may be repeated later.
-    set_exception_handler([](const auto&, auto& out, std::exception_ptr thrown) {
-      try {
-        std::rethrow_exception(thrown);
-      } catch (const std::exception& error) {
-        out.status = 503;
-        out.set_content(std::string(error.what()) + '\n', "text/plain");
-      }
-    });
-  }
+namespace asio = boost::asio;
+namespace http = boost::beast::http;
+using asio::awaitable;
+using asio::use_awaitable;
+using http::status;
+using http::verb;
+using response = http::response<http::string_body>;
 
-  // Goes on for a second, to answer the requests that proxies and peers sent just before they
-  // learned of the leave. Then it finishes the requests that are running.
-  ~http_server() override {
-    if (!serving_.joinable()) return;
-    std::this_thread::sleep_for(std::chrono::seconds(1));
-    while (!is_running() && svr_sock_ != INVALID_SOCKET)  // Until then stop() would do nothing.
-      std::this_thread::yield();
-    stop();
-    serving_.join();
-  }
-
-  // Serves at IP:PORT or [IPV6]:PORT, in the background.
-  void start(const std::string& address) {
-    const auto colon = address.rfind(':');
-    const auto ip = address[0] == '[' ? address.substr(1, colon - 2) : address.substr(0, colon);
-    if (!bind_to_port(ip, std::stoi(address.substr(colon + 1))))
-      throw std::runtime_error("can't listen for HTTP on " + address + " (options.service)");
-    ::listen(svr_sock_, SOMAXCONN);  // The library lets only five connections wait.
-    serving_ = std::thread([this] { listen_after_bind(); });
-  }
-
- private:
-  std::thread serving_;
+/// A whole request, without the fields that concern only its connection.
+struct request : http::request<http::string_body> {
+  std::vector<std::string> values;  ///< What the path has in the places of the route's pattern.
 };
 
-inline void reply(httplib::Response& out, const std::string& text, int status = 200) {
-  out.status = status;
-  out.set_content(text + '\n', "text/plain");
-}
+/// The answer `text`, with a line feed.
+response text_response(std::string text, status code = status::ok);
+
+/// Whether the text has 1 to 64 letters, digits, _ or -.
+bool is_name(std::string_view text);
+
+/// Says which coroutine answers which requests. In the pattern, `{name}` stands for a text that
+/// is_name() accepts, and `{number}` for 1 to 6 digits. A handler must not block its thread, which
+/// also serves other requests. If it throws, the client gets 503 with the exception's text.
+struct route {
+  verb method;
+  std::string_view pattern;
+  std::function<awaitable<response>(request&)> handle;
+};
+
+struct server_options {
+  unsigned threads = 2;  ///< Each runs an io_context of its own, and keeps its connections.
+  /// See also clients_allowed(). Beyond this number, a new client takes the place of one that is
+  /// idle or has stalled, or else it waits.
+  std::size_t clients_max = 16384;
+  /// For a request's header, with the idle time before it. A proxy in front must give an idle
+  /// connection up sooner, or it may send a request on one that we are just closing.
+  std::chrono::seconds header_timeout{75};
+};
+
+/// `wanted`, or a third of the descriptors that the process may have. A client needs up to two, so
+/// some are always left for gossip. Raises the soft limit for descriptors to the hard one.
+std::size_t clients_allowed(std::size_t wanted);
+
+struct client;  // Defined in http_connection.hpp.
+
+/// Serves from construction on, in the background.
+class server {
+ public:
+  /// Reads one request from the client, and sends one response.
+  using handler = std::function<awaitable<void>(client&)>;
+
+  /// The address is IP:PORT or [IPV6]:PORT. Throws std::runtime_error if it can't be had. The body
+  /// of a request may have 64 KiB.
+  server(const std::string& address, std::vector<route> routes, server_options options = {});
+
+  /// For a proxy, which passes bodies of any size on piece by piece.
+  server(const std::string& address, handler handle, server_options options);
+
+  /// Goes on for a second, to answer the requests that proxies and peers sent before they learned
+  /// of the leave. Then it closes the port, and every further response says "Connection: close". So
+  /// a busy connection ends after a response, when its client knows that it must not send more.
+  /// One that stays idle is closed after 2 s, and one whose request doesn't end after 20 s.
+  ~server();
+
+ private:
+  class worker;
+  std::vector<std::unique_ptr<worker>> workers_;
+};
+
+}  // namespace web

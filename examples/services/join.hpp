@@ -6,8 +6,6 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/keyring.hpp>
 #include <memory>
-#include <string>
-#include <vector>
 
 /// The keys in the file that LIFERING_KEY_FILE names, for `options::keys`. Null if that variable
 /// isn't set. Throws if the file can't be used, since going on without encryption would be worse.
@@ -19,8 +17,13 @@ inline std::shared_ptr<lifering::keyring> keys_from_environment() {
   return keys;
 }
 
-/// Throws if a seed is malformed. If no seed answers, that is printed, and the library keeps trying
-/// while the member serves alone.
-inline void join_or_try_on(lifering::cluster& cluster, const std::vector<std::string>& seeds) {
-  if (const auto joined = cluster.join(seeds); !joined) std::cerr << joined.message << '\n';
+/// Waits for the join that start() has begun, to learn how it ends. If no seed answers, this is the
+/// first instance, and it goes on looking for the others in the background. A refusal is thrown, so
+/// that a rollout with a wrong setting stops at its first instance.
+inline void wait_for_seeds(lifering::cluster& cluster) {
+  const auto joined = cluster.join();
+  if (joined.error == lifering::errc::no_seed_answered)
+    std::cerr << joined.message << '\n';
+  else
+    joined.or_throw();
 }

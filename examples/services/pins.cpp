@@ -15,23 +15,23 @@ int main() try {
     options.dedicated = true;
   }
   lifering::cluster cluster(options);
+  member_end end(cluster);
   cluster.start();
 
-  http_server http;
-  http.Get(R"(/tenants/(\w{1,64}))", [&](const auto& in, auto& out) {
-    const std::string tenant = in.matches.str(1);
+  const auto locate = [&](web::request& in) -> web::awaitable<web::response> {
+    const std::string& tenant = in.values[0];
     const auto owner = cluster.owner(tenant);
     const auto keeper = lifering::routing(cluster, "history").owner(tenant);
-    if (!owner || !keeper) return reply(out, "an instance is missing", 503);
-    reply(out, tenant + " belongs to " + owner->name + ", and its history is at " +
-                   keeper->services.at("history"));
-  });
-  http.start(cluster.self().service);
+    if (!owner || !keeper) throw std::runtime_error("an instance is missing");
+    co_return web::text_response(tenant + " belongs to " + owner->name +
+                                 ", and its history is at " + keeper->services.at("history"));
+  };
+  const web::server http(cluster.self().service, {{web::verb::get, "/tenants/{name}", locate}});
 
-  join_seeds(cluster);
+  wait_for_seeds(cluster);
   cluster.serve();
-  wait_for_stop(signals, cluster);
-  return exit_code_of(cluster.leave());
+  signals.wait();
+  return end.leave();
 } catch (const std::exception& error) {
   std::cerr << "pins: " << error.what() << '\n';
   return 2;

@@ -19,28 +19,32 @@ std::string target_of(const lifering::cluster& cluster, const std::string& tenan
 int main() try {
   const stop_signals signals;
   lifering::cluster cluster(options_from_environment());
+  member_end end(cluster);
   cluster.start();
 
   lifering::balancer balancer(
       cluster, {.max_width = 2, .least_load = 1.0 * number_variable("LEAST_LOAD", 50)});
 
   const std::string here = cluster.self().service;
-  http_server http;
-  http.Get(R"(/tenants/(\w{1,64}))", [&](const auto& in, auto& out) {
-    const std::string tenant = in.matches.str(1);
-    const std::string target = in.has_param("redirected") ? here : target_of(cluster, tenant);
-    if (target.empty()) return reply(out, "no instance takes tenants at the moment", 503);
-    if (target != here)
-      return out.set_redirect("http://" + target + in.path + "?redirected=1", 307);
+  const auto serve_tenant = [&](web::request& in) -> web::awaitable<web::response> {
+    const std::string& tenant = in.values[0];
+    const bool was_redirected = in.target().ends_with("?redirected=1");
+    const std::string target = was_redirected ? here : target_of(cluster, tenant);
+    if (target.empty()) throw std::runtime_error("no instance takes tenants at the moment");
+    if (target != here) {
+      web::response redirect(web::status::temporary_redirect, 11);
+      redirect.set("Location", "http://" + target + "/tenants/" + tenant + "?redirected=1");
+      co_return redirect;
+    }
     balancer.count(tenant);  // The cost is 1, unless you give another.
-    reply(out, tenant + " is served by " + cluster.name());
-  });
-  http.start(here);
+    co_return web::text_response(tenant + " is served by " + cluster.name());
+  };
+  const web::server http(here, {{web::verb::get, "/tenants/{name}", serve_tenant}});
 
-  join_seeds(cluster);
+  wait_for_seeds(cluster);
   cluster.serve();
-  wait_for_stop(signals, cluster);
-  return exit_code_of(cluster.leave());
+  signals.wait();
+  return end.leave();
 } catch (const std::exception& error) {
   std::cerr << "route_tenants: " << error.what() << '\n';
   return 2;

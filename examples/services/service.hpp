@@ -2,20 +2,15 @@
 #pragma once
 
 #include <charconv>
-#include <chrono>
 #include <cstdint>
 #include <cstdlib>
-#include <iostream>
 #include <lifering/cluster.hpp>
-#include <lifering/cluster/keyring.hpp>
-#include <lifering/cluster/monitor.hpp>
-#include <memory>
 #include <optional>
 #include <sstream>
 #include <stdexcept>
 #include <string>
-#include <thread>
 
+#include "join.hpp"
 #include "stop_signals.hpp"
 
 // The value of an environment variable. A variable without a fallback must be set.
@@ -52,37 +47,8 @@ inline lifering::options options_from_environment() {
 
   options.control_token = variable("LIFERING_CONTROL_TOKEN", "");
   options.control_read_token = variable("LIFERING_READ_TOKEN", "");
-  if (const std::string file = variable("LIFERING_KEY_FILE", ""); !file.empty()) {
-    options.keys = std::make_shared<lifering::keyring>();
-    options.keys->add_file(file).or_throw();
-  }
+  options.keys = keys_from_environment();
 
   options.phase = lifering::member_phase::joining;  // No keys, and not ready, until serve().
   return options;
-}
-
-// Joins the seeds. If none answers, this is the first instance, and it goes on looking for the
-// others in the background. A refusal ends the program, so that a rollout with a wrong setting
-// stops at its first instance.
-inline void join_seeds(lifering::cluster& cluster) {
-  const auto joined = cluster.join();
-  if (joined.error == lifering::errc::no_seed_answered)
-    std::cerr << joined.message << '\n';
-  else
-    joined.or_throw();
-}
-
-// Returns on SIGTERM or Ctrl-C, and when an operator has run `lifering leave`. Throws if another
-// process has taken our name, since this one would never get keys again.
-inline void wait_for_stop(const stop_signals& signals, lifering::cluster& cluster) {
-  while (!signals.is_pending() && lifering::monitor(cluster).running() && cluster.self().present())
-    std::this_thread::sleep_for(std::chrono::milliseconds(100));
-  if (!lifering::monitor(cluster).running())
-    throw std::runtime_error("another process has taken the name " + cluster.name());
-}
-
-// The exit code for the result of leave(). It is 1 if keys were lost, or not handed over in time.
-inline int exit_code_of(const lifering::result<lifering::leave_report>& left) {
-  if (!left) std::cerr << left.message << '\n';
-  return left || left.error == lifering::errc::stopped ? 0 : 1;  // `stopped`: we had left before.
 }

@@ -6,16 +6,26 @@
 #include <lifering/ownership/postgres.hpp>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "at_holder.hpp"
 #include "carts.hpp"
+#include "http_server.hpp"
 #include "service.hpp"
 
 using namespace std::chrono_literals;
+using lifering::tenure;
+using web::awaitable, web::response, web::text_response, web::use_awaitable;
+
+awaitable<response> refuse_tenant() {
+  co_return text_response("the header X-Tenant must have 1 to 64 letters, digits, _ or -",
+                          web::status::bad_request);
+}
 
 int main() try {
   const stop_signals signals;
   lifering::cluster cluster(options_from_environment());
+  member_end end(cluster);
   cluster.start();
   const auto db = std::make_shared<database>(variable("DATABASE"));
 
@@ -32,40 +42,64 @@ int main() try {
   };
   lifering::cache prices(caches, "prices", query_price, {.expiry = 1h});
 
-  const auto put_price = [&](const auto& in, auto& out) {
-    const std::string product = in.matches.str(1);
-    db->query(
-        "INSERT INTO prices VALUES ($1, $2) ON CONFLICT (product) "
-        "DO UPDATE SET price = $2 RETURNING price",
-        {product, in.matches.str(2)});
-    prices.remove(product).or_throw();
-    reply(out, "ok");
+  boost::asio::thread_pool writers(4);  // libpq blocks, so it must not run on the server's threads.
+  const auto put_price = [&](web::request& in) -> awaitable<response> {
+    const auto write_row = [&]() -> awaitable<void> {
+      db->query(
+          "INSERT INTO prices VALUES ($1, $2) ON CONFLICT (product) "
+          "DO UPDATE SET price = $2 RETURNING price",
+          in.values);
+      co_return;
+    };
+    co_await boost::asio::co_spawn(writers, write_row(), use_awaitable);
+    (co_await lifering::async_remove(prices, in.values[0], use_awaitable)).or_throw();
+    co_return text_response("ok");
   };
-  const auto put_item = [&](const lifering::tenure& held, const auto& in, auto& out) {
-    balancer.count(held.key());
-    cart_of(held).set(in.matches.str(1), std::stoi(in.matches.str(2)));
-    reply(out, "ok");
-  };
-  const auto show_cart = [&](const lifering::tenure& held, const auto&, auto& out) {
-    balancer.count(held.key());
-    std::string text = cluster.name() + " holds the cart of " + held.key();
-    for (const auto& [product, quantity] : cart_of(held).items()) {
-      const auto price = prices.get(product);
-      text += '\n' + std::to_string(quantity) + ' ' + product +
-              (price.error == lifering::errc::not_found ? "" : " at " + price.or_throw());
-    }
-    reply(out, text);
-  };
-  http_server http;
-  http.Put(R"(/prices/(\w{1,64})/(\d{1,6}))", put_price);
-  http.Put(R"(/cart/(\w{1,64})/(\d{1,6}))", at_holder(tenants, put_item));
-  http.Get("/cart", at_holder(tenants, show_cart));
-  http.start(cluster.self().service);
 
-  join_seeds(cluster);
+  const auto put_item = [](const tenure& held, web::request& in) -> awaitable<response> {
+    cart_of(held).set(in.values[0], std::stoi(in.values[1]));
+    co_return text_response("ok");
+  };
+  const auto add_one = [](const tenure& held, web::request& in) -> awaitable<response> {
+    cart_of(held).add_one(in.values[0]);
+    co_return text_response("added");
+  };
+  const auto show_cart = [&](const tenure& held, web::request&) -> awaitable<response> {
+    const auto items = cart_of(held).items();
+    std::vector<std::string> products;
+    for (const auto& item : items)
+      products.push_back(item.first);
+    const auto found = co_await lifering::async_get_many(prices, products, use_awaitable);
+    std::string text = cluster.name() + " holds the cart of " + held.key();
+    for (auto price = found.begin(); const auto& [product, quantity] : items) {
+      text += '\n' + std::to_string(quantity) + ' ' + product;
+      if (price->error != lifering::errc::not_found) text += " at " + price->or_throw();
+      ++price;
+    }
+    co_return text_response(text);
+  };
+
+  // Turns one of these three into a route that runs it at the holder of the request's tenant.
+  const auto for_tenant = [&](auto handle) {
+    return [&, handle](web::request& in) {
+      const std::string tenant(in["X-Tenant"]);
+      if (!web::is_name(tenant)) return refuse_tenant();
+      return web::at_holder(tenants, tenant, in, [&](const tenure& held) {
+        balancer.count(held.key());
+        return handle(held, in);
+      });
+    };
+  };
+  const web::server http(cluster.self().service,
+                         {{web::verb::put, "/prices/{name}/{number}", put_price},
+                          {web::verb::put, "/cart/{name}/{number}", for_tenant(put_item)},
+                          {web::verb::post, "/cart/{name}", for_tenant(add_one)},
+                          {web::verb::get, "/cart", for_tenant(show_cart)}});
+
+  wait_for_seeds(cluster);
   cluster.serve();
-  wait_for_stop(signals, cluster);
-  return exit_code_of(cluster.leave());  // Hands over both the tenants and the cache.
+  signals.wait();
+  return end.leave();  // Hands over both the tenants and the cache.
 } catch (const std::exception& error) {
   std::cerr << "shop: " << error.what() << '\n';
   return 2;

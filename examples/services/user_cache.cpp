@@ -5,12 +5,15 @@
 
 #include "http_server.hpp"
 #include "service.hpp"
+// This comes after Boost.Asio, which it then uses.
+#include <lifering/asio.hpp>
 
 using namespace std::chrono_literals;
 
 int main() try {
   const stop_signals signals;
   lifering::cluster cluster(options_from_environment());
+  member_end end(cluster);
   cluster.start();
 
   // Put your database's query here. It is called only for keys that no instance has.
@@ -21,22 +24,25 @@ int main() try {
   lifering::cache_node caches(cluster);  // The memory and the port, for any number of caches.
   lifering::cache users(caches, "users", query_user, {.expiry = 1h});
 
-  http_server http;
-  http.Get(R"(/users/(\w{1,64}))", [&](const auto& in, auto& out) {
-    const auto user = users.get(in.matches.str(1));
-    if (user.error == lifering::errc::not_found) return reply(out, "no such user", 404);
-    reply(out, user.or_throw());
-  });
-  http.Delete(R"(/users/(\w{1,64}))", [&](const auto& in, auto& out) {
-    users.remove(in.matches.str(1)).or_throw();  // Call this after the row has changed.
-    reply(out, "removed from the cache");
-  });
-  http.start(cluster.self().service);
+  const auto get_user = [&](web::request& in) -> web::awaitable<web::response> {
+    const auto user = co_await lifering::async_get(users, in.values[0], web::use_awaitable);
+    if (user.error == lifering::errc::not_found)
+      co_return web::text_response("no such user", web::status::not_found);
+    co_return web::text_response(user.or_throw());
+  };
+  // Call remove() after the row has changed.
+  const auto remove_user = [&](web::request& in) -> web::awaitable<web::response> {
+    (co_await lifering::async_remove(users, in.values[0], web::use_awaitable)).or_throw();
+    co_return web::text_response("removed from the cache");
+  };
+  const web::server http(cluster.self().service,
+                         {{web::verb::get, "/users/{name}", get_user},
+                          {web::verb::delete_, "/users/{name}", remove_user}});
 
-  join_seeds(cluster);
+  wait_for_seeds(cluster);
   cluster.serve();
-  wait_for_stop(signals, cluster);
-  return exit_code_of(cluster.leave());  // Hands the entries over to the other instances.
+  signals.wait();
+  return end.leave();  // Hands the entries over to the other instances.
 } catch (const std::exception& error) {
   std::cerr << "user_cache: " << error.what() << '\n';
   return 2;

@@ -138,7 +138,7 @@ lifering::ownership_handlers handlers_for(const std::shared_ptr<database>& db) {
 }
 
 lifering::cluster& started(lifering::cluster& member) {
-  stop_when_superseded(member);
+  const member_end end(member);  // Its listener stays registered.
   member.start();
   return member;
 }

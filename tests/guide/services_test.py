@@ -133,7 +133,7 @@ def main():
         environment = {name: value for name, value in os.environ.items() if not name.startswith("LIFERING_")}
         environment |= {**FOR_A_BUSY_MACHINE, "PATH": f"{PROGRAMS}:{os.environ['PATH']}", "LIFERING_CONTROL": "127.0.0.1:7947",
                         "CURL_HOME": cleanup.enter_context(tempfile.TemporaryDirectory())}
-        if 'variable("DATABASE")' in PAGE.read_text():
+        if "build/shop" in PAGE.read_text():
             database = Postgres(cleanup)
             database.query((ROOT / "examples/services/schema.sql").read_text())
             environment["DATABASE"] = database.address

@@ -40,8 +40,7 @@ lifering_test(process
 runs_programs(process_test hello_cluster)
 target_compile_definitions(process_test PRIVATE $<$<BOOL:${LIFERING_CONTROL}>:LIFERING_CONTROL>)
 
-# Boost.Beast takes long to compile, so the trees with sanitizers leave the router out.
-if(TARGET tenant_router AND TARGET PkgConfig::lifering_httplib AND NOT LIFERING_SANITIZE)
+if(TARGET tenant_router AND TARGET PkgConfig::lifering_httplib)
   lifering_test(tenant_router SOURCES tenant_router_test.cpp LINKS lifering_agents PkgConfig::lifering_httplib LABELS process long WAITS)
   runs_programs(tenant_router_test tenant_router)
   find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
@@ -69,6 +68,14 @@ set_tests_properties(${crowded} PROPERTIES RESOURCE_LOCK many_agents)
 
 # The next tests need other software, and print a line that begins with SKIPPED where it isn't installed.
 set(may_be_skipped LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+
+if(TARGET shop)
+  find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
+  if(LIFERING_PYTHON)
+    lifering_add_test(shop COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/shop_test.py $<TARGET_FILE:shop>
+      TIMEOUT 900 ${may_be_skipped})
+  endif()
+endif()
 
 if(TARGET tenant_service)
   find_program(LIFERING_PYTHON python3 HINTS /usr/bin)

@@ -202,7 +202,7 @@ class Forwarding(Deployment):
 
         eventually(refuses)
         release.set()
-        self.assertEqual(client.recv(100), OK)
+        self.assertEqual(client.recv(100), OK.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n"))
         client.close()
         self.assertEqual(self.router.wait(PATIENCE), 0)
 

@@ -20,7 +20,7 @@ import threading
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from servers import PATIENCE, Postgres, wait_until
+from servers import PATIENCE, Postgres, unread_bytes_at, wait_until
 
 PROGRAM, MODULES = sys.argv[1:3]
 SOURCES = pathlib.Path(__file__).resolve().parents[2] / "examples/services/tenant_service"
@@ -31,7 +31,7 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # Child processes don't inherit ou
 os.environ["no_grpc_proxy"] = "127.0.0.1"
 try:
     import grpc
-    from tenant_pb2 import AddRequest, ListRequest
+    from tenant_pb2 import AddRequest, ListRequest, TakeRequest
     from tenant_pb2_grpc import TenantsStub
 except ImportError as error:
     sys.exit(f"SKIPPED: {error}; install python3-grpcio and python3-protobuf")
@@ -114,7 +114,12 @@ class Instance:
 
     def connect(self):
         _, self.gossip, _, self.address = self.lines.get(timeout=PATIENCE).split()
-        self.service = TenantsStub(grpc.insecure_channel(self.address))
+        self.channel = grpc.insecure_channel(self.address)
+        self.service = TenantsStub(self.channel)
+
+    def is_healthy(self):
+        """Asks gRPC's health service. The request is empty, and the answer's only field is 1 for SERVING."""
+        return self.channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=PATIENCE) == b"\x08\x01"
 
     def wait_until_ready(self):
         assert self.lines.get(timeout=PATIENCE) == "ready\n"
@@ -124,6 +129,12 @@ class Instance:
 
     def list(self, tenant, **options):
         return self.service.List(ListRequest(tenant=tenant), timeout=PATIENCE, **options)
+
+    def take(self, tenant, **options):
+        return self.service.Take.future(TakeRequest(tenant=tenant), timeout=PATIENCE, **options)
+
+    def threads(self):
+        return len(os.listdir(f"/proc/{self.process.pid}/task"))
 
 
 class Load:
@@ -173,6 +184,13 @@ class TenantService(unittest.TestCase):
         self.cleanup = contextlib.ExitStack()
         self.addCleanup(self.cleanup.close)
         self.database.query("TRUNCATE tenants; DROP TABLE IF EXISTS lifering_leases")
+        self.control = self.cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp")) + "/control"
+
+    def ask_control(self, request):
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.connect(self.control)
+            connection.sendall(f"{request} HTTP/1.0\r\nContent-Length: 0\r\n\r\n".encode())
+            return connection.makefile().read()
 
     def start(self, name, *arguments, database=None):
         instance = Instance(name, (database or self.database).address, [*arguments, "--lease", "8000"], self.key_file.name)
@@ -222,16 +240,43 @@ class TenantService(unittest.TestCase):
             self.stop(instance)
         self.assertEqual(set(self.database.query("SELECT items FROM tenants").split()), set().union(*load.added.values()))
 
+    def test_health_follows_readiness_and_a_leave_ends_the_process(self):
+        self.database.stop()
+        a = self.start("a", "--control", self.control)
+        self.assertFalse(a.is_healthy())
+        self.database.start()
+        wait_until(a.is_healthy, "a has its lease")
+        self.ask_control("POST /drain")
+        wait_until(lambda: not a.is_healthy(), "a is draining")
+        self.ask_control("POST /leave")
+        self.assertEqual(a.process.wait(PATIENCE), 0)
+
+    def test_waiting_calls_take_no_thread_and_a_call_in_doubt_is_repeated_only_if_idempotent(self):
+        a, _, c = self.start_three()
+        tenant = next(tenant for tenant in TENANTS if a.add(tenant, "first") == "c")
+        a.add(tenant, "second")
+        self.assertEqual(a.take(tenant).result().item, "first")
+        a.add(tenant, "third")
+        threads = a.threads()
+
+        c.process.send_signal(signal.SIGSTOP)
+        os.waitpid(c.process.pid, os.WUNTRACED)
+        take = a.take(tenant)
+        wait_until(lambda: any(unread_bytes_at(c.address)), "the call has reached c")
+        lists = [a.service.List.future(ListRequest(tenant=tenant), timeout=PATIENCE) for _ in range(200)]
+        self.assertRaises(grpc.RpcError, a.list, "")  # This comes after the 200 on one connection.
+        self.assertLess(a.threads(), threads + 50)
+        c.process.kill()
+
+        self.assertEqual(take.code(), grpc.StatusCode.UNAVAILABLE)
+        self.assertNotIn("x-not-executed", dict(take.trailing_metadata()))
+        for each in lists:  # On a busy machine the take-over may outlast the 15 s for which a repeats a call.
+            self.assertTrue(each.exception() or each.result().items == ["second", "third"])
+        self.assertEqual(a.list(tenant).items, ["second", "third"])
+
     def test_items_in_memory_survive_an_outage_of_the_database(self):
-        control = self.cleanup.enter_context(tempfile.TemporaryDirectory(dir="/tmp")) + "/control"
-
-        def get(path):
-            with socket.socket(socket.AF_UNIX) as connection:
-                connection.connect(control)
-                connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
-                return connection.makefile().read()
-
-        instances = self.start_three("--control", control)
+        get = lambda path: self.ask_control(f"GET {path}")
+        instances = self.start_three("--control", self.control)
         holders = {tenant: instances[0].add(tenant, "anvil", durable=False) for tenant in TENANTS}
         for tenant in TENANTS[:10]:
             wait_until(lambda: f'"owner":"{holders[tenant]}"' in get(f"/owner?key={tenant}"), "/owner names the holder")
@@ -303,9 +348,10 @@ class TenantService(unittest.TestCase):
         for name in "", "two\nlines", "null\0character", "x" * 257:
             self.assertIn("1 to 256 bytes", error_of(a.add, name, "item"))
             self.assertIn("1 to 256 bytes", error_of(a.add, "acme", name))
-        four_hops = [("x-hop", "1")] * 4
-        wait_until(lambda: any("too often" in error_of(a.list, tenant, metadata=four_hops) for tenant in TENANTS),
-                   "a call is refused for its hops")
+        calls = [a.take(tenant, metadata=[("x-hop", "1")] * 4) for tenant in TENANTS]
+        refused = next(call for call in calls if call.exception())
+        self.assertIn("too often", refused.details())
+        self.assertIn("x-not-executed", dict(refused.trailing_metadata()))
         printed = subprocess.check_output([sys.executable, "-B", f"{MODULES}/client.py", a.address, "acme", "anvil"], text=True)
         self.assertRegex(printed, "^acme is held by [abc]: anvil\n$")
 

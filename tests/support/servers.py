@@ -32,6 +32,15 @@ def wait_until(condition, what):
         time.sleep(0.05)
 
 
+def unread_bytes_at(address):
+    """For each TCP connection that is open at this IPv4 address and port, the bytes that its process has yet to read."""
+    ip, port = address.split(":")
+    local = f"{int.from_bytes(socket.inet_aton(ip), sys.byteorder):08X}:{int(port):04X}"
+    tables = [path.read_text() for path in pathlib.Path("/proc/net").glob("tcp*")]  # A socket of IPv6 may serve IPv4.
+    rows = [line.split() for table in tables for line in table.splitlines()]
+    return [int(row[4].partition(":")[2], 16) for row in rows if row[1].endswith(local) and row[3] == "01"]
+
+
 def start(cleanup, words, stop_signal=signal.SIGKILL, **options):
     process = subprocess.Popen(words, **options)
     cleanup.callback(process.wait)

@@ -20,7 +20,8 @@
 // its sessions have ended, and only then stops listening. No request fails.
 //
 // X-Tenant is believed as it comes, so whatever authenticates your clients must set it.
-// This file has the routing. The handling of HTTP, with its limits, is in http_proxy.hpp.
+// This file has the routing. The forwarding is in http_proxy.hpp, and the server is that of the
+// other services, ../http_server.hpp.
 #include <algorithm>
 #include <charconv>
 #include <condition_variable>
@@ -42,9 +43,9 @@ namespace {
 using namespace std::chrono_literals;
 using std::chrono::steady_clock;
 using web::awaitable;
+using web::status;
 using web::text_response;
-using web::http::status;
-using web::http::verb;
+using web::verb;
 
 constexpr const char* usage =
     R"(usage: tenant_router instance|router NAME GOSSIP_IP:PORT HTTP_IP:PORT [SEED...] [OPTION...]
@@ -66,7 +67,6 @@ constexpr auto drain_timeout = 20s;  ///< Sessions that last longer after a SIGT
 struct settings {
   lifering::options member;
   lifering::endpoint http;
-  std::vector<std::string> seeds;
   unsigned busy = 64;
   unsigned timeout_ms = 1000;
   unsigned width = 8;
@@ -82,15 +82,9 @@ web::tcp::endpoint to_asio(const lifering::endpoint& address) {
 }
 
 /// Serves HTTP by calling `service.serve()`, until the result is destroyed.
-web::server serve_http(boost::asio::io_context& io, const lifering::endpoint& address,
-                       auto& service) {
-  try {
-    return {io, to_asio(address),
-            [&service](auto& client, auto& request) { return service.serve(client, request); }};
-  } catch (const boost::system::system_error& error) {
-    throw std::runtime_error("can't listen on " + address.to_string() + ": " +
-                             error.code().message());
-  }
+web::server serve_http(const lifering::endpoint& address, auto& service) {
+  return {address.to_string(), [&service](web::client& client) { return service.serve(client); },
+          web::proxy_options};
 }
 
 /// The service: answers with its name and the tenant's, and keeps sessions in memory.
@@ -102,8 +96,10 @@ class instance {
                             .least_load = static_cast<double>(given.least_load),
                             .interval = std::chrono::milliseconds(given.interval_ms)}) {}
 
-  awaitable<void> serve(web::client& client, const web::request& request) {
-    return client.reply(answer(request));
+  awaitable<void> serve(web::client& client) {
+    web::request request;
+    co_await client.read_request(request, web::request_body_max, [](std::string_view) {});
+    co_await client.reply(answer(request));
   }
 
   void wait_for_sessions(steady_clock::time_point deadline) {
@@ -123,7 +119,7 @@ class instance {
     const lifering::member self = cluster_.self();
     const std::string tenant(request["X-Tenant"]);
     balancer_.count(tenant);
-    auto response = text_response(status::ok, self.name + ' ' + tenant);
+    auto response = text_response(self.name + ' ' + tenant);
     response.set("X-Instance", self.name);
     std::string id(request["X-Session"]);
     if (id.empty()) return response;
@@ -132,14 +128,14 @@ class instance {
     expire_sessions();
     if (id == "new") {
       if (tenant.size() > tenant_size_max) {
-        return text_response(status::bad_request, "X-Tenant may have 256 bytes in a session");
+        return text_response("X-Tenant may have 256 bytes in a session", status::bad_request);
       }
       if (sessions_of(tenant) == sessions_per_tenant_max || last_used_.size() == sessions_max) {
-        return text_response(status::service_unavailable, "too many sessions");
+        return text_response("too many sessions", status::service_unavailable);
       }
       id = random_id() + '@' + self.name;  // Routers read the name.
     } else if (last_used_.erase({tenant, id}) == 0) {
-      return text_response(status::gone, "the session has ended");
+      return text_response("the session has ended", status::gone);
     }
     if (request.method() != verb::delete_) last_used_[{tenant, id}] = steady_clock::now();
     if (last_used_.empty()) no_sessions_.notify_all();
@@ -183,12 +179,19 @@ class instance {
 /// Chooses an instance for each request. It needs no lock, since one thread serves all clients.
 class router {
  public:
-  router(boost::asio::io_context& io, lifering::cluster& cluster, const settings& given)
-      : cluster_(cluster), busy_(given.busy), timeout_(given.timeout_ms), pool_(io) {}
+  router(lifering::cluster& cluster, const settings& given)
+      : cluster_(cluster), busy_(given.busy), timeout_(given.timeout_ms) {}
 
-  awaitable<void> serve(web::client& client, web::request& request) {
+  awaitable<void> serve(web::client& client) {
+    web::stored_request request(spool_);
+    co_await request.read_from(client);
+    co_await answer(client, request);
+  }
+
+ private:
+  awaitable<void> answer(web::client& client, web::stored_request& request) {
     const auto refuse = [&client](status code, const char* text) {
-      return client.reply(text_response(code, text));
+      return client.reply(text_response(text, code));
     };
     // With two values in a header, we and the instance might each believe another one.
     if (request["X-Tenant"].empty() || request.count("X-Tenant") > 1 ||
@@ -206,7 +209,6 @@ class router {
     return forward(client, request, std::move(targets));
   }
 
- private:
   /// The instance that a session's id names. While it drains it owns no tenant, but is a member.
   std::vector<lifering::member> home_of(const std::string& session) const {
     const auto members = cluster_.members();
@@ -243,7 +245,7 @@ class router {
   }
 
   /// Tries the targets in turn, and passes the first answer on.
-  awaitable<void> forward(web::client& client, const web::request& request,
+  awaitable<void> forward(web::client& client, const web::stored_request& request,
                           std::vector<lifering::member> targets) {
     const verb method = request.method();
     const bool is_repeatable = method == verb::get || method == verb::head || method == verb::put ||
@@ -253,7 +255,7 @@ class router {
       if (!address) continue;
       // Tenants share no connection. So even an instance that loses track of where a request ends
       // can't give one tenant's answer to another.
-      web::exchange exchange(pool_, target.service + ' ' + std::string(request["X-Tenant"]),
+      web::exchange exchange(client, target.service + ' ' + std::string(request["X-Tenant"]),
                              timeout_);
       const auto deadline = steady_clock::now() + timeout_;
       const auto counted = in_flight_.insert(target.name);
@@ -265,33 +267,32 @@ class router {
       // A tenant that overloads the instance to which it is pinned must not reach the others.
       if (steady_clock::now() >= deadline && is_pinned(std::string(request["X-Tenant"]))) break;
     }
-    co_await client.reply(text_response(status::bad_gateway, "the instance doesn't answer"));
+    co_await client.reply(text_response("the instance doesn't answer", status::bad_gateway));
   }
 
   lifering::cluster& cluster_;
   unsigned busy_;
   std::chrono::milliseconds timeout_;
-  web::connection_pool pool_;
+  web::spool spool_;
   std::multiset<std::string> in_flight_;  ///< The instance's name, for each request in flight.
   std::mt19937 random_;
 };
 
-/// The errors of agreed() and leave() are no reason to stop: the others catch up by gossip.
+/// An error of agreed() is no reason to stop: the others catch up by gossip.
 void warn_if_failed(const lifering::result<>& outcome) {
   if (!outcome) std::cerr << outcome.message << '\n';
 }
 
-void run_instance(settings given) {
+int run_instance(settings given) {
   const stop_signals stop;
   given.member.service = given.http.to_string();
   given.member.phase = lifering::member_phase::joining;  // Owns no tenant before serve().
   lifering::cluster cluster(given.member);
-  stop_when_superseded(cluster);
+  member_end end(cluster);
   cluster.start();
   instance service(cluster, given);
-  boost::asio::io_context io;
-  const web::server server = serve_http(io, given.http, service);
-  join_or_try_on(cluster, given.seeds);
+  const web::server server = serve_http(given.http, service);
+  wait_for_seeds(cluster);
   cluster.serve();
   warn_if_failed(cluster.agreed(agreement_timeout));
   std::cout << "ready" << std::endl;
@@ -301,24 +302,23 @@ void run_instance(settings given) {
   warn_if_failed(cluster.agreed(agreement_timeout));
   std::cout << "drained" << std::endl;
   service.wait_for_sessions(steady_clock::now() + drain_timeout);
-  warn_if_failed(cluster.leave());
+  return end.leave();
 }
 
-void run_router(settings given) {
+int run_router(settings given) {
   const stop_signals stop;
   given.member.weight = *lifering::weight::from_thousandths(0);  // Sees the ring, owns nothing.
   lifering::cluster cluster(given.member);
-  stop_when_superseded(cluster);
+  member_end end(cluster);
   cluster.start();
-  join_or_try_on(cluster, given.seeds);
+  wait_for_seeds(cluster);
   {
-    boost::asio::io_context io;
-    router routes(io, cluster, given);
-    const web::server server = serve_http(io, given.http, routes);
+    router routes(cluster, given);
+    const web::server server = serve_http(given.http, routes);
     std::cout << "ready" << std::endl;
     stop.wait();
   }
-  warn_if_failed(cluster.leave());
+  return end.leave();
 }
 
 /// Sets the option `name` from `text`.
@@ -367,7 +367,7 @@ settings read_settings(const std::vector<std::string>& words) {
     if (word.starts_with("--")) {
       read_option(word, ++i < words.size() ? words[i] : "", result);
     } else {
-      result.seeds.push_back(word);
+      result.member.seeds.push_back(word);
     }
   }
   return result;
@@ -382,7 +382,7 @@ int main(int argc, char** argv) {
     return 2;
   }
   try {
-    (words[0] == "instance" ? run_instance : run_router)(read_settings(words));
+    return (words[0] == "instance" ? run_instance : run_router)(read_settings(words));
   } catch (const std::exception& error) {
     std::cerr << "tenant_router: " << error.what() << '\n';
     return 2;

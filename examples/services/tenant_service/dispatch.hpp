@@ -1,17 +1,20 @@
-// The glue between gRPC and lifering::ownership. It knows nothing about this example's service, so
-// you can copy it as it is. Every member must publish its gRPC address as `member::service`.
+// The glue between gRPC's callback API and lifering::ownership. It knows nothing about this
+// example's service, so you can copy it as it is. Every member must publish its gRPC address as
+// `member::service`.
 #pragma once
 
+#include <grpcpp/alarm.h>
 #include <grpcpp/grpcpp.h>
 
+#include <algorithm>
 #include <chrono>
-#include <cstddef>
+#include <functional>
 #include <lifering/ownership.hpp>
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
-#include <thread>
 
 /// The process's channel to that address. All threads share it.
 inline std::shared_ptr<grpc::Channel> channel_to(const std::string& address) {
@@ -28,35 +31,93 @@ inline std::shared_ptr<grpc::Channel> channel_to(const std::string& address) {
   return channel;
 }
 
-/// Returns `handle(tenure)` if this instance holds the key. Otherwise returns `forward(channel,
-/// context)`, which must make the same call on that channel. The call must be idempotent, because
-/// it is repeated while the holder is unavailable, up to 100 times or until the client gives up.
-grpc::Status dispatch(lifering::ownership& keys, grpc::ServerContext& call, const std::string& key,
-                      auto handle, auto forward) {
-  const std::size_t hops = call.client_metadata().count("x-hop");
-  const auto try_once = [&]() -> grpc::Status {
-    const auto entered = keys.enter(key);
-    if (!entered) return {grpc::UNAVAILABLE, entered.message};
-    const auto& [guard, holder] = entered.value;
-    if (guard) {
-      const grpc::Status status = handle(*guard);
-      return guard->valid() ? status : grpc::Status(grpc::UNAVAILABLE, "the key was lost");
-    }
-    if (hops >= 4) return {grpc::UNAVAILABLE, "the call was forwarded too often"};
-    const auto onward = grpc::ClientContext::FromServerContext(call);
-    for (std::size_t hop = 0; hop <= hops; ++hop)
-      onward->AddMetadata("x-hop", "1");
-    // A frozen holder never answers, so the call needs a deadline of its own.
-    onward->set_deadline(std::chrono::system_clock::now() + std::chrono::seconds(2));
-    return forward(channel_to(holder->service), onward.get());
-  };
-  for (int attempts = 1;; ++attempts) {
-    const grpc::Status status = try_once();
+using status_callback = std::function<void(grpc::Status)>;
+
+/// What to do with a call. Neither function may block or throw. Each must call its last argument
+/// once, at any time and on any thread, and touch nothing of the call afterwards.
+struct keyed_call {
+  std::string key;
+  bool is_idempotent;  ///< Whether the call may be repeated although it may have been executed.
+  /// Executes the call on this instance, which holds the key.
+  std::function<void(const lifering::tenure&, status_callback)> handle;
+  /// Makes the same call on a channel to the key's holder.
+  std::function<void(std::shared_ptr<grpc::Channel>, grpc::ClientContext*, status_callback)>
+      forward;
+};
+
+/// Takes a call to the holder of its key, and repeats it while that is unavailable, for up to 15 s
+/// or until the client gives up. A failure with the trailer "x-not-executed" has had no effect.
+/// Return `new dispatcher(...)` from the call's method; the object deletes itself.
+class dispatcher final : public grpc::ServerUnaryReactor {
+ public:
+  dispatcher(lifering::ownership& keys, grpc::CallbackServerContext& context, keyed_call call)
+      : keys_(keys), context_(context), call_(std::move(call)) {
+    attempt();
+  }
+
+ private:
+  using clock = std::chrono::system_clock;
+  using milliseconds = std::chrono::milliseconds;
+
+  // The callback runs inside enter() if the answer is ready, and otherwise on a thread of lifering.
+  void attempt() {
+    const auto left = std::chrono::ceil<milliseconds>(deadline_ - clock::now());
+    keys_.enter(call_.key, left, [this](lifering::result<lifering::entry> entered) {
+      auto& [guard, holder] = entered.value;
+      if (guard) return handle(std::move(guard));
+      if (holder && hops_ < 4) return forward(holder->service);
+      const bool is_bad_key = entered.error == lifering::errc::empty_key ||
+                              entered.error == lifering::errc::message_too_large;
+      conclude({is_bad_key ? grpc::INVALID_ARGUMENT : grpc::UNAVAILABLE,
+                holder ? "the call was forwarded too often" : entered.message});
+    });
+  }
+
+  void handle(lifering::guard guard) {
+    guard_ = std::move(guard);
+    call_.handle(*guard_, [this](grpc::Status status) {
+      if (!std::exchange(guard_, {})->valid()) status = {grpc::UNAVAILABLE, "the key was lost"};
+      may_be_executed_ = true;
+      conclude(status);
+    });
+  }
+
+  void forward(const std::string& address) {
+    onward_ = grpc::ClientContext::FromCallbackServerContext(context_);
+    for (std::size_t hop = 0; hop <= hops_; ++hop)
+      onward_->AddMetadata("x-hop", "1");
+    // A frozen holder never answers. If we may try its successor, we give up on it sooner.
+    const auto soon = std::min(deadline_, clock::now() + milliseconds(2000));
+    onward_->set_deadline(call_.is_idempotent ? soon : deadline_);
+    call_.forward(channel_to(address), onward_.get(), [this](grpc::Status status) {
+      may_be_executed_ |= !onward_->GetServerTrailingMetadata().contains("x-not-executed");
+      conclude(status);
+    });
+  }
+
+  void conclude(const grpc::Status& status) {
     const auto code = status.error_code();
     const bool is_temporary =
         code == grpc::UNAVAILABLE || code == grpc::DEADLINE_EXCEEDED || code == grpc::CANCELLED;
+    const bool may_repeat = is_temporary && (call_.is_idempotent || !may_be_executed_);
+    const auto next = clock::now() + milliseconds(50);
     // Only the instance that the client has called repeats, so that attempts don't multiply.
-    if (!is_temporary || hops > 0 || attempts == 100 || call.IsCancelled()) return status;
-    std::this_thread::sleep_for(std::chrono::milliseconds(attempts));
+    if (may_repeat && hops_ == 0 && next < deadline_ && !context_.IsCancelled())
+      return pause_.emplace().Set(next, [this](bool) { attempt(); });
+    if (!may_be_executed_) context_.AddTrailingMetadata("x-not-executed", "1");
+    Finish(status);
   }
-}
+
+  void OnDone() override { delete this; }
+
+  lifering::ownership& keys_;
+  grpc::CallbackServerContext& context_;
+  const keyed_call call_;
+  const std::size_t hops_ = context_.client_metadata().count("x-hop");
+  const clock::time_point deadline_ =
+      std::min(context_.deadline(), clock::now() + milliseconds(15000));
+  bool may_be_executed_ = false;
+  lifering::guard guard_;
+  std::unique_ptr<grpc::ClientContext> onward_;
+  std::optional<grpc::Alarm> pause_;
+};

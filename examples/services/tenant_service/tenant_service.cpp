@@ -1,14 +1,19 @@
 // A gRPC service that keeps each tenant's state in memory, on one instance at a time, and stores it
-// in PostgreSQL. Any instance accepts any call. README.md in this folder says how to run it.
+// in PostgreSQL. Any instance accepts any call, and no thread of gRPC waits for lifering, a peer or
+// the database. README.md in this folder says how to run it.
 //
 // lifering says which instance holds a tenant, by leases in the same database. The fencing token in
 // the tenant's row covers the case that no lease can: an instance that stalls just before a write,
 // and goes on after it has been replaced.
 #include <grpcpp/grpcpp.h>
+#include <grpcpp/health_check_service_interface.h>
 
 #include <charconv>
 #include <chrono>
+#include <condition_variable>
 #include <cstdint>
+#include <deque>
+#include <functional>
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/ownership.hpp>
@@ -18,7 +23,9 @@
 #include <set>
 #include <sstream>
 #include <stdexcept>
+#include <stop_token>
 #include <string>
+#include <thread>
 #include <vector>
 
 #include "database.hpp"
@@ -43,7 +50,8 @@ If LIFERING_KEY_FILE names a key file, lifering's traffic is encrypted with it. 
 
 /// What an instance has in memory for a tenant that it holds.
 struct tenant {
-  std::mutex mutex;
+  std::mutex writing;  ///< Held during a write to the database, to keep the writes in order.
+  std::mutex mutex;    ///< For the items. Never held for long, since gRPC's threads take it.
   std::set<std::string> items;
 };
 
@@ -71,9 +79,9 @@ void load(database& db, const lifering::tenure& held) {
 /// acquired the tenant since we did. Throws if the database is down.
 bool store(database& db, const lifering::tenure& held) {
   tenant& state = tenant_of(held);
-  const std::lock_guard lock(state.mutex);  // Held during the write, to keep writes in order.
+  const std::lock_guard in_order(state.writing);
   std::string lines;
-  for (const std::string& item : state.items)
+  for (const std::lock_guard lock(state.mutex); const std::string& item : state.items)
     lines += item + '\n';
   return db
       .query("UPDATE tenants SET items = $3 WHERE name = $1 AND token = $2 RETURNING name",
@@ -91,57 +99,128 @@ lifering::ownership_handlers handlers_for(const std::shared_ptr<database>& db) {
           .resume = [](const lifering::tenure&) {}};
 }
 
-class service final : public tenants::Tenants::Service {
+/// libpq blocks, so the writes that calls wait for take turns on a few threads of their own.
+class writer_threads {
+ public:
+  writer_threads() {
+    while (threads_.size() < 4)
+      threads_.emplace_back([this](const std::stop_token& stop) { work(stop); });
+  }
+
+  void post(std::function<void()> job) {
+    const std::lock_guard lock(mutex_);
+    jobs_.push_back(std::move(job));
+    has_jobs_.notify_one();
+  }
+
+ private:
+  void work(const std::stop_token& stop) {
+    std::unique_lock lock(mutex_);
+    while (has_jobs_.wait(lock, stop, [this] { return !jobs_.empty(); })) {
+      const auto job = std::move(jobs_.front());
+      jobs_.pop_front();
+      lock.unlock();
+      job();
+      lock.lock();
+    }
+  }
+
+  std::mutex mutex_;
+  std::condition_variable_any has_jobs_;
+  std::deque<std::function<void()>> jobs_;
+  std::vector<std::jthread> threads_;
+};
+
+class service final : public tenants::Tenants::CallbackService {
  public:
   service(std::string name, database& db, lifering::ownership& keys)
       : name_(std::move(name)), db_(db), keys_(keys) {}
 
-  grpc::Status Add(grpc::ServerContext* call, const tenants::AddRequest* request,
-                   tenants::AddReply* reply) override {
-    if (!is_name(request->tenant()) || !is_name(request->item())) return invalid_name();
-    return dispatch(
-        keys_, *call, request->tenant(),
-        [&](const lifering::tenure& held) { return add(held, *request, *reply); },
-        [&](const auto& channel, grpc::ClientContext* onward) {
-          return tenants::Tenants::Stub(channel).Add(onward, *request, reply);
-        });
+  grpc::ServerUnaryReactor* Add(grpc::CallbackServerContext* call,
+                                const tenants::AddRequest* request,
+                                tenants::AddReply* reply) override {
+    if (!is_name(request->tenant()) || !is_name(request->item())) return refuse_name(*call);
+    const auto handle = [=, this](const lifering::tenure& held, const status_callback& done) {
+      reply->set_holder(name_);
+      if (!add(tenant_of(held), request->item()))
+        return done({grpc::RESOURCE_EXHAUSTED, "a tenant may have 10000 items"});
+      if (!request->durable()) return done(grpc::Status::OK);
+      writers_.post(
+          [=, this] { done(call->IsCancelled() ? grpc::Status::CANCELLED : store_now(held)); });
+    };
+    const auto forward = [=](auto channel, auto* onward, status_callback done) {
+      Stub(channel).async()->Add(onward, request, reply, std::move(done));
+    };
+    return new dispatcher(keys_, *call, {request->tenant(), idempotent, handle, forward});
   }
 
-  grpc::Status List(grpc::ServerContext* call, const tenants::ListRequest* request,
-                    tenants::ListReply* reply) override {
-    if (!is_name(request->tenant())) return invalid_name();
-    return dispatch(
-        keys_, *call, request->tenant(),
-        [&](const lifering::tenure& held) { return list(held, *reply); },
-        [&](const auto& channel, grpc::ClientContext* onward) {
-          return tenants::Tenants::Stub(channel).List(onward, *request, reply);
-        });
+  grpc::ServerUnaryReactor* List(grpc::CallbackServerContext* call,
+                                 const tenants::ListRequest* request,
+                                 tenants::ListReply* reply) override {
+    if (!is_name(request->tenant())) return refuse_name(*call);
+    const auto handle = [=, this](const lifering::tenure& held, const status_callback& done) {
+      reply->set_holder(name_);
+      list(tenant_of(held), *reply);
+      done(grpc::Status::OK);
+    };
+    const auto forward = [=](auto channel, auto* onward, status_callback done) {
+      Stub(channel).async()->List(onward, request, reply, std::move(done));
+    };
+    return new dispatcher(keys_, *call, {request->tenant(), idempotent, handle, forward});
+  }
+
+  grpc::ServerUnaryReactor* Take(grpc::CallbackServerContext* call,
+                                 const tenants::TakeRequest* request,
+                                 tenants::TakeReply* reply) override {
+    if (!is_name(request->tenant())) return refuse_name(*call);
+    const auto handle = [=](const lifering::tenure& held, const status_callback& done) {
+      reply->set_item(take(tenant_of(held)));
+      done(grpc::Status::OK);
+    };
+    const auto forward = [=](auto channel, auto* onward, status_callback done) {
+      Stub(channel).async()->Take(onward, request, reply, std::move(done));
+    };
+    return new dispatcher(keys_, *call, {request->tenant(), !idempotent, handle, forward});
   }
 
  private:
+  using Stub = tenants::Tenants::Stub;
+  static constexpr bool idempotent = true;
   static constexpr std::size_t items_max = 10'000;
 
   static bool is_name(const std::string& text) {
     return !text.empty() && text.size() <= 256 && text.find_first_of({'\n', '\0'}) == text.npos;
   }
 
-  static grpc::Status invalid_name() {
-    return {grpc::INVALID_ARGUMENT,
-            "a tenant or an item has 1 to 256 bytes, and no line feed or null character"};
+  static grpc::ServerUnaryReactor* refuse_name(grpc::CallbackServerContext& call) {
+    grpc::ServerUnaryReactor* const reactor = call.DefaultReactor();
+    reactor->Finish({grpc::INVALID_ARGUMENT,
+                     "a tenant or an item has 1 to 256 bytes, and no line feed or null character"});
+    return reactor;
   }
 
-  grpc::Status add(const lifering::tenure& held, const tenants::AddRequest& request,
-                   tenants::AddReply& reply) {
-    {
-      tenant& state = tenant_of(held);
-      const std::lock_guard lock(state.mutex);
-      if (state.items.size() == items_max && !state.items.contains(request.item()))
-        return {grpc::RESOURCE_EXHAUSTED, "a tenant may have 10000 items"};
-      state.items.insert(request.item());
-    }
-    reply.set_holder(name_);
+  /// False if the tenant has too many items.
+  static bool add(tenant& state, const std::string& item) {
+    const std::lock_guard lock(state.mutex);
+    if (state.items.size() == items_max && !state.items.contains(item)) return false;
+    state.items.insert(item);
+    return true;
+  }
+
+  static void list(tenant& state, tenants::ListReply& reply) {
+    const std::lock_guard lock(state.mutex);
+    reply.mutable_items()->Assign(state.items.begin(), state.items.end());
+  }
+
+  static std::string take(tenant& state) {
+    const std::lock_guard lock(state.mutex);
+    return state.items.empty() ? "" : state.items.extract(state.items.begin()).value();
+  }
+
+  /// Blocks until the database has answered.
+  grpc::Status store_now(const lifering::tenure& held) {
     try {
-      if (!request.durable() || store(db_, held)) return grpc::Status::OK;
+      if (store(db_, held)) return grpc::Status::OK;
     } catch (const std::runtime_error& error) {
       return {grpc::UNAVAILABLE, error.what()};
     }
@@ -150,17 +229,10 @@ class service final : public tenants::Tenants::Service {
     return {grpc::UNAVAILABLE, "a later holder has acquired the tenant"};
   }
 
-  grpc::Status list(const lifering::tenure& held, tenants::ListReply& reply) const {
-    tenant& state = tenant_of(held);
-    const std::lock_guard lock(state.mutex);
-    reply.set_holder(name_);
-    reply.mutable_items()->Assign(state.items.begin(), state.items.end());
-    return grpc::Status::OK;
-  }
-
   std::string name_;
   database& db_;
   lifering::ownership& keys_;
+  writer_threads writers_;
 };
 
 struct settings {
@@ -168,29 +240,30 @@ struct settings {
   lifering::ownership_options ownership;
   lifering::endpoint grpc_address;
   std::string database_address;
-  std::vector<std::string> seeds;
 };
 
-/// Serves until SIGTERM or SIGINT. Returns false if a tenant was lost, or not handed over in time.
-bool run(settings given) {
+/// Serves until SIGTERM or SIGINT, or until the member has ended. Returns the exit code.
+int run(settings given) {
   const stop_signals stop;
   // The handlers share it, because one that is stuck may outlive the ownership object.
   const auto db = std::make_shared<database>(given.database_address);
   given.member.phase = lifering::member_phase::joining;  // Holds no tenant before serve().
   lifering::cluster cluster(given.member);
-  stop_when_superseded(cluster);
+  member_end end(cluster);
   cluster.start();
   lifering::ownership keys(cluster, lifering::postgres_lease_store(given.database_address),
                            handlers_for(db), given.ownership);
 
   service calls(given.member.name, *db, keys);
   int port = 0;
+  grpc::EnableDefaultHealthCheckService(true);
   grpc::ServerBuilder builder;
   builder.AddChannelArgument(GRPC_ARG_ALLOW_REUSEPORT, 0);
   builder.AddListeningPort(given.grpc_address.to_string(), grpc::InsecureServerCredentials(),
                            &port);
   const auto server = builder.RegisterService(&calls).BuildAndStart();
   if (!server) throw std::runtime_error("can't listen on " + given.grpc_address.to_string());
+  server->GetHealthCheckService()->SetServingStatus(false);
   // Nobody can connect to a wildcard, so we publish the IP address that gossip advertises.
   if (given.grpc_address.is_unspecified()) given.grpc_address = cluster.self().address;
   given.grpc_address.port = static_cast<std::uint16_t>(port);
@@ -198,20 +271,23 @@ bool run(settings given) {
   std::cout << "gossip " << cluster.self().address.to_string() << " grpc "
             << given.grpc_address.to_string() << std::endl;
 
-  join_or_try_on(cluster, given.seeds);
+  wait_for_seeds(cluster);
+  // We are not ready before serve(), so this listener misses no change.
+  const auto health = cluster.on_event([&](const lifering::readiness_event& event) {
+    server->GetHealthCheckService()->SetServingStatus(event.readiness.ready);
+  });
   cluster.serve();
   // A rolling restart should wait for "ready" before it stops the next instance.
-  auto balanced = keys.wait_balanced(1s);
-  while (balanced.error == lifering::errc::timed_out && !stop.is_pending())
-    balanced = keys.wait_balanced(1s);
-  if (balanced) std::cout << "ready" << std::endl;
+  keys.wait_balanced(1h, [](const lifering::result<>& balanced) {
+    if (balanced) std::cout << "ready" << std::endl;
+  });
 
   stop.wait();
   // The server keeps running while the tenants are stored and handed over, to forward late calls.
-  const auto left = cluster.leave();
-  if (!left) std::cerr << left.message << '\n';
+  const int exit_code = end.leave();
+  health.remove();
   server->Shutdown(std::chrono::system_clock::now() + 2s);
-  return static_cast<bool>(left);
+  return exit_code;
 }
 
 std::chrono::milliseconds read_lease(const std::string& text) {
@@ -236,7 +312,7 @@ settings read_settings(const std::vector<std::string>& words) {
   for (std::size_t i = 4; i < words.size(); ++i) {
     const std::string& word = words[i];
     if (!word.starts_with("--")) {
-      result.seeds.push_back(word);
+      result.member.seeds.push_back(word);
       continue;
     }
     const std::string text = ++i < words.size() ? words[i] : "";
@@ -265,7 +341,7 @@ int main(int argc, char** argv) {
     return 2;
   }
   try {
-    return run(read_settings(words)) ? 0 : 1;
+    return run(read_settings(words));
   } catch (const std::exception& error) {
     std::cerr << "tenant_service: " << error.what() << '\n';
     return 2;

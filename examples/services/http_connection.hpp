@@ -1,0 +1,121 @@
+// One connection of http_server.hpp, with limits for every size and every wait. Only the server and
+// the proxy of tenant_router need this header.
+//
+// Header values are never decoded, and bodies are never unpacked. The length of each message is
+// written anew, so both neighbours agree with us on where it ends.
+#pragma once
+
+#include <algorithm>
+#include <chrono>
+#include <cstddef>
+#include <functional>
+#include <stdexcept>
+#include <string>
+#include <string_view>
+
+#include "http_server.hpp"
+// Boost comes second; http_server.hpp says why.
+#include <boost/asio/read_until.hpp>
+#include <boost/asio/redirect_error.hpp>
+#include <boost/asio/streambuf.hpp>
+#include <boost/beast/core/flat_buffer.hpp>
+#include <boost/beast/core/tcp_stream.hpp>
+#include <boost/beast/http/basic_dynamic_body.hpp>
+#include <boost/beast/http/parser.hpp>
+#include <boost/beast/http/read.hpp>
+
+namespace web {
+
+namespace beast = boost::beast;
+using asio::ip::tcp;
+using boost::system::system_error;
+using std::chrono::steady_clock;
+
+using body = http::basic_dynamic_body<beast::flat_buffer>;
+
+inline constexpr std::size_t buffer_size = 16 << 10;  ///< Also the limit for a message's header.
+inline constexpr std::ptrdiff_t header_lines_max = 128;
+
+/// Thrown for a message that breaks a rule or a limit. Its connection can't be used any further.
+struct bad_message : std::runtime_error {
+  bad_message(status given, const std::string& text) : runtime_error(text), code(given) {}
+  status code;
+};
+
+/// Removes the fields that concern one connection only (RFC 9110, section 7.6.1).
+void remove_hop_by_hop(http::fields& fields);
+
+/// Appends a line for each field.
+void append_fields(const http::fields& fields, std::string& to);
+
+/// Reads messages from either side. The caller sets the deadlines on `stream`.
+struct connection {
+  explicit connection(tcp::socket socket) : stream(std::move(socket)) {}
+
+  template <bool IsRequest>
+  awaitable<void> read_header(http::parser<IsRequest, body>& parser) {
+    // Beast's own limit misses a header that arrives line by line, so we wait for all of it.
+    boost::system::error_code error;
+    const std::size_t size = co_await asio::async_read_until(
+        stream, input, "\r\n\r\n", asio::redirect_error(use_awaitable, error));
+    const auto* text = static_cast<const char*>(input.data().data());
+    if (error == asio::error::not_found || std::count(text, text + size, '\n') > header_lines_max)
+      throw bad_message(status::request_header_fields_too_large, "the header is too large");
+    if (error) throw system_error(error);
+    parser.header_limit(buffer_size);
+    input.consume(parser.put(input.data(), error));
+    if (error) throw system_error(error);
+
+    // Beast rejects contradictory lengths, but ignores a transfer coding that it doesn't know.
+    const auto& header = parser.get();
+    if (header.count(http::field::transfer_encoding) != 0 &&
+        (header.version() < 11 ||
+         !beast::iequals(header[http::field::transfer_encoding], "chunked"))) {
+      throw bad_message(status::bad_request, "Transfer-Encoding must be chunked or absent");
+    }
+  }
+
+  /// Appends up to `buffer_size` bytes to the body of the parser's message; maybe none.
+  template <bool IsRequest>
+  awaitable<void> read_piece(http::parser<IsRequest, body>& parser) {
+    input.prepare(buffer_size - input.size());  // Beast reads only as much as there is room for.
+    co_await http::async_read_some(stream, input, parser, use_awaitable);
+  }
+
+  beast::tcp_stream stream;
+  asio::streambuf input{buffer_size};
+};
+
+/// A client's connection, and what its current request expects of the response.
+struct client : connection {
+  using connection::connection;
+
+  /// Reads a whole request, and passes its body to `append` piece by piece. The header then has no
+  /// hop-by-hop fields. Throws bad_message, which the server answers.
+  awaitable<void> read_request(http::request_header<>& header, std::size_t body_max,
+                               std::function<void(std::string_view)> append);
+
+  /// The beginning of a response as text, with the version and the Connection field that suit this
+  /// client. The header must say how the body ends.
+  std::string begin_response(response& answer);
+
+  awaitable<void> send(std::string bytes);
+  awaitable<void> reply(response answer);
+
+  /// From now on it is the client's turn, and it has this long.
+  void start_waiting(steady_clock::duration timeout);
+  void stop_waiting() { waiting_since = steady_clock::time_point::max(); }
+
+  /// Forgives some waiting for these bytes, but so little that a trickle doesn't hide a stall. The
+  /// deadline stays.
+  void count_progress(std::size_t bytes);
+
+  steady_clock::time_point waiting_since = steady_clock::now();
+  unsigned version = 11;
+  bool is_head = false;
+  bool keep_alive = false;
+  bool is_idle = true;      ///< The header of its next request has not arrived.
+  bool must_close = false;  ///< The server is ending, so the next response is the last.
+};
+
+}  // namespace web

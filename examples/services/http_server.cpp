@@ -1,0 +1,353 @@
+// The code of http_server.hpp and http_connection.hpp. Beast is slow to compile, so the services
+// link this file instead of including it.
+#include "http_server.hpp"
+
+#include <fcntl.h>
+#include <sys/resource.h>
+
+#include <algorithm>
+#include <array>
+#include <cctype>
+#include <cstdint>
+#include <future>
+#include <optional>
+#include <thread>
+
+#include "http_connection.hpp"
+// Boost comes second; http_server.hpp says why.
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/detached.hpp>
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/post.hpp>
+#include <boost/asio/steady_timer.hpp>
+#include <boost/asio/write.hpp>
+
+namespace web {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr auto transfer_timeout = 30s;  ///< For a request's body, or a piece of a response.
+
+// The steps of the end, which ~server() describes. The second must outlast the time for which
+// at_holder.hpp keeps an idle connection.
+constexpr auto late_request_time = 1s;
+constexpr auto last_idle_time = 2s;
+constexpr auto stop_timeout = 20s;
+
+// Which clients count as stalled. They are disconnected only when others need their connections.
+constexpr std::size_t rate_min = 32 << 10;  ///< In bytes per second.
+constexpr auto credit_max = 500ms;          ///< The pause that a faster client can earn.
+constexpr auto stall_time = 50ms;           ///< How far a client may fall behind.
+
+awaitable<void> sleep_for(steady_clock::duration time) {
+  asio::steady_timer timer(co_await asio::this_coro::executor, time);
+  co_await timer.async_wait(use_awaitable);
+}
+
+/// Disconnects and removes the client that has stalled for longest. False if none has stalled.
+/// Without this, a few slow clients could use up a limit and lock all others out.
+bool displace_stalled(std::vector<client*>& clients) {
+  const auto slowest = std::ranges::min_element(clients, {}, &client::waiting_since);
+  if ((*slowest)->waiting_since >= steady_clock::now() - stall_time) return false;
+  (*slowest)->stream.close();
+  clients.erase(slowest);
+  return true;
+}
+
+/// Removes the first segment of a path, with the slash before it, and returns it without that.
+std::string_view take_segment(std::string_view& path) {
+  const std::string_view segment = path.substr(1, path.find('/', 1) - 1);
+  path.remove_prefix(1 + segment.size());
+  return segment;
+}
+
+/// Whether the request's path fits the pattern. Sets its `values`.
+bool matches(std::string_view pattern, request& asked) {
+  std::string_view path(asked.target().data(), asked.target().size());
+  path = path.substr(0, path.find('?'));
+  asked.values.clear();
+  while (pattern.starts_with('/') && path.starts_with('/')) {
+    const std::string_view wanted = take_segment(pattern);
+    const std::string_view given = take_segment(path);
+    const bool is_number = given.size() <= 6 && given.find_first_not_of("0123456789") == given.npos;
+    if (wanted == "{name}" || (wanted == "{number}" && is_number)) {
+      if (!is_name(given)) return false;
+      asked.values.emplace_back(given);
+    } else if (wanted != given || wanted == "{number}") {
+      return false;
+    }
+  }
+  return pattern.empty() && path.empty();
+}
+
+awaitable<void> serve_by(const std::vector<route>& routes, client& peer) {
+  request asked;
+  co_await peer.read_request(asked, 64 << 10, [&](auto piece) { asked.body() += piece; });
+  const auto found = std::ranges::find_if(routes, [&](const route& each) {
+    return each.method == asked.method() && matches(each.pattern, asked);
+  });
+  response answer;
+  try {
+    if (found == routes.end()) {
+      answer = text_response("no route has this method and path", status::not_found);
+    } else {
+      answer = co_await found->handle(asked);
+    }
+  } catch (const std::exception& error) {
+    answer = text_response(error.what(), status::service_unavailable);
+  }
+  co_await peer.reply(std::move(answer));
+}
+
+}  // namespace
+
+response text_response(std::string text, status code) {
+  response result(code, 11, std::move(text) + '\n');
+  result.set(http::field::content_type, "text/plain");
+  return result;
+}
+
+bool is_name(std::string_view text) {
+  const auto is_allowed = [](unsigned char c) { return std::isalnum(c) || c == '_' || c == '-'; };
+  return !text.empty() && text.size() <= 64 && std::ranges::all_of(text, is_allowed);
+}
+
+std::size_t clients_allowed(std::size_t wanted) {
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  const rlimit raised{files.rlim_max, files.rlim_max};
+  if (::setrlimit(RLIMIT_NOFILE, &raised) == 0) files = raised;
+  return static_cast<std::size_t>(std::min<rlim_t>(files.rlim_cur / 3, wanted));
+}
+
+void remove_hop_by_hop(http::fields& fields) {
+  using enum http::field;
+  constexpr std::array always{connection, keep_alive,        proxy_connection, te,
+                              trailer,    transfer_encoding, upgrade};
+  std::string named;
+  for (auto field = fields.begin(); field != fields.end();) {
+    if (field->name() == connection) named += ',' + std::string(field->value());
+    field = std::ranges::count(always, field->name()) != 0 ? fields.erase(field) : std::next(field);
+  }
+  for (const auto name : http::token_list(named))
+    fields.erase(name);
+}
+
+void append_fields(const http::fields& fields, std::string& to) {
+  for (const auto& field : fields) {
+    to.append(field.name_string().data(), field.name_string().size()).append(": ");
+    to.append(field.value().data(), field.value().size()).append("\r\n");
+  }
+}
+
+awaitable<void> client::read_request(http::request_header<>& header, std::size_t body_max,
+                                     std::function<void(std::string_view)> append) {
+  http::request_parser<body> parser;
+  parser.body_limit(body_max);
+  std::size_t size = 0;
+  try {
+    co_await read_header(parser);
+    is_idle = false;
+    // The header is taken now because Beast adds the fields of a chunked body's trailer to it.
+    header = std::move(parser.get().base());
+    version = header.version();
+    is_head = header.method() == verb::head;
+    remove_hop_by_hop(header);
+
+    if (version == 11 && beast::iequals(header[http::field::expect], "100-continue"))
+      co_await send("HTTP/1.1 100 Continue\r\n\r\n");
+    header.erase(http::field::expect);
+
+    if (!parser.is_done()) start_waiting(transfer_timeout);
+    for (beast::flat_buffer& piece = parser.get().body(); !parser.is_done(); piece.clear()) {
+      co_await read_piece(parser);
+      count_progress(piece.size());
+      append({static_cast<const char*>(piece.data().data()), piece.size()});
+      size += piece.size();
+    }
+  } catch (const system_error& error) {
+    if (error.code().category() != make_error_code(http::error::bad_field).category()) throw;
+    const bool is_large = error.code() == http::error::body_limit;
+    throw bad_message(is_large ? status::payload_too_large : status::bad_request,
+                      error.code().message());
+  }
+  stop_waiting();
+  keep_alive = parser.keep_alive();
+  if (parser.chunked() || parser.content_length())
+    header.set(http::field::content_length, std::to_string(size));
+}
+
+std::string client::begin_response(response& answer) {
+  keep_alive = keep_alive && !must_close;
+  answer.version(version);
+  answer.keep_alive(keep_alive);
+  std::string text = version == 11 ? "HTTP/1.1 " : "HTTP/1.0 ";
+  text += std::to_string(answer.result_int()) + ' ' + std::string(answer.reason()) + "\r\n";
+  append_fields(answer, text);
+  return std::move(text) + "\r\n";
+}
+
+awaitable<void> client::send(std::string bytes) {
+  // Most responses fit into the socket's buffer, and need neither a timer nor a turn of the loop.
+  boost::system::error_code error;
+  bytes.erase(0, stream.socket().write_some(asio::buffer(bytes), error));
+  if (bytes.empty()) co_return;
+  start_waiting(transfer_timeout);
+  count_progress(bytes.size());
+  co_await asio::async_write(stream, asio::buffer(bytes), use_awaitable);
+  stop_waiting();
+}
+
+awaitable<void> client::reply(response answer) {
+  answer.prepare_payload();
+  std::string text = begin_response(answer);
+  if (!is_head) text += answer.body();
+  return send(std::move(text));
+}
+
+void client::start_waiting(steady_clock::duration timeout) {
+  waiting_since = steady_clock::now();
+  stream.expires_at(waiting_since + timeout);
+}
+
+void client::count_progress(std::size_t bytes) {
+  const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / rate_min);
+  waiting_since = std::min(waiting_since + earned, steady_clock::now() + credit_max);
+}
+
+/// One thread, with the connections that it has accepted. Only that thread touches them, so nothing
+/// here needs a lock.
+class server::worker {
+ public:
+  /// Accepts from the port of `listening`, as the other workers do.
+  worker(tcp::acceptor& listening, handler handle, server_options options)
+      : acceptor_(io_, listening.local_endpoint().protocol(),
+                  ::fcntl(listening.native_handle(), F_DUPFD_CLOEXEC, 0)),
+        handle_(std::move(handle)),
+        header_timeout_(options.header_timeout),
+        clients_max_(clients_allowed(options.clients_max) / options.threads) {
+    acceptor_.non_blocking(true);
+    asio::co_spawn(io_, accept(), asio::detached);
+    running_ = std::async(std::launch::async, [this] { io_.run(); });
+  }
+
+  ~worker() {
+    begin_to_end();
+    disconnect_after(last_idle_time, [](const client& peer) { return peer.is_idle; });
+    disconnect_after(stop_timeout, [](const client&) { return true; });
+    running_.wait();
+  }
+
+  void begin_to_end() {
+    if (end_began_) return;
+    end_began_ = steady_clock::now();
+    asio::post(io_, [this] {
+      is_ending_ = true;
+      acceptor_.cancel();
+      for (client* peer : clients_)
+        peer->must_close = true;
+    });
+  }
+
+ private:
+  void disconnect_after(steady_clock::duration time, bool (*is_chosen)(const client&)) {
+    if (running_.wait_until(*end_began_ + time) == std::future_status::ready) return;
+    asio::post(io_, [this, is_chosen] {
+      for (client* peer : clients_) {
+        if (is_chosen(*peer)) peer->stream.close();
+      }
+    });
+  }
+
+  /// Takes all connections that are waiting before it waits again. With one at a time, each would
+  /// have to wait for a request of every client that is here already. That also empties the queue
+  /// before the port is closed, which would reset the connections in it.
+  awaitable<void> accept() {
+    for (boost::system::error_code error;;) {
+      tcp::socket socket = acceptor_.accept(error);
+      if (!error) {
+        while (clients_.size() >= clients_max_) {
+          if (!displace_stalled(clients_)) co_await sleep_for(stall_time / 10);
+        }
+        admit(std::make_shared<client>(std::move(socket)));
+      } else if (is_ending_) {
+        co_return acceptor_.close();
+      } else if (error == asio::error::would_block) {
+        co_await acceptor_.async_wait(tcp::acceptor::wait_read,
+                                      asio::redirect_error(use_awaitable, error));
+      } else {  // Most likely the system is out of descriptors.
+        co_await sleep_for(50ms);
+      }
+    }
+  }
+
+  void admit(const std::shared_ptr<client>& peer) {
+    peer->stream.socket().non_blocking(true);
+    peer->must_close = is_ending_;
+    clients_.push_back(peer.get());
+    // An exception means that the connection is broken or has timed out. It just ends.
+    asio::co_spawn(io_, converse(*peer),
+                   [this, peer](const std::exception_ptr&) { std::erase(clients_, peer.get()); });
+  }
+
+  awaitable<void> converse(client& peer) {
+    do {
+      peer.is_head = peer.keep_alive = false;
+      peer.is_idle = true;
+      peer.start_waiting(header_timeout_);
+      std::optional<response> refusal;
+      try {
+        co_await handle_(peer);
+      } catch (const bad_message& error) {
+        refusal = text_response(error.what(), error.code);
+      }
+      if (refusal) co_await peer.reply(*std::move(refusal));
+    } while (peer.keep_alive);
+
+    // Closing with unread input would reset the connection, which can destroy the last response.
+    peer.stream.socket().shutdown(tcp::socket::shutdown_send);
+    peer.start_waiting(1s);
+    peer.input.consume(buffer_size);
+    for (;;)
+      co_await peer.stream.async_read_some(peer.input.prepare(buffer_size), use_awaitable);
+  }
+
+  asio::io_context io_{1};
+  tcp::acceptor acceptor_;
+  handler handle_;
+  steady_clock::duration header_timeout_;
+  std::size_t clients_max_;
+  std::vector<client*> clients_;
+  bool is_ending_ = false;
+  std::optional<steady_clock::time_point> end_began_;  ///< Belongs to the server's own thread.
+  std::future<void> running_;
+};
+
+server::server(const std::string& address, std::vector<route> routes, server_options options)
+    : server(
+          address, [routes = std::move(routes)](client& peer) { return serve_by(routes, peer); },
+          options) {}
+
+server::server(const std::string& address, handler handle, server_options options) try {
+  const std::size_t colon = address.rfind(':');
+  const std::size_t bracket = address.starts_with('[') ? 1 : 0;
+  const tcp::endpoint local(asio::ip::make_address(address.substr(bracket, colon - 2 * bracket)),
+                            static_cast<std::uint16_t>(std::stoul(address.substr(colon + 1))));
+  asio::io_context io;
+  tcp::acceptor listening(io, local);
+  listening.set_option(tcp::no_delay(true));  // Accepted sockets inherit it.
+  while (workers_.size() < options.threads)
+    workers_.push_back(std::make_unique<worker>(listening, handle, options));
+} catch (const system_error& error) {
+  throw std::runtime_error("can't listen on " + address +
+                           " (options.service): " + error.code().message());
+}
+
+server::~server() {
+  std::this_thread::sleep_for(late_request_time);
+  for (const auto& each : workers_)
+    each->begin_to_end();
+}
+
+}  // namespace web

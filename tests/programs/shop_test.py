@@ -1,0 +1,108 @@
+"""examples/services/shop.cpp as three processes: how it forwards, and how it ends.
+
+    shop_test.py SHOP [CASE...]
+
+The lease is long, so that a busy machine doesn't cost the group a member before a case takes one.
+"""
+import http.client
+import itertools
+import os
+import signal
+import sys
+import time
+import unittest
+
+from shops import HOSTS, PATIENCE, Shops, eventually
+from proxies import skip_without
+from servers import unread_bytes_at
+
+skip_without("haproxy", "wrk")
+
+
+class Shop(unittest.TestCase):
+    def setUp(self):
+        self.shops = self.enterContext(Shops(sys.argv[1], LEASE_MS="8000"))
+        self.shops.launch(*HOSTS)
+
+    def connect(self, name="shop-1"):
+        connection = http.client.HTTPConnection(HOSTS[name], 8080, timeout=PATIENCE)
+        self.addCleanup(connection.close)
+        connection.connect()
+        return connection
+
+    def send(self, connection, method, path, tenant, **headers):
+        connection.request(method, path, headers={"X-Tenant": tenant, **headers})
+
+    def answer(self, connection):
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+    def ask(self, connection, *request):
+        self.send(connection, *request)
+        return self.answer(connection)
+
+    def tenant_of(self, name):
+        """A tenant that this instance holds, once all three have their shares."""
+        self.shops.wait_until_balanced()
+        connection, tenants = self.connect(), (f"tenant-{number}" for number in range(1000))
+        return next(tenant for tenant in tenants if self.ask(connection, "GET", "/cart", tenant)[1].startswith(name))
+
+    def test_rolling_restart_fails_no_request_and_neither_loses_nor_repeats_an_update(self):
+        gently = "function delay() return 200 end"
+        print(self.shops.add_anvils_through_a_rolling_restart(200, 60, gently, [("timeout server 30s", "timeout server 120s")]))
+
+    def test_forwarding_keeps_connections_and_has_limits(self):
+        tenant, connection = self.tenant_of("shop-2"), self.connect()
+        for _ in range(100):
+            self.assertEqual(self.ask(connection, "POST", "/cart/anvil", tenant), (200, "added\n"))
+        self.assertIn(len(unread_bytes_at(f"{HOSTS['shop-2']}:8080")), range(1, 10))
+        self.assertEqual(self.ask(connection, "PUT", "/prices/anvil/7", tenant), (200, "ok\n"))
+        self.assertEqual(self.ask(connection, "GET", "/cart", tenant)[1], f"shop-2 holds the cart of {tenant}\n100 anvil at 7\n")
+
+        connection.putrequest("POST", "/cart/anvil")
+        for field in [("X-Tenant", tenant)] + 4 * [("X-Hop", "1")]:
+            connection.putheader(*field)
+        connection.endheaders()
+        self.assertEqual(self.answer(connection), (421, "too many hops\n"))
+        for bad in "", "two words", "x" * 65:
+            self.assertEqual(self.ask(connection, "GET", "/cart", bad)[0], 400)
+        for path in "/", "/cart/", "/cart//1", "/cart/a/b", "/cart/a/1234567", "/cart/a/{number}", "/cart/a/1/", "/cart/a%20/1":
+            self.assertEqual(self.ask(connection, "PUT", path, tenant)[0], 404, path)
+
+    def test_waiting_requests_take_no_thread_and_one_in_doubt_is_repeated_only_if_idempotent(self):
+        frozen, local = self.tenant_of("shop-2"), self.tenant_of("shop-1")
+        holder, posts, put = self.shops.running["shop-2"], [self.connect() for _ in range(20)], self.connect()
+        holder.send_signal(signal.SIGSTOP)
+        os.waitpid(holder.pid, os.WUNTRACED)
+        began = time.monotonic()
+        self.send(put, "PUT", "/cart/rocket/1", frozen)
+        for connection in posts:
+            self.send(connection, "POST", "/cart/anvil", frozen)
+        eventually(lambda: sum(map(bool, unread_bytes_at(f"{HOSTS['shop-2']}:8080"))) > 3)  # shop-1 has two threads.
+        self.assertEqual(self.ask(self.connect(), "GET", "/cart", local)[0], 200)
+        holder.kill()
+
+        # A POST that had not been sent yet goes to the next holder.
+        statuses = [self.answer(connection)[0] for connection in posts]
+        self.assertGreaterEqual(statuses.count(502), 3)
+        if self.answer(put)[0] != 200:  # On a busy machine the take-over may outlast the time for which it is repeated.
+            self.assertGreater(time.monotonic() - began, 14)
+        eventually(lambda: self.ask(put, "PUT", "/cart/rocket/1", frozen)[0] == 200)
+        self.assertEqual(self.ask(put, "POST", "/cart/anvil", frozen)[0], 200)
+        self.assertIn(f"\n{statuses.count(200) + 1} anvil\n", self.ask(put, "GET", "/cart", frozen)[1])
+
+    def test_an_instance_that_ends_says_so_in_its_last_response_and_closes_idle_connections(self):
+        tenant, busy, idle = self.tenant_of("shop-2"), self.connect(), self.connect()
+        busy.auto_open = False
+        self.shops.running["shop-1"].terminate()
+        for added in itertools.count(1):
+            self.assertEqual(self.ask(busy, "POST", "/cart/anvil", tenant), (200, "added\n"))
+            if busy.sock is None:  # The response had "Connection: close".
+                break
+            time.sleep(0.01)
+        self.assertEqual(idle.sock.recv(1), b"")
+        self.assertEqual(self.shops.running["shop-1"].wait(PATIENCE), 0)
+        self.assertIn(f"\n{added} anvil\n", self.ask(self.connect("shop-3"), "GET", "/cart", tenant)[1])
+
+
+unittest.main(argv=[sys.argv[0], *sys.argv[2:]], verbosity=2, warnings="ignore")
