@@ -223,6 +223,13 @@ auto async_remove(cache& from, std::string key, Token&& token) {
       std::forward<Token>(token));
 }
 
+/// Asynchronous cache::clear(). Completes with `result<>`.
+template <class Token>
+auto async_clear(cache& all, Token&& token) {
+  return async_call<result<>>([&all](auto&& done) { return all.clear(std::move(done)); },
+                              std::forward<Token>(token));
+}
+
 /// Asynchronous cluster::join(). Completes with `result<std::size_t>`.
 template <class Token>
 auto async_join(cluster& member, std::vector<std::string> seeds, std::chrono::milliseconds timeout,

@@ -6,12 +6,17 @@
 //     if (user) show(user.value);
 //
 // Guarantees:
-//   - The cache never makes its process unready. While a key's owner is out of reach, get() loads.
-//   - If many callers on many members ask for a missing key at once, one member loads it, once.
-//     Another takes over after `load_timeout`, or when that member has been removed.
+//   - The cache never makes its process unready, and a get() on a member whose own loader works
+//     never fails because of another member. It gives the cluster half of its timeout, then also
+//     loads the key by itself, and takes the first answer. So allow twice as long as a load takes.
+//     It doesn't wait for an owner that has stopped answering, nor get another member's error.
+//   - If many callers on many members ask for a missing key at once, one member loads it, once. A
+//     load that takes more than half of their timeout may run on every member. What a member has
+//     loaded by itself is not stored: only callers that begin within `near_time` after that load
+//     has begun share it.
 //   - Once remove() has succeeded, a later get() on any member returns only values whose loading
-//     began after remove() was called. set() is as strong. Neither a refresh nor `stale_if_error`
-//     brings a removed value back.
+//     began after remove() was called. set() and clear() are as strong. Neither a refresh nor
+//     `stale_if_error` brings a removed value back.
 //   - Members that join, leave or drain lose no entry. A rolling restart can change the options,
 //     except for `name` and `shard_bits`; see also `near_time`. Members with other
 //     `shard_bits` only load until the rest are gone.
@@ -67,7 +72,7 @@ class LIFERING_API cache_node {
   /// not_started, or with name_in_use if the member has a service of that name already.
   explicit cache_node(cluster& members, cache_node_options settings = {});
 
-  /// Destroy the caches first. Call cluster::leave() or leave() first if other members should take
+  /// Destroy the caches first. Call cluster::leave() first if other members should take
   /// over the entries.
   ~cache_node();
 
@@ -75,14 +80,7 @@ class LIFERING_API cache_node {
   /// wait for this, but the next step of a rolling restart should. Fails with errc::timed_out or
   /// errc::stopped.
   result<> wait_balanced(std::chrono::milliseconds timeout);
-
-  /// Waits for the running loads, since other members may be waiting for their values, and then
-  /// hands the entries over. Afterwards get() only loads, and set() and remove() fail.
-  /// cluster::leave() hands them over too, so call this only to end the node before its member.
-  ///
-  /// At the timeout the node stops anyway, with errc::timed_out. The result is errc::unreachable if
-  /// it is removed meanwhile, and errc::stopped if it had already stopped.
-  result<> leave(std::chrono::milliseconds timeout);
+  pending_call wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done);
 
   /// Whether this member caches, what it holds, the progress of moves, and its counters. The time
   /// is linear in the number of shards.
@@ -118,9 +116,8 @@ class LIFERING_API pending_load {
   const std::string& key() const noexcept;
   /// Caches the answer, and passes it to all who wait for the key.
   void finish(loaded answer) const;
-  /// Passes an error to all who wait for the key. An empty code means std::errc::io_error. Other
-  /// members get the first 4096 bytes of the message, and std::errc::io_error for a code of a
-  /// category of your own.
+  /// Passes an error to this member's callers that wait for the key. An empty code means
+  /// std::errc::io_error.
   void fail(std::string message, std::error_code error = {}) const;
 
  private:
@@ -143,11 +140,15 @@ struct batch_loader {
 };
 
 /// One named cache on a cache_node. A hit in this member's memory normally takes no lock. If a load
-/// fails, the callers that wait on all members get its error, and the next get() loads again.
+/// fails, this member's callers get its error, and the next get() loads again. If other members
+/// have been waiting for that load, one of them makes the next.
+///
+/// After cluster::leave(), get() only loads. But set(), remove() and clear() still work, for as
+/// long as one of the members that this one knew is running, so that requests can be finished.
 ///
 /// Every function may be called from any thread, and <lifering/callback.hpp> describes the forms
-/// with a callback. An empty key throws std::system_error with errc::empty_key. A key that, with
-/// the cache's name and one more byte, exceeds 65,535 bytes throws errc::message_too_large.
+/// with a callback. A bad key is returned as an error, and never thrown: errc::empty_key, or
+/// errc::message_too_large if it exceeds 65,535 bytes with the cache's name and one more byte.
 class LIFERING_API cache {
  public:
   /// Returns the value of a key that is not in the cache.
@@ -173,7 +174,7 @@ class LIFERING_API cache {
   cache(cache_node& shared, const std::string& name, batch_loader load,
         cache_options settings = {});
 
-  /// Fails the gets that wait with errc::stopped, and waits until the running calls of the loader
+  /// Fails the calls that wait with errc::stopped, and waits until the running calls of the loader
   /// have returned. The entries stay in the cache_node.
   ~cache();
 
@@ -182,7 +183,8 @@ class LIFERING_API cache {
 
   /// Returns the key's value, and loads it if it is not in the cache. The timeout is at most an
   /// hour, and `cache_options::load_timeout` if none is given. With 0, only a value in this
-  /// member's memory is returned. A load goes on after its callers have timed out.
+  /// member's memory is returned; a missing one is loaded for later, and counts as no miss. A load
+  /// also goes on after its callers have timed out or have been canceled.
   ///
   /// Fails with errc::not_found, the loader's error, std::errc::value_too_large, errc::timed_out,
   /// errc::busy (more than `cache_node_options::requests_max` callers wait) or errc::stopped.
@@ -191,15 +193,17 @@ class LIFERING_API cache {
   pending_call get(std::string_view key, std::optional<milliseconds> timeout,
                    callback<result<std::string>> done);
 
-  /// Like get() for all keys at the same time. A batch_loader is called once, with those keys that
-  /// are neither cached nor being loaded already.
+  /// Like get() for all keys at the same time, each of which succeeds or fails by itself. Up to 256
+  /// keys of one owner share a request. A batch_loader is called once, with those keys that are to
+  /// be loaded or refreshed here. It is called again only for keys that had to wait for another
+  /// member.
   results get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout = {});
   pending_call get_many(std::vector<std::string> keys, callback<results> done);
   pending_call get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
                         callback<results> done);
 
-  /// Stores a value, or "not found", without calling the loader. Errors are those of remove().
-  /// Throws errc::message_too_large for a value that is too large.
+  /// Stores a value, or "not found", without calling the loader. Errors are those of remove(),
+  /// and errc::message_too_large for a value that is too large, which changes nothing.
   result<> set(std::string_view key, const loaded& value);
   pending_call set(std::string_view key, const loaded& value, callback<result<>> done);
 
@@ -209,7 +213,14 @@ class LIFERING_API cache {
   result<> remove(std::string_view key);
   pending_call remove(std::string_view key, callback<result<>> done);
 
-  /// The name of the member that owns the key at the moment, if any.
+  /// Removes all keys of this cache from all members, as remove() does for one. Other caches keep
+  /// theirs. It sends a request for each shard, whose holders look at all keys of that shard.
+  /// Errors are those of remove(), and some keys may then remain.
+  result<> clear();
+  pending_call clear(callback<result<>> done);
+
+  /// The name of the member that owns the key at the moment. Nothing if none does, or for a bad
+  /// key.
   std::optional<std::string> owner(std::string_view key) const;
 
   /// This member's counters since the cache was constructed.

@@ -1,6 +1,6 @@
 // One member of a lifering::cache with values of 100 bytes, for bench_loader.py.
 //
-//     bench_loader INDEX MEMBERS MEBIBYTES REPLICAS
+//     bench_loader INDEX MEMBERS MEBIBYTES REPLICAS [joining]
 //
 // It prints a line when it has started, answers each command on stdin with a number, and hands its
 // entries over at the end of the input.
@@ -8,8 +8,14 @@
 //   keys PREFIX COUNT all|own|foreign   chooses keys by their owner; answers how many
 //   shuffle                             puts the keys into a random order
 //   get PASSES THREADS                  gets each key once in each pass; answers the seconds
+//   many SIZE                           gets the keys with get_many(), so many at a time
+//   failures MILLISECONDS               gets all keys at once, each by itself; answers how many
+//   fail loader MILLISECONDS                 makes each load take so long, or fail at once if that
+//   is -1 ask MILLISECONDS                    begins a get of each key, and doesn't wait for it
 //   loads                               answers how often the loader has been called
 #include <algorithm>
+#include <atomic>
+#include <future>
 #include <iostream>
 #include <lifering/cache.hpp>
 #include <random>
@@ -44,23 +50,47 @@ double get(lifering::cache& cache, std::span<const std::string> keys, std::size_
   return std::chrono::duration<double>(std::chrono::steady_clock::now() - began).count();
 }
 
+// Returns how many of the gets have failed, or 0 at once unless it `waits`.
+std::size_t ask(lifering::cache& cache, std::span<const std::string> keys,
+                std::chrono::milliseconds timeout, bool waits) {
+  std::vector<std::future<bool>> failures;
+  for (const std::string& key : keys) {
+    std::promise<bool> failed;
+    failures.push_back(failed.get_future());
+    cache.get(key, timeout,
+              [kept = std::move(failed)](const auto& value) mutable { kept.set_value(!value); });
+  }
+  return static_cast<std::size_t>(
+      std::ranges::count_if(failures, [&](auto& each) { return waits && each.get(); }));
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (argc != 5) {
-    std::cerr << "usage: bench_loader INDEX MEMBERS MEBIBYTES REPLICAS\n";
+  if (argc != 5 && argc != 6) {
+    std::cerr << "usage: bench_loader INDEX MEMBERS MEBIBYTES REPLICAS [joining]\n";
     return 2;
   }
   const auto argument = [&](int position) { return std::stoul(argv[position]); };
   const std::string name = argv[1];
-  lifering::cluster cluster({.name = name,
-                             .cluster = "bench",
-                             .bind = address(argument(1)),
-                             .level = lifering::log_level::error});
+  lifering::options options{.name = name,
+                            .cluster = "bench",
+                            .bind = address(argument(1)),
+                            .level = lifering::log_level::error};
+  if (argc == 6) options.phase = lifering::member_phase::joining;
+  lifering::cluster cluster(options);
   cluster.start();
   lifering::cache_node caches(
       cluster, {.memory = argument(3) << 20, .replicas = static_cast<unsigned>(argument(4))});
-  lifering::cache cache(caches, "bench", [](const std::string&) { return std::string(100, 'x'); });
+  std::atomic<long> load_time = 0;
+  const auto load = [&](const std::string&) {
+    if (load_time < 0) throw std::runtime_error("wrong password");
+    for (const auto began = std::chrono::steady_clock::now();
+         std::chrono::steady_clock::now() < began + load_time.load() * 1ms;)
+      std::this_thread::sleep_for(5ms);
+    return std::string(100, 'x');
+  };
+  lifering::cache cache(caches, "bench", load);
   std::cout << 0 << std::endl;
 
   std::vector<std::string> keys;
@@ -88,10 +118,27 @@ int main(int argc, char** argv) {
       std::size_t passes = 0, threads = 0;
       std::cin >> passes >> threads;
       std::cout << get(cache, keys, passes, threads) << std::endl;
+    } else if (command == "many") {
+      std::ptrdiff_t size = 0;
+      std::cin >> size;
+      for (auto next = keys.begin(); next != keys.end();) {
+        const auto first = std::exchange(next, std::ranges::next(next, size, keys.end()));
+        for (const auto& value : cache.get_many({first, next}))
+          value.or_throw();
+      }
+      std::cout << 0 << std::endl;
+    } else if (command == "failures" || command == "ask") {
+      long timeout = 0;
+      std::cin >> timeout;
+      std::cout << ask(cache, keys, timeout * 1ms, command == "failures") << std::endl;
+    } else if (command == "loader") {
+      long time = 0;
+      std::cin >> time;
+      std::cout << (load_time = time) << std::endl;
     } else {
       std::cout << cache.stats().loads << std::endl;
     }
   }
-  caches.leave(30s).or_throw();
-  static_cast<void>(cluster.leave(2s));
+  load_time = 0;
+  cluster.leave(30s).or_throw();
 }

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""lifering::cache beside groupcache, and then lifering-cache beside memcached, in about two minutes.
+"""lifering::cache beside groupcache, and then lifering-cache beside memcached, in about three minutes.
 
-    tests/bench/bench_loader.py [BUILD TREE [local|remote|restart|memcached]...]
+    tests/bench/bench_loader.py [BUILD TREE [local|remote|restart|many|sick|memcached]...]
 
-It needs root, for network namespaces. The tree, by default build/release, needs the targets bench_loader and lifering-cache-server.
+It needs root, for network namespaces, and nftables. The tree, by default build/release, needs the targets bench_loader and lifering-cache-server.
 The yardsticks need golang-go, golang-github-golang-groupcache-dev, memcached and libmemcached-tools.
 The two caches take turns, since the speed of a shared machine drifts.
 Each figure is a median, with the range beside it.
@@ -26,8 +26,8 @@ CLONE_NEWNET = 0x40000000
 class Member:
     """A process of bench_loader.cpp or of its twin in Go."""
 
-    def __init__(self, program, index, members, mebibytes=256, replicas=1):
-        self.command = [str(each) for each in (program, index, members, mebibytes, replicas)]
+    def __init__(self, program, index, members, mebibytes=256, replicas=1, joining=False):
+        self.command = [str(each) for each in (program, index, members, mebibytes, replicas)] + ["joining"] * joining
         self.start()
 
     def start(self):
@@ -159,16 +159,87 @@ def restart(programs):
             report(f"{title}: {name}", [in_own_network(lambda: hit_rate_after_restart(program, full))], 4)
 
 
+def many(program):
+    asker, *owners = members = start_cluster(program, 3)
+    microseconds = ([], [])
+    for turn, (side, command) in itertools.product(range(TURNS), enumerate(("get 1 1", "many 100"))):
+        for each in owners:
+            each.ask("keys", f"{turn}:{side}:", 7500, "own")
+            each.ask("many 100")
+        keys = asker.ask("keys", f"{turn}:{side}:", 7500, "foreign")
+        before = sum(each.processor_seconds() for each in members)
+        asker.ask(command)
+        microseconds[side].append((sum(each.processor_seconds() for each in members) - before) / keys * 1e6)
+    if asker.ask("loads") != 0:
+        sys.exit("a get that should have hit has called the loader")
+    report("a hit on another of three members: microseconds, by get()", microseconds[0], 1)
+    report("  by get_many() of 100", microseconds[1], 1)
+    report("  get_many(), get() = 1", [b / a for a, b in zip(*microseconds)], 3)
+    stop(members)
+
+
+def ask_at_once(members, prefix, count, timeout, first=None):
+    """Returns how many gets fail. The member `first` asks for the keys a moment before the others."""
+    for each in members + [first] * bool(first):
+        each.ask("keys", prefix, count, "all")
+    if first:
+        first.ask("ask", timeout)
+        time.sleep(0.05)
+    for each in members:
+        print("failures", timeout, file=each.process.stdin, flush=True)
+    return sum(float(each.process.stdout.readline()) for each in members)
+
+
+def sick(program):
+    def failures(title, healthy, first=None):
+        for timeout in 1000, 10_000:
+            report(f"failed gets, {title}, timeout {timeout} ms", [ask_at_once(healthy, f"{title}{timeout}:".replace(" ", ""), 50, timeout, first)], 0)
+
+    def lose_large_packets():
+        subprocess.run(["nft", "add table ip sick; add chain ip sick out { type filter hook output priority 0; };"
+                        "add rule ip sick out tcp dport 8700 meta length > 300 drop"], check=True)
+
+    members = in_own_network(lambda: start_cluster(program, 4, joining=True))
+    failures("all are joining", members)
+    stop(members)
+
+    ill, *healthy = members = in_own_network(lambda: start_cluster(program, 4))
+    for title, load_time in ("one loader fails", -1), ("one loader hangs", 3_600_000):
+        ill.ask("loader", load_time)
+        failures(title, healthy, ill)
+    ill.ask("loader 0")
+    lose_large_packets()
+    failures("an owner gets no large packets", healthy)
+    subprocess.run(["nft", "flush ruleset"], check=True)
+    stop(members)
+
+    ill, *healthy = members = in_own_network(lambda: start_cluster(program, 20))
+    for each in members:
+        each.ask("loader 3000")
+    for title, load_time in ("healthy members", 3000), ("members, one of which hangs", 3_600_000):
+        ill.ask("loader", load_time)
+        before = sum(each.ask("loads") for each in members)
+        failed = ask_at_once(healthy, f"{load_time}:", 1, 10_000, ill)
+        report(f"loads of 3 s for one key among 20 {title}", [sum(each.ask("loads") for each in members) - before], 0)
+        report("  failed gets", [failed], 0)
+    stop(members)
+
+
 def main():
     tree = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE / "../../build/release"
-    parts = sys.argv[2:] or ["local", "remote", "restart", "memcached"]
+    parts = sys.argv[2:] or ["local", "remote", "restart", "many", "sick", "memcached"]
+    compared = [part for part in (local, remote, restart) if part.__name__ in parts]
     with tempfile.TemporaryDirectory() as work:
         yardstick = Path(work) / "groupcache"
-        subprocess.run(["go", "build", "-o", yardstick, HERE / "yardstick/groupcache/main.go"], check=True,
-                       env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode"})
-        for part in (local, remote, restart):
-            if part.__name__ in parts:
-                part([tree / "bin/bench_loader", yardstick])
+        if compared:
+            subprocess.run(["go", "build", "-o", yardstick, HERE / "yardstick/groupcache/main.go"], check=True,
+                           env={**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode"})
+        for part in compared:
+            part([tree / "bin/bench_loader", yardstick])
+    if "many" in parts:
+        in_own_network(lambda: many(tree / "bin/bench_loader"))
+    if "sick" in parts:
+        sick(tree / "bin/bench_loader")
     if "memcached" in parts:
         in_own_network(lambda: subprocess.run(["bash", HERE / "bench_cache.sh", tree / "bin/lifering-cache"], check=True))
 

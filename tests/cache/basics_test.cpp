@@ -65,14 +65,47 @@ TEST_CASE("two members share their loads, their changes and, when one leaves, it
   REQUIRE(testing::eventually([&] { return loads == 3; }, 1min));  // The load has begun anyway.
   CHECK(b.values->get("later").or_throw() == "3");
 
-  const bool leaves_with_cluster = GENERATE(true, false);
-  CHECK((leaves_with_cluster ? a.member.leave(1min).error : a.node->leave(1min).error) ==
-        std::error_code{});
-  CHECK(a.node->leave(0ms).error == errc::stopped);
+  b.values->clear().or_throw();
+  CHECK(a.values->get("later").or_throw() == "4");
+  a.values->set("key", "given").or_throw();
+
+  a.member.leave(1min).or_throw();
   CHECK(b.values->get("key").or_throw() == "given");
-  CHECK(a.values->get("other").or_throw() == "4");
-  CHECK(a.values->remove("key").error == errc::stopped);
-  CHECK_THROWS_WITH(a.values->get(""), "the key is empty; give at least one byte");
+  CHECK(a.values->get("other").or_throw() == "5");
+
+  // It still finishes requests, which may change rows.
+  a.values->remove("key").or_throw();
+  CHECK(b.values->get("key").or_throw() == "6");
+  a.values->set("key", "after the leave").or_throw();
+  CHECK(b.values->get("key").or_throw() == "after the leave");
+  a.values->clear().or_throw();
+  CHECK(b.node->stats().entries == 0);
+  b.values.reset();
+  b.node.reset();
+  CHECK(!a.values->remove("key"));
+}
+
+TEST_CASE("a bad key or value is returned as an error, and a look into memory counts no miss") {
+  testing::network network;
+  std::atomic<int> loads = 0;
+  caching_member a(network.options("a"), loads);
+  cache& values = *a.values;
+  const std::string longest(65535 - 1 - std::string("values").size(), 'k');
+  for (const std::string& key : {std::string(), longest + 'k'}) {
+    const errc error = key.empty() ? errc::empty_key : errc::message_too_large;
+    CHECK(values.get(key).error == error);
+    CHECK(values.set(key, "value").error == error);
+    CHECK(values.remove(key).error == error);
+    CHECK(!values.owner(key));
+    const auto both = values.get_many({key, longest});
+    CHECK(both.at(0).error == error);
+    CHECK(both.at(1).or_throw() == "1");
+  }
+  CHECK(values.get(longest + 'k').message == "the key has 65529 bytes; give at most 65528");
+  CHECK(values.set(longest, std::string(16 << 20, 'v')).error == errc::message_too_large);
+  CHECK(values.get(longest, 0ms).or_throw() == "1");
+  CHECK(values.get("missing", 0ms).error == errc::timed_out);
+  CHECK(values.stats().misses == 1);
 }
 
 }  // namespace

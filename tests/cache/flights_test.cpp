@@ -1,4 +1,5 @@
 // The cache's rules for loads, in the simulator.
+#include "cache/shards/forwarder.hpp"
 #include "cache/shards/sweep.hpp"
 #include "simulated_cache.hpp"
 #include "support/catch.hpp"
@@ -7,6 +8,7 @@ namespace lifering_test::flights_test {
 namespace {
 
 using namespace std::chrono_literals;
+using loader_fault = simulated_cache::loader_fault;
 
 lifering::cache_node_options with_replicas(std::uint64_t replicas) {
   return {.replicas = static_cast<unsigned>(replicas),
@@ -27,6 +29,23 @@ std::string ask_all(simulated_cache& cache, detail::duration time) {
   return text;
 }
 
+std::vector<std::string> numbered_keys(int count) {
+  std::vector<std::string> keys;
+  for (int i = 0; i < count; ++i)
+    keys.push_back(std::to_string(i));
+  return keys;
+}
+
+std::string key_of(shard_simulator& world, std::size_t owner, std::string key = "k") {
+  while (world.owner_of(key) != owner)
+    key += 'k';
+  return key;
+}
+
+bool all_have_values(const simulated_cache& cache) {
+  return std::ranges::all_of(cache.calls, [](auto& each) { return each->got && *each->got; });
+}
+
 /// Rows change and are read through all hosts, while one host at a time has a fault, and the
 /// database is slow or down. Half of the runs refresh values and serve stale ones.
 void changes_and_faults(std::uint64_t seed) {
@@ -41,10 +60,12 @@ void changes_and_faults(std::uint64_t seed) {
   const auto work_for = [&](std::uint64_t steps) {
     for (; steps > 0; --steps) {
       const auto& host = world.hosts[world.random.below(4)];
-      const std::string key = std::to_string(world.random.below(4));
-      if (host.node && !host.frozen)
-        world.random.chance(1, 12) ? cache.change(host.index, key)
-                                   : void(cache.get(host.index, key));
+      const std::string key = "k" + std::to_string(world.random.below(4));
+      const auto action = host.node && !host.frozen ? world.random.below(24) : 24;
+      if (action == 0) cache.change(host.index, key);
+      if (action == 1) cache.change_all(host.index, detail::shard_of(key, world.settings), "k");
+      if (action == 2) cache.get_many(host.index, {"k0", "k1", "k2", "k3"});
+      if (action > 2 && action < 24) cache.get(host.index, key, action < 8 ? 200ms : 1s);
       world.run_for(5ms);
     }
   };
@@ -54,12 +75,16 @@ void changes_and_faults(std::uint64_t seed) {
     cache.value_size = world.random.chance(1, 2) ? 10 : 2000;
     cache.expiry = world.random.chance(1, 5) ? std::optional(0ms) : std::nullopt;
     const std::size_t victim = world.random.below(4);
-    const auto fault = world.random.below(4);
+    const auto fault = world.random.below(7);
     if (fault == 0) cache.crash(victim);
     if (fault == 1) world.hosts[victim].frozen = true;
     if (fault == 2) world.partition(1U << victim);
+    if (fault == 3) world.hosts[victim].loses_large_packets = true;
+    if (fault == 4) cache.loader_faults[victim] = loader_fault::fails;
+    if (fault == 5) cache.loader_faults[victim] = loader_fault::hangs;
     work_for(world.random.below(300));
     world.heal();
+    cache.loader_faults = {};
     if (fault == 0) world.start(victim);
     work_for(100);
     world.run_until_balanced();
@@ -71,9 +96,310 @@ void changes_and_faults(std::uint64_t seed) {
   cache.database_is_down = false;
   world.run_for(1600ms);
   for (std::size_t i = 0; i < 4; ++i) {
-    const auto last = cache.get(i, std::to_string(i));
+    const auto last = cache.get(i, "k" + std::to_string(i));
     world.run_for(200ms);
     if (!last->got || !*last->got) throw std::logic_error("a key can't be loaded in the end");
+  }
+}
+
+/// Host 0 is unwell in one of six ways, while all hosts ask for popular keys that keep expiring.
+void one_sick_member(std::uint64_t seed) {
+  const auto extra = seed / 6 % 2 == 0 ? 0ms : 300ms;
+  simulated_cache cache(seed, with_replicas(1 + seed / 12 % 2), 4,
+                        {.expiry = 800ms, .refresh_ahead = extra, .load_timeout = 3s});
+  shard_simulator& world = cache.world;
+  cache.value_size = 2000;
+  if (seed % 6 == 0) cache.loader_faults[0] = loader_fault::fails;
+  if (seed % 6 == 1) cache.loader_faults[0] = loader_fault::hangs;
+  if (seed % 6 == 2) world.hosts[0].loses_large_packets = true;
+  if (seed % 6 == 3) world.hosts[0].firewalled = true;
+  std::vector<std::shared_ptr<simulated_cache::call>> healthy;
+  for (int step = 0; step < 400; ++step) {
+    if (seed % 6 == 4) world.hosts[0].frozen = step % 16 != 0;  // Its thread is starved.
+    if (seed % 6 == 5 && step % 40 == 0) world.partition(step % 80 == 0 ? 1 : 0);
+    const std::string key = std::to_string(world.random.below(8));
+    if (!world.hosts[0].frozen) cache.get(0, key);
+    healthy.push_back(cache.get(1 + world.random.below(3), key, step % 2 == 0 ? 300ms : 3s));
+    world.run_for(10ms);
+  }
+  world.run_for(3s);
+  for (const auto& each : healthy) {
+    if (!each->got.value()) throw std::logic_error("a healthy member: " + each->got->message);
+  }
+}
+
+TEST_CASE("no get fails on a healthy member, however another one is unwell") {
+  sweep(0, 6, {one_sick_member});
+}
+
+TEST_CASE("no get fails on a healthy member in two hundred more runs", "[long]") {
+  sweep(6, 100, {one_sick_member});
+}
+
+TEST_CASE("a get waits for another member's load for half of its time") {
+  simulated_cache cache(1, with_replicas(1), 3, {});
+  cache.loader_faults[0] = loader_fault::hangs;
+  cache.get(0, "key");
+  cache.world.run_for(100ms);
+  const auto timeout = GENERATE(1000ms, 4000ms);
+  const std::array waiting{cache.get(1, "key", timeout), cache.get(1, "key", timeout),
+                           cache.get(2, "key", timeout)};
+  cache.world.run_for(timeout / 2 - 10ms);
+  CHECK(cache.loads == 1);
+  cache.world.run_for(40ms);
+  for (const auto& each : waiting)
+    CHECK(each->got.value());
+  cache.world.run_for(12s);
+  CHECK(cache.loads == 3);  // One for each member.
+}
+
+TEST_CASE("a load of 3 s runs once, and a slower one at most once on each member") {
+  simulated_cache cache(1, with_replicas(1), 3, {});
+  cache.load_time = GENERATE(3000ms, 7000ms);
+  CHECK(ask_all(cache, cache.load_time + 200ms) == "0 0 0 ");
+  cache.world.run_for(10s);
+  CHECK(ask_all(cache, 100ms) == "0 0 0 ");
+  CHECK(cache.loads == (cache.load_time == 3s ? 1 : 3));
+}
+
+TEST_CASE("a member whose load has failed leaves the next load to one that waits") {
+  simulated_cache cache(GENERATE(1U, 2U, 3U), with_replicas(1), 3, {.load_timeout = 2s});
+  const std::string key = key_of(cache.world, 0);  // So host 0 would be the quickest.
+  cache.loader_faults[0] = GENERATE(loader_fault::fails, loader_fault::hangs);
+  cache.load_time = 200ms;
+  cache.get(0, key, 1min);
+  cache.world.run_for(50ms);
+  const auto waiting = cache.get(1, key, 1min);
+  while (!waiting->got) {
+    cache.get(0, key, 1min);
+    cache.world.run_for(5ms);
+  }
+  CHECK(*waiting->got);
+  CHECK(cache.loads_at[0] == 1);
+  CHECK(cache.loads_at[1] == 1);
+}
+
+TEST_CASE("a member whose loader hangs takes no more tokens, until a load returns") {
+  simulated_cache cache(1, with_replicas(1), 2, {.load_timeout = 1s});
+  cache.loader_faults[0] = loader_fault::hangs;
+  cache.get_many(0, {"a", "b", "c"}, 100ms);
+  cache.world.run_for(1200ms);
+  const auto loads_for = [&](const std::string& key) {
+    const std::size_t before = cache.loads;
+    cache.get(0, key);
+    cache.world.run_for(100ms);
+    const auto other = cache.get(1, key);
+    cache.world.run_for(200ms);
+    CHECK(other->got);
+    return cache.loads - before;
+  };
+  CHECK(loads_for("while it hangs") == 2);
+  cache.loader_faults = {};
+  loads_for("the first that returns");
+  CHECK(loads_for("afterwards") == 1);
+}
+
+TEST_CASE("while the database is down, the members don't wait for each other's failures in turn") {
+  simulated_cache cache(1, with_replicas(1), 6, {});
+  cache.load_time = 500ms;
+  cache.database_is_down = true;
+  for (std::size_t i = 0; i < 6; ++i)
+    cache.get(i, "key");
+  cache.world.run_for(2s);
+  for (const auto& each : cache.calls)
+    CHECK(each->got.value().message == "down");
+  CHECK(cache.loads == 6);
+}
+
+TEST_CASE("while no member takes keys, a get takes only as long as its load") {
+  simulated_cache cache(1, with_replicas(1), 0, {});
+  for (std::size_t i = 0; i < 3; ++i) {
+    cache.world.start(i);
+    cache.world.hosts[i].weight = 0;
+  }
+  cache.world.run_for(1s);
+  CHECK(ask_all(cache, 150ms) == "0 0 0 ");
+}
+
+TEST_CASE("only the first gets wait for an owner that answers only pings, and it is named") {
+  simulated_cache cache(1, with_replicas(1), 3, {});
+  shard_simulator& world = cache.world;
+  cache.value_size = 2000;
+  const std::string key = key_of(world, 0);
+  cache.get(0, key);
+  world.run_for(1s);
+  world.hosts[0].loses_large_packets = true;
+  const auto report = [&] { return world.hosts[1].node->report_condition().value(); };
+  const auto first = cache.get(1, key);
+  world.run_for(390ms);
+  CHECK(!first->got);
+  CHECK(!report().degraded);
+  world.run_for(200ms);
+  CHECK(first->got.value());
+  for (int i = 0; i < 20; ++i) {
+    const auto later = cache.get(1, key);
+    world.run_for(250ms);
+    CHECK(later->got.value());
+    CHECK(later->took < 50ms);
+  }
+  CHECK(report().degraded);
+  CHECK_THAT(report().summary, Catch::Matchers::EndsWith(", no answer from \"0\""));
+
+  world.heal();
+  world.run_for(200ms);
+  CHECK(!report().degraded);
+  const std::size_t loads = cache.loads;
+  cache.get(1, key);
+  world.run_for(100ms);
+  CHECK(cache.loads == loads);
+}
+
+TEST_CASE("an idle large group takes none of its members for unresponsive") {
+  const large_group_rules rules;
+  simulated_cache cache(GENERATE(1U, 2U), with_replicas(2), 6, {});
+  for (int step = 0; step < 1500; ++step) {
+    if (step % 500 == 0) cache.get_many(0, numbered_keys(20));
+    cache.world.run_for(5ms);
+    REQUIRE(std::ranges::none_of(cache.world.hosts, [](auto& each) {
+      return each.node->report_condition().value().degraded;
+    }));
+  }
+}
+
+TEST_CASE("many keys share their requests, as hits and while another member loads them") {
+  simulated_cache cache(1, with_replicas(1), 3, {});
+  const auto keys = numbered_keys(200);
+  const auto& forwarded = cache.world.hosts[1].counters.forwarded;
+  cache.load_time = 3s;
+  cache.get_many(0, keys);
+  cache.world.run_for(200ms);
+  for (const std::string& key : keys)
+    cache.get(1, key);
+  cache.world.run_for(3200ms);
+  CHECK(all_have_values(cache));
+  CHECK(cache.loader_calls == 1);
+  CHECK(forwarded <= 2 * 60);  // A look at each of two owners in every 64 ms.
+
+  const std::uint64_t before = forwarded;
+  cache.get_many(1, keys);
+  cache.world.run_for(100ms);
+  CHECK(all_have_values(cache));
+  CHECK(forwarded - before == 2);
+}
+
+TEST_CASE("a batch stays one call of the loader when it is refreshed, or loaded alone") {
+  simulated_cache cache(1, with_replicas(1), 3, {.expiry = 2s, .refresh_ahead = 1s});
+  const bool first_hangs = GENERATE(false, true);
+  if (first_hangs) cache.loader_faults[0] = loader_fault::hangs;
+  cache.get_many(0, numbered_keys(100));
+  cache.world.run_for(1300ms);
+  cache.get_many(1, numbered_keys(100), 1s);
+  cache.world.run_for(600ms);
+  CHECK(cache.calls.back()->got.value());
+  CHECK(cache.loads == 200);
+  CHECK(cache.loader_calls == 2);
+}
+
+TEST_CASE("clearing by a prefix leaves other keys to their owners and their backups") {
+  simulated_cache cache(1, with_replicas(GENERATE(2U, 3U)), 3, {});
+  for (const std::string& key : numbered_keys(20))
+    cache.get_many(0, {"a" + key, "b" + key});
+  cache.world.run_for(300ms);
+  for (detail::shard_id shard = 0; shard < 8; ++shard)
+    cache.change_all(0, shard, "a");
+  cache.world.run_for(300ms);
+  cache.crash(2);
+  cache.world.run_until_balanced();
+  for (const std::string& key : numbered_keys(20))
+    cache.get_many(1, {"a" + key, "b" + key});
+  cache.world.run_for(300ms);
+  CHECK(all_have_values(cache));
+  CHECK(cache.loads == 40 + 20);
+  cache.verify();
+}
+
+/// Host 3 has left, and its forwarder still has its connections to the others.
+struct departed_host final : detail::effects {
+  departed_host() {
+    world.hosts[3].leaving = true;
+    world.run_until_balanced();
+  }
+
+  detail::session_id id_of(std::size_t index) { return world.hosts[index].node->members().self(); }
+  void send(detail::session_id to, const detail::message& what) override {
+    for (std::size_t i = 0; i < 3; ++i) {
+      if (members[i] != to || ignores[i]) continue;
+      world.hosts[i].node->receive(self, what);
+      world.hosts[i].has_input = true;
+    }
+  }
+  void complete(detail::call_id, detail::outcome result, std::string) override { ended = result; }
+  void complete_many(detail::call_id, std::vector<detail::response>) override {}
+
+  /// Writes the value, or erases the key if it is empty. Calls `then` once the request is sent.
+  detail::outcome change(
+      const std::string& value, const std::function<void()>& then = [] {}) {
+    ended.reset();
+    changes.set_time(world.now);
+    const auto kind = value.empty() ? detail::operation::clear : detail::operation::write;
+    changes.submit(
+        {++last_id, kind, detail::shard_of("key", world.settings), 0, 1000, "key", value, true});
+    for (then(); !ended; changes.advance()) {
+      world.run_for(5ms);
+      changes.set_time(world.now);
+      for (std::size_t i = 0; i < 3; ++i) {
+        for (const detail::response& each : std::exchange(world.hosts[i].sent_back, {}))
+          changes.on_response(members[i], each);
+      }
+    }
+    return *ended;
+  }
+
+  std::string stored() {
+    const auto& read = world.submit(1, "key");
+    world.run_for(100ms);
+    return read.seen.saw.value();
+  }
+
+  shard_simulator world{1, with_replicas(1), 4, detail::entry_source::loader};
+  detail::session_id self = id_of(3);
+  const detail::session_list members{id_of(0), id_of(1), id_of(2)};
+  detail::forwarder changes{world.settings, *this, members};
+  std::array<bool, 3> ignores{};
+  detail::call_id last_id = 0;
+  std::optional<detail::outcome> ended;
+};
+
+TEST_CASE("a node that has left makes its changes through any member that still answers") {
+  using detail::outcome;
+  departed_host left;
+  CHECK(left.change("first") == outcome::done);
+  CHECK(left.stored() == "first");
+
+  SECTION("an erasure doesn't wait for a silent member") {
+    left.ignores[0] = true;
+    CHECK(left.change("") == outcome::done);
+    CHECK(left.stored().empty());
+    CHECK(left.change("second") == outcome::done);
+  }
+  SECTION("a write that may have been executed is not repeated") {
+    left.ignores[0] = true;
+    const bool is_gone = GENERATE(false, true);
+    CHECK(left.change("lost", [&] {
+      is_gone ? left.changes.disconnected(left.members[0]) : void();
+    }) == outcome::unknown);
+    CHECK(left.stored() == "first");
+    CHECK(left.change("second") == outcome::done);
+  }
+  SECTION("all members have gone") {
+    for (const detail::session_id each : left.members)
+      left.changes.disconnected(each);
+    CHECK(left.change("") == outcome::unavailable);
+  }
+  SECTION("a session that never was a member is refused") {
+    left.self = 1'000'000;
+    CHECK(left.change("forged") == outcome::unavailable);
+    CHECK(left.stored() == "first");
   }
 }
 
@@ -148,7 +474,7 @@ TEST_CASE("stale_if_error serves the last value for its time, unless that is rem
   CHECK(ask_all(cache, 700ms) == "0 0 0 ");
   for (int i = 0; i < 30; ++i)
     REQUIRE(ask_all(cache, 100ms) == "0 0 0 ");
-  CHECK(cache.loads <= 5);
+  CHECK(cache.loads <= 7);  // One on each member for the first gets, and then one in a second.
 
   SECTION("its time ends") {
     cache.world.run_for(1200ms);
@@ -176,7 +502,10 @@ TEST_CASE("a caller that joins a hanging load gets the stale value, unless that 
 }
 
 TEST_CASE("the loader is not called faster than its large values can be stored") {
-  simulated_cache cache(1, with_replicas(1), 2, {.loaders = 2});
+  auto settings = with_replicas(1);
+  settings.peer_timeout = 2s;  // One value takes a second.
+  settings.request_timeout = 1min;
+  simulated_cache cache(1, settings, 2, {.loaders = 2});
   cache.value_size = 1 << 20;
   cache.world.bytes_per_second = 1 << 20;
   for (int i = 0; cache.calls.size() < 100; ++i) {
@@ -185,6 +514,8 @@ TEST_CASE("the loader is not called faster than its large values can be stored")
   cache.world.run_for(1500ms);
   CHECK(cache.loads > 32);
   CHECK(cache.loads < 60);
+  cache.world.run_for(6s);  // But no caller fails for that.
+  CHECK(all_have_values(cache));
 }
 
 TEST_CASE("an unchanged large value is sent to each member once") {

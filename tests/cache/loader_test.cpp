@@ -141,6 +141,7 @@ TEST_CASE("a get ends at its deadline, and its load goes on for the others") {
   load_desk desk;
   cache_world world(1, desk.loader());
   auto waiting = async_get(world[0], "key", asio::use_future);
+  desk.await(0);
   CHECK(world[0].get("key", milliseconds{1}).error == lifering::errc::timed_out);
   CHECK(world[0].get_many({"key"}, milliseconds{1}).at(0).error == lifering::errc::timed_out);
   desk.await(0).finish("value");
@@ -149,7 +150,8 @@ TEST_CASE("a get ends at its deadline, and its load goes on for the others") {
   CHECK(desk.size() == 1);
 }
 
-TEST_CASE("a failed load reaches the waiters of all members, and is not cached") {
+TEST_CASE(
+    "a failed load reaches only its own member's callers, and another member makes the next") {
   load_desk desk;
   cache_world world(3, desk.loader());
   const std::string key = world.key_of(0);
@@ -158,21 +160,36 @@ TEST_CASE("a failed load reaches the waiters of all members, and is not cached")
   auto second = world.begin_to_wait(1, key);
   auto third = world.begin_to_wait(2, key);
   load.fail("the database is down", std::make_error_code(std::errc::connection_refused));
-  CHECK(first.get().message == "the database is down");
+  const auto failure = first.get();
+  CHECK(failure.error == std::errc::connection_refused);
+  CHECK(failure.message == "the database is down");
 
-  // The others get the failure even if the next load has begun before they look.
-  auto next = async_get(world[0], key, asio::use_future);
-  for (const auto& failure : {second.get(), third.get()}) {
-    CHECK(failure.error == std::errc::connection_refused);
-    CHECK(failure.message == "the database is down");
-  }
-  const auto repeated = desk.await(1);
-  auto later = world.begin_to_wait(1, key);
-  repeated.finish("value");
-  CHECK(next.get().or_throw() == "value");
-  CHECK(later.get().or_throw() == "value");
+  desk.await(1).finish("value");
+  CHECK(second.get().or_throw() == "value");
+  CHECK(third.get().or_throw() == "value");
+  CHECK(world[0].get(key).or_throw() == "value");
   CHECK(desk.size() == 2);
   CHECK(world.metric("cache_load_failures") == 1);
+}
+
+TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded without it") {
+  auto settings = generous();
+  settings.peer_timeout = milliseconds{200};
+  cache_world world(
+      3, [](const std::string& key) { return key; }, {}, settings);
+  const std::string key = world.key_of(0);
+  const auto report = [&] {
+    return lifering::extension(world.members[1].member).service_reports()["cache"];
+  };
+  {
+    const frozen_node starved(world.node(0));
+    CHECK(world[1].get(key, patience).or_throw() == key);
+    CHECK(soon([&] {
+      return report().degraded &&
+             report().summary.find("no answer from \"0\"") != std::string::npos;
+    }));
+  }
+  CHECK(soon([&] { return !report().degraded; }));
 }
 
 TEST_CASE("a load that hangs is given up, and its thread is replaced") {
@@ -276,7 +293,6 @@ TEST_CASE("set replaces near copies, and wins against a load that is under way")
   CHECK(world[1].get(key).value == "new");
   async_set(world[0], key, std::nullopt, asio::use_future).get().or_throw();
   CHECK(world[1].get(key).error == lifering::errc::not_found);
-  CHECK_THROWS_AS(world[0].set(key, std::string(detail::value_size_max, 'v')), std::system_error);
 }
 
 TEST_CASE(

@@ -120,20 +120,40 @@ TEST_CASE("values expire, and errors of the loader are not cached") {
   CHECK(refused.error == std::errc::io_error);
   CHECK(refused.message == "no such user");
   CHECK(refused.value.empty());
-  CHECK_THROWS_WITH(both.a->get(""), "the key is empty; give at least one byte");
-  CHECK_THROWS_AS(async_get(*both.a, "", asio::use_future), std::system_error);
-  CHECK_THROWS_AS(both.a->remove(""), std::system_error);
-  CHECK_THROWS_AS(async_remove(*both.a, "", asio::use_future), std::system_error);
+  CHECK(async_get(*both.a, "", asio::use_future).get().error == lifering::errc::empty_key);
 }
 
-TEST_CASE("a cache that leaves hands over the value that it was loading") {
+TEST_CASE("a member that leaves can change keys all the while, and afterwards") {
+  two_caches both({.near_time = {}});
+  auto left = std::async([&] { return both.first.leave(patience); });
+  for (bool has_left = false; !has_left;) {
+    has_left = left.wait_for(std::chrono::seconds{0}) == std::future_status::ready;
+    const std::string old = both.b->get("key").or_throw();
+    both.a->remove("key").or_throw();
+    REQUIRE(both.b->get("key").or_throw() != old);
+  }
+  CHECK(left.get());
+}
+
+TEST_CASE("clear() empties one cache on all members, with its near copies and its running loads") {
   two_caches both;
+  lifering::cache words(both.node_a, "number", [](const std::string&) { return "loaded"; });
+  words.set("skey", "kept").or_throw();
+  const auto get_all = [](lifering::cache& from) {
+    return from.get_many({"1", "2", "3", "4", "5", "6"});
+  };
+  get_all(*both.a);
+  get_all(*both.b);
   both.held = true;
-  auto loading = async_get(*both.a, "key", asio::use_future);
-  REQUIRE(eventually([&] { return both.loads == 1; }));
+  auto early = async_get(*both.a, "key", asio::use_future);
+  REQUIRE(eventually([&] { return both.loads == 7; }));
+  async_clear(*both.b, asio::use_future).get().or_throw();
   both.held = false;
-  CHECK(both.node_a.leave(patience));
-  CHECK(both.b->get("key").or_throw() == "1");
+  CHECK(early.get().or_throw() == "7");
+  CHECK(both.b->get("key").or_throw() == "8");
+  for (const auto& each : get_all(*both.a))
+    CHECK(std::stoi(each.or_throw()) > 8);
+  CHECK(words.get("skey").or_throw() == "kept");
 }
 
 TEST_CASE("destroying a cache fails the calls that wait") {

@@ -25,11 +25,15 @@ class simulated_cache {
   using load_id = lifering::cache_detail::load_id;
   using milliseconds = std::chrono::milliseconds;
 
-  struct call final : lifering::async_detail::completion<outcome> {
-    void complete(outcome ended) override { got = std::move(ended); }
+  struct call {
     std::optional<outcome> got;
+    detail::instant began{};
+    detail::duration took{};
     int oldest_allowed = 0;  ///< The row's number when the last remove() before this call began.
   };
+
+  /// What is wrong with one member's way to the database.
+  enum class loader_fault { none, fails, hangs };
 
   simulated_cache(std::uint64_t seed, const lifering::cache_node_options& node, std::size_t running,
                   const lifering::cache_options& given)
@@ -45,26 +49,31 @@ class simulated_cache {
 
   std::shared_ptr<call> get(std::size_t index, const std::string& key,
                             std::optional<milliseconds> timeout = {}) {
-    const auto made = calls.emplace_back(std::make_shared<call>());
-    made->oldest_allowed = removed_[key];
-    flights& machine = member_at(index).machine;
-    machine.set_time(world.now);
-    machine.get(key, world.now, world.now + timeout.value_or(settings.load_timeout), made);
-    return made;
+    return get_in(0, index, key, timeout);
+  }
+
+  /// As get_many() does with a batch loader. Each key gets an element at the end of `calls`.
+  void get_many(std::size_t index, const std::vector<std::string>& keys,
+                std::optional<milliseconds> timeout = {}) {
+    const flights::batch_id batch = member_at(index).machine.new_batch();
+    for (const std::string& key : keys)
+      get_in(batch, index, key, timeout);
   }
 
   /// Changes the row, and then does what cache::remove() does.
   void change(std::size_t index, const std::string& key) {
-    member& at = member_at(index);
-    at.submit({.kind = detail::operation::write,
-               .key = key,
-               .body = cache_store::set({}),
-               .waits_for_deadline = true},
-              {}, [this, key, &at, number = ++rows_[key]](const outcome& response) {
-                if (!response) return;
-                at.after(settings.near_time + detail::duration{1},
-                         [=, this] { removed_[key] = std::max(removed_[key], number); });
-              });
+    erase(index, {.key = key}, {{key, ++rows_[key]}});
+  }
+
+  /// Changes the rows of a shard that begin with the prefix, and then does there what
+  /// cache::clear() does.
+  void change_all(std::size_t index, detail::shard_id shard, const std::string& prefix) {
+    std::map<std::string, int> changed;
+    for (auto& [key, number] : rows_) {
+      if (key.starts_with(prefix) && detail::shard_of(key, world.settings) == shard)
+        changed[key] = ++number;
+    }
+    erase(index, {.shard = shard, .body = prefix}, changed);
   }
 
   void crash(std::size_t index) {
@@ -85,14 +94,17 @@ class simulated_cache {
   std::size_t value_size = 10;
   std::optional<milliseconds> expiry;
   bool database_is_down = false;
+  std::array<loader_fault, shard_simulator::host_count> loader_faults{};
   std::size_t loads = 0;
+  std::array<std::size_t, shard_simulator::host_count> loads_at{};
+  std::size_t loader_calls = 0;
   std::size_t response_bytes = 0;
   std::deque<std::shared_ptr<call>> calls;
 
  private:
   struct member final : flights::effects {
     member(simulated_cache& of, std::size_t at)
-        : all(of), index(at), machine(all.settings, 1000, all.world.random.next() >> 1, *this) {}
+        : all(of), index(at), machine(all.settings, 10'000, all.world.random.next() >> 1, *this) {}
 
     void submit(detail::request asked, std::optional<milliseconds> timeout,
                 flights::continuation then) override {
@@ -100,31 +112,49 @@ class simulated_cache {
           static_cast<std::uint32_t>(timeout.value_or(all.world.settings.request_timeout).count());
       all.world.submit_with(
           index, std::move(asked), [this, then](detail::outcome ended, std::string body) {
-            all.response_bytes += body.size();
-            outcome response{{}, std::move(body)};
-            if (ended != detail::outcome::done) {
-              response = {{ended == detail::outcome::unknown ? lifering::errc::timed_out
-                                                             : lifering::errc::unreachable,
-                           "failed"},
-                          {}};
-            }
-            after({}, [then, response] { then(response); });
+            after({}, [then, response = result_of(ended, std::move(body))] { then(response); });
           });
     }
 
-    void call_loader(lifering::cache_detail::loader_call next) override {
-      for (const auto& each : next.loads) {
-        ++all.loads;
-        outcome row{{}, std::to_string(all.rows_[each.key])};
-        row.value.resize(all.value_size, ' ');
-        if (all.database_is_down) row = {{std::make_error_code(std::errc::io_error), "down"}, {}};
-        after(all.load_time, [this, each, row] { machine.on_loaded(each, row, all.expiry); });
-      }
-      after(all.load_time, [this, id = next.id] { machine.on_call_returned(id); });
+    void submit_many(detail::read_list reads, flights::multi_continuation then) override {
+      all.world.submit_with(index, std::move(reads),
+                            [this, then](std::vector<detail::response> ended) {
+                              std::vector<outcome> responses;
+                              for (detail::response& each : ended)
+                                responses.push_back(result_of(each.result, std::move(each.body)));
+                              after({}, [then, responses] { then(responses); });
+                            });
     }
 
-    void answer(const flights::reply& to, outcome found, bool) override {
-      to->complete(std::move(found));
+    outcome result_of(detail::outcome ended, std::string body) {
+      all.response_bytes += body.size();
+      if (ended == detail::outcome::done) return {{}, std::move(body)};
+      const bool is_unknown = ended == detail::outcome::unknown;
+      return {{is_unknown ? lifering::errc::timed_out : lifering::errc::unreachable, "failed"}, {}};
+    }
+
+    void call_loader(lifering::cache_detail::loader_call next) override {
+      const loader_fault fault = all.loader_faults[index];
+      const milliseconds time =
+          fault == loader_fault::hangs ? std::chrono::hours{1} : all.load_time;
+      ++all.loader_calls;
+      for (const auto& each : next.loads) {
+        ++all.loads;
+        ++all.loads_at[index];
+        outcome row{{}, std::to_string(all.rows_[each.key])};
+        row.value.resize(all.value_size, ' ');
+        if (all.database_is_down || fault == loader_fault::fails)
+          row = {{std::make_error_code(std::errc::io_error), "down"}, {}};
+        after(time, [this, each, row] { machine.on_loaded(each, row, all.expiry); });
+      }
+      after(time, [this, id = next.id] { machine.on_call_returned(id); });
+    }
+
+    void answer(flights::caller_id to, outcome found, bool) override {
+      call& answered = *all.calls.at(to - 1);
+      if (answered.got) throw std::logic_error("a get was answered twice");
+      answered.got = std::move(found);
+      answered.took = all.world.now - answered.began;
     }
     void count_failed_load() override {}
     load_id near_version(const std::string& key) override { return near[key].first; }
@@ -134,12 +164,10 @@ class simulated_cache {
     void keep_near(const std::string& key, const lifering::cache_detail::record& copy) override {
       near[key] = {copy.version, copy.to_result()};
     }
-    bool may_take_token() override { return true; }
-    void token_settled() override {}
     detail::session_id session() override { return node().members().self(); }
     bool was_removed(detail::session_id id) override { return node().members().was_removed(id); }
-    bool owns(const std::string& key) override {
-      return node().owns(detail::shard_of(key, all.world.settings));
+    detail::session_id owner_of(const std::string& key) override {
+      return node().owner_of(detail::shard_of(key, all.world.settings));
     }
 
     detail::machine& node() { return all.world.hosts[index].node.value(); }
@@ -159,6 +187,31 @@ class simulated_cache {
     std::multimap<detail::instant, std::function<void()>> inputs;
     std::map<std::string, std::pair<load_id, outcome>> near;
   };
+
+  std::shared_ptr<call> get_in(flights::batch_id batch, std::size_t index, const std::string& key,
+                               std::optional<milliseconds> timeout) {
+    const auto made = calls.emplace_back(std::make_shared<call>());
+    made->began = world.now;
+    made->oldest_allowed = removed_[key];
+    flights& machine = member_at(index).machine;
+    machine.set_time(world.now);
+    machine.get(key, world.now, world.now + timeout.value_or(settings.load_timeout), calls.size(),
+                batch);
+    return made;
+  }
+
+  void erase(std::size_t index, detail::request asked, const std::map<std::string, int>& changed) {
+    asked.kind = detail::operation::clear;
+    asked.waits_for_deadline = true;
+    member& at = member_at(index);
+    at.submit(std::move(asked), {}, [this, &at, changed](const outcome& response) {
+      if (!response) return;
+      at.after(settings.near_time + detail::duration{1}, [this, changed] {
+        for (const auto& [key, number] : changed)
+          removed_[key] = std::max(removed_[key], number);
+      });
+    });
+  }
 
   member& member_at(std::size_t index) {
     return members_[index] ? *members_[index] : members_[index].emplace(*this, index);

@@ -51,8 +51,8 @@ struct LIFERING_API cache_node_options {
   std::chrono::milliseconds request_timeout{5000};
 
   /// If another node has not answered a ping for this long, reads stop waiting for it: they go to a
-  /// backup, or fail at once. They also fail at once when this node has been without a group or a
-  /// lease for this long. Writes wait until their own timeout. 10 ms to 1 h.
+  /// backup, or else get() loads the key. The same holds after twice this time for a node that
+  /// answers nothing but pings. set() and remove() wait until `request_timeout`. 10 ms to 1 h.
   std::chrono::milliseconds peer_timeout{500};
 
   /// A node may serve requests for this long after a majority of the nodes last answered its pings.
@@ -144,7 +144,7 @@ struct cache_node_stats {
 /// `shards_moved_entries`.
 struct cache_stats {
   std::uint64_t hits = 0;  ///< Gets answered without a load, by this member or by the key's owner.
-  std::uint64_t misses = 0;         ///< Gets that waited for a load on any member, or failed.
+  std::uint64_t misses = 0;         ///< Gets that waited for a load, or in vain.
   std::uint64_t loads = 0;          ///< Keys that this member has passed to the loader.
   std::uint64_t load_failures = 0;  ///< Loads that failed or exceeded `load_timeout`.
 };

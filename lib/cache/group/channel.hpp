@@ -34,11 +34,14 @@ class channel {
     return sent_;
   }
 
-  void on_ack(std::uint64_t sequence) {
+  /// Whether it acknowledges anything new.
+  bool on_ack(std::uint64_t sequence) {
+    const std::size_t before = backlog_;
     while (!unacknowledged_.empty() && unacknowledged_.front().sequence <= sequence) {
       backlog_ -= cost(unacknowledged_.front().body);
       unacknowledged_.pop_front();
     }
+    return backlog_ != before;
   }
 
   /// Whether the message is the next in order, rather than a duplicate.

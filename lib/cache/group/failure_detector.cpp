@@ -14,6 +14,7 @@ void failure_detector::refused(const std::string& address, instant dialed) {
 void failure_detector::forgive_stall(duration stall) {
   for (auto& [id, other] : peers_) {
     if (auto& since = other.awaited_since) since = std::min(*since + stall, shared_.now);
+    if (auto& since = other.ack_awaited_since) since = std::min(*since + stall, shared_.now);
   }
   if (stuck_since_) *stuck_since_ += stall;
 }

@@ -157,9 +157,10 @@ bool group::accept(session_id from, const message& incoming) {
     sender.note_round_trip(shared_.now - instant(answer->sent_at));
     lease_.on_pong(sender, *answer);
   } else if (const auto* receipt = std::get_if<ack>(&incoming.body)) {
-    sender.link.on_ack(receipt->sequence);
-  } else {
-    return sender.link.accept(incoming);
+    if (sender.link.on_ack(receipt->sequence)) sender.ack_awaited_since.reset();
+  } else if (sender.link.accept(incoming)) {
+    if (std::holds_alternative<response>(incoming.body)) sender.ack_awaited_since.reset();
+    return true;
   }
   return false;
 }
@@ -291,6 +292,22 @@ bool group::silent(session_id id) const {
   // A removed session is replaced when the view settles, which is worth waiting for if it takes
   // only a round trip.
   return view_.removed_may_serve() || lease_.is_cut_off() || std::ranges::any_of(peers_, is_silent);
+}
+
+bool group::unresponsive(session_id id) const {
+  const auto found = peers_.find(id);
+  return silent(id) ||
+         (found != peers_.end() && found->second.stalled_for(shared_.stall_time(), shared_.now));
+}
+
+std::vector<std::string> group::unresponsive_names() const {
+  std::vector<std::string> names;
+  for (const auto& [id, other] : peers_) {
+    const bool is_mute = other.silent_for(shared_.stall_time(), shared_.now) ||
+                         other.stalled_for(shared_.stall_time(), shared_.now);
+    if (is_mute && gossip_.lists(other.address)) names.push_back(current().find(id)->name);
+  }
+  return names;
 }
 
 bool group::congested(session_id id) const {

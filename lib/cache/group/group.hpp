@@ -94,6 +94,10 @@ class group {
   bool lease_is_overdue() { return lease_.is_overdue(); }
   /// Whether waiting for that session is pointless for now.
   bool silent(session_id id) const;
+  /// It is silent, or it answers only pings. Requests need not wait for it then.
+  bool unresponsive(session_id id) const;
+  /// The names of the members that gossip lists, but that have been unresponsive for a while.
+  std::vector<std::string> unresponsive_names() const;
   bool congested(session_id id) const;
   /// How long a ping takes to a member other than ourselves, and back.
   duration round_trip(session_id id) const { return peers_.at(id).round_trip; }

@@ -110,7 +110,7 @@ void lease::send_pings() {
     const std::optional<instant>& pinged = other.vote.pinged;
     if (other.vote.awaits_loan && voted_until_ >= now + 2 * shared_.ping_interval())
       send_pong(id, other);
-    const bool in_doubt = other.awaited_since || !other.link.is_open();
+    const bool in_doubt = other.awaited_since || other.ack_awaited_since || !other.link.is_open();
     if (pinged && ours != state::voting && !in_doubt && !(asks_lender && id == lender())) continue;
     // If a large group is slow to answer because it is overloaded, we must not add to the load.
     const duration interval =
@@ -138,6 +138,9 @@ void lease::send_ping(session_id id, peer& other) {
   if (other.silent_for(shared_.ping_interval() / 2, shared_.now)) other.link.send_ack();
   other.vote.pinged = shared_.now;
   if (!other.awaited_since) other.awaited_since = shared_.now;
+  if (!other.ack_awaited_since && other.link.backlog() != 0 &&
+      shared_.source == entry_source::loader)
+    other.ack_awaited_since = shared_.now;
   if (other.link.is_open()) {
     const bool borrows = id == lender() && !group_is_small() && !rests_;
     routes_.transmit(id, {0, ping{static_cast<std::uint64_t>(shared_.now.count()), borrows}});

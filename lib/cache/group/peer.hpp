@@ -22,6 +22,11 @@ struct peer {
     return awaited_since && now >= *awaited_since + time;
   }
 
+  /// Whether it has acknowledged nothing for that long, although we have asked it to.
+  bool stalled_for(duration time, instant now) const {
+    return ack_awaited_since && now >= *ack_awaited_since + time;
+  }
+
   /// The estimate falls at once but only doubles, so that one late pong changes little.
   void note_round_trip(duration measured) {
     round_trip = std::clamp<duration>(measured, {}, 2 * round_trip + std::chrono::milliseconds{1});
@@ -32,6 +37,9 @@ struct peer {
   instant added;
   instant heard;
   std::optional<instant> awaited_since{};  ///< The first ping since it was last heard.
+  /// The first ping since its last response or new acknowledgement, while it owes us one. Pings
+  /// travel apart, so they may pass where nothing else does. Kept only by the embedded cache.
+  std::optional<instant> ack_awaited_since{};
   duration round_trip{};  ///< Of recent pings, which don't queue behind other messages.
 
   /// For `routes`.

@@ -8,7 +8,12 @@
 namespace lifering::cache_detail {
 namespace {
 
-constexpr duration pause_max = milliseconds{50};
+/// The pauses between the looks at another member's load double up to this.
+constexpr duration pause_max = milliseconds{64};
+/// Allows for the requests by which a waiting member takes a token.
+constexpr duration yield_margin = milliseconds{10};
+/// After so many loads in a row have exceeded `load_timeout`, our loader is taken to hang.
+constexpr unsigned overdue_in_a_row_max = 3;
 /// Each look at a flight's deadlines goes through all its callers, so close ones share a look.
 constexpr duration deadline_resolution = milliseconds{5};
 constexpr duration return_pause = milliseconds{100};
@@ -16,7 +21,7 @@ constexpr duration return_pause = milliseconds{100};
 constexpr std::size_t fill_window = std::size_t{4} << 20;
 /// Smaller values don't wait for the window, which one slow owner may have filled.
 constexpr std::size_t windowed_size_min = 16 << 10;
-/// While this much waits for the window, the loader is not called.
+/// While this much waits for the window, the loader is called only for impatient callers.
 constexpr std::size_t unsent_bytes_max = std::size_t{32} << 20;
 
 result<std::string> error_of(std::error_code code, std::string_view message) {
@@ -25,34 +30,42 @@ result<std::string> error_of(std::error_code code, std::string_view message) {
 
 }  // namespace
 
-void flights::get(const std::string& key, instant began, instant deadline, reply done,
+void flights::get(const std::string& key, instant began, instant deadline, caller_id who,
                   batch_id with) {
   if (stopped_ || (flights_.size() >= flights_max_ && !flights_.contains(key))) {
     const auto refusal = stopped_ ? error_of(errc::stopped, "the cache is being destroyed")
                                   : error_of(errc::busy, "too many keys are being loaded");
-    if (done) out_.answer(done, refusal, false);
+    if (who != 0) out_.answer(who, refusal, false);
     return;
   }
   const auto [found, is_new] = flights_.try_emplace(key);
   flight& ours = found->second;
-  if (done) {
-    ours.callers.push_back({began, deadline, std::move(done)});
-    ours.first_deadline = std::min(ours.first_deadline, deadline);
+  if (who != 0) {
+    const instant patient_until = began + (deadline - began) / 2;
+    ours.callers.push_back({began, deadline, patient_until, who});
+    ours.next_caller_at = std::min(ours.next_caller_at, patient_until);
     set_alarm(key, ours);
     check_stale(key, ours);
   }
   if (!is_new) return;
-  ours.loads_anyway = ours.callers.empty();
-  if (with != 0) ++batches_.at(ours.batch = with).undecided;
-  ours.held = out_.near_version(key);
-  look_up(key);
+  ours.loads_anyway = who == 0;
+  ours.batch = with;
+  begin_attempt(key, ours);
+}
+
+void flights::cancel(const std::string& key, caller_id who) {
+  const auto found = flights_.find(key);
+  if (found == flights_.end()) return;
+  flight& ours = found->second;
+  if (std::erase_if(ours.callers, [who](const caller& each) { return each.id == who; }) != 0)
+    out_.answer(who, error_of(errc::canceled, "the call was canceled"), false);
 }
 
 // A flight that is loading doesn't look at the record. But a caller that joins it may get the stale
 // answer only if that has not been removed meanwhile.
 void flights::check_stale(const std::string& key, flight& ours) {
   if (!ours.stale || ours.callers.empty() ||
-      ours.callers.back().began <= ours.stale->current_at + settings_.near_time ||
+      may_share(ours.stale->current_at, ours.callers.back()) ||
       std::exchange(ours.stale->is_being_checked, true)) {
     return;
   }
@@ -69,119 +82,210 @@ void flights::check_stale(const std::string& key, flight& ours) {
               });
 }
 
+// A caller that began much later than an answer was current may have seen a set() or remove()
+// complete in between.
+bool flights::may_share(instant current_at, const caller& waiting) const {
+  return waiting.began <= current_at + settings_.near_time;
+}
+
+bool flights::has_lone_load(const flight& ours, const caller& waiting) const {
+  return ours.lone_load != 0 && may_share(ours.lone_load_began, waiting);
+}
+
 bool flights::may_get_stale(const flight& ours, const caller& waiting) const {
-  return ours.stale && now_ < ours.stale->until &&
-         waiting.began <= ours.stale->current_at + settings_.near_time;
+  return ours.stale && now_ < ours.stale->until && may_share(ours.stale->current_at, waiting);
 }
 
-flights::batch_id flights::begin_batch() {
-  return batches_.try_emplace(++last_id_).first->first;
+void flights::hold_batch(batch_id id) {
+  if (id != 0) ++batches_[id].undecided;
 }
 
-// A flight leaves its batch when it knows whether it has to load. The last one calls the loader.
-void flights::leave_batch(batch_id id, load_id with) {
-  if (id == 0) return with == 0 ? void() : loads_.call_for({with});
-  batch& gathered = batches_.at(id);
-  if (with != 0) gathered.loads.push_back(with);
-  if (--gathered.undecided != 0) return;
-  if (!gathered.loads.empty()) loads_.call_for(std::move(gathered.loads));
-  batches_.erase(id);
+void flights::release_batch(batch_id id) {
+  if (id != 0 && --batches_.at(id).undecided == 0) due_batches_.push_back(id);
 }
 
-void flights::look_up(const std::string& key) {
-  out_.submit({.key = key, .body = cache_store::look_up(flights_.at(key).held)}, {},
-              [this, key, asked = now_](const result<std::string>& response) {
-                if (response) return on_record(key, record::decode(response.value, asked), asked);
-                const flight& ours = flights_.at(key);
-                if (ours.callers.empty() && !ours.loads_anyway) return land(key, now_, {});
-                begin_load(key, 0, false);
-              });
+// A batch is due when all its keys know whether they have to load, or when a caller can't wait.
+void flights::call_for_batches() {
+  for (const batch_id id : std::exchange(due_batches_, {})) {
+    const auto found = batches_.find(id);
+    if (found == batches_.end()) continue;
+    if (!found->second.loads.empty()) loads_.call_for(std::exchange(found->second.loads, {}));
+    if (found->second.undecided == 0) batches_.erase(found);
+  }
+}
+
+void flights::begin_attempt(const std::string& key, flight& ours) {
+  static_cast<attempt&>(ours) = {.held = out_.near_version(key)};
+  hold_batch(ours.batch);
+  unsent_look_ups_.push_back(key);
+}
+
+// The responses to one call of submit_many() come together. So each owner gets a call of its own,
+// and a slow one holds up no other.
+void flights::send_look_ups() {
+  const auto request_for = [this](const std::string& key) {
+    return cache_store::look_up(flights_.at(key).held);
+  };
+  if (unsent_look_ups_.size() == 1) {
+    const std::string& key = unsent_look_ups_.front();
+    out_.submit({.key = key, .body = request_for(key)}, {},
+                [this, key, asked = now_](const result<std::string>& response) {
+                  on_looked_up(key, response, asked);
+                });
+    return unsent_look_ups_.clear();
+  }
+  std::map<session_id, std::vector<std::string>> by_owner;
+  for (std::string& key : std::exchange(unsent_look_ups_, {}))
+    by_owner[out_.owner_of(key)].push_back(std::move(key));
+  for (auto& each : by_owner) {
+    read_list reads;
+    reads.reserve(each.second.size());
+    for (const std::string& key : each.second)
+      reads.emplace_back(key, request_for(key));
+    out_.submit_many(std::move(reads),
+                     [this, keys = std::move(each.second), asked = now_](const auto& responses) {
+                       for (std::size_t i = 0; i < keys.size(); ++i)
+                         on_looked_up(keys[i], responses[i], asked);
+                     });
+  }
+}
+
+void flights::on_looked_up(const std::string& key, const result<std::string>& response,
+                           instant asked) {
+  flight& ours = flights_.at(key);
+  const batch_id held = ours.has_waited ? 0 : ours.batch;
+  response ? on_record(key, ours, record::decode(response.value, asked), asked)
+           : go_on_alone(key, ours);
+  release_batch(held);
 }
 
 // Takes the next step, given what the key's owner held at some time after `asked`.
-void flights::on_record(const std::string& key, const record& seen, instant asked) {
-  flight& ours = flights_.at(key);
+void flights::on_record(const std::string& key, flight& ours, const record& seen, instant asked) {
   const bool has_new_version =
       ours.missed && seen.version != 0 && seen.version != ours.seen_version;
   const bool has_new_failure = ours.missed && seen.failure && seen.failure->id != ours.seen_failure;
   if (seen.is_servable(asked) || (has_new_version && seen.has_answer())) {
-    std::optional<result<std::string>> outcome = answer_in(seen, key);
+    std::optional<result<std::string>> outcome = answer_in(seen, key, ours);
     if (!outcome) {  // Our copy has been evicted meanwhile.
       ours.held = 0;
-      return look_up(key);
+      if (!ours.has_waited) hold_batch(ours.batch);
+      return unsent_look_ups_.push_back(key);
     }
-    if (seen.is_servable(asked) && !out_.owns(key))
+    if (seen.is_servable(asked) && out_.owner_of(key) != out_.session())
       keep_near(key, *outcome, seen.version, asked + settings_.near_time);
-    if (seen.wants_refresh(asked)) refresh(key);
-    return land(key, asked, *std::move(outcome));
+    if (seen.wants_refresh(asked)) refresh(key, ours.batch);
+    return land(key, asked, *std::move(outcome), !ours.missed && ours.lone_load == 0);
   }
-  if (has_new_failure) return land(key, now_, error_of(seen.failure->error, seen.failure->message));
-  if (has_new_version) return begin_load(key, 0, false);  // The value is too large to be stored.
+  if (has_new_version) return go_on_alone(key, ours);  // The value is too large to be stored.
+  // If the database is down for all, the members must not wait for each other's failures in turn.
+  if (has_new_failure && ++ours.failures == 2) return go_on_alone(key, ours);
 
   std::optional<result<std::string>> stale;
-  if (seen.has_answer() && asked < seen.stale_until) stale = answer_in(seen, key);
+  if (seen.has_answer() && asked < seen.stale_until) stale = answer_in(seen, key, ours);
   ours.stale.reset();
   if (stale) ours.stale = {*std::move(stale), asked, seen.stale_until};
   ours.missed = true;
   ours.held = ours.seen_version = seen.version;
   ours.seen_failure = seen.failure ? seen.failure->id : 0;
 
-  const bool must_wait = seen.is_loading(asked) && !out_.was_removed(seen.token->holder);
-  if (stopped_ || (ours.callers.empty() && (must_wait || !ours.loads_anyway)))
+  const bool waits = must_wait(ours, seen, asked);
+  if (stopped_ || (ours.callers.empty() && (waits || !ours.loads_anyway)))
     return land(key, now_, {});
-  if (!must_wait) return acquire(key, ours.held, seen.token ? seen.token->id : 0, false);
-  leave_batch(std::exchange(ours.batch, 0), 0);
-  ours.look_again_at = now_ + std::exchange(ours.pause, std::min(2 * ours.pause, pause_max));
-  set_alarm(key, ours);
+  if (waits) {
+    // All keys with the same pause look at the same moments, so that they share their requests.
+    ours.has_waited = true;
+    ours.look_again_at = (now_ / ours.pause + 1) * ours.pause;
+    ours.pause = std::min(2 * ours.pause, pause_max);
+    return set_alarm(key, ours);
+  }
+  // While our loader hangs, a token would only make others wait. But an old answer is served only
+  // once the owner knows of a failure.
+  if (overdue_in_a_row_ >= overdue_in_a_row_max && !ours.stale) return go_on_alone(key, ours);
+  acquire(key, ours.held, seen.token ? seen.token->id : 0, false, ours.batch);
+}
+
+bool flights::must_wait(const flight& ours, const record& seen, instant asked) const {
+  if (seen.is_loading(asked) && !out_.was_removed(seen.token->holder)) return true;
+  const auto yielded = yielded_.find(seen.token ? seen.token->id : ours.seen_failure);
+  if (yielded != yielded_.end() && now_ < yielded->second) return true;
+  // With a token we would load a second time for the same callers.
+  return ours.has_waited && std::ranges::all_of(ours.callers, [&](const caller& each) {
+           return has_lone_load(ours, each);
+         });
+}
+
+// Those who have waited for the load look again after a pause that is at most as long as it was.
+void flights::yield_after(const load& failed) {
+  yielded_[failed.id] = now_ + 2 * std::min(now_ - failed.began, pause_max) + yield_margin;
 }
 
 // Nothing if the owner has left the value out, and we don't have it after all.
-std::optional<result<std::string>> flights::answer_in(const record& seen, const std::string& key) {
+std::optional<result<std::string>> flights::answer_in(const record& seen, const std::string& key,
+                                                      flight& ours) {
   if (!seen.omits_value) return seen.to_result();
-  flight& ours = flights_.at(key);
   if (ours.stale && ours.seen_version == seen.version)
     return std::exchange(ours.stale, std::nullopt).value().outcome;
   return out_.near_copy(key, seen.version);
 }
 
-void flights::refresh(const std::string& key) {
+void flights::refresh(const std::string& key, batch_id with) {
   if (stopped_ || refreshes_.size() >= flights_max_ || !refreshes_.insert(key).second) return;
-  acquire(key, out_.near_version(key), 0, true);
+  acquire(key, out_.near_version(key), 0, true, with);
 }
 
-// Unlike set(), this doesn't wait for a silent node: it is quicker to load without it.
-void flights::acquire(const std::string& key, load_id held, load_id replaced, bool is_refresh) {
-  const auto go_on_without_token = [this, key, is_refresh] {
-    is_refresh ? static_cast<void>(refreshes_.erase(key)) : begin_load(key, 0, false);
-  };
-  if (!out_.may_take_token()) return go_on_without_token();
+void flights::acquire(const std::string& key, load_id held, load_id replaced, bool is_refresh,
+                      batch_id with) {
   const load_token token{++last_id_, out_.session(), settings_.load_timeout};
+  hold_batch(with);
   out_.submit(
       {.kind = operation::fill, .key = key, .body = cache_store::acquire(held, replaced, token)},
-      {}, [=, this, asked = now_](const result<std::string>& response) {
-        const record seen = record::decode(response.value, asked);
-        if (seen.token && seen.token->id == token.id) return begin_load(key, token.id, is_refresh);
-        out_.token_settled();
-        // Our request may yet arrive, even after a remove() of the key. So we give the token back
-        // unused, and load the value only for ourselves.
-        if (response.error == errc::timed_out)
-          insist_on(key, token.id, {}, now_ + settings_.load_timeout);
-        // The record may also have had no room for the token.
-        if (!response || is_refresh || !(seen.is_servable(asked) || seen.is_loading(asked)))
-          return go_on_without_token();
-        on_record(key, seen, asked);
+      {},
+      [this, next = load{token.id, key, {}, true, is_refresh}, with,
+       asked = now_](const result<std::string>& response) {
+        on_acquired(next, with, response, asked);
+        release_batch(with);
       });
 }
 
-// `token` is 0 for a load without one.
-void flights::begin_load(const std::string& key, load_id token, bool is_refresh) {
-  const load next{token != 0 ? token : ++last_id_, key, now_, token != 0, is_refresh};
+void flights::on_acquired(load next, batch_id with, const result<std::string>& response,
+                          instant asked) {
+  const record seen = record::decode(response.value, asked);
+  if (seen.token && seen.token->id == next.id) {
+    if (!next.is_refresh) flights_.at(next.key).awaits = step::token_load;
+    next.began = now_;
+    return begin_load(next, with);
+  }
+  // Our request may yet arrive, even after a remove() of the key. So we give the token back
+  // unused, and load the value only for ourselves.
+  if (response.error == errc::timed_out)
+    insist_on(next.key, next.id, {}, now_ + settings_.load_timeout);
+  if (next.is_refresh) return static_cast<void>(refreshes_.erase(next.key));
+  flight& ours = flights_.at(next.key);
+  // The record may also have had no room for the token.
+  if (!response || !(seen.is_servable(asked) || seen.is_loading(asked)))
+    return go_on_alone(next.key, ours);
+  on_record(next.key, ours, seen, asked);
+}
+
+// The cluster has nothing more to offer to this attempt.
+void flights::go_on_alone(const std::string& key, flight& ours) {
+  if (ours.callers.empty() && !ours.loads_anyway) return land(key, now_, {});
+  ours.awaits = step::lone_load;
+  if (ours.lone_load == 0) load_alone(key, ours);
+}
+
+void flights::load_alone(const std::string& key, flight& ours) {
+  ours.lone_load = ++last_id_;
+  ours.lone_load_began = now_;
+  begin_load({ours.lone_load, key, now_}, ours.batch);
+}
+
+void flights::begin_load(const load& next, batch_id with) {
   if (stopped_) return give_up(next);
   loads_.add(next);
-  if (is_refresh) return loads_.call_for({next.id});
-  flight& ours = flights_.at(key);
-  ours.missed = true;
-  leave_batch(std::exchange(ours.batch, 0), next.id);
+  if (with == 0) return loads_.call_for({next.id});
+  batches_[with].loads.push_back(next.id);
+  if (batches_[with].undecided == 0) due_batches_.push_back(with);
 }
 
 void flights::on_loaded(load ended, result<std::string> outcome,
@@ -189,19 +293,33 @@ void flights::on_loaded(load ended, result<std::string> outcome,
   const bool failed = is_failure(outcome);
   if (!loads_.take(ended.id)) {
     // The load was given up. Its value is still good if nobody has taken the token since.
-    if (!failed && ended.has_token)
-      queue_fill({std::move(ended), std::move(outcome), expiry, true});
+    if (!failed && ended.has_token) fill({std::move(ended), std::move(outcome), expiry, true});
     return;
   }
+  overdue_in_a_row_ = 0;
   if (failed && stopped_) return give_up(std::move(ended));
   if (failed) out_.count_failed_load();
-  if (ended.has_token) return queue_fill({std::move(ended), std::move(outcome), expiry});
-  if (failed) return land(ended.key, now_, std::move(outcome));
-  // Without the owner, near copies are all that limits the rate of loads.
-  const duration lifetime = record::of(outcome, ended.id, expiry, settings_).served_until;
-  keep_near(ended.key, outcome, ended.id,
-            ended.began + std::min<duration>(lifetime, settings_.near_time));
-  land(ended.key, ended.began, std::move(outcome));
+  if (ended.has_token) return fill({std::move(ended), std::move(outcome), expiry});
+  if (!failed) {
+    // Without the owner, near copies are all that limits the rate of loads.
+    const duration lifetime = record::of(outcome, ended.id, expiry, settings_).served_until;
+    keep_near(ended.key, outcome, ended.id,
+              ended.began + std::min<duration>(lifetime, settings_.near_time));
+  }
+  on_loaded_alone(ended, ended.began, std::move(outcome));
+}
+
+// The flight may have got its answer elsewhere, and another one may have begun since.
+void flights::on_loaded_alone(const load& ended, instant current_at, result<std::string> outcome) {
+  const auto found = flights_.find(ended.key);
+  if (found == flights_.end()) return;
+  flight& ours = found->second;
+  const bool is_latest = ours.lone_load == ended.id;
+  if (is_latest) ours.lone_load = 0;
+  if (!is_latest || ours.awaits != step::lone_load)
+    return answer_callers(ours, current_at, std::move(outcome));
+  const bool failed = is_failure(outcome);
+  land(ended.key, failed ? now_ : current_at, std::move(outcome));
 }
 
 std::string flights::fill_request(const finished_load& finished) const {
@@ -212,33 +330,54 @@ std::string flights::fill_request(const finished_load& finished) const {
                            {.failure = load_failure{ended.id, outcome.error, outcome.message}});
 }
 
-void flights::queue_fill(finished_load finished) {
-  if (finished.outcome.value.size() < windowed_size_min) return send_fill(std::move(finished));
-  unsent_bytes_ += finished.outcome.value.size();
-  unsent_fills_.push_back(std::move(finished));
+void flights::fill(finished_load finished) {
+  const auto next = std::make_shared<finished_load>(std::move(finished));
+  const load& ended = next->ended;
+  if (!next->is_late && !ended.is_refresh) {
+    flight& ours = flights_.at(ended.key);
+    ours.awaits = step::fill;
+    ours.filled = next;
+    // Those whose patience has ended during the load get its outcome now, if they may. The others
+    // give the fill half of the time that they have left.
+    for (caller& each : ours.callers) {
+      if (each.patient_until != forever) continue;
+      each.patient_until = may_share(ended.began, each) ? now_ : now_ + (each.deadline - now_) / 2;
+      ours.next_caller_at = std::min(ours.next_caller_at, each.patient_until);
+    }
+    set_alarm(ended.key, ours);
+  }
+  const std::size_t size = next->outcome.value.size();
+  if (size < windowed_size_min) return send_fill(next);
+  if (unsent_bytes_ >= unsent_bytes_max && now_ < hurry_until_) {
+    // The loader is being called although there is no room, so this value is not stored.
+    insist_on(ended.key, ended.id, {}, ended.began + settings_.load_timeout);
+    return on_filled(*next, now_, {});
+  }
+  unsent_bytes_ += size;
+  unsent_fills_.push_back(next);
 }
 
-void flights::send_fill(finished_load finished) {
-  const auto sent = std::make_shared<finished_load>(std::move(finished));
-  const std::size_t size = sent->outcome.value.size();
+void flights::send_fill(const finished_ptr& finished) {
+  const std::size_t size = finished->outcome.value.size();
   filling_bytes_ += size;
-  out_.submit({.kind = operation::fill, .key = sent->ended.key, .body = fill_request(*sent)}, {},
-              [this, sent, size, asked = now_](const result<std::string>& response) {
-                filling_bytes_ -= size;
-                on_filled(std::move(*sent), asked, response);
-              });
+  out_.submit(
+      {.kind = operation::fill, .key = finished->ended.key, .body = fill_request(*finished)}, {},
+      [this, finished, size, asked = now_](const result<std::string>& response) {
+        filling_bytes_ -= size;
+        on_filled(*finished, asked, response);
+      });
 }
 
 // Callers that began during the load get its value only if the token was still there afterwards.
-void flights::on_filled(finished_load finished, instant asked,
+void flights::on_filled(finished_load& finished, instant asked,
                         const result<std::string>& response) {
   if (finished.is_late) return;
   const load& ended = finished.ended;
-  out_.token_settled();
   if (!response) {
     insist_on(ended.key, ended.id, insisting_bytes_ < fill_window ? fill_request(finished) : "",
               ended.began + settings_.load_timeout);
   }
+  if (is_failure(finished.outcome)) yield_after(ended);
   if (ended.is_refresh) return static_cast<void>(refreshes_.erase(ended.key));
   if (!is_failure(finished.outcome))
     return land(ended.key, response.value.empty() ? ended.began : asked,
@@ -266,44 +405,50 @@ void flights::insist_on(const std::string& key, load_id token, std::string body,
       });
 }
 
-// Those who still wait get a new flight. Unless we are stopping, the token is overdue, and stays
-// for the sake of a late value. But an old answer is served only once the owner knows of a failure.
+// For those who still wait, the flight begins again. Unless we are stopping, the token is overdue,
+// and stays for the sake of a late value. But an old answer is served only once the owner knows of
+// a failure.
 void flights::give_up(load overdue) {
-  const bool has_old_answer = overdue.is_refresh || flights_.at(overdue.key).stale;
   if (!stopped_) out_.count_failed_load();
-  if (!stopped_ && overdue.has_token && has_old_answer) {
-    return queue_fill(
+  ++overdue_in_a_row_;
+  if (!overdue.has_token) return on_loaded_alone(overdue, -forever, {});
+  if (!stopped_ && (overdue.is_refresh || flights_.at(overdue.key).stale))
+    return fill(
         {std::move(overdue), error_of(errc::timed_out, "the load has exceeded load_timeout"), {}});
-  }
-  if (overdue.has_token) {
-    if (stopped_) insist_on(overdue.key, overdue.id, {}, overdue.began + settings_.load_timeout);
-    out_.token_settled();
-  }
+  if (stopped_) insist_on(overdue.key, overdue.id, {}, overdue.began + settings_.load_timeout);
+  yield_after(overdue);
   if (overdue.is_refresh) return static_cast<void>(refreshes_.erase(overdue.key));
   land(overdue.key, -forever, {});
 }
 
-// Ends a flight with an outcome that was current at that time. Callers that began much later may
-// have seen a set() or remove() complete, so they get a new flight.
-void flights::land(const std::string& key, instant current_at, result<std::string> outcome) {
-  const auto landed = flights_.extract(key);
-  flight& ours = landed.mapped();
-  alarms_.erase({ours.wake_at, landed.key()});
-  leave_batch(ours.batch, 0);
-  const auto late = std::stable_partition(
-      ours.callers.begin(), ours.callers.end(),
-      [&](const caller& each) { return each.began <= current_at + settings_.near_time; });
-  const bool is_hit = !ours.missed && !is_failure(outcome);
-  for (auto each = ours.callers.begin(); each != late; ++each) {
-    if (is_failure(outcome) && may_get_stale(ours, *each)) {
-      out_.answer(each->done, ours.stale->outcome, false);
-      continue;
+// Ends an attempt with an outcome that was current at that time.
+void flights::land(const std::string& key, instant current_at, result<std::string> outcome,
+                   bool is_hit) {
+  const auto found = flights_.find(key);
+  flight& ours = found->second;
+  answer_callers(ours, current_at, std::move(outcome), is_hit);
+  ours.loads_anyway = false;
+  if (!ours.callers.empty()) return begin_attempt(key, ours);
+  alarms_.erase({ours.wake_at, key});
+  flights_.erase(found);
+}
+
+// Answers those who may share an outcome that was current at that time.
+void flights::answer_callers(flight& ours, instant current_at, result<std::string> outcome,
+                             bool is_hit) {
+  const bool failed = is_failure(outcome);
+  const auto shares = [&](const caller& each) { return may_share(current_at, each); };
+  auto left = std::ranges::count_if(ours.callers, shares);
+  std::erase_if(ours.callers, [&](const caller& each) {
+    if (!shares(each)) return false;
+    const bool is_last = --left == 0;
+    if (failed && may_get_stale(ours, each)) {
+      out_.answer(each.id, ours.stale->outcome, false);
+    } else {
+      out_.answer(each.id, is_last ? std::move(outcome) : result<std::string>(outcome), is_hit);
     }
-    const bool is_last = std::next(each) == late;
-    out_.answer(each->done, is_last ? std::move(outcome) : result<std::string>(outcome), is_hit);
-  }
-  for (auto each = late; each != ours.callers.end(); ++each)
-    get(landed.key(), each->began, each->deadline, std::move(each->done));
+    return true;
+  });
 }
 
 void flights::keep_near(const std::string& key, const result<std::string>& outcome, load_id version,
@@ -315,32 +460,48 @@ void flights::keep_near(const std::string& key, const result<std::string>& outco
 }
 
 void flights::set_alarm(const std::string& key, flight& ours) {
-  const instant at = std::min(ours.first_deadline, ours.look_again_at);
+  const instant at = std::min(ours.next_caller_at, ours.look_again_at);
   if (at == ours.wake_at) return;
   alarms_.erase({std::exchange(ours.wake_at, at), key});
   if (at != forever) alarms_.emplace(at, key);
 }
 
+void flights::check_callers(const std::string& key, flight& ours) {
+  const auto is_impatient = [&](const caller& each) { return now_ >= each.patient_until; };
+  if (ours.awaits == step::fill && std::ranges::any_of(ours.callers, is_impatient))
+    answer_callers(ours, ours.filled->ended.began, ours.filled->outcome);
+  std::erase_if(ours.callers, [&](const caller& each) {
+    if (now_ < each.deadline) return false;
+    out_.answer(each.id,
+                may_get_stale(ours, each)
+                    ? ours.stale->outcome
+                    : error_of(errc::timed_out, "the key was not loaded before the timeout"),
+                false);
+    return true;
+  });
+
+  instant next = forever;
+  for (caller& each : ours.callers) {
+    if (is_impatient(each)) {
+      each.patient_until = forever;
+      hurry_until_ = std::max(hurry_until_, each.deadline);
+      if (ours.batch != 0) due_batches_.push_back(ours.batch);
+      // A second load would be no quicker than the one that we are running with the token.
+      if (ours.awaits != step::token_load && !has_lone_load(ours, each) &&
+          loads_.size() < flights_max_)
+        load_alone(key, ours);
+    }
+    next = std::min({next, each.patient_until, each.deadline});
+  }
+  ours.next_caller_at = std::max(next, now_ + deadline_resolution);
+}
+
 void flights::wake(const std::string& key) {
   flight& ours = flights_.at(key);
-  if (now_ >= ours.first_deadline) {
-    instant next = forever;
-    std::erase_if(ours.callers, [&](const caller& each) {
-      if (now_ < each.deadline) {
-        next = std::min(next, each.deadline);
-      } else if (may_get_stale(ours, each)) {
-        out_.answer(each.done, ours.stale->outcome, false);
-      } else {
-        out_.answer(each.done,
-                    error_of(errc::timed_out, "the key was not loaded before the timeout"), false);
-      }
-      return now_ >= each.deadline;
-    });
-    ours.first_deadline = std::max(next, now_ + deadline_resolution);
-  }
+  if (now_ >= ours.next_caller_at) check_callers(key, ours);
   if (now_ >= ours.look_again_at) {
     ours.look_again_at = forever;
-    look_up(key);
+    unsent_look_ups_.push_back(key);
   }
   set_alarm(key, ours);
 }
@@ -349,7 +510,7 @@ void flights::stop() {
   stopped_ = true;
   for (auto& [key, each] : flights_) {
     for (const caller& waiting : std::exchange(each.callers, {}))
-      out_.answer(waiting.done, error_of(errc::stopped, "the cache was destroyed"), false);
+      out_.answer(waiting.id, error_of(errc::stopped, "the cache was destroyed"), false);
   }
 }
 
@@ -359,20 +520,24 @@ void flights::abandon_loads() {
 }
 
 void flights::advance() {
-  while (!alarms_.empty() && alarms_.begin()->first <= now_)
-    wake(std::string(alarms_.begin()->second));
   while (std::optional<load> overdue = loads_.take_overdue(now_))
     give_up(*std::move(overdue));
+  while (!alarms_.empty() && alarms_.begin()->first <= now_)
+    wake(std::string(alarms_.begin()->second));
+  while (!yielded_.empty() && yielded_.begin()->second <= now_)
+    yielded_.erase(yielded_.begin());
+  send_look_ups();
+  call_for_batches();
   while (!tokens_to_return_.empty() && tokens_to_return_.front().at <= now_) {
     const token_to_return& next = tokens_to_return_.front();
     insist_on(next.key, next.id, {}, next.overdue_at);
     tokens_to_return_.pop_front();
   }
   for (; !unsent_fills_.empty() && filling_bytes_ < fill_window; unsent_fills_.pop_front()) {
-    unsent_bytes_ -= unsent_fills_.front().outcome.value.size();
-    send_fill(std::move(unsent_fills_.front()));
+    unsent_bytes_ -= unsent_fills_.front()->outcome.value.size();
+    send_fill(unsent_fills_.front());
   }
-  const bool may_call = !stopped_ && unsent_bytes_ < unsent_bytes_max;
+  const bool may_call = !stopped_ && (unsent_bytes_ < unsent_bytes_max || now_ < hurry_until_);
   while (std::optional<loader_call> next = loads_.begin_call(now_, may_call))
     out_.call_loader(*std::move(next));
 }

@@ -24,7 +24,7 @@ struct load {
   std::string key{};
   instant began{};
   bool has_token = false;   ///< Otherwise only this member gets the value.
-  bool is_refresh = false;  ///< Nobody waits for it. Otherwise its key's flight does.
+  bool is_refresh = false;  ///< Nobody waits for it. Otherwise its key's flight may.
 };
 
 struct loader_call {
@@ -52,6 +52,7 @@ class load_queue {
   std::optional<load> take(load_id id);
   /// Takes out a load that has exceeded `load_timeout`, if there is one.
   std::optional<load> take_overdue(instant now);
+  std::size_t size() const { return loads_.size(); }
   instant next_deadline() const;
 
  private:

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/text.hpp"
 #include "cache/wire/codec.hpp"
 
 namespace lifering::cache_detail {
@@ -49,6 +50,12 @@ void machine::leave() {
 
 void machine::receive(session_id from, message incoming) {
   if (group_.must_rejoin()) return;
+  if (auto* asked = std::get_if<request>(&incoming.body);
+      asked != nullptr && incoming.sequence == 0) {
+    const bool takes_it = !closed_ && (group_.contains(from) || group_.was_removed(from));
+    return takes_it ? router_.submit_for(from, std::move(*asked))
+                    : shared_.out.send_back(from, {asked->id, outcome::unavailable});
+  }
   const auto* envelope = std::get_if<relayed>(&incoming.body);
   if (envelope == nullptr || incoming.sequence != 0) return handle(from, std::move(incoming));
   if (!group_.on_relayed(from, *envelope)) return;
@@ -173,7 +180,13 @@ std::optional<condition> machine::report_condition() const {
                  .summary = std::to_string(state.shards_moving) + " shards moving"};
   if (!state.balanced) made.waiting_for = shards_.waiting_for();
   if (!difference.empty()) made.summary = difference;
-  if (shared_.source == entry_source::loader && !state.serving) {
+  if (shared_.source == entry_source::clients) return made;
+  made.unresponsive = group_.unresponsive_names();
+  for (const std::string& name : made.unresponsive) {
+    made.degraded = true;
+    made.summary += ", no answer from " + base::quoted(name);
+  }
+  if (!state.serving) {
     made.available = made.degraded = true;
     made.summary += ", loading without caching";
     // A drain or a leave must not wait for entries that we don't have or can't hand over.

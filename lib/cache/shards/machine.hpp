@@ -30,6 +30,7 @@ struct condition {
   std::vector<std::string> waiting_for{};
   std::string summary{};
   bool degraded = false;
+  std::vector<std::string> unresponsive{};  ///< Members whose keys we load for ourselves.
 };
 
 class machine {
@@ -76,7 +77,8 @@ class machine {
   /// Nothing before the node has a group or has been used. A request founds the group, and a load
   /// balancer would never send it if we reported ourselves unavailable until then.
   std::optional<condition> report_condition() const;
-  bool owns(shard_id shard) const { return shards_.owners()[shard] == group_.self(); }
+  session_id owner_of(shard_id shard) const { return shards_.owners()[shard]; }
+  bool owns(shard_id shard) const { return owner_of(shard) == group_.self(); }
   /// Until then, the shards that we own may be read without asking the machine.
   instant readable_until() const {
     return closed_ || group_.must_rejoin() ? instant{} : group_.lease_until();

@@ -96,8 +96,11 @@ void replicator::on_begin_copy(const begin_copy& begin) {
 
 void replicator::on_update(const update& change) {
   if (change.term != table_[change.shard].term) return;  // From a copy that was abandoned.
-  if (change.clear) shared_.entries.clear(change.shard);
-  const auto entries = change.entries.unpack();
+  auto entries = change.entries.unpack();
+  if (change.clear) {
+    shared_.entries.clear_prefix(change.shard, entries.empty() ? "" : entries.front().key);
+    entries.clear();
+  }
   for (const auto& [key, value] : entries)
     shared_.entries.restore(change.shard, key, value);
   if (change.refresh) return;
@@ -311,13 +314,15 @@ progress replicator::writable(shard_id id) {
   bool waits =
       awaits_settling_ || state.paused || (state.outgoing && group_.congested(state.outgoing->to));
   for (const session_id holder : table_[id].holders) {
-    if (group_.silent(holder)) return progress::stalled;
+    if (group_.unresponsive(holder)) return progress::stalled;
     waits = waits || group_.congested(holder);
   }
   return std::max(result, waits ? progress::waiting : progress::ready);
 }
 
-pending_acks replicator::replicate(shard_id id, const std::string& key) {
+pending_acks replicator::replicate(const request& executed) {
+  const shard_id id = executed.shard;
+  const std::string& key = executed.key;
   const assignment& current = table_[id];
   shard& state = shards_[id];
   LIFERING_CHECK(current.owner() == group_.self() && !state.paused);
@@ -325,6 +330,7 @@ pending_acks replicator::replicate(shard_id id, const std::string& key) {
 
   update change{id, current.term, key.empty()};
   if (!key.empty()) save(key, change);
+  if (key.empty() && !executed.body.empty()) change.entries.add({executed.body, std::nullopt});
   if (state.outgoing) state.outgoing->last_update = group_.send(state.outgoing->to, change);
   pending_acks acks;
   for (const session_id holder : current.holders) {
@@ -353,7 +359,7 @@ progress replicator::check(const pending_ack& sent) {
     return progress::ready;
   }
   group_.watch(sent.peer);
-  return group_.silent(sent.peer) ? progress::stalled : progress::waiting;
+  return group_.unresponsive(sent.peer) ? progress::stalled : progress::waiting;
 }
 
 progress replicator::check(const pending_acks& acks) {

@@ -52,9 +52,8 @@ class replicator {
 
   /// Whether the owner can execute a write now.
   progress writable(shard_id id);
-  /// Sends the key's entry to the backups, and returns what they must acknowledge. An empty key
-  /// means that the whole shard was cleared.
-  pending_acks replicate(shard_id id, const std::string& key);
+  /// Sends what a request has changed to the backups, and returns what they must acknowledge.
+  pending_acks replicate(const request& executed);
   /// The acknowledgements that the key's latest write still lacks, or null if there are none. A
   /// read must wait for them too, or it could show a value that a failure then undoes.
   const pending_acks* unreplicated(shard_id id, std::string_view key) const;
@@ -62,6 +61,11 @@ class replicator {
   bool replicated(shard_id id) const { return shards_[id].writes.empty(); }
   progress check(const pending_acks& acks);
 
+  /// It has no owner, and will get none until a member takes keys. Only a loader can do without.
+  bool is_unwanted(shard_id id) const {
+    return shared_.source == entry_source::loader && group_.settled() &&
+           shards_[id].targets.empty() && !group_.contains(owners_[id]);
+  }
   const std::vector<assignment>& table() const { return table_; }
   /// The owners in table(). Each request looks one up, and these fit into the processor's cache.
   const session_list& owners() const { return owners_; }

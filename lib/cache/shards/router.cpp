@@ -11,11 +11,17 @@ void router::submit(request asked) {
   add(std::move(asked));
 }
 
+void router::submit_for(session_id guest, request asked) {
+  const call_id id = next_own_id_++;
+  guests_.try_emplace(id, guest, std::exchange(asked.id, id));
+  submit(std::move(asked));
+}
+
 void router::start_erasures() {
   while (!erasures_.empty() && erasures_under_way_ < erasures_under_way_max) {
     auto [shard, key] = std::move(erasures_.extract(erasures_.begin()).value());
     ++erasures_under_way_;
-    add({.id = next_erasure_id_++,
+    add({.id = next_own_id_++,
          .kind = operation::clear,
          .shard = shard,
          .timeout_ms = static_cast<std::uint32_t>(shared_.settings.lease.count()),
@@ -27,9 +33,12 @@ void router::start_erasures() {
 void router::complete(const request& asked, response answer) {
   if (asked.id < multi_reads::first_request_id) {
     shared_.out.complete(asked.id, answer.result, std::move(answer.body));
-  } else if (asked.id < first_erasure_id) {
+  } else if (asked.id < first_own_id) {
     answer.id = asked.id;
     multi_reads_.on_end(std::move(answer));
+  } else if (const auto guest = guests_.extract(asked.id)) {
+    answer.id = guest.mapped().second;
+    shared_.out.send_back(guest.mapped().first, answer);
   } else {
     --erasures_under_way_;
     if (answer.result != outcome::done) erasures_.emplace(asked.shard, asked.key);
@@ -60,7 +69,7 @@ void router::start(call& next) {
 session_id router::destination(const request& asked) const {
   const auto reachable = [&](session_id id) {
     const channel* link = group_.channel_to(id);
-    return id == group_.self() || (link != nullptr && link->is_open() && !group_.silent(id));
+    return id == group_.self() || (link != nullptr && link->is_open() && !group_.unresponsive(id));
   };
   const assignment& current = shards_.table()[asked.shard];
   if (reachable(current.owner())) return current.owner();
@@ -74,7 +83,8 @@ void router::dispatch(call& next) {
   if (const std::string_view reason = group_.founder().incompatibility(); !reason.empty())
     return finish(next, {.result = outcome::unavailable, .body = std::string(reason)});
   const bool gives_up = to == 0 && !next.asked.waits_for_deadline &&
-                        (group_.silent(current.owner()) || group_.lease_is_overdue());
+                        (group_.unresponsive(current.owner()) || group_.lease_is_overdue() ||
+                         shards_.is_unwanted(next.asked.shard));
   if (next.hops == hops_max || shared_.now >= next.deadline || gives_up) {
     return finish(next, {.result = outcome::unavailable});
   }
@@ -127,7 +137,7 @@ void router::supervise(call& pending) {
   if (at == 0 || at == group_.self()) return;
   group_.watch(at);
   const bool given_up =
-      !group_.contains(at) || (!pending.asked.waits_for_deadline && group_.silent(at));
+      !group_.contains(at) || (!pending.asked.waits_for_deadline && group_.unresponsive(at));
   if (pending.asked.kind != operation::read) {
     if (given_up) finish(pending, {.result = outcome::unknown});
   } else if (given_up || (!group_.channel_to(at)->is_open() && destination(pending.asked) != 0)) {

@@ -23,6 +23,8 @@ class router {
 
   /// `asked.id` must be unique and below 2^62. The outcome goes to effects::complete().
   void submit(request asked);
+  /// The same for the `forwarder` of another session. The outcome goes to effects::send_back().
+  void submit_for(session_id guest, request asked);
   void submit_many(call_id id, read_list reads, std::uint32_t timeout_ms) {
     multi_reads_.add(id, std::move(reads), timeout_ms, shards_.owners());
   }
@@ -51,7 +53,8 @@ class router {
     std::vector<call_id> latecomers{};
   };
 
-  static constexpr call_id first_erasure_id = call_id{1} << 63;
+  /// From here on, ids are those of erasures and of guests' requests.
+  static constexpr call_id first_own_id = call_id{1} << 63;
   static constexpr std::size_t erasures_under_way_max = 256;
 
   void add(request asked);
@@ -77,7 +80,8 @@ class router {
   multi_reads multi_reads_{shared_};
   key_log erasures_;
   std::size_t erasures_under_way_ = 0;
-  call_id next_erasure_id_ = first_erasure_id;
+  std::map<call_id, std::pair<session_id, call_id>> guests_;  ///< Who has asked, under which id.
+  call_id next_own_id_ = first_own_id;
 };
 
 }  // namespace lifering::cache_detail

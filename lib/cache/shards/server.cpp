@@ -68,7 +68,7 @@ bool server::serve(const queued_request& next) {
     return !asked.waits_for_deadline && group_.lease_is_overdue() && refuse(outcome::unavailable);
   if (!owns && shards_.unreplicated(asked.shard, asked.key)) {
     group_.watch(current.owner());
-    return group_.silent(current.owner()) && refuse(outcome::unavailable);
+    return group_.unresponsive(current.owner()) && refuse(outcome::unavailable);
   }
   const progress state = reads ? progress::ready : shards_.writable(asked.shard);
   if (state == progress::stalled && !asked.waits_for_deadline) return refuse(outcome::unavailable);
@@ -87,7 +87,7 @@ bool server::serve(const queued_request& next) {
     if (asked.kind != operation::fill) changes_.add(group_.current().round, asked.shard, asked.key);
     const channel* backup = group_.channel_to(current.first_backup());
     const std::size_t backlog = backup != nullptr ? backup->backlog() : 0;
-    held.acks = shards_.replicate(asked.shard, asked.key);
+    held.acks = shards_.replicate(asked);
     if (backup != nullptr) held.replicated_bytes = backup->backlog() - backlog;
   } else if (const pending_acks* acks = shards_.unreplicated(asked.shard, asked.key)) {
     held.acks = *acks;
@@ -143,7 +143,8 @@ std::optional<response> server::try_read(shard_id shard, std::string_view key,
 response server::execute(operation kind, shard_id shard, std::string_view key,
                          std::string_view body) {
   if (kind == operation::clear) {
-    key.empty() ? shared_.entries.clear(shard) : shared_.entries.restore(shard, key, std::nullopt);
+    key.empty() ? shared_.entries.clear_prefix(shard, body)
+                : shared_.entries.restore(shard, key, std::nullopt);
     return {};
   }
   try {

@@ -1,6 +1,4 @@
 // The public classes of <lifering/cache.hpp>, and the requests behind their asynchronous forms.
-#include <algorithm>
-#include <atomic>
 #include <lifering/cache.hpp>
 #include <lifering/detail/extension.hpp>
 
@@ -25,93 +23,95 @@ result<std::string> outcome_of(std::optional<std::string> value) {
   return {{std::make_error_code(std::errc::value_too_large), too_large(value->size())}, {}};
 }
 
-/// A `reply` that calls the function.
-template <class Function>
-cache_shell::reply reply_to(Function function) {
-  struct calling final : async_detail::completion<result<std::string>> {
-    explicit calling(Function given) : call(std::move(given)) {}
-    void complete(result<std::string> ended) override { call(std::move(ended)); }
-    Function call;
-  };
-  return std::make_shared<calling>(std::move(function));
-}
+/// Passes the only result of a get_many() on to a get().
+struct single_result final : async_detail::completion<cache::results> {
+  explicit single_result(cache_shell::completion_ptr<result<std::string>> given)
+      : next(std::move(given)) {}
+  void complete(cache::results ended) override { next->complete(std::move(ended.front())); }
+  void on_cancel(std::function<void()> cancel) override { next->on_cancel(std::move(cancel)); }
 
-/// Collects the outcomes of one get_many().
-struct gathering {
-  void count_down() {
-    if (--missing == 0) done->complete(std::move(values));
-  }
-
-  cache::results values;
-  std::shared_ptr<async_detail::completion<cache::results>> done;
-  std::atomic<std::size_t> missing = 1;
+  const cache_shell::completion_ptr<result<std::string>> next;
 };
 
-async_detail::request<result<std::string>> get_request(cache& from, std::string_view key,
+// These two refer to `keys`, so they must be begun within the caller's statement.
+
+async_detail::request<result<std::string>> get_request(cache_shell& shell, look_up& keys,
                                                        std::optional<milliseconds> timeout) {
-  cache_shell& shell = cache_shell::of(from);
-  return [&shell, stored = shell.stored_key(key), timeout](cache_shell::reply done) mutable {
-    if (result<std::string> found; shell.try_hit(shell.plain_key(stored), found))
-      return done->complete(std::move(found));
-    shell.get({{std::move(stored), std::move(done)}}, timeout);
+  return [&shell, &keys, timeout](auto done) {
+    shell.wait_for(std::move(keys), timeout, std::make_shared<single_result>(std::move(done)));
   };
 }
 
-async_detail::request<cache::results> get_many_request(cache& from, std::vector<std::string> keys,
+async_detail::request<cache::results> get_many_request(cache_shell& shell, look_up& keys,
                                                        std::optional<milliseconds> timeout) {
-  cache_shell& shell = cache_shell::of(from);
-  for (std::string& each : keys)
-    each = shell.stored_key(each);
-  return [&shell, stored = std::move(keys), timeout](auto done) mutable {
-    const std::shared_ptr<gathering> all(
-        new gathering{cache::results(stored.size()), std::move(done)});
-    std::vector<std::pair<std::string, cache_shell::reply>> wanted;
-    for (std::size_t i = 0; i < stored.size(); ++i) {
-      if (shell.try_hit(shell.plain_key(stored[i]), all->values[i])) continue;
-      ++all->missing;
-      wanted.emplace_back(std::move(stored[i]), reply_to([all, i](result<std::string> outcome) {
-                            all->values[i] = std::move(outcome);
-                            all->count_down();
-                          }));
-    }
-    shell.get(std::move(wanted), timeout);
-    all->count_down();
+  return [&shell, &keys, timeout](const auto& done) {
+    shell.wait_for(std::move(keys), timeout, done);
   };
 }
 
-async_detail::request<result<>> change_request(cache& in, std::string_view key,
-                                               const loaded* value) {
-  cache_shell& shell = cache_shell::of(in);
-  std::string body = cache_store::set({});
-  if (value != nullptr) {
-    const result<std::string> outcome = outcome_of(value->value);
-    if (is_failure(outcome)) throw_if(problem{errc::message_too_large, outcome.message});
-    const load_id version = random_number() | 1;
-    body = cache_store::set(record::of(outcome, version, value->expiry, shell.settings()));
+look_up look_up_all(cache_shell& shell, const std::vector<std::string>& keys) {
+  look_up found;
+  found.values.reserve(keys.size());
+  for (const std::string& key : keys) {
+    result<std::string> value;
+    shell.try_hit(key, value) ? found.values.push_back(std::move(value))
+                              : shell.look_up_key(key, found);
   }
-  return [&shell, stored = shell.stored_key(key), body = std::move(body)](auto done) mutable {
-    shell.change(std::move(stored), std::move(body), std::move(done));
+  return found;
+}
+
+async_detail::request<result<>> refusal(result<> reason) {
+  return [reason = std::move(reason)](const auto& done) { done->complete(reason); };
+}
+
+async_detail::request<result<>> change_request(cache_shell& shell, request asked) {
+  return [&shell, asked = std::move(asked)](auto done) mutable {
+    shell.change(std::move(asked), std::move(done));
   };
 }
 
-const base::callback_thread_ptr& callbacks_of(const cache& any) noexcept {
-  return extension(cache_shell::of(any).node().member()).callbacks();
+async_detail::request<result<>> set_request(cache_shell& shell, std::string_view key,
+                                            const loaded& value) {
+  if (result<> valid = shell.check_key(key); !valid) return refusal(std::move(valid));
+  const result<std::string> outcome = outcome_of(value.value);
+  if (is_failure(outcome)) return refusal({errc::message_too_large, outcome.message});
+  const record next = record::of(outcome, random_number() | 1, value.expiry, shell.settings());
+  return change_request(
+      shell,
+      {.kind = operation::write, .key = shell.stored_key(key), .body = cache_store::set(next)});
 }
 
-pending_call get_and_call(cache& from, std::string_view key, std::optional<milliseconds> timeout,
+async_detail::request<result<>> remove_request(cache_shell& shell, std::string_view key) {
+  if (result<> valid = shell.check_key(key); !valid) return refusal(std::move(valid));
+  return change_request(shell, {.kind = operation::clear, .key = shell.stored_key(key)});
+}
+
+const base::callback_thread_ptr& callbacks_of(const node_shell& node) noexcept {
+  return extension(node.member()).callbacks();
+}
+
+pending_call get_and_call(cache_shell& shell, std::string_view key,
+                          std::optional<milliseconds> timeout,
                           callback<result<std::string>>& done) {
-  if (result<std::string> found; cache_shell::of(from).try_hit(key, found))
-    return base::answer_now(callbacks_of(from), done, std::move(found));
-  return base::answer_later(callbacks_of(from), done, get_request(from, key, timeout));
+  const base::callback_thread_ptr& thread = callbacks_of(shell.node());
+  if (result<std::string> found; shell.try_hit(key, found))
+    return base::answer_now(thread, done, std::move(found));
+  look_up keys;
+  shell.look_up_key(key, keys);
+  if (shell.ends_at_once(keys, timeout))
+    return base::answer_now(thread, done, std::move(keys.values.front()));
+  return base::answer_later(thread, done, get_request(shell, keys, timeout));
 }
 
-pending_call get_many_and_call(cache& from, std::vector<std::string> keys,
+pending_call get_many_and_call(cache_shell& shell, const std::vector<std::string>& keys,
                                std::optional<milliseconds> timeout,
                                callback<cache::results>& done) {
-  cache::results if_canceled(keys.size(), base::canceled<result<std::string>>());
-  return base::answer_later(callbacks_of(from), done,
-                            get_many_request(from, std::move(keys), timeout),
-                            std::move(if_canceled));
+  const base::callback_thread_ptr& thread = callbacks_of(shell.node());
+  look_up found = look_up_all(shell, keys);
+  if (shell.ends_at_once(found, timeout))
+    return base::answer_now(thread, done, std::move(found.values));
+  return base::answer_later(thread, done, get_many_request(shell, found, timeout),
+                            cache::results(keys.size(), base::canceled<result<std::string>>()));
 }
 
 }  // namespace
@@ -136,23 +136,24 @@ cache_node::cache_node(cluster& members, cache_node_options settings) {
 }
 
 cache_node::~cache_node() {
-  if (host_->process.is_forked_child()) base::leak_on_purpose(std::move(host_));
+  if (host_->process.is_forked_child()) {
+    base::leak_on_purpose(std::move(host_));
+    return;
+  }
+  const base::callback_thread_ptr callbacks = cache_detail::callbacks_of(host_->shell);
+  host_.reset();
+  callbacks->flush();
 }
 
 result<> cache_node::wait_balanced(std::chrono::milliseconds timeout) {
   return host_->shell.wait_balanced(timeout);
 }
 
-result<> cache_node::leave(std::chrono::milliseconds timeout) {
-  const auto began = std::chrono::steady_clock::now();
-  cache_detail::cache_host& host = *host_;
-  base::unique_lock lock(host.mutex);
-  host.leaving = true;
-  host.no_tokens.wait_for(lock, std::min(timeout / 2, host.longest_load_timeout),
-                          [&]() LIFERING_REQUIRES(host.mutex) { return host.tokens == 0; });
-  lock.unlock();
-  const auto waited = std::chrono::steady_clock::now() - began;
-  return host.shell.leave(timeout - std::chrono::floor<std::chrono::milliseconds>(waited));
+pending_call cache_node::wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done) {
+  cache_detail::node_shell& node = host_->shell;
+  return base::answer_later(cache_detail::callbacks_of(node), done, [&](const auto& waiting) {
+    node.when_balanced(timeout, [waiting](const result<>& ended) { waiting->complete(ended); });
+  });
 }
 
 cache_node_stats cache_node::stats() const {
@@ -190,57 +191,76 @@ cache::cache(cache_node& shared, const std::string& name,
 
 cache::~cache() {
   shell_->stop();
-  cache_detail::callbacks_of(*this)->flush();
+  cache_detail::callbacks_of(shell_->node())->flush();
 }
 
 result<std::string> cache::get(std::string_view key, std::optional<milliseconds> timeout) {
   result<std::string> outcome;
-  if (!shell_->try_hit(key, outcome))
-    outcome = base::wait_for_result(cache_detail::get_request(*this, key, timeout));
+  if (!shell_->try_hit(key, outcome)) {
+    cache_detail::look_up keys;
+    shell_->look_up_key(key, keys);
+    outcome = shell_->ends_at_once(keys, timeout)
+                  ? std::move(keys.values.front())
+                  : base::wait_for_result(cache_detail::get_request(*shell_, keys, timeout));
+  }
   return outcome;
 }
 
-cache::results cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout) {
-  return base::wait_for_result(cache_detail::get_many_request(*this, std::move(keys), timeout));
-}
-
-result<> cache::set(std::string_view key, const loaded& value) {
-  return base::wait_for_result(cache_detail::change_request(*this, key, &value));
-}
-
-result<> cache::remove(std::string_view key) {
-  return base::wait_for_result(cache_detail::change_request(*this, key, nullptr));
-}
-
 pending_call cache::get(std::string_view key, callback<result<std::string>> done) {
-  return cache_detail::get_and_call(*this, key, std::nullopt, done);
+  return cache_detail::get_and_call(*shell_, key, std::nullopt, done);
 }
 
 pending_call cache::get(std::string_view key, std::optional<milliseconds> timeout,
                         callback<result<std::string>> done) {
-  return cache_detail::get_and_call(*this, key, timeout, done);
+  return cache_detail::get_and_call(*shell_, key, timeout, done);
+}
+
+cache::results cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout) {
+  cache_detail::look_up found = cache_detail::look_up_all(*shell_, keys);
+  if (shell_->ends_at_once(found, timeout)) return std::move(found.values);
+  return base::wait_for_result(cache_detail::get_many_request(*shell_, found, timeout));
 }
 
 pending_call cache::get_many(std::vector<std::string> keys, callback<results> done) {
-  return cache_detail::get_many_and_call(*this, std::move(keys), std::nullopt, done);
+  return cache_detail::get_many_and_call(*shell_, keys, std::nullopt, done);
 }
 
 pending_call cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
                              callback<results> done) {
-  return cache_detail::get_many_and_call(*this, std::move(keys), timeout, done);
+  return cache_detail::get_many_and_call(*shell_, keys, timeout, done);
+}
+
+result<> cache::set(std::string_view key, const loaded& value) {
+  return base::wait_for_result(cache_detail::set_request(*shell_, key, value));
 }
 
 pending_call cache::set(std::string_view key, const loaded& value, callback<result<>> done) {
-  return base::answer_later(cache_detail::callbacks_of(*this), done,
-                            cache_detail::change_request(*this, key, &value));
+  return base::answer_later(cache_detail::callbacks_of(shell_->node()), done,
+                            cache_detail::set_request(*shell_, key, value));
+}
+
+result<> cache::remove(std::string_view key) {
+  return base::wait_for_result(cache_detail::remove_request(*shell_, key));
 }
 
 pending_call cache::remove(std::string_view key, callback<result<>> done) {
-  return base::answer_later(cache_detail::callbacks_of(*this), done,
-                            cache_detail::change_request(*this, key, nullptr));
+  return base::answer_later(cache_detail::callbacks_of(shell_->node()), done,
+                            cache_detail::remove_request(*shell_, key));
+}
+
+result<> cache::clear() {
+  return base::wait_for_result(
+      cache_detail::change_request(*shell_, {.kind = cache_detail::operation::clear}));
+}
+
+pending_call cache::clear(callback<result<>> done) {
+  return base::answer_later(
+      cache_detail::callbacks_of(shell_->node()), done,
+      cache_detail::change_request(*shell_, {.kind = cache_detail::operation::clear}));
 }
 
 std::optional<std::string> cache::owner(std::string_view key) const {
+  if (!shell_->check_key(key)) return std::nullopt;
   return shell_->node().owner(shell_->stored_key(key));
 }
 

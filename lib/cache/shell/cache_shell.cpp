@@ -22,6 +22,16 @@ constexpr duration revalidation_time = std::chrono::minutes{10};
 
 }  // namespace
 
+/// A get() or get_many() with missing keys. Each of them has a place among the host's callers until
+/// the call ends or is canceled.
+struct cache_shell::waiting_call {
+  look_up keys;
+  completion_ptr<cache::results> done;
+  std::atomic<std::size_t> places = keys.missing.size();
+  std::size_t unanswered = keys.missing.size();
+  flights::caller_id first = 0;
+};
+
 cache_host::cache_host(cluster& members, const cache_node_options& given)
     : entries(given.memory, given.shard_bits),
       near(given.memory / 8, given.shard_bits),
@@ -51,7 +61,6 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
     throw_if(problem{errc::name_in_use, "there is a cache named '" + name +
                                             "' already; give each cache a name of its own"});
   }
-  host_.longest_load_timeout = std::max(host_.longest_load_timeout, settings_.load_timeout);
   lock.unlock();
   extension(node().member()).attach(*this);
 }
@@ -68,6 +77,8 @@ void cache_shell::stop() {
     trim_timer_.reset();
     const base::unique_lock lock(mutex_);
     takes_input_ = false;
+    for (const auto& each : std::exchange(changes_, {}))
+      each->complete({errc::stopped, "the cache was destroyed"});
   });
   const base::unique_lock lock(host_.mutex);
   host_.prefixes.erase(prefix_);
@@ -105,15 +116,12 @@ void cache_shell::feed(const std::function<void()>& input) {
   });
 }
 
-std::string cache_shell::stored_key(std::string_view key) const {
-  if (key.empty()) throw_if(problem{errc::empty_key, "the key is empty; give at least one byte"});
-  std::string stored = prefix_ + std::string(key);
-  if (stored.size() > key_size_max) {
-    throw_if(problem{errc::message_too_large, "the key has " + std::to_string(key.size()) +
-                                                  " bytes; give at most " +
-                                                  std::to_string(key_size_max - prefix_.size())});
-  }
-  return stored;
+result<> cache_shell::check_key(std::string_view key) const {
+  const std::size_t size_max = key_size_max - prefix_.size();
+  if (key.empty()) return {errc::empty_key, "the key is empty; give at least one byte"};
+  if (key.size() <= size_max) return {};
+  return {errc::message_too_large, "the key has " + std::to_string(key.size()) +
+                                       " bytes; give at most " + std::to_string(size_max)};
 }
 
 shard_id cache_shell::shard_of(std::string_view key) const {
@@ -121,10 +129,11 @@ shard_id cache_shell::shard_of(std::string_view key) const {
 }
 
 // This also opens the key's shard for try_hit().
-std::optional<result<std::string>> cache_shell::find_under_lock(const std::string& key) {
+std::optional<result<std::string>> cache_shell::find_under_lock(const std::string& key,
+                                                                look_up& into) {
   if (const auto response = node().try_read(key, cache_store::look_up(0))) {
     const record own = record::decode(*response, {});
-    if (own.wants_refresh({})) post([this, key] { flights_.refresh(key); });
+    if (own.wants_refresh({})) into.to_refresh.push_back(key);
     if (own.is_servable({})) return own.to_result();
     return std::nullopt;
   }
@@ -137,54 +146,102 @@ std::optional<result<std::string>> cache_shell::find_under_lock(const std::strin
   return copy.to_result();
 }
 
-void cache_shell::get(std::vector<std::pair<std::string, reply>> wanted,
-                      std::optional<milliseconds> timeout) {
+void cache_shell::look_up_key(std::string_view key, look_up& into) {
+  result<std::string>& value = into.values.emplace_back(result<std::string>{check_key(key), {}});
+  if (!value) return;
+  std::string stored = stored_key(key);
+  if (auto found = find_under_lock(stored, into)) {
+    ++hits_.here();
+    value = *std::move(found);
+  } else {
+    into.missing.push_back({into.values.size() - 1, std::move(stored)});
+  }
+}
+
+bool cache_shell::ends_at_once(look_up& keys, std::optional<milliseconds> timeout) {
+  if (!keys.missing.empty() && (!timeout || *timeout > milliseconds{0})) return false;
+  if (keys.missing.empty() && keys.to_refresh.empty()) return true;
+  for (const auto& each : keys.missing)
+    keys.values[each.position] = {{errc::timed_out, "the key is not in this member's memory"}, {}};
+  wait_for({{}, std::move(keys.missing), std::move(keys.to_refresh)}, timeout, nullptr);
+  return true;
+}
+
+void cache_shell::wait_for(look_up keys, std::optional<milliseconds> timeout,
+                           const completion_ptr<cache::results>& done) {
+  const std::size_t limit = node().settings().requests_max;
+  const std::size_t places_left =
+      limit - std::min(limit, host_.callers.fetch_add(keys.missing.size()));
+  for (; keys.missing.size() > places_left; keys.missing.pop_back()) {
+    --host_.callers;
+    if (!done) continue;
+    ++misses_;
+    keys.values[keys.missing.back().position] = {
+        {errc::busy, "too many callers are waiting; try again later"}, {}};
+  }
+  if (done && keys.missing.empty()) return done->complete(std::move(keys.values));
+
+  const std::shared_ptr<waiting_call> call(new waiting_call{std::move(keys), done});
+  if (done) {
+    done->on_cancel([self = shared_from_this(), waiting = std::weak_ptr(call)] {
+      if (const auto found = waiting.lock()) self->cancel(found);
+    });
+  }
   const instant began = host_.entries.time();
   const milliseconds allowed =
       std::clamp<milliseconds>(timeout.value_or(settings_.load_timeout), {}, std::chrono::hours{1});
-  const auto refuse = [this](const reply& done, errc error, const char* message) {
-    ++misses_;
-    done->complete({{error, message}, {}});
-  };
-  std::vector<std::pair<std::string, reply>> missing;
-  for (auto& [key, done] : wanted) {
-    if (auto found = find_under_lock(key)) {
-      ++hits_.here();
-      done->complete(*std::move(found));
-    } else if (++host_.callers > node().settings().requests_max) {
-      --host_.callers;
-      refuse(done, errc::busy, "too many callers are waiting; try again later");
-    } else if (allowed == milliseconds{0}) {
-      refuse(done, errc::timed_out, "the key is not in this member's memory");
-      missing.emplace_back(std::move(key), nullptr);
-    } else {
-      missing.emplace_back(std::move(key), std::move(done));
-    }
+  post([this, call, began, allowed] { begin(call, began, began + allowed); });
+}
+
+void cache_shell::begin(const std::shared_ptr<waiting_call>& call, instant began,
+                        instant deadline) {
+  if (call->done) {
+    call->first = std::exchange(next_caller_, next_caller_ + call->unanswered);
+    waiting_.emplace(call->first, call);
+  } else {
+    host_.callers -= call->places;
   }
-  if (missing.empty()) return;
-  post([this, began, allowed, missing = std::move(missing)]() mutable {
-    const flights::batch_id batch = batches_ ? flights_.begin_batch() : 0;
-    for (auto& [key, done] : missing) {
-      if (!done) --host_.callers;
-      flights_.get(key, began, began + allowed, std::move(done), batch);
-    }
-    flights_.end_batch(batch);
+  const flights::batch_id batch = batches_ ? flights_.new_batch() : 0;
+  flights::caller_id id = call->first;
+  for (const auto& each : call->keys.missing)
+    flights_.get(each.stored, began, deadline, call->done ? id++ : 0, batch);
+  for (const std::string& key : call->keys.to_refresh)
+    flights_.refresh(key, batch);
+}
+
+// The places are free at once, so that the next call can have them.
+void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
+  {
+    const base::unique_lock lock(mutex_);
+    if (takes_input_) host_.callers -= call->places.exchange(0);
+  }
+  post([this, call] {
+    flights::caller_id id = call->first;
+    for (const auto& each : call->keys.missing)
+      flights_.cancel(each.stored, id++);
   });
 }
 
 // Near copies need no message: they have expired when this completes.
-void cache_shell::change(std::string key, std::string body,
-                         std::shared_ptr<async_detail::completion<result<>>> done) {
-  const duration pause = duration(settings_.near_time) * 17 / 16;
-  node().submit({.kind = operation::write,
-                 .key = std::move(key),
-                 .body = std::move(body),
-                 .waits_for_deadline = true},
-                {}, [&io = node().io(), pause, done = std::move(done)](const result<>& ended) {
-                  if (!ended) return done->complete(ended);
-                  const auto timer = std::make_shared<asio::steady_timer>(io, pause);
-                  timer->async_wait([timer, done](std::error_code) { done->complete({}); });
-                });
+void cache_shell::change(request asked, completion_ptr<result<>> done) {
+  {
+    const base::unique_lock lock(mutex_);
+    changes_.insert(done);
+  }
+  const auto then = [self = shared_from_this(), &io = node().io(),
+                     done = std::move(done)](const result<>& ended) {
+    if (!ended) return self->end_change(done, ended);
+    const auto timer =
+        std::make_shared<asio::steady_timer>(io, duration(self->settings_.near_time) * 17 / 16);
+    timer->async_wait([self, timer, done](std::error_code) { self->end_change(done, {}); });
+  };
+  asked.waits_for_deadline = true;
+  asked.key.empty() ? node().clear(prefix_, then) : node().submit(std::move(asked), {}, then);
+}
+
+void cache_shell::end_change(const completion_ptr<result<>>& done, const result<>& outcome) {
+  const base::unique_lock lock(mutex_);
+  if (changes_.erase(done) != 0) done->complete(outcome);
 }
 
 void cache_shell::on_loaded(const load& ended, result<std::string> outcome,
@@ -194,22 +251,29 @@ void cache_shell::on_loaded(const load& ended, result<std::string> outcome,
   });
 }
 
+template <class Response>
+std::function<void(Response)> cache_shell::feeding(std::function<void(Response)> then) {
+  return [self = shared_from_this(), then = std::move(then)](Response response) {
+    if (!self->is_feeding_) return self->feed([&] { then(std::move(response)); });
+    // The node has refused the request at once, and the flights must not be re-entered.
+    asio::post(self->node().io(), [=] { self->feed([&] { then(response); }); });
+  };
+}
+
 void cache_shell::submit(request asked, std::optional<milliseconds> timeout,
                          flights::continuation then) {
-  node().submit(std::move(asked), timeout,
-                [self = shared_from_this(), then = std::move(then)](result<std::string> response) {
-                  if (!self->is_feeding_) return self->feed([&] { then(std::move(response)); });
-                  // The node has refused the request at once, and the flights must not be
-                  // re-entered.
-                  asio::post(self->node().io(), [=] { self->feed([&] { then(response); }); });
-                });
+  node().submit(std::move(asked), timeout, feeding(std::move(then)));
+}
+
+void cache_shell::submit_many(read_list reads, flights::multi_continuation then) {
+  node().submit_many(std::move(reads), {}, feeding(std::move(then)));
 }
 
 void cache_shell::call_loader(loader_call next) {
   loads_ += next.loads.size();
   std::vector<pending_load> loads;
   for (load& each : next.loads) {
-    std::string key(plain_key(each.key));
+    std::string key = each.key.substr(prefix_.size());
     loads.push_back(pending_load(std::shared_ptr<load_state>(
         new load_state{shared_from_this(), std::move(each), std::move(key)})));
   }
@@ -235,11 +299,17 @@ void cache_shell::run_loader(const std::vector<pending_load>& loads) {
   }
 }
 
-void cache_shell::answer(const reply& to, result<std::string> outcome, bool is_hit) {
+void cache_shell::answer(flights::caller_id to, result<std::string> outcome, bool is_hit) {
   ++(is_hit ? hits_.here() : misses_);
-  --host_.callers;
   count_passed_value(outcome.value.size());
-  to->complete(std::move(outcome));
+  const auto found = std::prev(waiting_.upper_bound(to));
+  waiting_call& call = *found->second;
+  call.keys.values[call.keys.missing[static_cast<std::size_t>(to - call.first)].position] =
+      std::move(outcome);
+  if (--call.unanswered != 0) return;
+  host_.callers -= call.places.exchange(0);
+  call.done->complete(std::move(call.keys.values));
+  waiting_.erase(found);
 }
 
 // glibc has an arena for each of many threads, and each keeps the space of the large values that
@@ -275,17 +345,6 @@ void cache_shell::keep_near(const std::string& key, const record& copy) {
   const base::unique_lock lock(host_.mutex);
   host_.near.put_record(shard_of(key), key, copy,
                         copy.served_until + (is_large ? revalidation_time : duration{}));
-}
-
-bool cache_shell::may_take_token() {
-  const base::unique_lock lock(host_.mutex);
-  if (!host_.leaving) ++host_.tokens;
-  return !host_.leaving;
-}
-
-void cache_shell::token_settled() {
-  const base::unique_lock lock(host_.mutex);
-  if (--host_.tokens == 0) host_.no_tokens.notify_all();
 }
 
 cache_stats cache_shell::stats() const {

@@ -7,11 +7,11 @@
 
 #include <asio/steady_timer.hpp>
 #include <atomic>
-#include <condition_variable>
 #include <functional>
 #include <lifering/cache.hpp>
 #include <lifering/cluster/metrics.hpp>
 #include <lifering/detail/extension.hpp>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -39,10 +39,6 @@ struct cache_host {
   base::mutex mutex;
   cache_store near;  ///< Copies of other members' values. Only try_hit() needs no lock.
   std::set<std::string> prefixes LIFERING_GUARDED_BY(mutex);
-  std::size_t tokens LIFERING_GUARDED_BY(mutex) = 0;
-  milliseconds longest_load_timeout LIFERING_GUARDED_BY(mutex){};
-  bool leaving LIFERING_GUARDED_BY(mutex) = false;
-  std::condition_variable no_tokens;
 
   node_shell shell;  ///< It stops first, since its last responses still use all of the above.
 };
@@ -58,12 +54,25 @@ struct load_state {
   std::atomic<bool> ended = false;
 };
 
+/// The keys of one get() or get_many(), after a look into this member's memory.
+struct look_up {
+  struct missing_key {
+    std::size_t position;  ///< In `values`.
+    std::string stored;
+  };
+
+  cache::results values{};
+  std::vector<missing_key> missing{};
+  std::vector<std::string> to_refresh{};
+};
+
 /// Requests and loads keep this object alive. After stop(), loads no longer use the host, since
 /// they may outlive it.
 class cache_shell final : flights::effects, part, public std::enable_shared_from_this<cache_shell> {
  public:
   using load_function = std::function<void(std::vector<pending_load>)>;
-  using reply = flights::reply;
+  template <class Result>
+  using completion_ptr = std::shared_ptr<async_detail::completion<Result>>;
 
   cache_shell(cache_host& host, const std::string& name, load_function loader, bool batches,
               const cache_options& given);
@@ -74,11 +83,9 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
 
   // These are safe from any thread.
 
-  /// The key with the cache's name in front. Throws if it is empty or too large.
-  std::string stored_key(std::string_view key) const;
-  std::string_view plain_key(std::string_view stored) const {
-    return stored.substr(prefix_.size());
-  }
+  /// errc::empty_key or errc::message_too_large, if the key is no valid one.
+  result<> check_key(std::string_view key) const;
+  std::string stored_key(std::string_view key) const { return std::string(prefix_).append(key); }
 
   /// Answers from this member's memory, without a lock. Declines an invalid key.
   bool try_hit(std::string_view key, result<std::string>& outcome) {
@@ -93,11 +100,16 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
     hits_.here().fetch_add(1, std::memory_order_relaxed);
     return true;
   }
-  /// For stored keys that try_hit() has declined.
-  void get(std::vector<std::pair<std::string, reply>> wanted, std::optional<milliseconds> timeout);
-  /// `body` is a request that cache_store::set() has made.
-  void change(std::string key, std::string body,
-              std::shared_ptr<async_detail::completion<result<>>> done);
+  /// Adds a key that try_hit() has declined. This takes locks.
+  void look_up_key(std::string_view key, look_up& into);
+  /// True if the values are final, because none is missing or the timeout is 0. Their loads and
+  /// refreshes have then been begun.
+  bool ends_at_once(look_up& keys, std::optional<milliseconds> timeout);
+  /// Gets the missing values. Without `done`, they are only loaded.
+  void wait_for(look_up keys, std::optional<milliseconds> timeout,
+                const completion_ptr<cache::results>& done);
+  /// Has a write or an erasure executed. An erasure without a key clears the whole cache.
+  void change(request asked, completion_ptr<result<>> done);
   void on_loaded(const load& ended, result<std::string> outcome,
                  std::optional<milliseconds> expiry);
 
@@ -106,26 +118,33 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
   node_shell& node() const { return host_.shell; }
 
  private:
+  struct waiting_call;
+
   void submit(request asked, std::optional<milliseconds> timeout,
               flights::continuation then) override;
+  void submit_many(read_list reads, flights::multi_continuation then) override;
   void call_loader(loader_call next) override;
-  void answer(const reply& to, result<std::string> outcome, bool is_hit) override;
+  void answer(flights::caller_id to, result<std::string> outcome, bool is_hit) override;
   void count_failed_load() override { ++load_failures_; }
   load_id near_version(const std::string& key) override;
   std::optional<result<std::string>> near_copy(const std::string& key, load_id version) override;
   void keep_near(const std::string& key, const record& copy) override;
-  bool may_take_token() override;
-  void token_settled() override;
   session_id session() override { return node().session(); }
   bool was_removed(session_id id) override { return node().was_removed(id); }
-  bool owns(const std::string& key) override { return node().owns(key); }
+  session_id owner_of(const std::string& key) override { return node().owner_of(key); }
 
   /// Has feed() called on the node's thread. False once we have stopped.
   bool post(std::function<void()> input);
   void post_and_wait(const std::function<void()>& input);
   /// Gives the flights the time, and advances them after the input.
   void feed(const std::function<void()>& input);
-  std::optional<result<std::string>> find_under_lock(const std::string& key);
+  /// Makes a reply for the node, which calls `then` as an input.
+  template <class Response>
+  std::function<void(Response)> feeding(std::function<void(Response)> then);
+  void begin(const std::shared_ptr<waiting_call>& call, instant began, instant deadline);
+  void cancel(const std::shared_ptr<waiting_call>& call);
+  void end_change(const completion_ptr<result<>>& done, const result<>& outcome);
+  std::optional<result<std::string>> find_under_lock(const std::string& key, look_up& into);
   shard_id shard_of(std::string_view key) const;
   void count_passed_value(std::size_t size);
   void run_loader(const std::vector<pending_load>& loads);
@@ -145,9 +164,13 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
   std::atomic<std::uint64_t> load_failures_ = 0;
   base::mutex mutex_;
   bool takes_input_ LIFERING_GUARDED_BY(mutex_) = true;
+  std::set<completion_ptr<result<>>> changes_ LIFERING_GUARDED_BY(mutex_);  ///< Under way.
 
   // Used on the node's thread only.
   flights flights_;
+  /// By the caller's id of the first missing key. Those of the other keys follow it.
+  std::map<flights::caller_id, std::shared_ptr<waiting_call>> waiting_;
+  flights::caller_id next_caller_ = 1;
   std::optional<asio::steady_timer> timer_{std::in_place, node().io()};  ///< Empty after stop().
   instant timer_at_ = forever;
   bool is_feeding_ = false;

@@ -69,7 +69,7 @@ network::network(asio::io_context& io, const lifering::options& member, const en
                       std::bind_front(&network::on_accepted, this))) {}
 
 void network::on_accepted(const endpoint& from, std::shared_ptr<stream> accepted) {
-  if (!allow_.allows(from)) return accepted->close();
+  if (is_retired_ || !allow_.allows(from)) return accepted->close();
   const auto unproven = [](auto& each) { return !each->dialed && !each->frames.is_believed(); };
   if (std::ranges::count_if(connections_, unproven) == handshakes_max) {
     close(*std::ranges::find_if(connections_, unproven));
@@ -192,6 +192,18 @@ void network::confirm_waiting() {
 void network::send(session_id to, const message& what) {
   const auto& links = what.is_heartbeat() && incoming_.contains(to) ? incoming_ : outgoing_;
   if (const auto found = links.find(to); found != links.end()) found->second->frames.send(what);
+}
+
+void network::send_back(session_id to, const message& what) {
+  if (const auto found = incoming_.find(to); found != incoming_.end())
+    found->second->frames.send(what);
+}
+
+void network::retire() {
+  is_retired_ = true;
+  for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
+    if (!link->dialed || link->frames.peer() == 0) close(link);
+  }
 }
 
 void network::flush() {

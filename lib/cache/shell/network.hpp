@@ -64,6 +64,11 @@ class network {
   /// `fingerprints` are those in the view. They vouch for members that we fail to dial.
   void maintain(std::set<std::string> addresses, std::map<session_id, std::uint64_t> fingerprints);
   void send(session_id to, const message& what);
+  /// Sends on the connection that the peer has dialed.
+  void send_back(session_id to, const message& what);
+  bool has_dialed(session_id to) const { return outgoing_.contains(to); }
+  /// From now on, keeps only the connections that we have dialed, for as long as they last.
+  void retire();
   void flush();
   void close_connections();
   void stop();
@@ -89,6 +94,7 @@ class network {
   std::set<std::string> wanted_;
   std::map<session_id, std::uint64_t> fingerprints_;
   instant maintained_at_{};
+  bool is_retired_ = false;
   std::list<connection_ptr> connections_;          ///< The oldest first.
   std::map<session_id, connection_ptr> outgoing_;  ///< Dialed, and past the handshake.
   std::map<session_id, connection_ptr> incoming_;  ///< The latest that each session has dialed.

@@ -8,6 +8,7 @@
 #include <map>
 #include <set>
 
+#include "base/text.hpp"
 #include "base/thread.hpp"
 
 namespace lifering::cache_detail {
@@ -88,8 +89,8 @@ class clearing {
  public:
   static constexpr std::size_t chains_max = 32;
 
-  clearing(node_shell& shell, std::function<void(result<>)> done)
-      : shell_(shell), done_(std::move(done)) {}
+  clearing(node_shell& shell, std::string prefix, std::function<void(result<>)> done)
+      : shell_(shell), prefix_(std::move(prefix)), done_(std::move(done)) {}
   ~clearing() { done_(outcome_); }
 
   static void proceed(const std::shared_ptr<clearing>& self, const result<>& last) {
@@ -98,12 +99,16 @@ class clearing {
     if (!self->outcome_ || self->next_ >> self->shell_.settings().shard_bits != 0) return;
     const shard_id shard = self->next_++;
     lock.unlock();
-    self->shell_.submit({.kind = operation::clear, .shard = shard, .waits_for_deadline = true}, {},
-                        [self](const result<>& ended) { proceed(self, ended); });
+    self->shell_.submit({.kind = operation::clear,
+                         .shard = shard,
+                         .body = self->prefix_,
+                         .waits_for_deadline = true},
+                        {}, [self](const result<>& ended) { proceed(self, ended); });
   }
 
  private:
   node_shell& shell_;
+  const std::string prefix_;
   const std::function<void(result<>)> done_;
   base::mutex mutex_;
   shard_id next_ LIFERING_GUARDED_BY(mutex_) = 0;
@@ -161,26 +166,29 @@ node_shell::~node_shell() {
   stop();
 }
 
+void node_shell::when_balanced(std::chrono::milliseconds timeout, reply done) {
+  when(goal::balanced, timeout, std::move(done));
+}
+
 result<> node_shell::wait_balanced(std::chrono::milliseconds timeout) {
   return wait_until(goal::balanced, timeout);
 }
 
 result<> node_shell::leave(std::chrono::milliseconds timeout) {
   result<> handed_over = wait_until(goal::left, timeout);
-  source_ == entry_source::loader ? stop_machine() : stop();
+  stop();
   return handed_over;
 }
 
-void node_shell::stop_machine() {
-  std::call_once(withdrawn_, [this] {
+void node_shell::stop() {
+  std::call_once(stopped_, [this] {
+    {
+      const base::unique_lock lock(mutex_);
+      asked_to_stop_ = true;
+      schedule_turn();
+    }
     static_cast<void>(wait_until(goal::stopped, std::chrono::years{1}));
     publish_address("");
-  });
-}
-
-void node_shell::stop() {
-  stop_machine();
-  std::call_once(joined_, [this] {
     until_stop_.reset();
     thread_.join();
   });
@@ -233,7 +241,7 @@ void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> 
   asked.timeout_ms = timeout_ms(timeout);
 
   base::unique_lock lock(mutex_);
-  if (auto refused = refusal()) {
+  if (auto refused = refusal(asked.kind)) {
     ++counters_.failed;
     lock.unlock();
     return done(*std::move(refused));
@@ -247,7 +255,7 @@ void node_shell::submit_many(read_list reads, std::optional<std::chrono::millise
                              multi_reply done) {
   if (reads.empty()) return done({});
   base::unique_lock lock(mutex_);
-  if (const auto refused = refusal()) {
+  if (const auto refused = refusal(operation::read)) {
     counters_.failed += reads.size();
     lock.unlock();
     return done(read_results(reads.size(), *refused));
@@ -257,8 +265,8 @@ void node_shell::submit_many(read_list reads, std::optional<std::chrono::millise
   schedule_turn();
 }
 
-void node_shell::clear(std::function<void(result<>)> done) {
-  const auto job = std::make_shared<clearing>(*this, std::move(done));
+void node_shell::clear(std::string prefix, std::function<void(result<>)> done) {
+  const auto job = std::make_shared<clearing>(*this, std::move(prefix), std::move(done));
   for (std::size_t i = 0; i < std::min(clearing::chains_max, settings().requests_max); ++i)
     clearing::proceed(job, {});
 }
@@ -269,8 +277,9 @@ std::uint32_t node_shell::timeout_ms(std::optional<std::chrono::milliseconds> gi
 }
 
 /// The error for a new request, if we can't take one.
-std::optional<result<std::string>> node_shell::refusal() const {
-  if (!machine_ || machine_->is_closed()) return has_stopped();
+std::optional<result<std::string>> node_shell::refusal(operation kind) const {
+  const bool forwards = forwarder_ && (kind == operation::write || kind == operation::clear);
+  if (!forwards && (!machine_ || machine_->is_closed())) return has_stopped();
   if (inbox_.size() + multi_inbox_.size() < settings().requests_max) return std::nullopt;
   return result_of(outcome::busy, {});
 }
@@ -306,9 +315,9 @@ void node_shell::limit_readers() {
   if (gate_ != nullptr) gate_->limit(machine_ ? machine_->readable_until() : instant{});
 }
 
-bool node_shell::owns(std::string_view key) {
+session_id node_shell::owner_of(std::string_view key) {
   const base::unique_lock lock(mutex_);
-  return machine_ && machine_->owns(shard_of(key, settings()));
+  return machine_ ? machine_->owner_of(shard_of(key, settings())) : 0;
 }
 
 session_id node_shell::session() {
@@ -321,21 +330,25 @@ bool node_shell::was_removed(session_id id) {
   return machine_ && machine_->members().was_removed(id);
 }
 
-result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
+void node_shell::when(goal wanted, std::chrono::milliseconds timeout, reply done) {
   constexpr std::chrono::milliseconds forever = std::chrono::years{100};
-  const auto ended = std::make_shared<std::promise<result<>>>();
-  {
-    const base::unique_lock lock(mutex_);
-    if (!machine_) return has_stopped();
-    waiters_.push_back({wanted, clock_now() + std::clamp(timeout, 0ms, forever),
-                        [ended](const result<>& outcome) { ended->set_value(outcome); },
-                        counters_.resets});
-    if (wanted != goal::stopped) note_use();
-    asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
-    stopping_ = stopping_ || wanted == goal::stopped;
-    cluster_changed_ = true;  // The caller may have changed our weight just now.
-    schedule_turn();
+  base::unique_lock lock(mutex_);
+  if (!machine_) {
+    lock.unlock();
+    return done(has_stopped());
   }
+  waiters_.push_back(
+      {wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done), counters_.resets});
+  if (wanted != goal::stopped) note_use();
+  asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
+  stopping_ = stopping_ || wanted == goal::stopped;
+  cluster_changed_ = true;  // The caller may have changed our weight just now.
+  schedule_turn();
+}
+
+result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
+  const auto ended = std::make_shared<std::promise<result<>>>();
+  when(wanted, timeout, [ended](const result<>& outcome) { ended->set_value(outcome); });
   return ended->get_future().get();
 }
 
@@ -388,6 +401,11 @@ void node_shell::on_connected(session_id to) {
 
 void node_shell::on_disconnected(session_id to) {
   feed([&](machine& node) { node.members().disconnected(to); });
+  const base::unique_lock lock(mutex_);
+  if (!forwarder_) return;
+  forwarder_->set_time(clock_now());
+  forwarder_->disconnected(to);
+  schedule_turn();
 }
 
 void node_shell::on_refused(const std::string& address, instant dialed) {
@@ -399,10 +417,20 @@ void node_shell::on_incompatible_group(const std::string& difference, bool is_ce
 }
 
 void node_shell::on_messages(session_id from, std::vector<message>& messages) {
-  feed([&](machine& node) {
-    for (message& each : messages)
-      node.receive(from, std::move(each));
-  });
+  const base::unique_lock lock(mutex_);
+  const instant now = clock_now();
+  if (machine_) machine_->set_time(now);
+  if (forwarder_) forwarder_->set_time(now);
+  for (message& each : messages) {
+    auto* answer = each.sequence == 0 ? std::get_if<response>(&each.body) : nullptr;
+    if (answer != nullptr && forwarder_) {
+      forwarder_->on_response(from, std::move(*answer));
+    } else if (machine_) {
+      machine_->receive(from, std::move(each));
+    }
+  }
+  limit_readers();
+  schedule_turn();
 }
 
 void node_shell::on_fault(const std::string& explanation) {
@@ -412,7 +440,8 @@ void node_shell::on_fault(const std::string& explanation) {
 }
 
 void node_shell::warn(const std::string& explanation) const {
-  // Runbook: closed a connection with, behind a firewall, other nodes have served without us
+  // Runbook: closed a connection with, behind a firewall, get no answer, other nodes have served
+  // without us
   extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
@@ -430,7 +459,10 @@ void node_shell::schedule_turn() {
 
 void node_shell::turn() {
   base::unique_lock lock(mutex_);
-  if (!machine_) return;
+  if (!machine_) {
+    lock.unlock();
+    return turn_after_leave();
+  }
   bool maintains = clock_now() >= next_maintenance_;
   cluster_changed_ |= maintains || (used_ && machine_->wants_gossip());
   for (; std::exchange(cluster_changed_, false); maintains = true) {
@@ -443,6 +475,8 @@ void node_shell::turn() {
   if (rejoins) {
     network_.close_connections();
     start_session(machine_->end());
+    if (forwarder_) forwarder_->abort();
+    forwarder_.reset();
   }
   const instant now = clock_now();
   advance_machine(now);
@@ -450,10 +484,12 @@ void node_shell::turn() {
   check_waiters(now);
 
   const bool stops = stopping_;
+  const bool forwards = forwarder_.has_value();
   std::set<std::string> addresses;
   std::map<session_id, std::uint64_t> fingerprints;
   if (stops) {
     shut_down();
+    schedule_turn();
   } else {
     const view& current = machine_->members().current();
     maintains = std::exchange(maintained_round_, current.round) != current.round || maintains;
@@ -468,6 +504,7 @@ void node_shell::turn() {
       report_to_cluster();
     }
     instant next = std::min(machine_->next_deadline(), next_maintenance_);
+    if (forwarder_) next = std::min(next, forwarder_->next_deadline());
     for (const waiter& each : waiters_)
       next = std::min(next, each.deadline);
     set_timer(next);
@@ -477,7 +514,7 @@ void node_shell::turn() {
 
   network_.flush();
   if (stops) {
-    network_.stop();
+    forwards ? network_.retire() : network_.stop();
     extension(cluster_).report(*this, std::nullopt);
   } else if (maintains) {
     network_.maintain(std::move(addresses), std::move(fingerprints));
@@ -485,6 +522,28 @@ void node_shell::turn() {
   if (rejoins) warn("other nodes have served without us, so we dropped our entries and join anew");
   deliver(completions_);
   deliver(multi_completions_);
+}
+
+void node_shell::turn_after_leave() {
+  base::unique_lock lock(mutex_);
+  turn_scheduled_ = false;
+  if (!forwarder_) return;
+  advance_requests(clock_now());
+  const bool stops = asked_to_stop_;
+  if (stops) {
+    forwarder_->abort();
+    forwarder_.reset();
+  }
+  if (stops || forwarder_->next_deadline() == instant::max()) {
+    timer_.cancel();
+    timer_at_.reset();
+  } else {
+    set_timer(forwarder_->next_deadline());
+  }
+  lock.unlock();
+  network_.flush();
+  if (stops) network_.stop();
+  deliver(completions_);
 }
 
 void node_shell::observe_cluster() {
@@ -523,6 +582,13 @@ void node_shell::observe_cluster() {
 void node_shell::report_to_cluster() {
   std::optional<condition> now = machine_->report_condition();
   if (!now) return;
+  if (!now->unresponsive.empty() && clock_now() >= next_unresponsive_log_) {
+    next_unresponsive_log_ = clock_now() + fault_log_interval;
+    std::string names;
+    for (const std::string& each : now->unresponsive)
+      names += (names.empty() ? "" : ", ") + base::quoted(each);
+    warn("our requests get no answer from " + names + ", so we load those keys ourselves");
+  }
   extension(cluster_).report(
       *this, service_report{.available = now->available,
                             .settled_in = now->settled ? std::optional(phase_) : std::nullopt,
@@ -535,18 +601,34 @@ void node_shell::advance_machine(instant now) {
   machine_->set_time(now);
   if (used_) machine_->note_use();
   if (asked_to_leave_) machine_->leave();
-  for (auto& [asked, done] : inbox_) {
-    asked.id = ++last_call_;
-    replies_.emplace(asked.id, std::move(done));
-    machine_->submit(std::move(asked));
-  }
-  inbox_.clear();
+  advance_requests(now);
   for (waiting_reads& each : multi_inbox_) {
     multi_replies_.emplace(++last_call_, std::move(each.done));
     machine_->submit_many(last_call_, std::move(each.reads), each.timeout_ms);
   }
   multi_inbox_.clear();
   machine_->advance();
+  if (machine_->is_closed() && !forwarder_ && source_ == entry_source::loader) start_forwarder();
+}
+
+void node_shell::start_forwarder() {
+  session_list members;
+  for (const participant& each : machine_->members().current().members) {
+    if (network_.has_dialed(each.id)) members.push_back(each.id);
+  }
+  forwarder_.emplace(settings(), static_cast<effects&>(*this), std::move(members));
+}
+
+// Once there is a forwarder, the inbox has only requests for that.
+void node_shell::advance_requests(instant now) {
+  if (forwarder_) forwarder_->set_time(now);
+  for (auto& [asked, done] : inbox_) {
+    asked.id = ++last_call_;
+    replies_.emplace(asked.id, std::move(done));
+    forwarder_ ? forwarder_->submit(std::move(asked)) : machine_->submit(std::move(asked));
+  }
+  inbox_.clear();
+  if (forwarder_) forwarder_->advance();
 }
 
 void node_shell::check_waiters(instant now) {
@@ -572,11 +654,11 @@ void node_shell::check_waiters(instant now) {
   }
 }
 
-// The network stops next, and then we have no more work on the context.
 void node_shell::shut_down() {
   machine_->end();
   machine_.reset();
   timer_.cancel();
+  timer_at_.reset();
 }
 
 void node_shell::add_metrics(std::vector<metric>& all) {

@@ -21,6 +21,7 @@
 #include <vector>
 
 #include "base/mutex.hpp"
+#include "cache/shards/forwarder.hpp"
 #include "cache/shards/machine.hpp"
 #include "cache/shell/network.hpp"
 #include "cache/store/read_gate.hpp"
@@ -50,14 +51,18 @@ class node_shell final : effects, part, network::listener {
   void submit(request asked, std::optional<std::chrono::milliseconds> timeout, reply done);
   void submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
                    multi_reply done);
-  /// Erases all entries on all nodes. After an error, some shards may still have theirs.
-  void clear(std::function<void(result<>)> done);
+  /// Erases the entries whose keys begin with `prefix`, on all nodes. After an error, some shards
+  /// may still have theirs.
+  void clear(std::string prefix, std::function<void(result<>)> done);
+  /// Calls `done` when we serve and hold exactly our shards, or with errc::timed_out or stopped.
+  void when_balanced(std::chrono::milliseconds timeout, reply done);
   /// Executes a read on the calling thread, if we own the key and may serve it right now.
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
   /// From now on, try_read() opens the gate for shards that may be read without the lock. The gate
   /// is closed before that right ends.
   void admit_readers(read_gate& gate);
-  bool owns(std::string_view key);
+  /// 0 if there is none.
+  session_id owner_of(std::string_view key);
   std::optional<std::string> owner(std::string_view key);
   /// 0 once we have stopped.
   session_id session();
@@ -67,7 +72,8 @@ class node_shell final : effects, part, network::listener {
   // These wait, so they must not be called on our thread.
 
   result<> wait_balanced(std::chrono::milliseconds timeout);
-  /// A cache's work on io() goes on afterwards. For any other node the thread ends.
+  /// Hands all shards over, and then stops. The result is errc::timed_out if that took too long,
+  /// and errc::unreachable if the node was removed meanwhile.
   result<> leave(std::chrono::milliseconds timeout);
   /// Stops the machine, and waits until nothing is left to do on io().
   void stop();
@@ -93,6 +99,9 @@ class node_shell final : effects, part, network::listener {
   };
 
   void send(session_id to, const message& what) override { network_.send(to, what); }
+  void send_back(session_id to, const response& answer) override {
+    network_.send_back(to, {0, answer});
+  }
   void complete(call_id id, outcome ended, std::string body) override LIFERING_REQUIRES(mutex_);
   void complete_many(call_id id, std::vector<response> responses) override
       LIFERING_REQUIRES(mutex_);
@@ -104,12 +113,13 @@ class node_shell final : effects, part, network::listener {
   void on_messages(session_id from, std::vector<message>& messages) override;
   void on_fault(const std::string& explanation) override;
 
+  void when(goal wanted, std::chrono::milliseconds timeout, reply done);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   std::uint32_t timeout_ms(std::optional<std::chrono::milliseconds> given) const;
   void on_leave() override;
-  void stop_machine();
   void feed(auto input);
   void turn();
+  void turn_after_leave();
   void observe_cluster();
   void set_timer(instant at);
   void publish_address(const std::string& address) const;
@@ -118,11 +128,13 @@ class node_shell final : effects, part, network::listener {
   void add_metrics(std::vector<metric>& all) override;
 
   void schedule_turn() LIFERING_REQUIRES(mutex_);
-  std::optional<result<std::string>> refusal() const LIFERING_REQUIRES(mutex_);
+  std::optional<result<std::string>> refusal(operation kind) const LIFERING_REQUIRES(mutex_);
   void note_use() LIFERING_REQUIRES(mutex_);
   void limit_readers() LIFERING_REQUIRES(mutex_);
   void start_session(inheritance before) LIFERING_REQUIRES(mutex_);
   void advance_machine(instant now) LIFERING_REQUIRES(mutex_);
+  void start_forwarder() LIFERING_REQUIRES(mutex_);
+  void advance_requests(instant now) LIFERING_REQUIRES(mutex_);
   void check_waiters(instant now) LIFERING_REQUIRES(mutex_);
   void report_to_cluster() LIFERING_REQUIRES(mutex_);
   void shut_down() LIFERING_REQUIRES(mutex_);
@@ -146,6 +158,7 @@ class node_shell final : effects, part, network::listener {
   instant next_maintenance_{};
   std::uint32_t maintained_round_ = 0;
   instant next_fault_log_{};
+  instant next_unresponsive_log_{};
   std::unordered_map<call_id, reply> replies_;
   std::unordered_map<call_id, multi_reply> multi_replies_;
   call_id last_call_ = 0;
@@ -157,6 +170,8 @@ class node_shell final : effects, part, network::listener {
   read_gate* gate_ LIFERING_GUARDED_BY(mutex_) = nullptr;
   /// Empty once stopped. Only our thread makes it cause effects.
   std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
+  /// Takes the embedded cache's changes once the machine is closed, and outlasts it.
+  std::optional<forwarder> forwarder_ LIFERING_GUARDED_BY(mutex_);
   std::vector<std::pair<request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<waiting_reads> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
@@ -164,10 +179,10 @@ class node_shell final : effects, part, network::listener {
   bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;
   bool used_ LIFERING_GUARDED_BY(mutex_) = false;
   bool asked_to_leave_ LIFERING_GUARDED_BY(mutex_) = false;
-  bool stopping_ LIFERING_GUARDED_BY(mutex_) = false;
+  bool stopping_ LIFERING_GUARDED_BY(mutex_) = false;       ///< The machine is to end.
+  bool asked_to_stop_ LIFERING_GUARDED_BY(mutex_) = false;  ///< So is the forwarder.
 
-  std::once_flag withdrawn_;
-  std::once_flag joined_;
+  std::once_flag stopped_;
   std::jthread thread_;
 };
 

@@ -83,6 +83,14 @@ class store {
   /// Erases all entries of a shard.
   virtual void clear(shard_id shard) = 0;
 
+  /// Erases those entries of a shard whose keys begin with `prefix`.
+  void clear_prefix(shard_id shard, std::string_view prefix) {
+    if (prefix.empty()) return clear(shard);
+    for (const std::string& key : keys(shard)) {
+      if (key.starts_with(prefix)) restore(shard, key, std::nullopt);
+    }
+  }
+
   /// Only for stores that evict entries by their use. Backups see no reads, so they would evict
   /// entries that are read often but seldom written. Returns such keys, with their shards, and the
   /// node copies their entries to the backups again. If the group keeps backups, it is

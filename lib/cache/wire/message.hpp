@@ -179,6 +179,7 @@ struct entry_batch {
 struct update {
   shard_id shard = 0;
   std::uint64_t term = 0;
+  /// Erases the shard, or if there is an entry, only the keys that begin with that entry's key.
   bool clear = false;
   entry_batch entries{};
   /// For the first of several backups: this many more writes have reached all of them.
@@ -194,8 +195,10 @@ struct update {
 enum class operation : std::uint8_t {
   read,
   write,
-  clear,  ///< Erases the request's key, or for an empty key the whole shard.
-  fill,   ///< A write that is no change: it only caches what is stored elsewhere.
+  /// Erases the request's key, or for an empty key those keys of the shard that begin with the
+  /// body.
+  clear,
+  fill,  ///< A write that is no change: it only caches what is stored elsewhere.
   last = fill
 };
 
@@ -259,7 +262,8 @@ using payload = std::variant<report, ping, pong, ack, assignment, begin_copy, up
 
 struct message {
   /// Counts from 1 for each pair of sessions. 0 for messages that are not retransmitted: reports,
-  /// pings, pongs and acks, which later ones replace, and the envelopes of relayed messages.
+  /// pings, pongs and acks, which later ones replace, the envelopes of relayed messages, and the
+  /// requests of a `forwarder` with their responses.
   std::uint64_t sequence = 0;
   payload body{};
 
@@ -279,6 +283,8 @@ class effects {
   virtual void complete(call_id id, outcome result, std::string body) = 0;
   /// Ends a machine::submit_many(), with one response for each of its reads.
   virtual void complete_many(call_id id, std::vector<response> responses) = 0;
+  /// Answers a request that a `forwarder` has sent, on the connection that it came by.
+  virtual void send_back(session_id, const response&) {}
   /// The shard's assignment is about to change. No other node has been told yet.
   virtual void reassigned(shard_id) {}
 
@@ -323,6 +329,8 @@ struct context {
     if (source == entry_source::loader) return std::size_t{256} << 20;
     return std::max<std::size_t>(settings.memory, 64 << 20) / 4;
   }
+  /// An acknowledgement may wait behind a large message, so it gets more time than a pong.
+  duration stall_time() const { return 2 * settings.peer_timeout; }
   duration ping_interval() const { return duration(settings.lease) / 4; }
   /// How long connections and gossip may need to recover after an outage.
   duration reconnect_time() const {

@@ -116,7 +116,7 @@ lifering::result<> server::leave(std::chrono::milliseconds timeout) {
   // Nobody else knows of a delayed flush, and early is better than never.
   if (flush_pending_) {
     const auto cleared = std::make_shared<std::promise<void>>();
-    node_.clear([cleared](const lifering::result<>&) { cleared->set_value(); });
+    node_.clear({}, [cleared](const lifering::result<>&) { cleared->set_value(); });
     cleared->get_future().wait();
   }
   return node_.leave(timeout);
@@ -166,10 +166,10 @@ void server::schedule_flush(std::chrono::seconds delay) {
     flush_timer_.async_wait([this](std::error_code canceled) {
       if (canceled) return;
       flush_pending_ = false;
-      node_.clear(
-          posted_to(own_threads_[0].io.get_executor(), [this](const lifering::result<>& cleared) {
-            if (!cleared) schedule_flush(std::chrono::seconds{1});
-          }));
+      node_.clear({}, posted_to(own_threads_[0].io.get_executor(),
+                                [this](const lifering::result<>& cleared) {
+                                  if (!cleared) schedule_flush(std::chrono::seconds{1});
+                                }));
     });
   });
 }

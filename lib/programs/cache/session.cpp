@@ -191,7 +191,7 @@ void session::administer(operation& next) {
                        cleared ? encode(answer{}) : cluster_failure(next.asked, cleared.error));
         self->resume();
       };
-      return server_.node().clear(posted_to(socket_.get_executor(), std::move(done)));
+      return server_.node().clear({}, posted_to(socket_.get_executor(), std::move(done)));
     }
   }
   complete(next, encode(answer{.data = text}));

@@ -129,7 +129,7 @@ TEST_CASE("a backup takes over from a member that stops, even the largest entry"
   REQUIRE(eventually([&] { return a.node.owner(key) == "a"; }));
   CHECK((read_key(a.node, key, "").or_throw() == value));
   CHECK(read_key(b.node, key, "").error == errc::stopped);
-  CHECK(wait_for<lifering::result<>>([&](auto done) { a.node.clear(done); }));
+  CHECK(wait_for<lifering::result<>>([&](auto done) { a.node.clear({}, done); }));
   CHECK(a.entries.used().entries == 0);
 }
 

@@ -53,6 +53,8 @@ void shard_simulator::host::complete(detail::call_id id, detail::outcome result,
 
 void shard_simulator::host::complete_many(detail::call_id id,
                                           std::vector<detail::response> responses) {
+  if (const auto handler = multi_handlers.extract(id))
+    return handler.mapped()(std::move(responses));
   for (detail::response& each : responses)
     complete(id++, each.result, std::move(each.body));
 }
@@ -102,6 +104,7 @@ void shard_simulator::crash(std::size_t index) {
   hosts[index].node.reset();
   hosts[index].pending_writes.clear();
   hosts[index].handlers.clear();
+  hosts[index].multi_handlers.clear();
   for (connection& link : connections_) {
     if (link.from == index) link.in_flight.resize(random.below(link.in_flight.size() + 1));
   }
@@ -121,7 +124,7 @@ void shard_simulator::cut(std::size_t one, std::size_t other) {
 void shard_simulator::heal() {
   partition(0);
   for (host& each : hosts)
-    each.frozen = false;
+    each.frozen = each.loses_large_packets = false;
 }
 
 const shard_simulator::call& shard_simulator::submit(std::size_t index, std::string key,
@@ -160,10 +163,20 @@ void shard_simulator::submit_many(std::size_t index, const std::vector<std::stri
 void shard_simulator::submit_with(std::size_t index, detail::request asked, response_handler done) {
   host& at = hosts[index];
   asked.id = next_unrecorded_id_++;
-  asked.shard = detail::shard_of(asked.key, settings);
+  if (!asked.key.empty()) asked.shard = detail::shard_of(asked.key, settings);
   at.handlers.emplace(asked.id, std::move(done));
   at.node->set_time(now);
   at.node->submit(std::move(asked));
+  at.has_input = true;
+}
+
+void shard_simulator::submit_with(std::size_t index, detail::read_list reads,
+                                  responses_handler done) {
+  host& at = hosts[index];
+  at.multi_handlers.emplace(next_unrecorded_id_, std::move(done));
+  at.node->set_time(now);
+  at.node->submit_many(next_unrecorded_id_++, std::move(reads),
+                       static_cast<std::uint32_t>(settings.request_timeout.count()));
   at.has_input = true;
 }
 
@@ -220,6 +233,9 @@ void shard_simulator::carry(connection& link) {
   while (link.in_flight.size() > keep) {
     const std::size_t size = bytes_per_second == 0 ? 0 : link.in_flight.front().size();
     if (size > link.bytes_sent) break;
+    if ((from.loses_large_packets || to.loses_large_packets) &&
+        link.in_flight.front().size() > 1400)
+      break;
     link.bytes_sent -= size;
     deliver(link, link.in_flight);
   }

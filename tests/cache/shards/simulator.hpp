@@ -32,12 +32,16 @@ class shard_simulator {
 
   static constexpr detail::duration seed_timeout = std::chrono::seconds{10};
 
+  using responses_handler = std::function<void(std::vector<detail::response>)>;
   using response_handler = std::function<void(detail::outcome, std::string)>;
 
   struct host final : detail::effects {
     void send(detail::session_id to, const detail::message& what) override;
     void complete(detail::call_id id, detail::outcome result, std::string body) override;
     void complete_many(detail::call_id id, std::vector<detail::response> responses) override;
+    void send_back(detail::session_id, const detail::response& answer) override {
+      sent_back.push_back(answer);
+    }
 
     shard_simulator* world = nullptr;
     std::size_t index = 0;
@@ -54,12 +58,16 @@ class shard_simulator {
     bool has_joined = false;      ///< Its session has had a lease.
     bool firewalled = false;      ///< No connection to it works, but it connects and gossips.
     bool ignores_riders = false;  ///< As version 4 of the protocol does.
+    /// A message above 1400 bytes, from it or to it, blocks its connection. Pings still pass.
+    bool loses_large_packets = false;
+    std::vector<detail::response> sent_back;
     std::array<bool, host_count> cut_towards{};
     detail::gossip_view gossip;
     bool has_seeds = true;  ///< All other hosts.
     detail::instant started{};
     std::map<detail::call_id, response_handler> handlers;  ///< For submit_with().
-    std::map<std::string, int> pending_writes;             ///< By key.
+    std::map<detail::call_id, responses_handler> multi_handlers;
+    std::map<std::string, int> pending_writes;  ///< By key.
   };
 
   struct call {
@@ -89,7 +97,7 @@ class shard_simulator {
   void partition(std::uint64_t side);
   /// Cuts the link between two hosts in both directions.
   void cut(std::size_t one, std::size_t other);
-  /// Ends all cuts and freezes.
+  /// Ends all cuts, freezes and losses of packets.
   void heal();
   /// A read, or with a value an exchange.
   const call& submit(std::size_t index, std::string key, std::optional<std::string> value = {});
@@ -97,6 +105,7 @@ class shard_simulator {
   void submit_many(std::size_t index, const std::vector<std::string>& keys);
   /// Any request, which is not recorded. The handler must not call the machine.
   void submit_with(std::size_t index, detail::request asked, response_handler done);
+  void submit_with(std::size_t index, detail::read_list reads, responses_handler done);
   std::size_t owner_of(std::string_view key);
 
   // These throw std::logic_error if an invariant is broken.

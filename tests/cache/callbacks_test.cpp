@@ -1,0 +1,200 @@
+// The cache's forms with a callback, on the in-memory network.
+#include <algorithm>
+#include <array>
+#include <atomic>
+#include <cstdlib>
+#include <future>
+#include <latch>
+#include <lifering/cache.hpp>
+#include <lifering/testing.hpp>
+#include <new>
+
+#include "support/catch.hpp"
+
+namespace {
+thread_local std::size_t allocations = 0;
+}  // namespace
+
+// They are not inlined, so that no compiler sees through them.
+[[gnu::noinline]] void* operator new(std::size_t size, const std::nothrow_t&) noexcept {
+  ++allocations;
+  return std::malloc(size);
+}
+[[gnu::noinline]] void* operator new(std::size_t size) {
+  void* const memory = operator new(size, std::nothrow);
+  return memory != nullptr ? memory : throw std::bad_alloc();
+}
+[[gnu::noinline]] void operator delete(void* memory) noexcept {
+  std::free(memory);
+}
+[[gnu::noinline]] void operator delete(void* memory, std::size_t) noexcept {
+  std::free(memory);
+}
+
+namespace lifering {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// Its loader blocks for keys that begin with "slow", until release().
+struct lone_member {
+  explicit lone_member(const cache_node_options& settings = {},
+                       std::chrono::milliseconds near_time = 0ms) {
+    member.start();
+    node.emplace(member, settings);
+    const auto load = [this](const std::string& key) {
+      if (key.starts_with("slow")) {
+        ++blocked;
+        released.wait(false);
+      }
+      return std::string(100, 'v');
+    };
+    values.emplace(*node, "values", load,
+                   cache_options{.near_time = near_time, .load_timeout = 1h});
+    node->wait_balanced(1min).or_throw();
+  }
+  ~lone_member() { release(); }
+
+  void release() {
+    released = true;
+    released.notify_all();
+  }
+
+  std::atomic<int> blocked = 0;
+  std::atomic<bool> released = false;
+  testing::network network;
+  cluster member{network.options("a")};
+  std::optional<cache_node> node;
+  std::optional<cache> values;
+};
+
+/// Receives the answer of one call.
+template <class Result>
+struct awaited {
+  auto callback() {
+    return [kept = promise](Result answer) { kept->set_value(std::move(answer)); };
+  }
+  bool is_ready() const { return future.wait_for(0s) == std::future_status::ready; }
+
+  std::shared_ptr<std::promise<Result>> promise = std::make_shared<std::promise<Result>>();
+  std::future<Result> future = promise->get_future();
+};
+
+/// The least of several tries, since a hit takes the lock from time to time.
+std::size_t allocations_of(const auto& call) {
+  std::size_t least = SIZE_MAX;
+  for (int i = 0; i < 20; ++i) {
+    const std::size_t before = allocations;
+    static_cast<void>(call());
+    least = std::min(least, allocations - before);
+  }
+  return least;
+}
+
+TEST_CASE("a local hit calls back inside the call, and allocates no more than the blocking form") {
+  lone_member a;
+  cache& values = *a.values;
+  values.get("key").or_throw();
+  int answers = 0;
+  const auto count = [&, ballast = std::array<char, 200>{}](const auto&) {
+    answers += 1 + ballast[0];
+  };
+  CHECK(allocations_of([&] { return values.get("key"); }) == 1);  // The value.
+  CHECK(allocations_of([&] { values.get("key", count); }) == 1);
+  CHECK(allocations_of([&] {
+          values.get_many({"key", "key"}, count);
+        }) <= allocations_of([&] {
+          return values.get_many({"key", "key"});
+        }));
+  CHECK(answers == 40);
+
+  values.get("", count);
+  values.get("missing", 0ms, count);
+  values.set("", "value", count);
+  values.remove("", count);
+  CHECK(answers == 44);
+}
+
+TEST_CASE("a long chain of hits, misses and changes doesn't overflow the stack") {
+  lone_member a;
+  std::atomic<int> failures = 0;
+  std::latch ended(1);
+  std::function<void(int)> next = [&](int left) {
+    if (left == 0) return ended.count_down();
+    const auto go_on = [&, left](const result<>& outcome) {
+      failures += !outcome;
+      next(left - 1);
+    };
+    left % 50'000 == 0 ? a.values->remove("key", go_on) : a.values->get("key", go_on);
+  };
+  next(200'000);
+  ended.wait();
+  CHECK(failures == 0);
+  CHECK(a.values->stats().loads == 4);
+  a.values.reset();  // This waits for the last callback, which still uses `next`.
+}
+
+TEST_CASE("a canceled get frees its place among the waiting callers, and its load goes on") {
+  lone_member a({.requests_max = 2});
+  cache& values = *a.values;
+  awaited<result<std::string>> staying;
+  values.get("slow", staying.callback());
+  for (int i = 0; i < 100; ++i) {
+    awaited<result<std::string>> one;
+    const pending_call first = values.get("slow", one.callback());
+    CHECK(values.get("slow").error == errc::busy);
+    first.cancel();
+    awaited<cache::results> many;
+    values.get_many({"slow"}, many.callback()).cancel();
+    CHECK(one.future.get().error == errc::canceled);
+    CHECK(many.future.get().at(0).error == errc::canceled);
+  }
+  a.release();
+  CHECK(staying.future.get());
+  CHECK(values.stats().loads == 1);
+}
+
+TEST_CASE("no callback waits for a loader, not even while its cache is being destroyed") {
+  lone_member a;
+  awaited<result<std::string>> slow;
+  a.values->get("slow", slow.callback());
+  REQUIRE(testing::eventually([&] { return a.blocked == 1; }, 1min));
+  awaited<result<std::string>> quick;
+  a.values->get("quick", quick.callback());
+  CHECK(quick.future.get());
+
+  auto destroyed = std::async(std::launch::async, [&] { a.values.reset(); });
+  CHECK(slow.future.get().error == errc::stopped);
+  a.release();
+}
+
+TEST_CASE("a cache and a node that are destroyed have ended their calls") {
+  lone_member a({}, 2s);
+  awaited<result<>> removed;
+  a.values->remove("key", removed.callback());  // It waits for `near_time`.
+  a.values.reset();
+  CHECK(removed.is_ready());
+
+  awaited<result<>> balanced;
+  a.node->wait_balanced(1min, balanced.callback());
+  CHECK(balanced.future.get());
+  awaited<result<>> last;
+  a.node->wait_balanced(1min, last.callback());
+  a.node.reset();
+  CHECK(last.is_ready());
+}
+
+TEST_CASE("a callback may destroy its cache") {
+  lone_member a;
+  std::promise<void> destroyed;
+  a.values->get("slow", [&](const auto&) {
+    a.values.reset();
+    destroyed.set_value();
+  });
+  a.release();
+  destroyed.get_future().wait();
+  a.node.reset();  // This waits for the callback to return.
+}
+
+}  // namespace
+}  // namespace lifering
