@@ -144,7 +144,13 @@ result<> ownership::deactivate(std::string_view key) {
 }
 
 result<> ownership::wait_balanced(std::chrono::milliseconds timeout) {
-  return shell_->wait_balanced(timeout);
+  return base::wait_for_result<result<>>(
+      [&](auto done) { shell_->wait_balanced(timeout, std::move(done)); });
+}
+
+pending_call ownership::wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done) {
+  return base::answer_later(extension(shell_->members()).callbacks(), done,
+                            [&](auto to) { shell_->wait_balanced(timeout, std::move(to)); });
 }
 
 ownership_status ownership::status() const {

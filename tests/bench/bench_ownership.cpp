@@ -3,7 +3,8 @@
 //
 //     bench_ownership [enter] [leave] [balance]
 //
-//   enter    The processor time of enter() and the end of its guard, for keys here and elsewhere.
+//   enter    The processor time of enter() and the end of its guard, for keys here and elsewhere,
+//            in the blocking form and with a callback.
 //   leave    The time of a leave with 100,000 keys, against the time that the database needs.
 //   balance  The busiest holder's load with a balancer, against what the largest tenant forces.
 #include <time.h>
@@ -61,19 +62,27 @@ double thread_nanoseconds() {
   return static_cast<double>(time.tv_sec) * 1e9 + static_cast<double>(time.tv_nsec);
 }
 
-double cost_of_enter(lifering::ownership& keys, const std::string& prefix, std::size_t count,
-                     bool is_here) {
+void print_cost_of_enter(lifering::ownership& keys, const std::string& prefix, std::size_t count,
+                         bool is_here, int threads) {
   constexpr std::size_t calls = 5'000'000;
   std::vector<std::string> names;
   for (std::size_t i = 0; names.size() < count; ++i) {
     const std::string name = prefix + std::to_string(i);
     if (static_cast<bool>(keys.enter(name).or_throw().guard) == is_here) names.push_back(name);
   }
-  const double began = thread_nanoseconds();
-  for (std::size_t i = 0; i < calls; ++i) {
-    if (!keys.enter(names[i % count])) std::abort();
-  }
-  return (thread_nanoseconds() - began) / calls;
+  const auto check = [](const lifering::result<lifering::entry>& entered) {
+    if (!entered) std::abort();
+  };
+  const auto cost_of = [&](auto enter) {
+    const double began = thread_nanoseconds();
+    for (std::size_t i = 0; i < calls; ++i)
+      enter(names[i % count]);
+    return (thread_nanoseconds() - began) / calls;
+  };
+  const double blocking = cost_of([&](const std::string& key) { check(keys.enter(key)); });
+  const double with_callback = cost_of([&](const std::string& key) { keys.enter(key, check); });
+  std::printf("%zu keys held %s on each of %d threads: %.0f ns, with a callback %.0f ns\n", count,
+              is_here ? "here" : "elsewhere", threads, blocking, with_callback);
 }
 
 void measure_enter() {
@@ -85,9 +94,7 @@ void measure_enter() {
         for (int i = 0; i < threads; ++i) {
           running.emplace_back([&, i] {
             const std::string prefix = "tenant-" + std::to_string(i) + '-';
-            std::printf("%zu keys held %s on each of %d threads: %.0f ns\n", count,
-                        is_here ? "here" : "elsewhere", threads,
-                        cost_of_enter(two.members[0].keys, prefix, count, is_here));
+            print_cost_of_enter(two.members[0].keys, prefix, count, is_here, threads);
           });
         }
       }

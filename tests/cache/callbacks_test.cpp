@@ -9,32 +9,14 @@
 #include <lifering/testing.hpp>
 #include <new>
 
+#include "support/allocations.hpp"
 #include "support/catch.hpp"
-
-namespace {
-thread_local std::size_t allocations = 0;
-}  // namespace
-
-// They are not inlined, so that no compiler sees through them.
-[[gnu::noinline]] void* operator new(std::size_t size, const std::nothrow_t&) noexcept {
-  ++allocations;
-  return std::malloc(size);
-}
-[[gnu::noinline]] void* operator new(std::size_t size) {
-  void* const memory = operator new(size, std::nothrow);
-  return memory != nullptr ? memory : throw std::bad_alloc();
-}
-[[gnu::noinline]] void operator delete(void* memory) noexcept {
-  std::free(memory);
-}
-[[gnu::noinline]] void operator delete(void* memory, std::size_t) noexcept {
-  std::free(memory);
-}
 
 namespace lifering {
 namespace {
 
 using namespace std::chrono_literals;
+using lifering_test::allocations;
 
 /// Its loader blocks for keys that begin with "slow", until release().
 struct lone_member {

@@ -14,6 +14,7 @@
 #include <mutex>
 #include <thread>
 
+#include "support/allocations.hpp"
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
 #include "support/sanitized.hpp"
@@ -188,6 +189,126 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   CHECK(eventually([&] { return a.keys->status().acquired == 22; }, patience));
   CHECK_THAT(lifering::to_prometheus(lifering::monitor(a.member).stats()),
              Catch::Matchers::ContainsSubstring("ownership_active_keys{group=\"ownership\"} 22"));
+}
+
+using entry_result = lifering::result<lifering::entry>;
+
+/// A callback that can't be copied, and the error that it will get.
+auto noting_error(std::future<std::error_code>& ended) {
+  std::promise<std::error_code> promise;
+  ended = promise.get_future();
+  return [promise = std::move(promise)](auto got) mutable { promise.set_value(got.error); };
+}
+
+bool has_come(const std::future<std::error_code>& ended, std::chrono::milliseconds within) {
+  return ended.wait_for(within) == std::future_status::ready;
+}
+
+TEST_CASE("the callback for a held key runs inside the call, which allocates nothing") {
+  world here;
+  instance a(here, "a", {});
+  const std::string key(100, 'k');
+  const std::array<char, 200> large_capture{};
+  // A stall that outlasts the lease pauses the key, and the call then has to wait.
+  const bool was_at_once = eventually(
+      [&] {
+        REQUIRE(a.keys->enter(key, patience));
+        const auto ran_on = std::make_shared<std::atomic<std::thread::id>>();
+        const std::size_t before = lifering_test::allocations;
+        a.keys->enter(key, [ran_on, large_capture](entry_result got) {
+          if (got.value.guard && large_capture[0] == 0) *ran_on = std::this_thread::get_id();
+        });
+        return lifering_test::allocations == before && *ran_on == std::this_thread::get_id();
+      },
+      patience);
+  CHECK(was_at_once);
+}
+
+TEST_CASE("each callback may enter again, a million times in a row") {
+  world here;
+  std::promise<int> ended;
+  int left = is_sanitized ? 50'000 : 1'000'000;
+  std::function<void(entry_result)> again;
+  instance a(here, "a", {});
+  again = [&](entry_result got) {
+    if (!got || --left == 0) return ended.set_value(left);
+    a.keys->enter("key", patience, again);
+  };
+  a.keys->enter("key", patience, again);
+  CHECK(ended.get_future().get() == 0);
+}
+
+TEST_CASE("a canceled call frees its place among the waiting ones") {
+  world here;
+  here.store->stop();
+  std::atomic<int> canceled = 0;
+  instance a(here, "a", {});
+  std::vector<lifering::pending_call> calls;
+  for (int i = 0; i < 65536; ++i) {
+    calls.push_back(a.keys->enter(
+        "key", 1h, [&](entry_result got) { canceled += got.error == errc::canceled; }));
+  }
+  CHECK(a.keys->enter("key", 0ms).error == errc::busy);
+  calls.front().cancel();
+  calls.front().cancel();
+  CHECK(a.keys->enter("key", 0ms).error == errc::unreachable);
+  a.keys.reset();
+  CHECK(canceled == 1);
+}
+
+TEST_CASE("neither a stuck handler nor a slow listener holds up a callback") {
+  world here;
+  std::promise<void> unblock;
+  std::atomic<int> blocked = 0;
+  const auto block = [&blocked, blocker = unblock.get_future().share()] {
+    ++blocked;
+    blocker.wait();
+  };
+  std::promise<lifering::key_handler::completion> deferred;
+  const auto acquire = [&](const tenure& held, lifering::key_handler::completion done) {
+    if (held.key() == "later") return deferred.set_value(done);
+    block();
+    done();
+  };
+  instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
+  CHECK(a.keys->keep_active("stuck"));
+  CHECK(eventually([&] { return blocked == 1; }, patience));
+  a.member.on_event([&](const lifering::event&) { block(); });
+  a.member.update({.weight = 2});
+  CHECK(eventually([&] { return blocked == 2; }, patience));
+
+  std::future<std::error_code> ended;
+  a.keys->enter("later", 1h, noting_error(ended));
+  deferred.get_future().get()();
+  CHECK(has_come(ended, patience));
+  unblock.set_value();
+  CHECK(!ended.get());
+}
+
+TEST_CASE("a waiting call ends by its timeout, by cancel(), by its answer or with the object") {
+  const bool enters = GENERATE(true, false);
+  world here;
+  here.store->stop();
+  instance a(here, "a", {});
+  std::future<std::error_code> ended;
+  const auto call = [&](std::chrono::milliseconds timeout) {
+    return enters ? a.keys->enter("key", timeout, noting_error(ended))
+                  : a.keys->wait_balanced(timeout, noting_error(ended));
+  };
+  call(20ms);
+  CHECK(ended.get() == (enters ? errc::unreachable : errc::timed_out));
+  call(1h).cancel();
+  CHECK(ended.get() == errc::canceled);
+  const lifering::pending_call last = call(1h);
+  if (GENERATE(true, false)) {
+    here.store->start();
+    CHECK(!ended.get());
+  } else {
+    a.keys.reset();
+    REQUIRE(has_come(ended, 0ms));
+    CHECK(ended.get() == errc::stopped);
+  }
+  last.cancel();
 }
 
 TEST_CASE("a stuck release is named and fails the leave, and the destructor doesn't wait for it") {
