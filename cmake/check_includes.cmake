@@ -54,7 +54,7 @@ set(rules
   "lib/ownership/shell.hpp       : std impure system public base ownership"
   "lib/ownership/stores          : std impure system public base ownership"
   "lib/ownership/holding.hpp     : std impure base"
-  "lib/ownership/keeper.hpp      : std public base ownership"
+  "lib/ownership/keeper.hpp      : std impure public base ownership"
   "lib/ownership                 : std value base ownership"
   "lib/ring                      : std impure system value base ring"
   "lib/swim/values               : std value base swim_values"
@@ -125,6 +125,8 @@ function(kind_of include own_folder out)
     endif()
   elseif(path MATCHES "^(ares|asio|spdlog|sodium|benchmark)[./]")
     set(kind ${CMAKE_MATCH_1})
+  elseif(path MATCHES "^boost/asio/" AND own_folder STREQUAL "lifering")
+    set(kind "asio")
   elseif(path MATCHES "^CLI/")
     set(kind "cli11")
   elseif(include MATCHES "^\"common/")

@@ -134,8 +134,11 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// starts two threads: "lifering" runs the protocol, and "lifering-events" calls your listeners.
 /// When they are first needed, "lifering-calls" calls your callbacks and "lifering-ring" builds
 /// rings that might take more than a millisecond. Threads called "lifering-dns" look up seeds that
-/// are names, and "lifering-log" exists while there are log lines to write (see log_sink). These
-/// threads block all signals, and the library handles none.
+/// are names, and "lifering-log" exists while there are log lines to write (see log_sink).
+///
+/// Signals. The library handles none. Threads that run your code have the signal mask of the thread
+/// that made the object, and the others block signals. So if you wait for SIGTERM with sigwait() or
+/// a signalfd, block it before you make the object.
 ///
 /// Listeners are called one at a time, never under a lock, and in the order that
 /// <lifering/cluster/event.hpp> describes. A slow listener delays later events, but not the
@@ -151,8 +154,7 @@ LIFERING_API std::string to_string(const leave_report& report);
 ///
 /// fork(). The child has a copy of the object, but not its threads, and the copy counts as stopped.
 /// The child may call ring() and owns(), which answer from the last ring, and may destroy the
-/// object. It must not read anything else. Our sockets are closed on
-/// exec.
+/// object. It must not read anything else. Our sockets are closed in the child, and on exec.
 class LIFERING_API cluster {
  public:
   /// Makes a member. Opens no port yet. Throws std::system_error if
