@@ -110,3 +110,11 @@ endif()
 # No tests: a measurement and a soak, which are run by hand.
 lifering_program(measure_agents SOURCES measure_agents.cpp LINKS lifering_agents)
 lifering_program(lifering-soak SOURCES ../support/resources.cpp soak.cpp LINKS lifering_agents)
+
+# All parts of the library in one process that forks. A sanitizer's allocator may hang in the child.
+if(LIFERING_CONTROL AND TARGET lifering::cache AND TARGET lifering::ownership AND TARGET lifering::balancer
+    AND NOT LIFERING_SANITIZE)
+  lifering_test(host_process SOURCES host_process_test.cpp
+    LINKS lifering::control lifering::cache lifering::ownership lifering::balancer
+    LABELS process long WAITS)
+endif()
