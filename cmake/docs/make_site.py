@@ -103,6 +103,7 @@ class Pages:
     def prose(self, page, text):
         text = re.sub(r"^<!--.*-->\n", "", text, flags=re.M)
         text = re.sub(r"\*\*(.+?)\*\*", r"<b>\1</b>", text, flags=re.S)  # Doxygen misses ** next to punctuation.
+        text = re.sub(r"`(\w+-[\w-]+)::(\w+)`", r"<tt>\1\\::\2</tt>", text)  # It takes c-ares::cares for a link to ::cares.
         text = HEADING.sub(lambda match: self.heading(page, match), text)
         return LINK.sub(lambda match: self.link(page, match), text)
 

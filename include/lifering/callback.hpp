@@ -1,6 +1,6 @@
-// Using lifering from an event loop. Every function that can wait has a second form, which takes a
-// callback as its last argument and returns at once. It needs no Asio, so it suits gRPC, libuv or a
-// loop of your own. <lifering/asio.hpp> adapts it to completion tokens.
+// Using lifering from an event loop. Every function of a member that can wait has a second form,
+// which takes a callback as its last argument and returns at once. It needs no Asio, so it suits
+// gRPC, libuv or a loop of your own. <lifering/asio.hpp> adapts it to completion tokens.
 //
 //     tenants.enter(key, [request](lifering::result<lifering::entry> entered) {
 //       request->continue_with(std::move(entered));  // Quickly, or post it to your loop.
@@ -13,8 +13,8 @@
 //     no listener, handler or loader can hold it up. We never call it under a lock of ours.
 //   - A callback may make the next call. When 16 callbacks are nested on a thread, the next ready
 //     answer goes to "lifering-calls" too, so that a chain of any length can't overflow the stack.
-//   - An object that is destroyed ends its pending calls with an error, and waits until their
-//     callbacks have returned, unless it is destroyed on "lifering-calls" itself.
+//   - An object that is destroyed ends its pending calls with an error, and waits for their
+//     callbacks and chains, unless a callback destroys it. So end a chain at errc::stopped.
 //
 // What you must observe:
 //   - Don't hold a lock across the call if the callback takes that lock, since it may run inside

@@ -1,6 +1,8 @@
 // The thread "lifering-calls", on which the application gets the answers that were not ready.
 #pragma once
 
+#include <algorithm>
+#include <atomic>
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
@@ -46,19 +48,23 @@ class callback_thread {
   /// Call start() first. Never waits, so the caller may hold a lock.
   void post(std::function<void()> task) {
     const unique_lock lock(queue_->mutex_);
-    queue_->tasks_.push_back(std::move(task));
-    ++queue_->posted_;
+    queue_->tasks_.push_back(
+        {is_this_thread() ? queue_->running_ : ++queue_->last_ticket_, std::move(task)});
     queue_->has_task_.notify_one();
   }
 
-  /// Waits until the tasks that were posted so far have ended. In a task, or in a forked child, it
-  /// returns at once.
+  /// Whether the caller is one of the tasks.
+  bool is_this_thread() const noexcept {
+    return queue_->runner_.load() == std::this_thread::get_id();
+  }
+
+  /// Waits until the tasks that were posted so far have ended, and those that they have posted in
+  /// turn. In a task, or in a forked child, it returns at once.
   void flush() {
-    if (process_.is_forked_child()) return;
+    if (process_.is_forked_child() || is_this_thread()) return;
     unique_lock lock(queue_->mutex_);
-    if (thread_.get_id() == std::this_thread::get_id()) return;
-    const std::uint64_t last = queue_->posted_;
-    while (queue_->ended_ < last)
+    const std::uint64_t last = queue_->last_ticket_;
+    while (queue_->has_ticket_up_to(last))
       queue_->has_ended_.wait(lock);
   }
 
@@ -68,13 +74,20 @@ class callback_thread {
     explicit queue(std::function<void(std::exception_ptr)> on_throw)
         : on_throw_(std::move(on_throw)) {}
 
+    bool has_ticket_up_to(std::uint64_t last) const LIFERING_REQUIRES(mutex_) {
+      return (running_ != 0 && running_ <= last) ||
+             std::ranges::any_of(tasks_, [last](const auto& each) { return each.first <= last; });
+    }
+
     void run() {
+      runner_ = std::this_thread::get_id();
       unique_lock lock(mutex_);
       for (;;) {
         while (tasks_.empty() && !is_closed_)
           has_task_.wait(lock);
         if (tasks_.empty()) return;
-        std::function<void()> task = std::move(tasks_.front());
+        running_ = tasks_.front().first;
+        std::function<void()> task = std::move(tasks_.front().second);
         tasks_.pop_front();
         lock.unlock();
         try {
@@ -83,7 +96,7 @@ class callback_thread {
           on_throw_(std::current_exception());
         }
         lock.lock();
-        ++ended_;
+        running_ = 0;
         has_ended_.notify_all();
       }
     }
@@ -92,9 +105,11 @@ class callback_thread {
     mutex mutex_;
     std::condition_variable has_task_;
     std::condition_variable has_ended_;
-    std::deque<std::function<void()>> tasks_ LIFERING_GUARDED_BY(mutex_);
-    std::uint64_t posted_ LIFERING_GUARDED_BY(mutex_) = 0;
-    std::uint64_t ended_ LIFERING_GUARDED_BY(mutex_) = 0;
+    std::atomic<std::thread::id> runner_{};
+    /// Each task has a ticket for flush(). One that another task has posted inherits that one's.
+    std::deque<std::pair<std::uint64_t, std::function<void()>>> tasks_ LIFERING_GUARDED_BY(mutex_);
+    std::uint64_t last_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
+    std::uint64_t running_ LIFERING_GUARDED_BY(mutex_) = 0;  ///< The running task's ticket, or 0.
     bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
   };
 

@@ -341,7 +341,9 @@ void engine::stop_and_wait() {
                                                 starting_thread_ == std::this_thread::get_id());
   });
   lock.unlock();
-  if (!threads_->events.is_this_thread()) dispatcher_->await_idle();
+  // A listener that destroys a part waits for the callbacks, so a callback must not wait for it.
+  if (!threads_->events.is_this_thread() && !callbacks_->is_this_thread())
+    dispatcher_->await_idle();
 }
 
 /// Runs on the strand once the driver has closed its sockets.

@@ -121,7 +121,10 @@ handler::~handler() {
     base::leak_on_purpose(std::move(context_));
     return;
   }
-  context_->workers.reset();
+  // The last callbacks may still make requests, which are refused from now on.
+  context_->is_closing = true;
+  std::call_once(context_->has_workers, [] {});
+  if (context_->workers) context_->workers->finish(0, std::chrono::years{10});
   extension(context_->cluster).callbacks()->flush();
 }
 
@@ -131,6 +134,8 @@ pending_call handler::operator()(request asked, callback<response> done) const {
   const auto& thread = extension(on.cluster).callbacks();
   if (asked.method != "POST" && (asked.path == "/ready" || asked.path == "/metrics"))
     return base::answer_now(thread, done, route_request(on, asked));
+  if (on.is_closing)
+    return base::answer_now(thread, done, error_reply(503, "this member is stopping"));
   std::call_once(on.has_workers, [&on] { on.workers.emplace("lifering-http"); });
   const auto begin = [&](std::shared_ptr<async_detail::completion<response>> answered) {
     if (++on.busy_workers > busy_workers_max) {

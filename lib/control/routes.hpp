@@ -44,6 +44,7 @@ struct context {
 
   // For the callback form of `handler`.
   std::once_flag has_workers;
+  std::atomic<bool> is_closing{false};
   std::atomic<int> busy_workers{0};
   std::optional<base::thread_pool> workers;
 };

@@ -97,6 +97,16 @@ TEST_CASE("a chain of ready answers doesn't overflow the stack", "[callback]") {
   member.reset();
 }
 
+TEST_CASE("a destructor waits for the whole chain that one of its last callbacks begins",
+          "[callback]") {
+  std::optional<cluster> member(member_options("a"));
+  chain calls{member->start(), 1000};
+  auto ended = calls.ended.get_future();
+  monitor(*member).wait_for(2, 1h, [&](bool) { calls.next(); });
+  member.reset();
+  CHECK(ended.wait_for(0s) == std::future_status::ready);
+}
+
 TEST_CASE("a later answer doesn't wait for a listener that is stuck", "[callback]") {
   std::latch stuck(1);
   std::latch release(1);

@@ -118,7 +118,7 @@ enum class end_cause : std::uint8_t {
 
 /// This member is out of the cluster, and won't return by itself. A service should finish its
 /// requests and end, as it does after SIGTERM. It need not call leave() any more. There is no such
-/// event for stop().
+/// event for stop(). It is not repeated, so register your listener before start().
 struct end_event {
   std::uint64_t number = 0;                    ///< Counts the events of all kinds, from 1.
   std::chrono::system_clock::time_point time;  ///< When the member ended.

@@ -140,9 +140,9 @@ cache_node::~cache_node() {
     base::leak_on_purpose(std::move(host_));
     return;
   }
-  const base::callback_thread_ptr callbacks = cache_detail::callbacks_of(host_->shell);
-  host_.reset();
-  callbacks->flush();
+  // The last callbacks may still use this object.
+  host_->shell.stop();
+  cache_detail::callbacks_of(host_->shell)->flush();
 }
 
 result<> cache_node::wait_balanced(std::chrono::milliseconds timeout) {

@@ -190,7 +190,12 @@ void cache_shell::wait_for(look_up keys, std::optional<milliseconds> timeout,
   const instant began = host_.entries.time();
   const milliseconds allowed =
       std::clamp<milliseconds>(timeout.value_or(settings_.load_timeout), {}, std::chrono::hours{1});
-  post([this, call, began, allowed] { begin(call, began, began + allowed); });
+  if (post([this, call, began, allowed] { begin(call, began, began + allowed); })) return;
+  // The cache is being destroyed, and one of its last callbacks has made this call.
+  host_.callers -= call->places.exchange(0);
+  for (const auto& each : call->keys.missing)
+    call->keys.values[each.position] = {{errc::stopped, "the cache was destroyed"}, {}};
+  if (done) done->complete(std::move(call->keys.values));
 }
 
 void cache_shell::begin(const std::shared_ptr<waiting_call>& call, instant began,
@@ -226,6 +231,7 @@ void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
 void cache_shell::change(request asked, completion_ptr<result<>> done) {
   {
     const base::unique_lock lock(mutex_);
+    if (!takes_input_) return done->complete({errc::stopped, "the cache was destroyed"});
     changes_.insert(done);
   }
   const auto then = [self = shared_from_this(), &io = node().io(),
