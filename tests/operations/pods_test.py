@@ -194,7 +194,7 @@ def start_database(cleanup):
     database = servers.Postgres(cleanup, "-h", NODE)
     pathlib.Path(database.folder, "data/pg_hba.conf").write_text("local all all trust\nhost all all all scram-sha-256\n")
     database.query(f"ALTER ROLE test PASSWORD '{DATABASE['PGPASSWORD']}'; SELECT pg_reload_conf();"
-                   + (servers.OPERATIONS.parent / "tenant_service/schema.sql").read_text())
+                   + (servers.OPERATIONS.parent / "services/tenant_service/schema.sql").read_text())
 
 
 def wait_until_well(workload):
