@@ -254,7 +254,7 @@ TEST_CASE("on a full disk lines are lost, which is said once, and those after it
   for (const auto& word : with({}))
     words.push_back(word);
   process made(words);
-  REQUIRE(eventually([&] { return last_line().starts_with("{\"event\":\"connectivity\""); }));
+  REQUIRE(eventually([&] { return last_line().starts_with("{\"event\":\"readiness\""); }));
   // A file size limit simulates a full disk.
   rlimit none{};
   ::prlimit(made.pid(), RLIMIT_FSIZE, nullptr, &none);

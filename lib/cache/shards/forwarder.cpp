@@ -35,7 +35,8 @@ void forwarder::on_response(session_id from, response answer) {
   if (found == calls_.end() || std::erase(found->second.awaited, from) == 0) return;
   call& pending = found->second;
   if (answer.result == outcome::done) {
-    std::ranges::stable_partition(members_, [from](session_id id) { return id == from; });
+    std::stable_partition(members_.begin(), members_.end(),
+                          [from](session_id id) { return id == from; });
     return finish(pending, outcome::done, std::move(answer.body));
   }
   if (answer.result != outcome::unavailable && answer.result != outcome::busy)
@@ -53,8 +54,9 @@ void forwarder::advance() {
   for (auto each = calls_.begin(); each != calls_.end();) {
     call& pending = each++->second;
     if (now_ >= pending.deadline) {
-      std::ranges::stable_partition(
-          members_, [&](session_id id) { return std::ranges::count(pending.awaited, id) == 0; });
+      std::stable_partition(members_.begin(), members_.end(), [&](session_id id) {
+        return std::ranges::count(pending.awaited, id) == 0;
+      });
       fail(pending);
     } else if (now_ >= pending.ask_next_at) {
       ask_next(pending);

@@ -38,7 +38,6 @@ inline std::string reason_out_of_touch(const situation& now, const options& give
   if (now.connectivity == connectivity::isolated && (distrusts_isolation || !given.serve_alone))
     return "isolated";
   if (now.connectivity != connectivity::alone) return {};
-  if (now.awaits_seeds) return "joining: no seed has answered yet";
   // A member whose peers have all failed may be the one that is cut off, while the others go on
   // serving its keys. It waits for them for as long as they count as missing.
   return !given.serve_alone && now.misses_failed_members ? "alone" : "";
@@ -50,6 +49,8 @@ inline readiness readiness_in(const situation& now, const options& given) {
   };
   if (const auto reason = reason_out_of_touch(now, given, false); !reason.empty())
     return not_ready(reason);
+  if (now.awaits_seeds && now.connectivity == connectivity::alone)
+    return not_ready("joining: no seed has answered yet");
   if (!now.unavailable_services.empty()) {
     return not_ready("not able to serve requests: it waits for " +
                      base::name_list(now.unavailable_services));
