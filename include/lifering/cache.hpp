@@ -143,8 +143,8 @@ struct batch_loader {
 /// fails, this member's callers get its error, and the next get() loads again. If other members
 /// have been waiting for that load, one of them makes the next.
 ///
-/// After cluster::leave(), get() only loads. But set(), remove() and clear() still work, for as
-/// long as one of the members that this one knew is running, so that requests can be finished.
+/// Soon after cluster::leave() has begun, get() only loads. But set(), remove() and clear() still
+/// work while a member that this one knew is running, so that requests can be finished.
 ///
 /// Every function may be called from any thread, and <lifering/callback.hpp> describes the forms
 /// with a callback. A bad key is returned as an error, and never thrown: errc::empty_key, or

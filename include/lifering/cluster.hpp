@@ -16,8 +16,8 @@
 //     // For a readiness probe:
 //     const lifering::readiness state = cluster.readiness();
 //
-//     // On SIGTERM. A listener for `end_event` learns when the process has to end for another
-//     reason. if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
+//     // Before the process ends. A listener for `end_event` learns when it has to.
+//     if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
 //
 // The members find each other and detect failures by gossip (SWIM with the Lifeguard extensions).
 // Each member keeps its own *view*, the list of members that it believes to be present, and

@@ -54,6 +54,25 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   CHECK(seen.all_of<end_event>().size() == 1);
 }
 
+TEST_CASE("a part that becomes available for its hand-over doesn't make the member ready",
+          "[readiness]") {
+  struct slow_starter : lifering::part {
+    void on_leave() override {
+      lifering::extension(*member).report(*this,
+                                          {{.settled_in = lifering::member_phase::draining}});
+      was_ready = member->readiness().ready;
+    }
+    const cluster* member = nullptr;
+    bool was_ready = true;
+  } queue;
+  cluster member(member_options("a"));
+  queue.member = &member;
+  lifering::extension(member).attach(queue, "queue");
+  lifering::extension(member).report(queue, lifering::service_report{.available = false});
+  member.start().leave().or_throw();
+  CHECK_FALSE(queue.was_ready);
+}
+
 TEST_CASE("a member is not ready until a seed has answered", "[readiness]") {
   cluster seed(never_failing_options("seed"));
   std::optional<freezer> frozen(seed.start());

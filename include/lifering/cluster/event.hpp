@@ -8,15 +8,15 @@
 //     after the member events that caused it. If `options::ring_gather` delays a new ring, it
 //     delays these member events too.
 //   - Each ring event's `before` is the previous ring event's `after`.
-//   - If the listeners fall further behind than `limits.event_queue` allows, or the rings of
-//   waiting
-//     events take more than 64 MiB, waiting events are merged, and the field `merged` says so.
-//     Intermediate states are then lost, but the last state is always right.
+//   - If the listeners fall further behind than `limits.event_queue` allows, or the rings of the
+//     waiting events take more than 64 MiB, waiting events are merged. The field `merged` of member
+//     events and ring events says so. Intermediate states are then lost, but the last state is
+//     always right.
 //   - `declared_failed` is delivered before all waiting events and messages, because the
 //     application may be serving stale data.
-//   - start() causes a ring event, if we own keys, then a connectivity event and a readiness event.
-//   There is no
-//     `joined` about ourselves. Changes of our own metadata, weight or phase come as `updated`.
+//   - start() causes a ring event, if we own keys, then a connectivity event, and then a readiness
+//     event. There is no `joined` about ourselves. Changes of our own metadata, weight or phase
+//     come as `updated`.
 //   - The events of named rings go only to routing::on_change(). They follow the main ring's event
 //     of the same change, are merged like it, and have the number 0.
 #pragma once

@@ -26,7 +26,7 @@ struct role {
 /// are leaving or unhealthy. Our weight is lower while we warm up. And we stay `joining` until we
 /// have joined or founded a cluster, if we must not serve alone.
 ///
-/// The inputs take effect at the next advance(). The time is passed in. Only the last three
+/// The inputs take effect at the next advance(). The time is passed in. Only the last four
 /// functions are thread-safe.
 class own_role {
  public:
@@ -49,7 +49,10 @@ class own_role {
   /// This instance has joined or founded a cluster.
   void set_joined() { has_joined_ = true; }
   void begin_leave() { is_leaving_ = true; }
-  void end_leave() { is_leaving_ = has_joined_ = false; }
+  void end_leave() {
+    is_leaving_ = false;
+    has_joined_ = false;
+  }
 
   struct changes {
     bool role = false;    ///< Of current().
@@ -76,6 +79,7 @@ class own_role {
   void stop() { may_found_ = would_found_ = false; }
 
   bool may_found() const noexcept { return may_found_; }  ///< See extension::may_found().
+  bool is_leaving() const noexcept { return is_leaving_; }
   bool is_warming_up() const noexcept { return is_warming_up_; }
   /// Whether no seed has answered or refused since we have started, and one still may.
   bool awaits_seeds() const noexcept { return awaits_seeds_; }
@@ -89,13 +93,13 @@ class own_role {
   warm_up_rule warm_up_;
   role requested_;
   bool has_joined_ = false;
-  bool is_leaving_ = false;
   bool has_asked_seeds_ = false;
   bool would_found_ = false;
   /// The end of the time in which our first join holds up readiness, until that time has passed.
   std::optional<base::time_point> seed_wait_end_;
   role current_ = wanted();
 
+  std::atomic<bool> is_leaving_{false};
   std::atomic<bool> may_found_{false};
   std::atomic<bool> is_warming_up_{false};
   std::atomic<bool> awaits_seeds_{false};
