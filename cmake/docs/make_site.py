@@ -221,8 +221,11 @@ def sections_of(page):
     yield [page.name, title, text_of(parts[0])]
     for anchor, heading, text in zip(parts[1::3], parts[2::3], parts[3::3]):
         yield [f"{page.name}#{anchor}", f"{title} › {text_of(heading)}", text_of(text)]
+    seen = set()  # Overloads that share a comment are one result.
     for anchor, name, text in re.findall(r'<h2 class="memtitle">.*?href="#(\w+)".*?</span>([^<(]*).*?<div class="memdoc">(.*?)\n</div>\n</div>', markup, re.S):
-        yield [f"{page.name}#{anchor}", f"{title}::{text_of(name)}", text_of(text)]
+        if (entry := (text_of(name), text_of(text))) not in seen:
+            seen.add(entry)
+            yield [f"{page.name}#{anchor}", f"{title}::{text_of(name)}", text_of(text)]
 
 
 def dead_links_in_site(site):

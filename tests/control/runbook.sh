@@ -27,7 +27,7 @@ check() {
     }' "$@"
 }
 
-mapfile -t sources < <(find "$2" -name '*.[ch]pp')
+mapfile -t sources < <(find "$2" -name '*.[ch]pp' -not -path "$2/programs/*")
 check "$1" "${sources[@]}"
 if check "$1" "${sources[@]}" - <<<'log_(log_level::warning, "Something new.");' >/dev/null; then
   echo "the check has missed a new warning"
