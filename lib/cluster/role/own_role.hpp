@@ -97,12 +97,13 @@ class own_role {
   bool would_found_ = false;
   /// The end of the time in which our first join holds up readiness, until that time has passed.
   std::optional<base::time_point> seed_wait_end_;
-  role current_ = wanted();
 
   std::atomic<bool> is_leaving_{false};
   std::atomic<bool> may_found_{false};
   std::atomic<bool> is_warming_up_{false};
   std::atomic<bool> awaits_seeds_{false};
+
+  role current_ = wanted();  ///< The last field, since wanted() reads the others.
 };
 
 }  // namespace lifering::cluster_detail
