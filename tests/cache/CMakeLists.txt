@@ -14,8 +14,10 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
     SOURCES shards/framing_test.cpp shards/memory_store_test.cpp shards/simulation_test.cpp shards/simulator.cpp
       record_test.cpp flights_test.cpp
     LAYERS base ring swim wire cache_shards cache_loading)
-  lifering_add_test(cache_machine.embedded COMMAND cache_machine_test --filenames-as-tags "[#simulation_test]"
-    LABELS long PROPERTIES ENVIRONMENT LIFERING_EMBEDDED=1 ENVIRONMENT_MODIFICATION LIFERING_RUNS=set:12 FAIL_REGULAR_EXPRESSION "No tests ran")
+  if(NOT LIFERING_SANITIZE)  # The same stories run under the sanitizers in the program's mode.
+    lifering_add_test(cache_machine.embedded COMMAND cache_machine_test --filenames-as-tags "[#simulation_test]"
+      LABELS long PROPERTIES ENVIRONMENT LIFERING_EMBEDDED=1 ENVIRONMENT_MODIFICATION LIFERING_RUNS=set:12 FAIL_REGULAR_EXPRESSION "No tests ran")
+  endif()
 endif()
 
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
