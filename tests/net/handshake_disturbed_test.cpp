@@ -31,13 +31,13 @@ TEST_CASE("An instance that is challenged in one mode is verified by its echo in
   got = outsider.await(has_ack);
   REQUIRE(got);
   CHECK(got->receipt.encrypted == (after != encryption_mode::off));
-  CHECK(ours.driver().count().challenges_sent == 1);
+  CHECK(ours.driver().count().dropped_unverified == 1);
 
   // The instance stays verified, in whichever mode its echo came.
   all.rings[0]->set_mode(encryption_mode::require);
   outsider.send(ours, outsider.ping_of("outsider", 9, ours));
   REQUIRE(outsider.await(has_ack));
-  CHECK(ours.driver().count().challenges_sent == 1);
+  CHECK(ours.driver().count().dropped_unverified == 1);
 }
 
 TEST_CASE(
