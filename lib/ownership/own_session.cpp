@@ -18,12 +18,13 @@ constexpr milliseconds lengthened_lease_max = std::chrono::seconds{20};
 
 own_session::own_session(std::string member, std::uint64_t process, milliseconds lease,
                          unsigned shard_bits)
-    : least_lease_(lease),
-      acknowledged_{.member = std::move(member),
-                    .process = process,
-                    .lease = lease,
-                    .shard_bits = shard_bits,
-                    .claims = shard_set(shard_bits)} {}
+    : least_lease_(lease) {
+  acknowledged_.member = std::move(member);
+  acknowledged_.process = process;
+  acknowledged_.lease = lease;
+  acknowledged_.shard_bits = shard_bits;
+  acknowledged_.claims = shard_set(shard_bits);
+}
 
 lease_record own_session::write(offer offered, shard_set claims, std::uint64_t reach,
                                 time_point now, wall_time wall, base::rng& random) {
