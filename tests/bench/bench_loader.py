@@ -8,7 +8,6 @@ The yardsticks need golang-go, golang-github-golang-groupcache-dev, memcached an
 The two caches take turns, since the speed of a shared machine drifts.
 Each figure is a median, with the range beside it.
 """
-import ctypes
 import itertools
 import os
 import statistics
@@ -19,8 +18,10 @@ import time
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / "support"))
+import namespaces
+
 TURNS = 7
-CLONE_NEWNET = 0x40000000
 
 
 class Member:
@@ -79,9 +80,7 @@ def compare(title, unit, ours, theirs):
 
 def in_own_network(function):
     """Runs the function in a new network namespace, so that both caches can use the same ports at once."""
-    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
-        sys.exit("can't make a network namespace; run this as root")
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    namespaces.isolate()
     return function()
 
 

@@ -30,16 +30,12 @@ import time
 from time import monotonic as now
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import namespaces
 import servers
+from namespaces import NODE as STORE_IP, run
 
 TENANTS = 60
 LEASE = 4  # Seconds; the default.
-STORE_IP = "10.9.0.254"
-ISOLATED = ["unshare", "--net", "--mount", "sh", "-c", 'mount -t tmpfs none /run && exec "$@"', "sh"]
-
-
-def run(command, text=None):
-    subprocess.run(command.split(), input=text, text=True, check=True)
 
 
 def wait_until(condition, what):
@@ -67,10 +63,10 @@ class Tenure:
 
 
 class Instance:
-    def __init__(self, name, host, store, log):
+    def __init__(self, name, host, network, store, log):
         seeds = [address(seed) for seed in range(3)]
         self.process = subprocess.Popen(
-            ["ip", "netns", "exec", f"h{host}", arguments.holder, name, f"{address(host)}:7946", store, *seeds],
+            network.inside(arguments.holder, name, f"{address(host)}:7946", store, *seeds),
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
         self.request_counts = queue.Queue()
         self.tenures, self.is_balanced, self.was_frozen, self.failed_at = [], False, False, math.inf
@@ -119,7 +115,8 @@ class Cluster:
         self.size, self.log, self.all, self.running = size, log, [], {}
 
     def set_up(self, cleanup):
-        run("ip -batch -", f"link set lo up\nlink add hub up type bridge mcast_snooping 0\naddress add {STORE_IP}/24 dev hub\n")
+        namespaces.isolate("nft")
+        namespaces.make_bridge()
         if arguments.kubernetes:
             self.server = servers.Kubernetes(cleanup, arguments.kubernetes, STORE_IP)
             self.server.grant_leases()
@@ -130,17 +127,14 @@ class Cluster:
             pathlib.Path(self.server.folder, "data/pg_hba.conf").write_text("local all all trust\nhost all all all trust\n")
             self.server.query("SELECT pg_reload_conf()")
             self.store = "postgres:" + self.server.address_in(STORE_IP)
-        for host in range(self.size + 2):  # Two are spare.
-            run("ip -batch -", f"netns add h{host}\nlink add p{host} up master hub type veth peer name eth0 netns h{host}\n")
-            run(f"ip -n h{host} -batch -", f"link set lo up\nlink set eth0 addrgenmode none\nlink set eth0 up\n"
-                                           f"address add {address(host)}/24 dev eth0\n")
+        self.hosts = [namespaces.Host(host, address(host)) for host in range(self.size + 2)]  # Two are spare.
         self.start(range(self.size))
         self.settle()
         self.began = now()
 
     def start(self, hosts, names=None):
         for host, name in zip(hosts, names or [f"m{host}" for host in hosts]):
-            self.running[host] = Instance(name, host, self.store, self.log)
+            self.running[host] = Instance(name, host, self.hosts[host], self.store, self.log)
             self.all.append(self.running[host])
         wait_until(lambda: all(each.is_balanced for each in self.running.values()), "all instances are balanced")
 
@@ -163,14 +157,12 @@ class Cluster:
 
     def filter(self, rules, victims, seconds=8):
         """Applies rules of nftables to what arrives at hosts, for a time. `rules` has the text for each host."""
-        table = "table inet fault {\n chain input {\n type filter hook input priority 0\n iif eth0 jump peers\n}\n"
-        for host, text in rules.items():
-            run(f"ip netns exec h{host} nft -f -", table + f"chain peers {{\n{text}\n}}\n}}\n")
-            if host in victims:
-                self.mark_failed([host])
-        time.sleep(seconds)
-        for host in rules:
-            run(f"ip netns exec h{host} nft flush ruleset")
+        with contextlib.ExitStack() as firewalls:
+            for host, text in rules.items():
+                firewalls.enter_context(self.hosts[host].firewall("iif lo accept", text, hooks=["input"]))
+                if host in victims:
+                    self.mark_failed([host])
+            time.sleep(seconds)
 
     def report(self):
         """The times with two holders and without one, for the worst tenant, and the number of lost tenures."""
@@ -221,10 +213,10 @@ def freeze(cluster, host, seconds):
 def cut_off(cluster, hosts, seconds):
     """Moves the hosts to a bridge of their own, so that they reach neither the others nor the store."""
     run("ip link add island up type bridge mcast_snooping 0")
-    run("ip -batch -", "".join(f"link set p{host} master island\n" for host in hosts))
+    run("ip -batch -", "".join(f"link set {cluster.hosts[host].link} master island\n" for host in hosts))
     cluster.mark_failed(hosts)
     time.sleep(seconds)
-    run("ip -batch -", "".join(f"link set p{host} master hub\n" for host in hosts))
+    run("ip -batch -", "".join(f"link set {cluster.hosts[host].link} master hub\n" for host in hosts))
 
 
 def reject(cluster, victim):
@@ -283,7 +275,7 @@ SCENARIOS = {
 
 
 def play(name):
-    """Plays one scenario in this process's namespaces, and prints its line."""
+    """Plays one scenario in this process, and prints its line."""
     size, scenario = SCENARIOS[name]
     cluster = Cluster(size, open(f"{arguments.logs}/{name}.log" if arguments.logs else "/dev/null", "w"))
     cleanup = contextlib.ExitStack()
@@ -305,7 +297,7 @@ def play(name):
 
 def play_isolated(name):
     options = [f"--{option}={value}" for option in ("logs", "kubernetes") if (value := getattr(arguments, option))]
-    return subprocess.call([*ISOLATED, sys.executable, __file__, *options, "--isolated", arguments.holder, name]) == 0
+    return subprocess.call([sys.executable, "-B", __file__, *options, "--isolated", arguments.holder, name]) == 0
 
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)

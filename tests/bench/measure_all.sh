@@ -33,7 +33,7 @@ into() {
 }
 isolated() { unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$@"; }
 compare() { bash "$here/bench_cluster.sh" --tree "$tree" "$@"; }
-vanish() { unshare --net python3 "$here/vanished_hosts.py" "$tree/bin/lifering-agent" "$@"; }
+vanish() { python3 "$here/vanished_hosts.py" "$tree/bin/lifering-agent" "$@"; }
 join_only() { isolated "$tree/bin/bench_cluster" -idle 0 -kills 0 "$@"; }
 
 echo "Measuring what needs the processors." >&2

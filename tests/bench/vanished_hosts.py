@@ -1,34 +1,27 @@
 """How long a cluster of lifering-agent processes takes to notice that a member has vanished with its host.
 
-    unshare --net python3 tests/bench/vanished_hosts.py AGENT [--members N] [--hosts K] [FLAGS FOR EVERY AGENT...]
+    python3 tests/bench/vanished_hosts.py AGENT [--members N] [--hosts K] [FLAGS FOR EVERY AGENT...]
 
-Needs root and iproute2. The N survivors share the network namespace in which this script runs. Each of K further agents
+Needs root and iproute2. The N survivors share one network namespace. Each of K further agents
 has a namespace of its own on a bridge. One after the other, these are unplugged from the bridge and killed, so that
 nothing answers for them, not even with an error.
 """
 import argparse
 import json
-import os
+import pathlib
 import random
-import socket
 import statistics
 import subprocess
+import sys
 import threading
 import time
 
-SEED = "10.9.0.1:20000"
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import namespaces
+from namespaces import NODE
+from servers import wait_until
 
-
-def ip(command):
-    subprocess.run(["ip", *command.split()], check=True)
-
-
-def wait_until(condition, what):
-    deadline = time.monotonic() + 120
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"gave up waiting until {what}")
-        time.sleep(0.05)
+SEED = f"{NODE}:20000"
 
 
 class Agent:
@@ -47,36 +40,25 @@ class Agent:
                 self.failed_at.setdefault(event["member"]["name"], event["t"])
 
 
-def start_on_own_host(number, command):
-    """Starts an agent in a new namespace. A shell waits there for a line on stdin, which says that the link exists."""
-    script = f'read _; ip address add 10.9.0.{number + 2}/24 dev eth0; ip link set eth0 up; exec "$@"'
-    agent = Agent(["unshare", "--net", "sh", "-c", script, "sh", *command])
-    namespace = lambda pid: os.readlink(f"/proc/{pid}/ns/net")
-    wait_until(lambda: namespace(agent.process.pid) != namespace("self"), "a host has its namespace")
-    ip(f"link add host{number} master bridge0 up type veth peer eth0 netns {agent.process.pid}")
-    print(file=agent.process.stdin, flush=True)
-    return agent
-
-
 def measure(program, members, hosts, flags, agents):
     def command(name, address):
         return [program, "--name", name, "--cluster", "bench", "--bind", address, "--join", SEED, "--log", "error", *flags]
 
-    ip("link set lo up")
-    ip("link add bridge0 address 02:00:00:00:00:01 up type bridge")
-    ip("address add 10.9.0.1/24 dev bridge0")
+    namespaces.isolate()
+    namespaces.make_bridge()
     for number in range(members):
-        agents.append(Agent(command(f"survivor-{number}", f"10.9.0.1:{20000 + number}")))
+        agents.append(Agent(command(f"survivor-{number}", f"{NODE}:{20000 + number}")))
         time.sleep(0.05)
-    for number in range(hosts):
-        agents.append(start_on_own_host(number, command(f"host-{number}", f"10.9.0.{number + 2}:20000")))
+    networks = [namespaces.Host(number, f"10.9.0.{number + 1}") for number in range(hosts)]
+    for number, network in enumerate(networks):
+        agents.append(Agent(network.inside(*command(f"host-{number}", f"{network.ip}:20000"))))
     wait_until(lambda: all(len(each.joined) >= len(agents) - 1 for each in agents), "all see all")
     survivors, times = agents[:members], []
     time.sleep(10)  # The gossip about the joins must have ended.
     for number, victim in enumerate(agents[members:]):
         time.sleep(2 + random.random())  # The random part varies where in a probe interval the host vanishes.
         name, vanished = f"host-{number}", time.time()
-        ip(f"link set host{number} nomaster")
+        networks[number].unplug()
         victim.process.kill()
         wait_until(lambda: all(name in each.failed_at for each in survivors), f"all know that {name} has failed")
         times.append(max(each.failed_at[name] for each in survivors) - vanished)
@@ -92,8 +74,6 @@ if __name__ == "__main__":
     parser.add_argument("--members", type=int, default=93)
     parser.add_argument("--hosts", type=int, default=15)
     given, agent_flags = parser.parse_known_args()
-    if [name for _, name in socket.if_nameindex()] != ["lo"]:
-        parser.error("run this in a new network namespace: unshare --net python3 ...")
     started = []
     try:
         measure(given.agent, given.members, given.hosts, agent_flags, started)

@@ -15,7 +15,6 @@ import os
 import pathlib
 import random
 import re
-import shutil
 import subprocess
 import sys
 import time
@@ -26,7 +25,6 @@ import steps
 from clients import Clients
 from world import World, in_background
 
-ISOLATED = ["unshare", "--net", "--mount", "sh", "-c", 'mount -t tmpfs none /run && exec "$@"', "sh"]
 RECOVERY = 30  # Seconds after the last fault.
 LONG_RECOVERY = 100  # deploying.md: a member that fails twice is held down for a minute, and one that is gone is missed as long.
 
@@ -174,13 +172,6 @@ parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="how ma
 parser.add_argument("--logs", default="build/chaos", help="the folder for the output of --seeds")
 parser.add_argument("--lenient", action="store_true", help="for a busy machine: check only safety, and allow long times")
 parser.add_argument("--verbose", action="store_true", help="print the timeline of a run that passes too")
-parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
 arguments = parser.parse_args()
 
-if os.geteuid() != 0 or not all(map(shutil.which, ("ip", "nft"))) or subprocess.call([*ISOLATED, "true"]) != 0:
-    sys.exit("SKIPPED: this needs root, iproute2 and nftables")
-if arguments.seeds:
-    sys.exit(0 if play_many() else 1)
-if not arguments.isolated:
-    os.execvp("unshare", [*ISOLATED, sys.executable, "-B", *sys.argv, "--isolated"])
-sys.exit(0 if play_one() else 1)
+sys.exit(0 if (play_many() if arguments.seeds else play_one()) else 1)

@@ -23,6 +23,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
+import namespaces
 from servers import PATIENCE, Postgres, wait_until
 
 PAGE, PROGRAMS = ROOT / "examples/guide" / sys.argv[1], pathlib.Path(sys.argv[2]).resolve()
@@ -121,10 +122,6 @@ def follow_in_readers_folder():
 
 
 def main():
-    namespaces = ["unshare", "--net", "--pid", "--kill-child", *([] if os.geteuid() == 0 else ["--map-root-user"])]
-    namespaces += ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
-    if subprocess.run([*namespaces, "true"]).returncode != 0:
-        sys.exit("SKIPPED: this test needs namespaces and iproute2")
     for program in "curl", "/usr/sbin/haproxy":
         if program in PAGE.read_text() and not shutil.which(program):
             sys.exit(f"SKIPPED: {program} is not installed")
@@ -137,7 +134,9 @@ def main():
             database = Postgres(cleanup)
             database.query((ROOT / "examples/services/schema.sql").read_text())
             environment["DATABASE"] = database.address
-        return subprocess.call([*namespaces, sys.executable, "-B", __file__, PAGE.name, PROGRAMS, "--inside"], env=environment)
+        namespaces.isolate(needs_root=False)
+        return subprocess.call(["unshare", "--pid", "--kill-child", sys.executable, "-B", __file__, PAGE.name, PROGRAMS, "--inside"],
+                               env=environment)
 
 
 if __name__ == "__main__":

@@ -2,13 +2,12 @@
 
     tutorial_test.py GREETER
 
-The tutorial has fixed ports, so this script runs itself in a network namespace of its own.
+The tutorial has fixed ports, so this script moves into a network namespace of its own.
 """
 
 import concurrent.futures
 import contextlib
 import http.client
-import os
 import pathlib
 import re
 import subprocess
@@ -18,6 +17,9 @@ import time
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/support"))
+import namespaces
+
 TUTORIAL = ROOT / "examples/guide/tutorial.md"
 
 
@@ -93,12 +95,5 @@ def follow(greeter):
 
 
 if __name__ == "__main__":
-    if sys.argv[-1] == "--inside":
-        follow(sys.argv[1])
-        sys.exit()
-    namespace = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
-    namespace += ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
-    if subprocess.run([*namespace, "true"]).returncode != 0:
-        print("SKIPPED: this test needs a network namespace and iproute2")
-    else:
-        sys.exit(subprocess.run([*namespace, sys.executable, "-B", *sys.argv, "--inside"]).returncode)
+    namespaces.isolate(needs_root=False)
+    follow(sys.argv[1])

@@ -18,22 +18,17 @@ import socket
 import struct
 import subprocess
 import sys
-import threading
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import namespaces
 import servers
 from metrics_page import get
+from namespaces import NODE, run  # The kubelet, the clients and Prometheus come from NODE.
 from servers import PATIENCE, wait_until
 
-ISOLATED = ["unshare", "--net", "--mount", "sh", "-c", 'mount -t tmpfs none /run && exec "$@"', "sh"]
-NODE = "10.9.0.254"  # The bridge's own address, from which the kubelet, the clients and Prometheus come.
 NAMESPACE = "shop"
 DATABASE = {"PGHOST": NODE, "PGDATABASE": "postgres", "PGUSER": "test", "PGPASSWORD": "a password"}
-
-
-def run(command, text=None):
-    return subprocess.run(command.split(), input=text, text=True, check=True, stdout=subprocess.PIPE).stdout
 
 
 def ports_of(entries, field="port"):
@@ -54,11 +49,9 @@ class Workload:
         (self.container,) = self.spec["containers"]
         self.cleanup, self.root, self.pods, self.numbers = cleanup, root, {}, itertools.count(1)
 
-        run("ip -batch -", f"link set lo up\nlink add hub address 02:00:00:00:00:fe up type bridge\naddress add {NODE}/24 dev hub\n")
+        namespaces.make_bridge()
         self.mount_files()
-        name_server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        name_server.bind((NODE, 53))
-        threading.Thread(target=self.serve_names, args=[name_server], daemon=True).start()
+        namespaces.serve_names(self.addresses_of)
 
     def mount_files(self):
         """Replaces /etc by a copy that has resolv.conf and the secret."""
@@ -84,17 +77,11 @@ class Workload:
             for source, target in ("/run/etc", "etc"), ("/dev", "dev"), ("/proc", "proc"):
                 run(f"mount --rbind {source} {self.root}/{target}")
 
-    def serve_names(self, server):
+    def addresses_of(self, full_name):
         """Knows only the full names of the headless Services that publish their pods before they are ready."""
-        known = [b"".join(bytes([len(part)]) + part.encode() for part in (name, NAMESPACE, "svc", "cluster", "local", ""))
-                 for name, spec in self.services.items() if spec.get("clusterIP") == "None" and spec.get("publishNotReadyAddresses")]
-        while True:
-            query, client = server.recvfrom(512)
-            question = query[12:query.index(0, 12) + 5]
-            is_known = question[:-4].lower() in known
-            rows = [pod.ip for pod in list(self.pods.values())] if is_known and question[-4:-2] == b"\0\1" else []
-            server.sendto(query[:2] + struct.pack("!5H", 0x8180 if is_known else 0x8183, 1, len(rows), 0, 0) + question + b"".join(
-                struct.pack("!3HIH", 0xc00c, 1, 1, 5, 4) + socket.inet_aton(ip) for ip in rows), client)
+        known = [f"{name}.{NAMESPACE}.svc.cluster.local" for name, spec in self.services.items()
+                 if spec.get("clusterIP") == "None" and spec.get("publishNotReadyAddresses")]
+        return [pod.ip for pod in list(self.pods.values())] if full_name in known else None
 
     def firewall(self):
         """The NetworkPolicy for nftables. The node stands for all who are not the workload's own pods."""
@@ -116,10 +103,8 @@ class Pod:
     def __init__(self, workload, name):
         number = next(workload.numbers)
         self.workload, self.name, self.ip = workload, name, f"10.9.0.{number}"
-        self.in_network = f"nsenter --net=/run/netns/pod{number}"
-        run("ip -batch -", f"netns add pod{number}\nlink add p{number} up master hub type veth peer name eth0 netns pod{number}\n")
-        run(f"{self.in_network} ip -batch -", f"link set lo up\nlink set eth0 up\naddress add {self.ip}/24 dev eth0\n")
-        run(f"{self.in_network} nft -f -", workload.firewall())
+        self.host = namespaces.Host(number, self.ip)
+        self.host.run("nft -f -", workload.firewall())
         workload.pods[name] = self
 
         container = workload.container
@@ -134,7 +119,7 @@ class Pod:
 
     def inside(self, words):
         user = "{runAsUser}:{runAsGroup}".format(**self.workload.spec["securityContext"])
-        return [*self.in_network.split(), "chroot", f"--userspec={user}", "--groups=", self.workload.root, *words]
+        return self.host.inside("chroot", f"--userspec={user}", "--groups=", self.workload.root, *words)
 
     def execute(self, *words):
         """Returns the exit code of a command in the container."""
@@ -147,7 +132,7 @@ class Pod:
         return get(f"http://{self.ip}:{port}{probe['path']}") != ""
 
     def open_ports(self):
-        return {(line.split()[0], int(line.split()[4].rpartition(":")[2])) for line in run(f"{self.in_network} ss -Hltun").splitlines()}
+        return {(line.split()[0], int(line.split()[4].rpartition(":")[2])) for line in self.host.run("ss -Hltun").splitlines()}
 
     def stop(self):
         """Returns the exit code, and how many seconds the pod has taken."""
@@ -237,14 +222,11 @@ def main():
     source = parser.add_mutually_exclusive_group(required=True)
     source.add_argument("--image", metavar="FOLDER", help="the root folder of the image")
     source.add_argument("--programs", nargs="+", default=[], help="the programs that the image would have")
-    parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
-    if not arguments.isolated:
-        tracks_connections = ["nft", "add table inet t; add chain inet t c; add rule inet t c ct state established accept"]
-        if (os.geteuid() != 0 or not all(map(shutil.which, ["ip", "nft", "curl"])) or not os.path.exists("/proc/net/if_inet6")
-                or subprocess.call([*ISOLATED, *tracks_connections]) != 0):
-            sys.exit("SKIPPED: this test needs root, namespaces, IPv6, iproute2, nftables with connection tracking, and curl")
-        os.execvp("unshare", [*ISOLATED, sys.executable, "-B", *sys.argv, "--isolated"])
+    namespaces.isolate("nft", "curl")
+    tracks_connections = "add table inet t; add chain inet t c; add rule inet t c ct state established accept; delete table inet t"
+    if not os.path.exists("/proc/net/if_inet6") or subprocess.call(["nft", tracks_connections]) != 0:
+        sys.exit("SKIPPED: this test needs IPv6, and nftables with connection tracking")
 
     os.umask(0o022)
     os.mkdir("/run/bin")  # The pods' user may not be allowed into the build tree.
