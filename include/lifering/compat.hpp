@@ -36,12 +36,6 @@
 // is not a whole number, the ring rounds it to the nearest one, but to at least 1.
 // placement_options::validate(nodes) reports such a weight, since the other system can't be
 // configured with it.
-//
-// Where the other system computes with floating point, these placements do too, with the same
-// precision and the same rounding at every step. That concerns weighted ketama, Envoy's ring,
-// Maglev, and the even spread of Redis slots.
-//
-// In each struct, names_of() lists how an enum's values are written in parse() and to_string().
 #pragma once
 
 #include <array>
@@ -411,7 +405,8 @@ LIFERING_API std::optional<std::uint32_t> slot(const placement_options& placemen
 
 /// These functions write values in the form that parse() reads, and `std::cout << value` prints the
 /// same text. They take one of the structs above ("nginx:method=modulo"), one of their enumerators
-/// ("modulo"), a server's id ("NAME@ID"), or a range of slots ("0-8191@NAME").
+/// ("modulo"), a server's id ("NAME@ID"), or a range of slots ("0-8191@NAME"). In each struct,
+/// names_of() lists how an enum's values are written.
 template <class System, class = decltype(std::declval<System>().placement().foreign)>
 std::string to_string(const System& system) {
   return system.placement().text();
