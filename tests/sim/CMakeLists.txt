@@ -76,7 +76,7 @@ lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp
 lifering_add_test(sim_balancing COMMAND sim_balancing_test LABELS long TIMEOUT 1200)
 
 # What clusters do: each scenario is one test. Those of a thousand members and more, and those of an hour, are left to
-# manual runs; README.md has their numbers.
+# manual runs.
 set(scenarios
   alone
   blocked
