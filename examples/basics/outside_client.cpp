@@ -28,7 +28,8 @@ int main() {
   }
 
   // The front-end, which is no member.
-  const lifering::ring_client client({.members = control_addresses, .token = token});
+  const lifering::ring_client client(
+      {.members = control_addresses, .token = token, .cluster = "test"});
   client.wait_for_table(std::chrono::seconds(30)).or_throw();
 
   // Prints where three tenants go, as soon as the client's ring has so many members.

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
 """Finds the owner of a key from outside a lifering cluster, with Python's standard library alone.
 
-    client = RingClient(["10.0.0.1:7947", "10.0.0.2:7947"], token=read_token)
+    client = RingClient(["10.0.0.1:7947", "10.0.0.2:7947"], token=read_token, cluster="shop")
     client.wait_for_table(10)
     owner = client.table.owner(b"tenant-42")    # A Member, or None.
 
 As a program, it prints the owner and its service address for each key on its standard input:
 
-    echo tenant-42 | LIFERING_READ_TOKEN=... ring_client.py 10.0.0.1:7947 10.0.0.2:7947
+    echo tenant-42 | LIFERING_READ_TOKEN=... ring_client.py --cluster shop 10.0.0.1:7947 10.0.0.2:7947
 
 guide/ring-table.md specifies the protocol and the format.
 """
@@ -76,7 +76,8 @@ def require(holds, otherwise):
 class Table:
     """One immutable table, from a whole one or from the changes to `base`. Raises ValueError for malformed bytes."""
 
-    def __init__(self, data, base=None):
+    def __init__(self, data, base=None, cluster=b""):
+        self.cluster = cluster
         require(len(data) >= 8 and data[:4] == b"LRT1", 'it does not begin with "LRT1"')
         require(data[-4:] == struct.pack(">I", zlib.crc32(data[:-4])), "its checksum is wrong, so it is truncated or damaged")
         source = Reader(data[4:-4])
@@ -239,6 +240,8 @@ class RingClient:
             doubts += 1
 
     def _accept(self, table):
+        # An address may pass to another cluster, whose members will refuse this id.
+        self._query["cluster"] = self._query["cluster"] or table.cluster
         self.table = self._latest = table
         self._confirmed_at, self.last_error = time.monotonic(), None
         self._has_table.set()
@@ -247,9 +250,9 @@ class RingClient:
         """Returns the member's table, or None after an error; and whether it has answered at all."""
         status = None
         try:
-            status, body = self._exchange(address, endpoint, wait)
+            status, body, cluster = self._exchange(address, endpoint, wait)
             if status == 200:
-                self._latest = Table(body, self._latest)
+                self._latest = Table(body, self._latest, cluster)
             elif status != 204 or not self._latest:
                 raise ValueError(f"status {status} {body[:4096].decode(errors='replace')}")
             return self._latest, True
@@ -276,16 +279,18 @@ class RingClient:
                     body += part
                     if len(body) > BODY_BYTES_MAX:
                         raise ValueError("the answer is larger than 16 MiB")
-        return response.status, bytes(body)
+        cluster = re.search(r"; cluster=([\w.~%-]{1,192})", response.getheader("Content-Type", ""))
+        return response.status, bytes(body), urllib.parse.unquote_to_bytes(cluster[1] if cluster else "")
 
 
 def main():
     parser = argparse.ArgumentParser(description="Prints the owner of each key on the standard input.")
     parser.add_argument("members", nargs="+", metavar="HOST:PORT", help="control addresses of members")
     parser.add_argument("--ring", default="", help="a named ring instead of the members' default")
+    parser.add_argument("--cluster", default="", help="the id of the cluster; by default that of the first table")
     given = parser.parse_args()
     try:
-        client = RingClient(given.members, os.environ.get("LIFERING_READ_TOKEN", "").strip(), given.ring)
+        client = RingClient(given.members, os.environ.get("LIFERING_READ_TOKEN", "").strip(), given.ring, given.cluster)
         client.wait_for_table(10)
     except (TimeoutError, ValueError) as error:
         sys.exit(str(error))

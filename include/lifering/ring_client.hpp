@@ -2,7 +2,7 @@
 // member: it sends no gossip, needs no cluster key, and its start or crash disturbs nobody.
 //
 //     lifering::ring_client client({.members = {"10.0.0.1:7947", "10.0.0.2:7947"},
-//                                   .token = read_token});
+//                                   .token = read_token, .cluster = "shop"});
 //     client.wait_for_table(std::chrono::seconds(10)).or_throw();
 //
 //     // For each request:
@@ -101,8 +101,9 @@ struct LIFERING_API ring_client_options {
   /// otherwise extension::default_ring(), which is the main ring unless they use `ownership`.
   std::string ring{};
 
-  /// If it is not empty, only members with this `options::cluster` are believed. That protects
-  /// against an address that has passed to another cluster.
+  /// Only members with this `options::cluster` are believed, since an address may pass to another
+  /// cluster. If it is empty, the client keeps the id of its first table for as long as it lives.
+  /// Set it, so that the first table can't be that of a wrong cluster either.
   std::string cluster{};
 
   /// How often a member must confirm that the table is still current, 100 ms to 30 s. Changes

@@ -7,6 +7,7 @@
 #include <cerrno>
 
 #include "base/descriptor.hpp"
+#include "base/percent_encoding.hpp"
 #include "base/socket_address.hpp"
 #include "base/sockets.hpp"
 #include "base/text.hpp"
@@ -61,6 +62,17 @@ std::string exchange(const http_server& server, const http_request& request) {
   throw std::system_error(errc::not_a_member, "the answer is larger than 16 MiB");
 }
 
+/// Takes only such characters as are safe to send back in a request.
+std::string cluster_in(std::string_view headers) {
+  constexpr std::string_view before = "application/octet-stream; cluster=";
+  constexpr std::size_t length_max = 3 * 64;
+  const auto found = headers.find(before);
+  if (found == headers.npos) return {};
+  const auto rest = headers.substr(found + before.size(), length_max);
+  const std::string allowed = std::string(base::unreserved_characters) + '%';
+  return std::string(rest.substr(0, rest.find_first_not_of(allowed)));
+}
+
 }  // namespace
 
 std::string first_line(std::string_view text, std::string_view token) {
@@ -85,6 +97,7 @@ result<http_response> http_get(const http_server& server, const http_request& re
     return {{errc::not_a_member, "the answer is cut short or not HTTP: " +
                                      base::quoted_start(first_line(text, request.token))}};
   }
+  response.cluster = cluster_in(text.substr(0, end));
   response.body.erase(0, end + end_of_headers.size());
   return {{}, std::move(response)};
 } catch (const std::system_error& error) {

@@ -25,6 +25,8 @@ struct http_request {
 struct http_response {
   int status = 0;
   std::string body{};
+  /// The parameter `cluster` of the content type, which is percent-encoded. Empty if it is missing.
+  std::string cluster{};
 };
 
 /// The beginning of what a server has sent, for an error message. A server may repeat our request,

@@ -15,6 +15,7 @@
 #include "base/fork.hpp"
 #include "base/mutex.hpp"
 #include "base/option_checks.hpp"
+#include "base/percent_encoding.hpp"
 #include "base/socket_address.hpp"
 #include "base/text.hpp"
 #include "base/thread.hpp"
@@ -43,16 +44,6 @@ bool is_control_address(const std::string& address) {
   // A seed may leave its port out, but a control address has no default port.
   const auto seed = net::seed::parse(address);
   return seed && (seed->is_service || address.ends_with(':' + std::to_string(seed->port)));
-}
-
-std::string percent_encoded(std::string_view text) {
-  std::string encoded;
-  for (const char byte : text) {
-    char digits[4];
-    std::snprintf(digits, sizeof digits, "%%%02X", static_cast<unsigned char>(byte));
-    encoded += digits;
-  }
-  return encoded;
 }
 
 std::uint32_t segment_of(const table& in, std::string_view key) noexcept {
@@ -122,6 +113,8 @@ class follower {
   steady_clock::time_point asked_at_ = steady_clock::now() - request_interval;
   /// The table that we have received last. It is the published one, unless it is a minority's.
   std::shared_ptr<const table> latest_ = published.latest();
+  /// The id that we ask for, percent-encoded. Members of any other cluster refuse the request.
+  std::string cluster_ = base::percent_encoded(options.cluster);
   std::function<void()> announce_;
   std::map<std::string, net::name_lookup> lookups_;  ///< By the text of the address.
   std::jthread thread_;
@@ -190,14 +183,13 @@ follower::answer follower::ask(const http_server& server, milliseconds wait) {
   std::snprintf(tag, sizeof tag, "%016" PRIx64, latest_->tag);
   const auto target = "/ring/table?format=1&changes=1&after=" + std::string(tag) +
                       "&timeout_ms=" + std::to_string(wait.count()) +
-                      "&ring=" + percent_encoded(options.ring) +
-                      "&cluster=" + percent_encoded(options.cluster);
+                      "&ring=" + base::percent_encoded(options.ring) + "&cluster=" + cluster_;
   const auto got = http_get(
       server, {target, options.token, options.timeout, wait + options.timeout, stop_.get()});
   const auto* path = std::get_if<std::string>(&server);
   const auto address = path ? *path : std::get<endpoint>(server).to_string();
   if (!got) return fail(address, got);
-  const auto& [status, body] = got.value;
+  const auto& [status, body, cluster] = got.value;
   if (status == 204 && latest_->tag != 0) return {latest_, true};
   if (status != 200) {
     const auto code = status >= 500 ? errc::busy : errc::invalid_option;
@@ -207,11 +199,13 @@ follower::answer follower::ask(const http_server& server, milliseconds wait) {
   }
   auto parsed = parse_table(body, *latest_);
   if (!parsed) return fail(address, parsed);
+  parsed.value.cluster = cluster;
   latest_ = std::make_shared<table>(std::move(parsed.value));
   return {latest_, true};
 }
 
 void follower::accept(const answer& given) {
+  if (cluster_.empty()) cluster_ = given.current->cluster;
   const bool is_new = given.current->tag != published.latest()->tag;
   if (is_new) published.publish(given.current);
   latest_ = published.latest();

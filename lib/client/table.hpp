@@ -6,6 +6,7 @@
 #include <lifering/error.hpp>
 #include <lifering/ring_client.hpp>
 #include <map>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -23,6 +24,7 @@ struct table {
   std::uint64_t tag = 0;                                       ///< 0 in no table of a member.
   std::uint64_t fingerprint = 0;
   bool minority = false;  ///< Its member is alone, or on the smaller side of a partition.
+  std::string cluster;    ///< Its member's cluster id, percent-encoded; see http_response.
 };
 
 /// Parses a whole table, or the changes to `held`. Any bytes are safe: every number in the result

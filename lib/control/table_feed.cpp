@@ -12,6 +12,7 @@
 #include <unordered_map>
 
 #include "base/bytes.hpp"
+#include "base/percent_encoding.hpp"
 #include "base/text.hpp"
 #include "control/routes.hpp"
 
@@ -187,7 +188,7 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   if (!std::ranges::all_of(ring.nodes(), is_listed))
     return latest.edition ? latest.edition : refusal(503, "the ring is changing; try again");
   table_source next{ring, members, minority, latest.asked_at, latest.checked_at};
-  next.encode(latest);
+  next.encode(latest, monitor(cluster_).settings().cluster);
   latest = std::move(next);
   return latest.edition;
 } catch (const std::exception& error) {  // No memory.
@@ -206,7 +207,7 @@ bool table_feed::make_room_for(const std::string& ring) {
   return has_room();
 }
 
-void table_source::encode(const table_source& previous) {
+void table_source::encode(const table_source& previous, std::string_view cluster_id) {
   const node_numbers numbers = number_nodes(ring);
   const auto common = describe_members(ring, numbers, members);
   table_edition made{.tag = tag_of(common, ring.fingerprint(), minority)};
@@ -215,8 +216,10 @@ void table_source::encode(const table_source& previous) {
     edition = previous.edition;
     return;
   }
+  // A server of the application passes the content type on too, unlike a header of our own.
+  const auto type = "application/octet-stream; cluster=" + base::percent_encoded(cluster_id);
   const auto respond = [&](unsigned flags, const std::string& ending) {
-    response answer{.content_type = "application/octet-stream", .body = "LRT1"};
+    response answer{.content_type = type, .body = "LRT1"};
     base::append_big_endian(answer.body, made.tag, 8);
     base::append_big_endian(answer.body, ring.fingerprint(), 8);
     base::append_big_endian(answer.body, flags | (minority ? flag_minority : 0U), 1);

@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/mutex.hpp"
@@ -37,7 +38,7 @@ struct table_edition {
 /// The latest edition of a ring, and what it was made from.
 struct table_source {
   /// Encodes `ring`, all of whose nodes must be in `members`. Fills in `owners` and `edition`.
-  void encode(const table_source& previous);
+  void encode(const table_source& previous, std::string_view cluster_id);
 
   ring_snapshot ring{};
   member_list members{};

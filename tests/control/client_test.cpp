@@ -392,6 +392,37 @@ TEST_CASE("a client believes a member that is alone only if no other one answers
   CHECK(eventually([&] { return client.ring().members().size() == 2; }));
 }
 
+TEST_CASE("a client without a cluster id keeps that of the first table that it uses", "[long]") {
+  served_cluster ours;
+  served_cluster theirs;
+  auto foreign = theirs.options('a');
+  foreign.cluster = "other";
+  theirs.start(foreign);  // It is asked first, but is alone.
+  const auto start_ours = [&](std::string_view names) {
+    for (const char name : names) {
+      auto given = ours.options(name);
+      given.cluster = "our \"own\"; 100%";
+      ours.start(given);
+    }
+    ours.await_rings_of(names.size());
+  };
+  start_ours("bc");
+  const lifering::ring_client client(following("ab"));
+  REQUIRE(client.wait_for_table(agent_patience));
+  ours.members.clear();
+  foreign = theirs.options('b');
+  foreign.cluster = "other";
+  theirs.start(foreign);
+  CHECK(eventually([&] {
+    return client.last_error().message.find(R"(belongs to the cluster \"other\")") !=
+           std::string::npos;
+  }));
+  CHECK(client.ring().members()[0].name == "b");
+  theirs.members.clear();
+  start_ours("bcd");
+  CHECK(eventually([&] { return client.ring().members().size() == 3; }));
+}
+
 TEST_CASE("both clients turn from the smaller side of a partition to the larger", "[long]") {
   served_cluster all;
   for (const char name : std::string("abcde"))
@@ -568,7 +599,7 @@ TEST_CASE("tables and changes name the ring's owners on both sides of 255 member
     }
     ring.assign(nodes);
     lifering::control::table_source now{ring.snapshot(), lifering::member_list(members)};
-    now.encode(before);
+    now.encode(before, "test");
 
     const auto whole = parse_table(now.edition->whole.body, {}).or_throw();
     const auto name_of = [&](std::size_t number) { return whole.members.at(number - 1).name; };

@@ -94,6 +94,19 @@ class Client(unittest.TestCase):
             eventually(lambda: self.assertEqual(client.table.tag, expected.tag) or server.requests >= enough)
             sides = itertools.cycle([small, medium, small])
 
+    def test_the_cluster_of_the_first_table_that_was_used_is_kept(self):
+        foreign = table_server.TableServer(table_server.Table({"x": ""}, ["x", "x"], minority=True), cluster="other")
+        ours = table_server.TableServer(table_server.Table({"a": ""}, ["a", "a"]), cluster="our own; 100%")
+        client = RingClient([foreign.address, ours.address], timeout=60)
+        self.addCleanup(client.close)
+        client.wait_for_table(60)
+        ours.cluster = "other"
+        eventually(lambda: "belongs to the cluster other" in (client.last_error or ""))
+        self.assertEqual(client.table.members[0].name, "a")
+        ours.table = table_server.Table({"b": ""}, ["b", "b"])
+        ours.cluster = "our own; 100%"
+        eventually(lambda: client.table.members[0].name == "b")
+
     def test_every_address_of_a_name_is_asked(self):
         answers = (HEADER + table(tag=1, flags=1), b"HTTP/1.0 503 X\r\n\r\n", HEADER + table(tag=2))
         ports = [int(serve(answer, False).rpartition(":")[2]) for answer in answers]

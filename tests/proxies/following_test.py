@@ -181,6 +181,19 @@ class Following(unittest.TestCase):
         server.answer = server.answer_as_member
         eventually(lambda: proxy.gauge("age_seconds") < 2)
 
+    def test_the_cluster_of_the_first_table_is_kept(self):
+        first = even_table(SERVICES[:3])
+        first = Table({**first.services, **{f"without-keys-{number}": "" for number in range(500)}}, first.owners)  # A large table.
+        followed, spare = (TableServer(first, cluster="our own; 100%") for _ in range(2))
+        spare.answer = lambda request: response(b"", 503)
+        proxy = self.start_proxy([followed.address, spare.address])
+        proxy.await_ring(first.tag)
+        followed.answer = TableServer(even_table(SERVICES[3:]), cluster="other").answer_as_member
+        eventually(lambda: "belongs to the cluster other" in proxy.log(), proxy.metrics)
+        self.assertEqual(proxy.ports_of(KEYS[:200]), ports_by(first, KEYS[:200]))
+        spare.table, spare.answer = even_table(SERVICES[:2]), spare.answer_as_member
+        proxy.await_ring(spare.table.tag)
+
     def test_a_silent_member_is_left(self):
         silent, server = self.enterContext(socket.create_server(("127.0.0.1", 0))), TableServer(even_table(SERVICES))
         server.answer = lambda request: response(b"", 503)

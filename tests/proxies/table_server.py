@@ -5,6 +5,7 @@ import socket
 import struct
 import threading
 import time
+import urllib.parse
 import zlib
 
 
@@ -16,8 +17,9 @@ def sealed(body):
     return body + struct.pack(">I", zlib.crc32(body))
 
 
-def response(body, status=200):
-    return b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(body)) + body
+def response(body, status=200, cluster=None):
+    kind = f"Content-Type: application/octet-stream; cluster={urllib.parse.quote(cluster, safe='')}\r\n" if cluster else ""
+    return b"HTTP/1.1 %d X\r\n%sContent-Length: %d\r\n\r\n" % (status, kind.encode(), len(body)) + body
 
 
 class Table:
@@ -78,7 +80,8 @@ class TableServer:
     """Answers each request with `answer(request)`. By default that is `table`, after a short wait if the client has it.
     An answer is bytes, or an iterator of pieces, which a thread of their own sends."""
 
-    def __init__(self, table=None, host="127.0.0.1"):
+    def __init__(self, table=None, host="127.0.0.1", cluster="shop"):
+        self.cluster = cluster
         self.listener = socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
         self.address = ("[%s]:%d" if ":" in host else "%s:%d") % self.listener.getsockname()[:2]
         self.table, self.answer, self.sent_tables = table, self.answer_as_member, {}
@@ -86,15 +89,17 @@ class TableServer:
         threading.Thread(target=self.run, daemon=True).start()
 
     def answer_as_member(self, request, table=None):
+        if urllib.parse.unquote_plus(re.search(rb"cluster=([^& ]*)", request)[1].decode()) not in ("", self.cluster):
+            return response(b"this member belongs to the cluster " + self.cluster.encode(), 409)
         table, after = table or self.table, re.search(rb"after=(\w*)", request)[1].decode()
         self.sent_tables[table.tag] = table
         if after == table.tag:
             time.sleep(0.02)
             return b"HTTP/1.1 204 X\r\n\r\n"
         if b"changes=1" in request and after in self.sent_tables:
-            return response(table.changes(self.sent_tables[after]))
+            return response(table.changes(self.sent_tables[after]), cluster=self.cluster)
         self.whole_tables += 1
-        return response(table.whole())
+        return response(table.whole(), cluster=self.cluster)
 
     def run(self):
         while True:

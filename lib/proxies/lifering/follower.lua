@@ -59,13 +59,14 @@ function Follower.new(host, settings)
     host = host,
     ring = settings.ring ~= "" and settings.ring or nil,
     token = token,
-    query = "format=1&changes=1&ring=" .. percent_encoded(settings.ring or "") ..
-      "&cluster=" .. percent_encoded(settings.cluster or ""),
-    warned_at = -math.huge,
+    query = "format=1&changes=1&ring=" .. percent_encoded(settings.ring or ""),
+    cluster = percent_encoded(settings.cluster or ""),
+    warned_at = {},
   }, Follower)
 end
 
--- Reads a response, and returns its status, and its body unless that is for host.download().
+-- Reads a response, and returns its status, its percent-encoded cluster id or "", and its body unless
+-- that is for host.download().
 -- A socket's own timeout starts anew with every byte, so we look at the deadline after each piece.
 local function read_response(host, socket, deadline)
   local function read(size)
@@ -80,41 +81,51 @@ local function read_response(host, socket, deadline)
     if #header == HEADER_BYTES_MAX then error("the answer's header is too long", 0) end
     header = header .. read(1)
   end
+  local cluster = (header:match("application/octet%-stream; cluster=([%w._~%%-]+)") or ""):sub(1, 192)
   local length = header:lower():match("\ncontent%-length: *(%d+)")
   if status == 200 and not length then error("the answer has no Content-Length", 0) end
   local left, parts = tonumber(length or 0), {}
   if left > BODY_BYTES_MAX then error("the answer is larger than 16 MiB", 0) end
-  if left > SMALL_BODY_BYTES and host.download then return status end
+  if left > SMALL_BODY_BYTES and host.download then return status, cluster end
   while left > 0 do
     parts[#parts + 1] = read(math.min(left, 4096))
     left = left - #parts[#parts]
   end
-  return status, table.concat(parts)
+  return status, cluster, table.concat(parts)
 end
 
--- Returns the status and the body of the member's answer, which it may hold back for `wait` seconds.
+-- Returns the status, the body and the cluster id of the member's answer, which it may hold back for
+-- `wait` seconds.
 function Follower:exchange(address, wait)
   local name, port = Follower.split_address(address)
   local socket, problem = self.host.connect(name, port, TIMEOUT)
   if not socket then error(problem, 0) end
-  local target = ("/ring/table?%s&after=%s&timeout_ms="):format(self.query, self.latest and self.latest.tag or "")
+  local target = ("/ring/table?%s&cluster=%s&after=%s&timeout_ms="):format(
+    self.query, self.cluster, self.latest and self.latest.tag or "")
   local authorization = self.token ~= "" and "Bearer " .. self.token or nil
   -- If sending fails, reading fails too.
   socket:send(("GET %s%d HTTP/1.0\r\nHost: %s\r\n%s\r\n"):format(
     target, 1000 * wait, address, authorization and "Authorization: " .. authorization .. "\r\n" or ""))
-  local has_answer, status, body = pcall(read_response, self.host, socket, self.host.now() + wait + TIMEOUT)
+  local has_answer, status, cluster, body = pcall(read_response, self.host, socket, self.host.now() + wait + TIMEOUT)
   socket:close()
   if not has_answer then error(status, 0) end
-  if not body then return self.host.download(address, target .. "0", authorization, TIMEOUT) end
-  return status, body
+  if not body then status, body = self.host.download(address, target .. "0", authorization, TIMEOUT) end
+  return status, body, cluster
+end
+
+function Follower:warn_at_times(subject, message)
+  if self.host.now() < (self.warned_at[subject] or -math.huge) + WARNING_INTERVAL then return end
+  self.warned_at[subject] = self.host.now()
+  self.host.warn(message)
 end
 
 -- Returns the member's table, or nil after an error; and whether it has answered at all.
 function Follower:ask(address, wait)
-  local has_answer, status, body = pcall(self.exchange, self, address, wait)
+  local has_answer, status, body, cluster = pcall(self.exchange, self, address, wait)
   local is_good, result = false, status
   if status == 200 then
     is_good, result = pcall(Table.parse, body, self.ring, self.latest, self.host.crc32)
+    if is_good then result.cluster = cluster end
   elseif status == 204 and self.latest then
     is_good, result = true, self.latest
   elseif has_answer then
@@ -128,10 +139,14 @@ function Follower:ask(address, wait)
   local message = tostring(result)
   if self.token ~= "" then message = message:gsub(self.token:gsub("%W", "%%%0"), "[token]") end
   self.last_error = "no table from " .. address .. ": " .. Follower.printable(message)
+  -- A member of another cluster is reported even if the next address works.
+  if status == 409 then self:warn_at_times("refusal", self.last_error) end
   return nil, has_answer
 end
 
 function Follower:accept(found, time)
+  -- An address may pass to another cluster, whose members will refuse this id.
+  if self.cluster == "" then self.cluster = found.cluster end
   if not self.table or found.tag ~= self.table.tag then self.host.use(found) end
   self.table, self.latest, self.confirmed_at, self.last_error = found, found, time, nil
 end
@@ -146,9 +161,8 @@ function Follower:end_round(round)
   self.has_asked_all = true
   if round.best and not round.has_followed then
     self:accept(round.best, round.best_at)
-  elseif not round.has_followed and self.host.now() >= self.warned_at + WARNING_INTERVAL then
-    self.warned_at = self.host.now()
-    self.host.warn(self.last_error or "no control address of a member is known")
+  elseif not round.has_followed then
+    self:warn_at_times("round", self.last_error or "no control address of a member is known")
   end
   return math.max(REQUEST_INTERVAL, math.min(round.began_at - self.host.now(), 0) + ROUND_INTERVAL)
 end

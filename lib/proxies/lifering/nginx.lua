@@ -83,7 +83,8 @@ end
 --
 --   members  control addresses, as a list of IP:PORT. Host names need nginx's `resolver`.
 --   ring     the name of a named ring. Default: the main ring.
---   cluster  the id of the cluster, to refuse members of any other. Default: any.
+--   cluster  the id of the cluster, to refuse members of any other. Default: that of the first
+--            table after a start or a reload.
 --   token    the members' read token. Default: the variable LIFERING_READ_TOKEN.
 function lifering.follow(name, settings)
   local members = {}
