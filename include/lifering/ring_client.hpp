@@ -24,6 +24,7 @@
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <lifering/callback.hpp>
 #include <lifering/cluster/member.hpp>
 #include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
@@ -133,8 +134,8 @@ class LIFERING_API ring_client {
   /// `options.validate()` finds a problem.
   explicit ring_client(ring_client_options options);
 
-  /// Ends the thread, without waiting for any member or name server. All views must have been
-  /// destroyed.
+  /// Ends the threads, without waiting for any member or name server, and fails the calls that wait
+  /// with errc::stopped. All views must have been destroyed.
   ~ring_client();
 
   ring_client(const ring_client&) = delete;
@@ -147,6 +148,9 @@ class LIFERING_API ring_client {
   /// Waits until the client has its first table. After the timeout it returns last_error(), or
   /// timed_out if no attempt has ended yet. The client keeps trying in either case.
   result<> wait_for_table(std::chrono::milliseconds timeout) const;
+  /// The same with a callback, as <lifering/callback.hpp> describes, except that it must not throw.
+  /// If it has to wait, the client starts the threads "lifering-wait" and "lifering-calls".
+  pending_call wait_for_table(std::chrono::milliseconds timeout, callback<result<>> done) const;
 
   /// The time since a member last sent or confirmed the table. While all is well it stays below
   /// about `heartbeat`. It is milliseconds::max() until the first table has come. Takes no lock.

@@ -11,6 +11,7 @@
 #include <map>
 #include <thread>
 
+#include "base/calls.hpp"
 #include "base/descriptor.hpp"
 #include "base/fork.hpp"
 #include "base/mutex.hpp"
@@ -73,7 +74,16 @@ class follower {
     thread_ = base::start_thread("lifering-client", [this] { run(); });
   }
 
+  using waiting_call = std::shared_ptr<async_detail::completion<result<>>>;
+  /// Completes the call when we have a table, or at its timeout.
+  void when_confirmed(milliseconds timeout, waiting_call call);
+  /// Fails the calls that wait, now and later.
+  void end_waiting();
+  /// What a wait returns that ends now.
+  result<> outcome_of_wait() const LIFERING_REQUIRES(mutex);
+
   static constexpr auto never = steady_clock::time_point::min();
+  static constexpr milliseconds wait_max = std::chrono::years(1);  ///< More could overflow.
 
   ring_detail::publication<table> published{std::make_shared<table>()};
   const ring_client_options options;
@@ -82,6 +92,9 @@ class follower {
   base::mutex mutex;  ///< Is also held when `confirmed_at` changes.
   std::condition_variable confirmed;
   result<> last_error LIFERING_GUARDED_BY(mutex);
+  /// A client has no log, so an exception of a callback ends the process, as one of `on_change`.
+  const base::callback_thread_ptr callbacks = std::make_shared<base::callback_thread>(
+      [](const std::exception_ptr& thrown) { std::rethrow_exception(thrown); });
 
  private:
   struct answer {
@@ -97,6 +110,10 @@ class follower {
   };
 
   void run();
+  void time_waiting_calls();
+  bool waits_are_over() const LIFERING_REQUIRES(mutex) {
+    return confirmed_at.load() != never || is_ending_;
+  }
   void follow(const http_server& server, std::size_t servers, round& so_far);
   std::vector<http_server> resolve(const std::string& address);
   answer ask(const http_server& server, milliseconds wait);
@@ -118,7 +135,49 @@ class follower {
   std::function<void()> announce_;
   std::map<std::string, net::name_lookup> lookups_;  ///< By the text of the address.
   std::jthread thread_;
+
+  std::multimap<steady_clock::time_point, waiting_call> waiting_ LIFERING_GUARDED_BY(mutex);
+  bool is_ending_ LIFERING_GUARDED_BY(mutex) = false;
+  std::jthread timing_thread_;  ///< `thread_` can't keep deadlines, since it blocks in requests.
 };
+
+void follower::when_confirmed(milliseconds timeout, waiting_call call) {
+  const base::unique_lock lock(mutex);
+  if (waits_are_over() || timeout <= 0ms) return call->complete(outcome_of_wait());
+  if (!timing_thread_.joinable())
+    timing_thread_ = base::start_thread("lifering-wait", [this] { time_waiting_calls(); });
+  waiting_.emplace(steady_clock::now() + std::min(timeout, wait_max), std::move(call));
+  confirmed.notify_all();
+}
+
+void follower::time_waiting_calls() {
+  base::unique_lock lock(mutex);
+  while (!waits_are_over() || !waiting_.empty()) {
+    const auto now = steady_clock::now();
+    const auto next = waiting_.empty() ? now + wait_max : waiting_.begin()->first;
+    if (waits_are_over() || next <= now) {
+      waiting_.extract(waiting_.begin()).mapped()->complete(outcome_of_wait());
+    } else {
+      confirmed.wait_until(lock, next);
+    }
+  }
+}
+
+void follower::end_waiting() {
+  base::unique_lock lock(mutex);
+  is_ending_ = true;
+  confirmed.notify_all();
+  lock.unlock();
+  if (timing_thread_.joinable()) timing_thread_.join();
+  callbacks->flush();
+}
+
+result<> follower::outcome_of_wait() const {
+  if (confirmed_at.load() != never) return {};
+  if (is_ending_) return {errc::stopped, "the client was destroyed"};
+  if (!last_error) return last_error;
+  return {errc::timed_out, "no member has sent a table before the timeout"};
+}
 
 /// A member that is alone or in a minority may be all that is left of the cluster. But it may also
 /// have just restarted or be cut off, and then gives all keys to its own side. So its table is
@@ -284,7 +343,8 @@ ring_client::ring_client(ring_client_options options)
 }
 
 ring_client::~ring_client() {
-  if (follower_->process.is_forked_child()) base::leak_on_purpose(std::move(follower_));
+  follower_->process.is_forked_child() ? base::leak_on_purpose(std::move(follower_))
+                                       : follower_->end_waiting();
 }
 
 table_view ring_client::ring() const noexcept {
@@ -293,12 +353,16 @@ table_view ring_client::ring() const noexcept {
 }
 
 result<> ring_client::wait_for_table(milliseconds timeout) const {
-  constexpr milliseconds timeout_max = std::chrono::years(1);  // More could overflow the clock.
   base::unique_lock lock(follower_->mutex);
-  const auto has_table = [this] { return age() != milliseconds::max(); };
-  if (follower_->confirmed.wait_for(lock, std::min(timeout, timeout_max), has_table)) return {};
-  if (!follower_->last_error) return follower_->last_error;
-  return {errc::timed_out, "no member sent a table in " + std::to_string(timeout.count()) + " ms"};
+  follower_->confirmed.wait_for(lock, std::min(timeout, follower::wait_max),
+                                [this] { return age() != milliseconds::max(); });
+  return follower_->outcome_of_wait();
+}
+
+pending_call ring_client::wait_for_table(milliseconds timeout, callback<result<>> done) const {
+  return base::answer_later(follower_->callbacks, done, [&](auto call) {
+    follower_->when_confirmed(timeout, std::move(call));
+  });
 }
 
 milliseconds ring_client::age() const noexcept {

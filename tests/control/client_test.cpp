@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <fstream>
+#include <future>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
@@ -259,6 +260,41 @@ TEST_CASE("a client that gets no table says why") {
     CHECK_FALSE(lifering::ring_client_options{.members = {address}}.validate());
   given.token = "token\r\nHeader: value";
   CHECK(thrown_by([&] { lifering::ring_client{given}; }) == lifering::errc::invalid_option);
+}
+
+TEST_CASE("a callback learns of the first table, its timeout, a cancellation or the client's end") {
+  std::optional<lifering::ring_client> client(following("a"));
+  lifering::pending_call latest;
+  const auto wait = [&](std::chrono::milliseconds timeout) {
+    std::promise<lifering::result<>> ended;
+    auto outcome = ended.get_future();
+    latest = client->wait_for_table(
+        timeout, [kept = std::move(ended)](const auto& given) mutable { kept.set_value(given); });
+    return outcome;
+  };
+  auto patient = wait(std::chrono::milliseconds::max());
+  CHECK(!wait(10ms).get());
+  auto canceled = wait(1h);
+  latest.cancel();
+  CHECK(canceled.get().error == lifering::errc::canceled);
+  CHECK(patient.wait_for(0s) == std::future_status::timeout);
+
+  SECTION("a member starts") {
+    served_cluster all;
+    all.start(all.options('a'));
+    CHECK(patient.get());
+    CHECK(wait(1h).wait_for(0s) == std::future_status::ready);
+  }
+  SECTION("the client is destroyed") {
+    client.reset();
+    REQUIRE(patient.wait_for(0s) == std::future_status::ready);
+    CHECK(patient.get().error == lifering::errc::stopped);
+  }
+  SECTION("a callback destroys the client") {
+    const auto call = client->wait_for_table(1h, [&](const auto&) { client.reset(); });
+    call.cancel();
+    CHECK(patient.get().error == lifering::errc::stopped);
+  }
 }
 
 TEST_CASE("a member serves only a table that can be believed") {
