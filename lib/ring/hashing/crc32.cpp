@@ -1,8 +1,8 @@
 // CRC-32 by tables, the portable implementation, and the choice among all implementations.
 #include "ring/hashing/crc32.hpp"
 
+#include <algorithm>
 #include <array>
-#include <atomic>
 #include <lifering/ring/hash.hpp>
 
 #include "ring/hashing/crc32_table.hpp"
@@ -37,15 +37,6 @@ void sliced_many(const std::string_view* keys, std::size_t count, std::uint32_t*
   }
 }
 
-const crc32_path& choose() noexcept {
-  for (const crc32_path& path : crc32_paths()) {
-    if (path.supported()) {
-      return path;
-    }
-  }
-  return crc32_sliced;
-}
-
 }  // namespace
 
 constinit const crc32_path crc32_sliced{"sliced", sliced, sliced_hash, sliced_many,
@@ -54,7 +45,7 @@ constinit const crc32_path crc32_sliced{"sliced", sliced, sliced_hash, sliced_ma
 std::span<const crc32_path> crc32_paths() noexcept {
   static const std::array paths {
 #if defined(__x86_64__)
-    crc32_x86_wide, crc32_x86,
+    crc32_x86,
 #elif defined(__aarch64__)
     crc32_arm,
 #endif
@@ -64,37 +55,21 @@ std::span<const crc32_path> crc32_paths() noexcept {
 }
 
 const crc32_path& crc32_best() noexcept {
-  static const crc32_path& best = choose();
+  static const crc32_path best =
+      *std::ranges::find_if(crc32_paths(), [](const crc32_path& each) { return each.supported(); });
   return best;
 }
-
-namespace {
-
-std::uint32_t first_call(std::uint32_t crc, const char* bytes, std::size_t size);
-
-// The implementation in use. At first it points to a function that chooses the best one and stores
-// it here. So crc32() works even during the static initialization of another file. Threads that
-// race to choose all store the same value.
-constinit std::atomic<crc32_function> in_use{first_call};
-
-std::uint32_t first_call(std::uint32_t crc, const char* bytes, std::size_t size) {
-  const crc32_function best = crc32_best().run;
-  in_use.store(best, std::memory_order_relaxed);
-  return best(crc, bytes, size);
-}
-
-}  // namespace
 
 }  // namespace lifering::ring_detail
 
 namespace lifering {
 
 std::uint32_t crc32(std::string_view bytes) noexcept {
-  return ring_detail::in_use.load(std::memory_order_relaxed)(0, bytes.data(), bytes.size());
+  return ring_detail::crc32_best().hash(bytes);
 }
 
 std::uint32_t crc32_append(std::uint32_t crc, std::string_view bytes) noexcept {
-  return ring_detail::in_use.load(std::memory_order_relaxed)(crc, bytes.data(), bytes.size());
+  return ring_detail::crc32_best().run(crc, bytes.data(), bytes.size());
 }
 
 }  // namespace lifering

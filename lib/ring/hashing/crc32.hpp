@@ -31,7 +31,6 @@ std::span<const crc32_path> crc32_paths() noexcept;
 const crc32_path& crc32_best() noexcept;
 
 // These exist only on their own architecture; see crc32_x86.cpp and crc32_arm.cpp.
-extern const crc32_path crc32_x86_wide;
 extern const crc32_path crc32_x86;
 extern const crc32_path crc32_arm;
 extern const crc32_path crc32_sliced;

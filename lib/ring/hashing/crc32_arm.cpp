@@ -43,12 +43,8 @@ LIFERING_TARGET_CRC void instructions_many(const std::string_view* keys, std::si
 }
 
 bool has_instructions() noexcept {
-#if defined(__linux__)
   constexpr unsigned long hwcap_crc32 = 1UL << 7;  // From asm/hwcap.h.
   return (getauxval(AT_HWCAP) & hwcap_crc32) != 0;
-#else
-  return false;
-#endif
 }
 
 }  // namespace

@@ -8,12 +8,6 @@
 // first take in so many bytes that only whole blocks of 16 bytes remain.
 #if defined(__x86_64__)
 
-#if defined(__GNUC__) && !defined(__clang__)
-// GCC 12 wrongly warns about operands that its own AVX-512 intrinsics leave undefined on purpose.
-#pragma GCC diagnostic ignored "-Wuninitialized"
-#pragma GCC diagnostic ignored "-Wmaybe-uninitialized"
-#endif
-
 #include <immintrin.h>
 
 #include <array>
@@ -22,14 +16,6 @@
 #include "ring/hashing/crc32_table.hpp"
 
 #define LIFERING_TARGET_FOLD __attribute__((target("pclmul,ssse3,sse4.1")))
-// Clang 18 to 21 count 512-bit registers as a feature of their own, which a build may switch off.
-#if defined(__clang__) && __clang_major__ >= 18 && __clang_major__ <= 21
-#define LIFERING_TARGET_WIDE \
-  __attribute__((target("pclmul,ssse3,sse4.1,avx512f,avx512vl,evex512,vpclmulqdq")))
-#else
-#define LIFERING_TARGET_WIDE \
-  __attribute__((target("pclmul,ssse3,sse4.1,avx512f,avx512vl,vpclmulqdq")))
-#endif
 #define LIFERING_INLINE __attribute__((always_inline)) inline
 
 namespace lifering::ring_detail {
@@ -222,74 +208,8 @@ LIFERING_TARGET_FOLD void folded_many(const std::string_view* keys, std::size_t 
   }
 }
 
-LIFERING_TARGET_WIDE LIFERING_INLINE __m512i wide_load(const char* bytes) {
-  return _mm512_loadu_si512(bytes);
-}
-
-LIFERING_TARGET_WIDE LIFERING_INLINE __m512i wide_fold(__m512i value, __m512i multipliers,
-                                                       __m512i next) {
-  constexpr int xor_of_three = 0x96;
-  return _mm512_ternarylogic_epi64(_mm512_clmulepi64_epi128(value, multipliers, 0x00),
-                                   _mm512_clmulepi64_epi128(value, multipliers, 0x11), next,
-                                   xor_of_three);
-}
-
-// Folds sixteen blocks in each step, in four 512-bit registers.
-LIFERING_TARGET_WIDE LIFERING_INLINE progress by_sixteen(progress p) {
-  const __m512i by_16 = _mm512_broadcast_i32x4(_mm_set_epi64x(late_half(2048), early_half(2048)));
-  const __m512i by_4 = _mm512_broadcast_i32x4(_mm_set_epi64x(late_half(512), early_half(512)));
-  const __m128i by_1 = _mm_set_epi64x(late_half(128), early_half(128));
-  __m512i a = _mm512_castsi128_si512(p.value);
-  a = _mm512_inserti32x4(a, _mm_xor_si128(load(p.next), p.carry), 1);
-  a = _mm512_inserti32x4(a, load(p.next + 16), 2);
-  a = _mm512_inserti32x4(a, load(p.next + 32), 3);
-  __m512i b = wide_load(p.next + 48);
-  __m512i c = wide_load(p.next + 112);
-  __m512i d = wide_load(p.next + 176);
-  p.next += 240;
-  p.left -= 240;
-  for (; p.left >= 256; p.left -= 256, p.next += 256) {
-    a = wide_fold(a, by_16, wide_load(p.next));
-    b = wide_fold(b, by_16, wide_load(p.next + 64));
-    c = wide_fold(c, by_16, wide_load(p.next + 128));
-    d = wide_fold(d, by_16, wide_load(p.next + 192));
-  }
-  a = wide_fold(wide_fold(wide_fold(a, by_4, b), by_4, c), by_4, d);
-  for (; p.left >= 64; p.left -= 64, p.next += 64) {
-    a = wide_fold(a, by_4, wide_load(p.next));
-  }
-  __m128i value = fold(_mm512_extracti32x4_epi32(a, 0), by_1, _mm512_extracti32x4_epi32(a, 1));
-  value = fold(value, by_1, _mm512_extracti32x4_epi32(a, 2));
-  value = fold(value, by_1, _mm512_extracti32x4_epi32(a, 3));
-  return {value, _mm_setzero_si128(), p.next, p.left};
-}
-
-LIFERING_TARGET_WIDE std::uint32_t wide_run(std::uint32_t crc, const char* bytes,
-                                            std::size_t size) {
-  return end(by_sixteen(begin(crc, bytes, size)));
-}
-
-// For shorter messages, loading and combining the 512-bit registers costs more than they save.
-constexpr std::size_t wide_from = 256;
-
-LIFERING_TARGET_FOLD std::uint32_t wide(std::uint32_t crc, const char* bytes, std::size_t size) {
-  return size < wide_from ? folded(crc, bytes, size) : wide_run(crc, bytes, size);
-}
-
-LIFERING_TARGET_FOLD void wide_many(const std::string_view* keys, std::size_t count,
-                                    std::uint32_t* crcs) {
-  for (std::size_t i = 0; i < count; ++i) {
-    const std::size_t size = keys[i].size();
-    crcs[i] = size <= 16 ? short_key(keys[i].data(), size) : wide(0, keys[i].data(), size);
-  }
-}
-
 LIFERING_TARGET_FOLD std::uint32_t folded_hash(std::string_view key) {
   return key.size() <= 16 ? short_key(key.data(), key.size()) : folded(0, key.data(), key.size());
-}
-
-LIFERING_TARGET_FOLD std::uint32_t wide_hash(std::string_view key) {
-  return key.size() <= 16 ? short_key(key.data(), key.size()) : wide(0, key.data(), key.size());
 }
 
 bool has_fold() noexcept {
@@ -298,14 +218,8 @@ bool has_fold() noexcept {
          __builtin_cpu_supports("sse4.1");
 }
 
-bool has_wide() noexcept {
-  return has_fold() && __builtin_cpu_supports("avx512f") && __builtin_cpu_supports("avx512vl") &&
-         __builtin_cpu_supports("vpclmulqdq");
-}
-
 }  // namespace
 
-constinit const crc32_path crc32_x86_wide{"vpclmulqdq", wide, wide_hash, wide_many, has_wide};
 constinit const crc32_path crc32_x86{"pclmulqdq", folded, folded_hash, folded_many, has_fold};
 
 }  // namespace lifering::ring_detail
