@@ -3,6 +3,7 @@
 #include <cstring>
 
 #include "base/check.hpp"
+#include "ring/widest_vectors.hpp"
 
 namespace lifering::ring_detail {
 namespace {
@@ -18,8 +19,9 @@ using signs = std::int32_t __attribute__((vector_size(lanes * 4)));
 /// which processors have a cheaper vector instruction.
 constexpr std::uint32_t beyond_all_ranks = 0x7fff'ffff;
 
-__attribute__((always_inline)) inline void run(std::span<const permutation> orders, unsigned bits,
-                                               segment_batch& batch) noexcept {
+__attribute__((always_inline)) inline void rank_batch(std::span<const permutation> orders,
+                                                      unsigned bits,
+                                                      segment_batch& batch) noexcept {
   const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
   const unsigned half = (bits + 1) / 2;
   words segment[vectors];
@@ -55,8 +57,9 @@ __attribute__((always_inline)) inline void run(std::span<const permutation> orde
   std::memcpy(batch.ties, tie, sizeof tie);
 }
 
-__attribute__((always_inline)) inline void run(const inverse_permutation& order, std::uint32_t rank,
-                                               unsigned bits, std::uint32_t* segments) noexcept {
+__attribute__((always_inline)) inline void invert_batch(const inverse_permutation& order,
+                                                        std::uint32_t rank, unsigned bits,
+                                                        std::uint32_t* segments) noexcept {
   const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
   const unsigned half = (bits + 1) / 2;
   const permutation& forward = order.forward();
@@ -74,55 +77,17 @@ __attribute__((always_inline)) inline void run(const inverse_permutation& order,
   }
 }
 
-using decide_function = void (*)(std::span<const permutation>, unsigned, segment_batch&) noexcept;
-using invert_function = void (*)(const inverse_permutation&, std::uint32_t, unsigned,
-                                 std::uint32_t*) noexcept;
-
-void plain(std::span<const permutation> orders, unsigned bits, segment_batch& batch) noexcept {
-  run(orders, bits, batch);
-}
-void plain(const inverse_permutation& order, std::uint32_t rank, unsigned bits,
-           std::uint32_t* segments) noexcept {
-  run(order, rank, bits, segments);
-}
-
-#if defined(__x86_64__)
-__attribute__((target("avx2"))) void avx2(std::span<const permutation> orders, unsigned bits,
-                                          segment_batch& batch) noexcept {
-  run(orders, bits, batch);
-}
-
-__attribute__((target("avx2"))) void avx2(const inverse_permutation& order, std::uint32_t rank,
-                                          unsigned bits, std::uint32_t* segments) noexcept {
-  run(order, rank, bits, segments);
-}
-
-template <class Function>
-Function choose() noexcept {
-  __builtin_cpu_init();
-  return __builtin_cpu_supports("avx2") ? static_cast<Function>(avx2)
-                                        : static_cast<Function>(plain);
-}
-#else
-template <class Function>
-Function choose() noexcept {
-  return plain;
-}
-#endif
-
 }  // namespace
 
 void decide_by_rank(std::span<const permutation> orders, unsigned bits,
                     segment_batch& batch) noexcept {
-  static const decide_function best = choose<decide_function>();
   LIFERING_CHECK(!orders.empty());
-  best(orders, bits, batch);
+  with_widest_vectors<rank_batch>(orders, bits, batch);
 }
 
 void segments_by_rank(const inverse_permutation& order, std::uint32_t rank, unsigned bits,
                       std::uint32_t (&segments)[equal_ranks_batch]) noexcept {
-  static const invert_function best = choose<invert_function>();
-  best(order, rank, bits, segments);
+  with_widest_vectors<invert_batch>(order, rank, bits, segments);
 }
 
 }  // namespace lifering::ring_detail

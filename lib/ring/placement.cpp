@@ -3,7 +3,6 @@
 #include <lifering/ring/placement.hpp>
 
 #include "base/check.hpp"
-#include "ring/change_time.hpp"
 #include "ring/claims.hpp"
 #include "ring/placement_rule.hpp"
 
@@ -47,12 +46,6 @@ const placement_rule& rule_of(const placement_options& options) noexcept {
   const known_placement* known = find_placement(options.kind);
   LIFERING_CHECK(known != nullptr);
   return known->rule();
-}
-
-std::chrono::nanoseconds estimated_change(const placement_options& placement, std::size_t points,
-                                          std::size_t nodes, std::size_t changes) noexcept {
-  return std::chrono::nanoseconds{
-      rule_of(placement).build_nanoseconds(placement, points, nodes, changes)};
 }
 
 }  // namespace ring_detail

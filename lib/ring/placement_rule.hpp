@@ -103,7 +103,10 @@ class placement_rule {
   virtual built_table build(const placement_options& options, node_span nodes,
                             const owner_table* previous, const node_changes& changes) const = 0;
 
-  /// See estimated_change() in change_time.hpp.
+  /// Estimates the time for a change in which `changes` nodes join, leave or change their weight,
+  /// and after which the ring has `nodes` nodes. `points` is the size of the ring before the
+  /// change. The estimate is for a processor of about 3 GHz, and may be off by a small factor in
+  /// either direction. A cluster uses it to decide whether to build on a separate thread.
   virtual std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t points,
                                           std::uint64_t nodes,
                                           std::uint64_t changes) const noexcept = 0;

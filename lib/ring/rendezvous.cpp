@@ -13,30 +13,25 @@
 
 #include "base/check.hpp"
 #include "base/wide.hpp"
+#include "ring/widest_vectors.hpp"
 
 namespace lifering::ring_detail {
 
-struct rendezvous_kernels {
+struct rendezvous_kernel {
   using group = rendezvous::lane_group;
   static constexpr std::size_t lanes = rendezvous::lanes;
-
-  /// Searches the groups from `first` up to `end` for the first one in which some node's bound is
-  /// at most `limit`. Writes that group's eight bounds to `bounds` and returns its index, or
-  /// returns `end` if there is no such group.
-  using search = std::size_t (*)(const group* groups, std::size_t first, std::size_t end,
-                                 std::uint32_t segment, unsigned bits, std::uint32_t limit,
-                                 std::uint32_t* bounds);
 
   // We use the compiler's generic vector types, so that this becomes vector instructions with every
   // compiler, at every level of optimisation and on every processor.
   using words = std::uint32_t __attribute__((vector_size(lanes * 4)));
   using pairs = std::uint64_t __attribute__((vector_size(lanes * 4)));
 
-  __attribute__((always_inline)) static inline std::size_t run(const group* groups,
-                                                               std::size_t first, std::size_t end,
-                                                               std::uint32_t segment, unsigned bits,
-                                                               std::uint32_t limit,
-                                                               std::uint32_t* bounds) noexcept {
+  /// Searches the groups from `first` up to `end` for the first one in which some node's bound is
+  /// at most `limit`. Writes that group's eight bounds to `bounds` and returns its index, or
+  /// returns `end` if there is no such group.
+  __attribute__((always_inline)) static inline std::size_t search(
+      const group* groups, std::size_t first, std::size_t end, std::uint32_t segment, unsigned bits,
+      std::uint32_t limit, std::uint32_t* bounds) noexcept {
     const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
     const unsigned half = (bits + 1) / 2;
     for (std::size_t g = first; g < end; ++g) {
@@ -55,30 +50,6 @@ struct rendezvous_kernels {
     }
     return end;
   }
-
-  static std::size_t plain(const group* groups, std::size_t first, std::size_t end,
-                           std::uint32_t segment, unsigned bits, std::uint32_t limit,
-                           std::uint32_t* bounds) noexcept {
-    return run(groups, first, end, segment, bits, limit, bounds);
-  }
-
-#if defined(__x86_64__)
-  __attribute__((target("avx2"))) static std::size_t avx2(const group* groups, std::size_t first,
-                                                          std::size_t end, std::uint32_t segment,
-                                                          unsigned bits, std::uint32_t limit,
-                                                          std::uint32_t* bounds) noexcept {
-    return run(groups, first, end, segment, bits, limit, bounds);
-  }
-
-  static search choose() noexcept {
-    __builtin_cpu_init();
-    return __builtin_cpu_supports("avx2") ? avx2 : plain;
-  }
-#else
-  static search choose() noexcept {
-    return plain;
-  }
-#endif
 };
 
 rendezvous::rendezvous(node_span nodes, unsigned bits) : bits_(bits), indexes_(nodes.size()) {
@@ -146,13 +117,13 @@ std::uint32_t rendezvous::bound_of(std::uint64_t score) const noexcept {
 }
 
 std::size_t rendezvous::nearest(std::uint32_t segment, std::span<fit> best) const noexcept {
-  static const rendezvous_kernels::search search = rendezvous_kernels::choose();
   LIFERING_CHECK(!best.empty() && segment < segments());
   std::size_t found = 0;
   std::uint32_t limit = ~std::uint32_t{0};
   std::array<std::uint32_t, lanes> bounds;
   for (std::size_t group = 0;; ++group) {
-    group = search(groups_.data(), group, groups_.size(), segment, bits_, limit, bounds.data());
+    group = with_widest_vectors<rendezvous_kernel::search>(groups_.data(), group, groups_.size(),
+                                                           segment, bits_, limit, bounds.data());
     if (group == groups_.size()) {
       return found;
     }

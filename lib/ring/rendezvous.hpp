@@ -147,7 +147,7 @@ class rendezvous {
   /// exceeds this limit can't have that score or a lower one.
   std::uint32_t bound_of(std::uint64_t score) const noexcept;
 
-  friend struct rendezvous_kernels;
+  friend struct rendezvous_kernel;
 
   unsigned bits_ = 0;
   std::uint32_t lightest_ = 0;

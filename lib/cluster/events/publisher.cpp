@@ -9,7 +9,7 @@
 
 #include "base/check.hpp"
 #include "cluster/events/ring_builder.hpp"
-#include "ring/change_time.hpp"
+#include "ring/placement_rule.hpp"
 
 namespace lifering::cluster_detail {
 namespace {
@@ -121,8 +121,9 @@ void publisher::advance() {
   if (pending_->ring_changes > 0) {
     if (pending_->can_wait() && environment_->now() < due()) return environment_->wake_at(due());
     const ring_snapshot current = ring_.view().keep();
-    const auto estimate = ring_detail::estimated_change(
-        current.placement(), current.points(), pending_->members->size(), pending_->ring_changes);
+    const ring_detail::placement_rule& rule = ring_detail::rule_of(current.placement());
+    const std::chrono::nanoseconds estimate(rule.build_nanoseconds(
+        current.placement(), current.points(), pending_->members->size(), pending_->ring_changes));
     // The estimate covers only the main ring.
     const bool is_long = estimate > environment_->inline_build_max || named_.in_use();
     if (is_long && hand_to_builder()) return;

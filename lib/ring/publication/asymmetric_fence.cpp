@@ -2,15 +2,13 @@
 // writers both execute an ordinary full fence.
 #include "ring/publication/asymmetric_fence.hpp"
 
-#include <cerrno>
-
-#include "base/check.hpp"
-
-#if defined(__linux__)
 #include <linux/membarrier.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-#endif
+
+#include <cerrno>
+
+#include "base/check.hpp"
 
 namespace lifering::ring_detail {
 
@@ -18,7 +16,6 @@ constinit std::atomic<bool> asymmetric_fence::membarrier_works_{false};
 
 namespace {
 
-#if defined(__linux__)
 bool membarrier(int which) noexcept {
   return ::syscall(SYS_membarrier, which, 0U, 0) == 0;
 }
@@ -32,14 +29,6 @@ bool barrier() noexcept {
   return membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) ||
          (errno == EPERM && register_process() && membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED));
 }
-#else
-bool register_process() noexcept {
-  return false;
-}
-bool barrier() noexcept {
-  return false;
-}
-#endif
 
 }  // namespace
 

@@ -30,21 +30,6 @@ hazard_block* take_block() {
   return block;
 }
 
-/// Whether `holds` is true for the value of any hazard pointer of any thread. The values are read
-/// with acquire loads.
-template <class Holds>
-bool any_hazard(Holds holds) {
-  for (const hazard_block* block = all_blocks.load(std::memory_order_acquire); block != nullptr;
-       block = block->next) {
-    for (const hazard_pointer& hazard : block->hazards) {
-      if (holds(hazard.load(std::memory_order_acquire))) {
-        return true;
-      }
-    }
-  }
-  return false;
-}
-
 }  // namespace
 
 constinit thread_local hazard_block* hazard_pointers::own_blocks_ = nullptr;
@@ -91,17 +76,14 @@ std::size_t hazard_pointers::blocks() noexcept {
   return count;
 }
 
-void hazard_pointers::collect(std::vector<const void*>& pinned) {
-  any_hazard([&pinned](const void* state) {
-    if (state != nullptr) {
-      pinned.push_back(state);
-    }
-    return false;
-  });
-}
-
 bool hazard_pointers::any_points_to(const void* state) noexcept {
-  return any_hazard([state](const void* named) { return named == state; });
+  for (const hazard_block* block = all_blocks.load(std::memory_order_acquire); block != nullptr;
+       block = block->next) {
+    for (const hazard_pointer& hazard : block->hazards) {
+      if (hazard.load(std::memory_order_acquire) == state) return true;
+    }
+  }
+  return false;
 }
 
 }  // namespace lifering::ring_detail

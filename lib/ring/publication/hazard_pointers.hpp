@@ -10,7 +10,6 @@
 #include <array>
 #include <atomic>
 #include <cstddef>
-#include <vector>
 
 namespace lifering::ring_detail {
 
@@ -43,10 +42,6 @@ class hazard_pointers {
     }
     return claim_slowly();
   }
-
-  /// Appends the values of all non-null hazard pointers to `pinned`, in no particular order. They
-  /// are read with acquire loads.
-  static void collect(std::vector<const void*>& pinned);
 
   /// Whether a hazard pointer protects that state. An acquire load for each hazard pointer.
   static bool any_points_to(const void* state) noexcept;

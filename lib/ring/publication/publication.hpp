@@ -16,8 +16,8 @@
 //
 // The numbers mark two pairs of memory operations. The release store (1) pairs with the acquire
 // load (2), so a reader sees a state fully built. The release store (3) in ring_view::release()
-// pairs with the acquire load (4) in hazard_pointers::collect(), so a reader has finished with a
-// state before it is freed.
+// pairs with the acquire load (4) in hazard_pointers::any_points_to(), so a reader has finished
+// with a state before it is freed.
 //
 // tests/model checks this protocol with a model checker. tests/stress runs it on states that are
 // overwritten instead of freed, so that a late read is noticed.
@@ -119,15 +119,8 @@ class publication {
   /// Frees the retired states that no hazard pointer protects.
   void collect() noexcept {
     Rules::writer_fence();
-    pinned_.clear();
-    try {
-      hazard_pointers::collect(pinned_);  // (4)
-    } catch (const std::bad_alloc&) {
-      return;  // The new state stays published; the next publication tries again.
-    }
-    std::erase_if(retired_, [this](const std::shared_ptr<const State>& state) {
-      return !Rules::scans ||
-             std::find(pinned_.begin(), pinned_.end(), state.get()) == pinned_.end();
+    std::erase_if(retired_, [](const std::shared_ptr<const State>& state) {
+      return !Rules::scans || !hazard_pointers::any_points_to(state.get());  // (4)
     });
   }
 
@@ -136,7 +129,6 @@ class publication {
   // them doesn't take the line of `current_` away from the readers.
   alignas(64) std::shared_ptr<const State> latest_;
   std::vector<std::shared_ptr<const State>> retired_;
-  std::vector<const void*> pinned_;
 };
 
 }  // namespace lifering::ring_detail
