@@ -8,55 +8,47 @@ namespace lifering::compat {
 
 namespace {
 
-struct system {
-  std::string_view name;
-  placement_options (*read)(option_reader&);
-};
+const compat_rule* rule_in(const placement_options& placement) {
+  return static_cast<const compat_rule*>(placement.foreign.rule());
+}
 
-constexpr system systems[] = {
-    {"nginx", read_nginx},           {"haproxy", read_haproxy}, {"ketama", read_ketama},
-    {"envoy_ring", read_envoy_ring}, {"maglev", read_maglev},   {"redis_slots", read_redis_slots},
-    {"kafka", read_kafka},
-};
-
-const system* find(std::string_view text) noexcept {
-  const std::string_view name = text.substr(0, text.find(':'));
-  for (const system& each : systems) {
-    if (each.name == name) {
-      return &each;
-    }
+/// The default placement of the system whose name begins the text. Its own text is that name.
+std::optional<placement_options> system_of(std::string_view text) {
+  for (const placement_options& each :
+       {nginx{}.placement(), haproxy{}.placement(), ketama{}.placement(), envoy_ring{}.placement(),
+        maglev{}.placement(), redis_slots{}.placement(), kafka{}.placement()}) {
+    if (each.foreign.text() == text.substr(0, text.find(':'))) return each;
   }
-  return nullptr;
+  return std::nullopt;
 }
 
 }  // namespace
 
 bool is_name(std::string_view text) noexcept {
-  return find(text) != nullptr;
+  return system_of(text).has_value();
 }
 
 placement_options parse(std::string_view text) {
-  const system* found = find(text);
-  if (found == nullptr) {
+  const auto found = system_of(text);
+  if (!found) {
     throw_if(invalid_placement(
         "placement \"" + std::string{text.substr(0, text.find(':'))} +
         "\" is unknown; use nginx, haproxy, ketama, envoy_ring, maglev, redis_slots "
         "or kafka"));
   }
-  option_reader given{text};
-  return found->read(given);
+  auto rule = rule_in(*found)->read(option_reader{text});
+  throw_if(rule->validate());
+  return placement_by(std::move(rule));
 }
 
 placement_options with_servers(const placement_options& placement, std::vector<std::string> order,
                                std::vector<server_id> ids) {
   LIFERING_CHECK(placement.foreign);
-  const auto* rule = static_cast<const compat_rule*>(placement.foreign.rule());
-  return placement_by(rule->with_servers(std::move(order), std::move(ids)));
+  return placement_by(rule_in(placement)->with_servers(std::move(order), std::move(ids)));
 }
 
 std::optional<std::uint32_t> slot(const placement_options& placement, std::string_view key) {
-  const auto* rule = static_cast<const compat_rule*>(placement.foreign.rule());
-  return rule != nullptr ? rule->slot(key) : std::nullopt;
+  return placement.foreign ? rule_in(placement)->slot(key) : std::nullopt;
 }
 
 }  // namespace lifering::compat

@@ -25,11 +25,7 @@ inline std::optional<problem> refuse_servers(std::string_view system, ring_detai
                                              const std::vector<server>& servers,
                                              std::uint32_t unit) {
   if (auto found = refuse_weights(system, nodes, unit, envoy_weight_max)) return found;
-  std::vector<std::pair<std::string, const ring_node*>> texts;
-  for (const server& each : servers) {
-    texts.emplace_back(std::string{each.id}, each.node);
-  }
-  return refuse_equal(system, texts);
+  return refuse_equal(system, servers, [](const server& each) { return std::string{each.id}; });
 }
 
 struct normal_weights {

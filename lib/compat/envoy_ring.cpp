@@ -114,8 +114,4 @@ placement_options envoy_ring::placement() const {
   return placement_by(std::make_shared<const envoy_ring_rule>(*this));
 }
 
-placement_options read_envoy_ring(option_reader& given) {
-  return read_rule<envoy_ring_rule, envoy_ring>(given);
-}
-
 }  // namespace lifering::compat

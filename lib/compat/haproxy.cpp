@@ -1,6 +1,7 @@
 // The placement of HAProxy's `hash-type consistent`. Function names in the comments refer to
 // HAProxy's files lb_chash.c and hash.c.
 #include <algorithm>
+#include <functional>
 #include <lifering/cluster/endpoint.hpp>
 #include <lifering/ring/hash.hpp>
 
@@ -72,7 +73,7 @@ class haproxy_table final : public foreign_table {
 /// Reads a server's id as its number. Returns nothing unless it is a number that HAProxy accepts.
 std::optional<std::uint32_t> read_number(std::string_view text) {
   std::uint32_t number = 0;
-  if (!read_whole_number(text, number) || number < 1 || number > number_max) return std::nullopt;
+  if (!base::parse_number(text, number) || number < 1 || number > number_max) return std::nullopt;
   return number;
 }
 
@@ -136,7 +137,6 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
   }
 
   std::optional<problem> refuse(node_span nodes) const override {
-    std::vector<std::pair<std::string, const ring_node*>> texts;
     const auto all = servers(nodes);
     for (const server& each : all) {
       if (uses_addresses() && !endpoint::parse(each.id)) {
@@ -150,10 +150,9 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
                                  base::quoted(each.id) + "; it must be a number, 1 to " +
                                  std::to_string(number_max));
       }
-      texts.emplace_back(identity(each), each.node);
     }
     auto found = refuse_weights(name, nodes, options().unit, haproxy_weight_max);
-    return found ? found : refuse_equal(name, texts);
+    return found ? found : refuse_equal(name, all, std::bind_front(&haproxy_rule::identity, this));
   }
 
   void warn(node_span nodes, std::vector<std::string>& found) const override {
@@ -305,10 +304,6 @@ std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(
     result.emplace_back(servers[i].node->name, numbers[i]);
   }
   return result;
-}
-
-placement_options read_haproxy(option_reader& given) {
-  return read_rule<haproxy_rule, haproxy>(given);
 }
 
 }  // namespace lifering::compat

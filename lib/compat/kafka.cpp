@@ -37,19 +37,6 @@ std::uint32_t partition_of(const kafka& options, std::string_view key) noexcept 
   return (murmur2(key, kafka_seed) & 0x7fff'ffffU) % options.partitions;
 }
 
-class kafka_table final : public foreign_table {
- public:
-  explicit kafka_table(const kafka& options) : options_(options), slots_(options.partitions) {}
-
-  std::uint32_t token(std::string_view key) const noexcept override {
-    return slots_.token(partition_of(options_, key));
-  }
-
- private:
-  kafka options_;
-  even_slots slots_;
-};
-
 class kafka_rule final : public system_rule<kafka_rule, kafka> {
  public:
   static constexpr std::string_view name = "kafka";
@@ -76,12 +63,13 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
   std::unique_ptr<const foreign_table> build(node_span nodes,
                                              std::vector<point>& points) const override {
     const auto all = with_positive_weight(servers_of(nodes, {}, {}, 1));
+    const even_slots partitions{options().partitions};
     if (!all.empty()) {
       const auto count = static_cast<std::uint32_t>(all.size());
       const std::uint32_t each = options().partitions / count;
       // The number of nodes that get one partition more than the others.
       const std::uint32_t longer = options().partitions % count;
-      even_slots{options().partitions}.append(points, [&](std::uint32_t partition) {
+      partitions.append(points, [&](std::uint32_t partition) {
         std::uint32_t node = partition % count;
         if (options().assign == kafka::assignments::range) {
           const std::uint32_t in_longer = longer * (each + 1);
@@ -91,7 +79,9 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
         return all[node].owner;
       });
     }
-    return std::make_unique<kafka_table>(options());
+    return table_of([partitions, given = options()](std::string_view key) {
+      return partitions.token(partition_of(given, key));
+    });
   }
 
   std::optional<std::uint32_t> slot(std::string_view key) const override {
@@ -103,10 +93,6 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
 
 placement_options kafka::placement() const {
   return placement_by(std::make_shared<const kafka_rule>(*this));
-}
-
-placement_options read_kafka(option_reader& given) {
-  return read_rule<kafka_rule, kafka>(given);
 }
 
 }  // namespace lifering::compat

@@ -1,6 +1,7 @@
 // The placement `ketama`, as implemented by libmemcached (libmemcached/hosts.cc and libhashkit) and
 // by twemproxy (hashkit/nc_ketama.c).
 #include <algorithm>
+#include <functional>
 
 #include "base/text.hpp"
 #include "compat/even_slots.hpp"
@@ -57,33 +58,12 @@ std::string label_of(const ketama& options, const server& each) {
   return port == "11211" ? std::string{host} : std::string{host} + ':' + std::string{port};
 }
 
-class ketama_table final : public foreign_table {
- public:
-  ketama_table(const ketama& options, even_slots slots)
-      : hash_(options.hash),
-        is_modula_(options.distribution == ketama::distributions::modula),
-        has_tag_(options.hash_tag.size() == 2),
-        empty_is_zero_(options.client == ketama::clients::twemproxy),
-        slots_(slots) {
-    if (has_tag_) {
-      tag_ = {options.hash_tag[0], options.hash_tag[1]};
-    }
-  }
-
-  std::uint32_t token(std::string_view key) const noexcept override {
-    const std::string_view hashed = has_tag_ ? hash_tag_of(key, tag_[0], tag_[1]) : key;
-    const std::uint32_t hash = hashed.empty() && empty_is_zero_ ? 0 : memcached_hash(hash_, hashed);
-    return is_modula_ ? slots_.token(hash % slots_.count()) : hash;
-  }
-
- private:
-  hashes hash_;
-  bool is_modula_;
-  bool has_tag_;
-  bool empty_is_zero_;
-  std::array<char, 2> tag_{};
-  even_slots slots_;
-};
+std::uint32_t key_hash_of(const ketama& options, std::string_view key) noexcept {
+  const std::string& tag = options.hash_tag;
+  if (tag.size() == 2) key = hash_tag_of(key, tag[0], tag[1]);
+  if (key.empty() && options.client == ketama::clients::twemproxy) return 0;
+  return memcached_hash(options.hash, key);
+}
 
 class ketama_rule final : public system_rule<ketama_rule, ketama> {
  public:
@@ -125,19 +105,17 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
   }
 
   std::optional<problem> refuse(node_span nodes) const override {
-    std::vector<std::pair<std::string, const ring_node*>> texts;
+    const auto label = std::bind_front(label_of, options());
     for (const server& each : servers(nodes)) {
-      texts.emplace_back(label_of(options(), each), each.node);
-      const std::size_t longest = texts.back().first.size() + sizeof "-99999";
-      if (is_twemproxy() && longest > twemproxy_label_max) {
-        return invalid_placement("ketama: " + base::quoted(texts.back().first) +
+      if (is_twemproxy() && label(each).size() + sizeof "-99999" > twemproxy_label_max) {
+        return invalid_placement("ketama: " + base::quoted(label(each)) +
                                  " makes labels that twemproxy cuts off; use at most " +
                                  std::to_string(twemproxy_label_max - sizeof "-99999") + " bytes");
       }
     }
     auto found = refuse_weights(name, nodes, options().unit, ketama_weight_max);
     if (!found) found = refuse_points(name, count_points(nodes));
-    return found ? found : refuse_equal(name, texts);
+    return found ? found : refuse_equal(name, servers(nodes), label);
   }
 
   void warn(node_span nodes, std::vector<std::string>& found) const override {
@@ -179,7 +157,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
       }
     }
     ring_detail::sort_by_token(points);
-    return std::make_unique<ketama_table>(options(), even_slots{1});
+    return table_of([given = options()](auto key) { return key_hash_of(given, key); });
   }
 
  private:
@@ -240,7 +218,9 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     if (!owners.empty()) {
       slots.append(points, [&owners](std::uint32_t slot) { return owners[slot]; });
     }
-    return std::make_unique<ketama_table>(options(), slots);
+    return table_of([slots, given = options()](std::string_view key) {
+      return slots.token(key_hash_of(given, key) % slots.count());
+    });
   }
 };
 
@@ -248,10 +228,6 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
 
 placement_options ketama::placement() const {
   return placement_by(std::make_shared<const ketama_rule>(*this));
-}
-
-placement_options read_ketama(option_reader& given) {
-  return read_rule<ketama_rule, ketama>(given);
 }
 
 }  // namespace lifering::compat

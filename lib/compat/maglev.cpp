@@ -13,17 +13,9 @@ namespace {
 
 constexpr std::uint32_t size_max = 5'000'011;
 
-class maglev_table final : public foreign_table {
- public:
-  explicit maglev_table(std::uint32_t size) : slots_(size) {}
-
-  std::uint32_t token(std::string_view key) const noexcept override {
-    return slots_.token(static_cast<std::uint32_t>(xxhash64(key, 0) % slots_.count()));
-  }
-
- private:
-  even_slots slots_;
-};
+std::uint32_t maglev_slot(std::string_view key, std::uint32_t size) noexcept {
+  return static_cast<std::uint32_t>(xxhash64(key, 0) % size);
+}
 
 bool is_prime(std::uint32_t number) {
   for (std::uint32_t divisor = 2; divisor <= number / divisor; ++divisor) {
@@ -74,18 +66,16 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
   std::unique_ptr<const foreign_table> build(node_span nodes,
                                              std::vector<point>& points) const override {
     const auto all = servers(nodes);
+    const even_slots table{options().size};
     if (!all.empty()) {
       const auto owners = fill(all);
-      even_slots{options().size}.append(points,
-                                        [&owners](std::uint32_t slot) { return owners[slot]; });
+      table.append(points, [&owners](std::uint32_t slot) { return owners[slot]; });
     }
-    return std::make_unique<maglev_table>(options().size);
+    return table_of([table](auto key) { return table.token(maglev_slot(key, table.count())); });
   }
 
   std::optional<std::uint32_t> slot(std::string_view key) const override {
-    return validate()
-               ? std::nullopt
-               : std::optional{static_cast<std::uint32_t>(xxhash64(key, 0) % options().size)};
+    return validate() ? std::nullopt : std::optional{maglev_slot(key, options().size)};
   }
 
  private:
@@ -141,10 +131,6 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
 
 placement_options maglev::placement() const {
   return placement_by(std::make_shared<const maglev_rule>(*this));
-}
-
-placement_options read_maglev(option_reader& given) {
-  return read_rule<maglev_rule, maglev>(given);
 }
 
 }  // namespace lifering::compat

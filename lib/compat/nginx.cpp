@@ -11,20 +11,6 @@ namespace lifering::compat {
 
 namespace {
 
-/// With `consistent` (Shift is 0), a key's token is its CRC-32. With `modulo`, nginx uses only 15
-/// bits of the CRC-32, which we shift to the top of the token.
-template <unsigned Shift>
-class nginx_table final : public foreign_table {
- public:
-  std::uint32_t token(std::string_view key) const noexcept override {
-    if constexpr (Shift == 0) {
-      return crc32(key);
-    } else {
-      return (crc32(key) >> 16 & 0x7fff) << Shift;
-    }
-  }
-};
-
 constexpr std::uint32_t modulo_slots = 0x8000;
 constexpr std::uint32_t nginx_weight_max = 100'000'000;
 
@@ -62,19 +48,17 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
   }
 
   std::optional<problem> refuse(node_span nodes) const override {
-    std::vector<std::pair<std::string, const ring_node*>> texts;
-    for (const server& each : servers(nodes)) {
-      texts.emplace_back(hashed_name(each.id), each.node);
-    }
-    for (auto& [text, node] : texts) {
+    const auto shown_name = [](const server& each) {
+      std::string text = hashed_name(each.id);
       std::replace(text.begin(), text.end(), '\0', ':');
-    }
+      return text;
+    };
     // nginx accepts only whole weights. Another number of points than nginx's means that the Perl
     // client is imitated, which also accepts fractions.
     const bool whole = options().points == nginx{}.points;
     auto found = refuse_points(name, count_points(nodes));
     if (!found && whole) found = refuse_weights(name, nodes, options().unit, nginx_weight_max);
-    return found ? found : refuse_equal(name, texts);
+    return found ? found : refuse_equal(name, servers(nodes), shown_name);
   }
 
   void warn(node_span nodes, std::vector<std::string>& found) const override {
@@ -105,7 +89,8 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
                                              std::vector<point>& points) const override {
     if (options().method == nginx::methods::modulo) {
       append_modulo(nodes, points);
-      return std::make_unique<nginx_table<17>>();
+      // nginx uses only 15 bits of the CRC-32, which we shift to the top of the token.
+      return table_of([](std::string_view key) { return (crc32(key) >> 16 & 0x7fff) << 17; });
     }
     for (const server& each : servers(nodes)) {
       const std::uint32_t base = crc32(hashed_name(each.id));
@@ -121,7 +106,7 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
     points.erase(std::unique(points.begin(), points.end(),
                              [](const point& a, const point& b) { return a.token == b.token; }),
                  points.end());
-    return std::make_unique<nginx_table<0>>();
+    return table_of([](std::string_view key) { return crc32(key); });
   }
 
  private:
@@ -156,10 +141,6 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
 
 placement_options nginx::placement() const {
   return placement_by(std::make_shared<const nginx_rule>(*this));
-}
-
-placement_options read_nginx(option_reader& given) {
-  return read_rule<nginx_rule, nginx>(given);
 }
 
 }  // namespace lifering::compat

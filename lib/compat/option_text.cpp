@@ -2,6 +2,7 @@
 #include "compat/option_text.hpp"
 
 #include <algorithm>
+#include <charconv>
 
 #include "base/text.hpp"
 
@@ -23,10 +24,9 @@ std::optional<std::string> unescape(std::string_view text) {
       continue;
     }
     unsigned value = 0;
-    if (i + 3 >= text.size() || text[i + 1] != 'x' ||
-        !read_whole_number(text.substr(i + 2, 2), value, 16)) {
-      return std::nullopt;
-    }
+    if (i + 3 >= text.size() || text[i + 1] != 'x') return std::nullopt;
+    const char* const digits = &text[i + 2];
+    if (std::from_chars(digits, digits + 2, value, 16).ptr != digits + 2) return std::nullopt;
     bytes += static_cast<char>(value);
     i += 3;
   }
@@ -143,8 +143,8 @@ void option_reader::ranges(std::vector<redis_slots::range>& to) {
       const auto [slots, node] = split_pair(part).value_or(std::pair{"", ""});
       const auto ends = split(slots, '-');  // A single slot is both the first and the last.
       redis_slots::range range{0, 0, node};
-      if (ends.size() > 2 || !read_whole_number(ends.front(), range.first) ||
-          !read_whole_number(ends.back(), range.last)) {
+      if (ends.size() > 2 || !base::parse_number(ends.front(), range.first) ||
+          !base::parse_number(ends.back(), range.last)) {
         refuse("ranges", part, "write FIRST-LAST@NAME, with semicolons between");
       }
       to.push_back(std::move(range));

@@ -1,15 +1,14 @@
 // The text form of a foreign placement, "NAME:option=value,...".
 //
 // Each system lists its options only once, in a function describe() that calls a visitor for each
-// option. This file has the four visitors: one reads options, one writes them, one checks their
-// ranges, and one replaces the lists of servers.
+// option. This file has the three visitors: one reads options, one writes them, and one checks
+// their ranges.
 //
 // Placements are compared, and their ids computed, by their written text. That text must therefore
 // be canonical: options at their defaults are left out, and each value has only one spelling.
 #pragma once
 
 #include <algorithm>
-#include <charconv>
 #include <cstdint>
 #include <lifering/compat.hpp>
 #include <optional>
@@ -18,19 +17,12 @@
 #include <utility>
 #include <vector>
 
+#include "base/text.hpp"
 #include "ring/foreign.hpp"
 
 namespace lifering::compat {
 
 using ring_detail::invalid_placement;
-
-/// Reads a text that consists of nothing but a number, and returns whether it did.
-template <class Number>
-bool read_whole_number(std::string_view text, Number& to, int base = 10) {
-  const char* end = text.data() + text.size();
-  const auto [stopped, error] = std::from_chars(text.data(), end, to, base);
-  return error == std::errc{} && stopped == end;
-}
 
 /// The valid values of an enum, for an error message: "use a, b or c".
 template <class Enum>
@@ -63,7 +55,7 @@ class option_reader {
   template <class Number>
   void number(std::string_view name, Number& to, Number /*min*/, Number /*max*/) {
     const auto value = take(name);
-    if (value && !read_whole_number(*value, to)) refuse(name, *value, "it must be a whole number");
+    if (value && !base::parse_number(*value, to)) refuse(name, *value, "it must be a whole number");
   }
   void flag(std::string_view name, bool& to);
   void text(std::string_view name, std::string& to);
@@ -138,25 +130,6 @@ class option_checker {
   void complain(std::string_view name, std::string_view value, const std::string& rule);
 
   std::string_view system_;
-};
-
-/// The visitor that replaces the options `order` and `ids`, for compat::with_servers().
-struct server_setter {
-  std::vector<std::string> new_order;
-  std::vector<server_id> new_ids;
-
-  void word(std::string_view /*name*/, auto /*value*/) {}
-  template <class Number>
-  void number(std::string_view /*name*/, Number& /*to*/, Number /*min*/, Number /*max*/) {}
-  void flag(std::string_view /*name*/, bool& /*to*/) {}
-  void text(std::string_view /*name*/, std::string& /*to*/) {}
-  void order(std::vector<std::string>& to) {
-    if (!new_order.empty()) to = new_order;
-  }
-  void ids(std::vector<server_id>& to) {
-    if (!new_ids.empty()) to = new_ids;
-  }
-  void ranges(std::vector<redis_slots::range>& /*to*/) {}
 };
 
 }  // namespace lifering::compat

@@ -19,18 +19,6 @@ std::uint32_t slot_of(std::string_view key, bool tags) noexcept {
   return crc16(tags ? hash_tag_of(key, '{', '}') : key) % redis_slots::count;
 }
 
-class redis_table final : public foreign_table {
- public:
-  explicit redis_table(bool tags) : tags_(tags) {}
-
-  std::uint32_t token(std::string_view key) const noexcept override {
-    return slots.token(slot_of(key, tags_));
-  }
-
- private:
-  bool tags_;
-};
-
 /// Rounds like lround(), which we avoid because the ring doesn't use libm.
 std::int64_t nearest(float value) {
   return value < 0 ? -static_cast<std::int64_t>(0.5 - static_cast<double>(value))
@@ -74,7 +62,7 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
                                              std::vector<point>& points) const override {
     const auto owners = owners_of(nodes);
     slots.append(points, [&owners](std::uint32_t slot) { return owners[slot]; });
-    return std::make_unique<redis_table>(options().tags);
+    return table_of([tags = options().tags](auto key) { return slots.token(slot_of(key, tags)); });
   }
 
   std::optional<std::uint32_t> slot(std::string_view key) const override {
@@ -123,10 +111,6 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
 
 placement_options redis_slots::placement() const {
   return placement_by(std::make_shared<const redis_slots_rule>(*this));
-}
-
-placement_options read_redis_slots(option_reader& given) {
-  return read_rule<redis_slots_rule, redis_slots>(given);
 }
 
 }  // namespace lifering::compat

@@ -2,6 +2,8 @@
 #include "compat/servers.hpp"
 
 #include <algorithm>
+#include <map>
+#include <set>
 
 #include "base/text.hpp"
 #include "compat/option_text.hpp"
@@ -78,22 +80,19 @@ std::optional<problem> refuse_weights(std::string_view system, ring_detail::node
   return std::nullopt;
 }
 
-std::optional<problem> refuse_equal(
-    std::string_view system, const std::vector<std::pair<std::string, const ring_node*>>& texts) {
-  auto sorted = texts;
-  std::sort(sorted.begin(), sorted.end(), [](const auto& a, const auto& b) {
-    return a.first != b.first ? a.first < b.first : a.second->name < b.second->name;
-  });
-  const auto twice =
-      std::adjacent_find(sorted.begin(), sorted.end(),
-                         [](const auto& a, const auto& b) { return a.first == b.first; });
-  if (twice == sorted.end()) {
-    return std::nullopt;
+std::optional<problem> refuse_equal(std::string_view system, const std::vector<server>& servers,
+                                    const std::function<std::string(const server&)>& text_of) {
+  std::map<std::string, std::set<std::string_view>> names_by_text;
+  for (const server& each : servers)
+    names_by_text[text_of(each)].insert(each.node->name);
+  for (const auto& [text, names] : names_by_text) {
+    if (names.size() == 1) continue;
+    return invalid_placement(std::string{system} + ": " + base::quoted(*names.begin()) + " and " +
+                             base::quoted(*std::next(names.begin())) + " are both " +
+                             base::quoted(text) +
+                             " there and would share all points; name or number them apart");
   }
-  return invalid_placement(std::string{system} + ": " + base::quoted(twice->second->name) +
-                           " and " + base::quoted(std::next(twice)->second->name) + " are both " +
-                           base::quoted(twice->first) +
-                           " there and would share all points; name or number them apart");
+  return std::nullopt;
 }
 
 void warn_of_idle(std::string_view system, const std::vector<server>& idle, std::string_view why,

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <lifering/compat.hpp>
 #include <optional>
 #include <string>
@@ -37,9 +38,9 @@ std::uint64_t total_weight(const std::vector<server>& servers);
 std::optional<problem> refuse_weights(std::string_view system, ring_detail::node_span nodes,
                                       std::uint32_t unit, std::uint32_t max);
 
-/// Returns a problem if two nodes have the same text, from which they would get the same points.
-std::optional<problem> refuse_equal(
-    std::string_view system, const std::vector<std::pair<std::string, const ring_node*>>& texts);
+/// Returns a problem if two servers have the same text, from which they would get the same points.
+std::optional<problem> refuse_equal(std::string_view system, const std::vector<server>& servers,
+                                    const std::function<std::string(const server&)>& text_of);
 
 /// Appends one warning that the servers in `idle` get no keys, unless that list is empty.
 void warn_of_idle(std::string_view system, const std::vector<server>& idle, std::string_view why,

@@ -1,5 +1,5 @@
-// The base classes of all foreign placements. They derive a placement's text form, its validation
-// and with_servers() from the description of its options (see option_text.hpp).
+// The base classes of all foreign placements. They derive a placement's text form and its
+// validation from the description of its options (see option_text.hpp).
 #pragma once
 
 #include <algorithm>
@@ -18,9 +18,23 @@ using ring_detail::foreign_table;
 using ring_detail::node_span;
 using ring_detail::point;
 
+/// The table of a system that needs nothing but a function from a key to its token.
+template <class TokenOf>
+std::unique_ptr<const foreign_table> table_of(TokenOf token_of) {
+  struct table final : foreign_table {
+    explicit table(TokenOf given) : function(std::move(given)) {}
+    std::uint32_t token(std::string_view key) const noexcept override { return function(key); }
+    const TokenOf function;
+  };
+  return std::make_unique<table>(std::move(token_of));
+}
+
 /// The base of every foreign_rule, with the operations that only this library uses.
 class compat_rule : public ring_detail::foreign_rule {
  public:
+  /// The rule of the same system with the options of a text. Throws if it can't read one of them.
+  virtual std::shared_ptr<const compat_rule> read(option_reader given) const = 0;
+
   /// A copy of this rule with another order and other ids; see compat::with_servers().
   virtual std::shared_ptr<const compat_rule> with_servers(std::vector<std::string> order,
                                                           std::vector<server_id> ids) const = 0;
@@ -56,14 +70,25 @@ class system_rule : public compat_rule {
     return checker.wrong ? checker.wrong : check();
   }
 
+  std::shared_ptr<const compat_rule> read(option_reader given) const final {
+    System options{};
+    Rule::describe(options, given);
+    given.finish();
+    return std::make_shared<const Rule>(std::move(options));
+  }
+
   std::shared_ptr<const compat_rule> with_servers(std::vector<std::string> order,
                                                   std::vector<server_id> ids) const final {
     if constexpr (requires { Rule::has_order(options_); }) {
       if (!Rule::has_order(options_)) order.clear();
     }
     System copy = options_;
-    server_setter setter{std::move(order), std::move(ids)};
-    Rule::describe(copy, setter);
+    if constexpr (requires { copy.order; }) {
+      if (!order.empty()) copy.order = std::move(order);
+    }
+    if constexpr (requires { copy.ids; }) {
+      if (!ids.empty()) copy.ids = std::move(ids);
+    }
     return std::make_shared<const Rule>(std::move(copy));
   }
 
@@ -105,25 +130,5 @@ inline placement_options placement_by(std::shared_ptr<const compat_rule> rule) {
   result.foreign = foreign_placement{std::move(rule)};
   return result;
 }
-
-/// Reads one system's options and makes its placement. Throws if an option is wrong.
-template <class Rule, class System>
-placement_options read_rule(option_reader& given) {
-  System options{};
-  Rule::describe(options, given);
-  given.finish();
-  auto rule = std::make_shared<const Rule>(std::move(options));
-  throw_if(rule->validate());
-  return placement_by(std::move(rule));
-}
-
-// These call read_rule(). Each is defined in its system's file, where the rule's class is known.
-placement_options read_nginx(option_reader& given);
-placement_options read_haproxy(option_reader& given);
-placement_options read_ketama(option_reader& given);
-placement_options read_envoy_ring(option_reader& given);
-placement_options read_maglev(option_reader& given);
-placement_options read_redis_slots(option_reader& given);
-placement_options read_kafka(option_reader& given);
 
 }  // namespace lifering::compat
