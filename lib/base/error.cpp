@@ -29,7 +29,7 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::not_found, "the key has no value"},
     {errc::not_started, "the cluster object was not started"},
     {errc::already_started, "the cluster object was started before"},
-    {errc::stopped, "the cluster object was stopped"},
+    {errc::stopped, "the object was stopped or destroyed"},
     {errc::busy, "a queue or limit is full at the moment; try again later"},
     {errc::would_deadlock, "the call would block the thread that has to do its work"},
     {errc::address_in_use, "another process holds the address"},
