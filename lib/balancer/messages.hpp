@@ -90,12 +90,11 @@ inline std::optional<offer_message> decode_offer(std::string_view bytes) {
 }
 
 inline std::optional<reply_message> decode_reply(std::string_view bytes) {
-  if (bytes.size() < 40) return {};
+  if (bytes.size() < 80) return {};
   reply_message reply{load_at(bytes, 0), word_at(bytes, 1) == 1, word_at(bytes, 2) == 1,
                       word_at(bytes, 3) == 1, load_at(bytes, 4)};
-  // An earlier version sends no more. A generation that could not be raised would last for good.
-  if (bytes.size() < 80 || std::max(word_at(bytes, 5), word_at(bytes, 7)) > UINT64_MAX / 2)
-    return reply;
+  // A generation that could not be raised would last for good.
+  if (std::max(word_at(bytes, 5), word_at(bytes, 7)) > UINT64_MAX / 2) return reply;
   reply.order = {word_at(bytes, 5), word_at(bytes, 6) == 1};
   reply.cost = {word_at(bytes, 7), std::clamp(load_at(bytes, 8), 1.0, move_cost::factor_max)};
   reply.is_warming_up = word_at(bytes, 9) == 1;
