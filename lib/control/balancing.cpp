@@ -8,9 +8,10 @@
 #include "control/routes.hpp"
 
 namespace lifering::control {
-namespace {
 
-response order_balancers(cluster& asker, const request& asked, const std::string& order) {
+response post_balancer_order(context& on, const request& asked) {
+  cluster& asker = on.cluster;
+  const std::string order = asked.path.substr(asked.path.rfind('/') + 1);
   accept_only(asked, {});
   const auto replies =
       messenger(asker).query({topic::balancer, order}, query_timeout(asker)).or_throw();
@@ -22,16 +23,6 @@ response order_balancers(cluster& asker, const request& asked, const std::string
                     base::name_list(replies.silent) +
                     " did not answer; a balancer also learns the order from its peers";
   return reply(answer, 503);
-}
-
-}  // namespace
-
-response post_balancer_pause(context& on, const request& asked) {
-  return order_balancers(on.cluster, asked, "pause");
-}
-
-response post_balancer_resume(context& on, const request& asked) {
-  return order_balancers(on.cluster, asked, "resume");
 }
 
 std::vector<std::string> describe_balancers(cluster& asker, std::vector<std::string> members) {

@@ -1,6 +1,5 @@
 // The table of routes, their parameters, and the translation of errors into statuses.
 #include <algorithm>
-#include <charconv>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <utility>
@@ -45,8 +44,8 @@ constexpr route routes[] = {
     {"POST", "/pin", post_pin},
     {"POST", "/unpin", post_unpin},
     {"POST", "/dedicate", post_dedicate},
-    {"POST", "/balancer/pause", post_balancer_pause},
-    {"POST", "/balancer/resume", post_balancer_resume},
+    {"POST", "/balancer/pause", post_balancer_order},
+    {"POST", "/balancer/resume", post_balancer_order},
 };
 // clang-format on
 
@@ -166,8 +165,7 @@ std::uint64_t number_of(const request& asked, const std::string& name, std::uint
   if (!asked.query.contains(name)) return fallback;
   const auto& text = parameter(asked, name);
   std::uint64_t value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error == std::errc{} && end == text.data() + text.size() && value <= max) return value;
+  if (base::parse_number(text, value) && value <= max) return value;
   throw http_error(400, name + " takes a whole number up to " + std::to_string(max) + ", not " +
                             base::quoted(text));
 }

@@ -110,8 +110,7 @@ response post_unpin(context& on, const request& asked);
 response post_dedicate(context& on, const request& asked);
 
 // balancing.cpp
-response post_balancer_pause(context& on, const request& asked);
-response post_balancer_resume(context& on, const request& asked);
+response post_balancer_order(context& on, const request& asked);
 /// A sentence for each thing that the balancers of these members have to tell the operator.
 std::vector<std::string> describe_balancers(cluster& asker, std::vector<std::string> members);
 

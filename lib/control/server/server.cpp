@@ -73,8 +73,14 @@ constexpr unsigned idle_seconds_max = 30;
 /// it, and the failed write reveals a client that is gone.
 constexpr std::chrono::milliseconds heartbeat_interval{2000};
 
-/// A connection and its current request. The worker thread writes `answer` and then sets
-/// `answered`; all other fields belong to the event loop.
+/// A request that runs on a worker thread, which writes `answer` and then sets `is_done`.
+struct job {
+  response answer;
+  std::atomic<bool> is_done = false;
+  std::jthread worker;
+};
+
+/// A connection and its current request. It belongs to the event loop.
 struct connection {
   enum class stage {
     idle,
@@ -117,9 +123,7 @@ struct connection {
   response answer;
   table_request wanted;
   std::shared_ptr<const table_edition> edition;
-  std::shared_ptr<const response> metrics;
-  std::atomic<bool> answered = false;
-  std::jthread worker;
+  std::shared_ptr<job> work;
 };
 
 class server {
@@ -144,9 +148,9 @@ class server {
   MHD_Result on_headers(connection& client, const char* method, const char* path);
   MHD_Result apply_decision(connection& client);
   MHD_Result on_request(connection& client);
+  std::shared_ptr<job> start_job(std::function<response()> make_answer);
   MHD_Result await_metrics(connection& client);
   MHD_Result send_metrics(connection& client);
-  void finish_scrape();
   MHD_Result on_answer(connection& client);
   MHD_Result follow(connection& client);
   void release_departed_followers();
@@ -169,10 +173,7 @@ class server {
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
   std::list<connection*> waiting_followers_;  ///< Suspended; in the order of their requests.
-  /// The answer to /metrics. The thread writes it and then sets `has_metrics_`.
-  response metrics_;
-  std::atomic<bool> has_metrics_ = false;
-  std::jthread metrics_thread_;
+  std::shared_ptr<job> scrape_;  ///< The request for /metrics that is under way, if any.
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
   std::jthread thread_;
 };
@@ -238,7 +239,7 @@ MHD_Daemon* server::start_daemon() {
     auto& client = connection_of(handle);
     if (client.at != stage::closing) client.at = stage::idle;
     client.edition.reset();
-    client.metrics.reset();
+    client.work.reset();
   };
   const MHD_NotifyConnectionCallback changed = [](void* self, MHD_Connection* handle, void** slot,
                                                   MHD_ConnectionNotificationCode code) {
@@ -308,10 +309,11 @@ void server::wait_for_work(bool accepting, std::chrono::milliseconds longest) {
 }
 
 void server::resume_ready() {
-  if (has_metrics_) finish_scrape();
+  if (scrape_ && scrape_->is_done) scrape_.reset();
   const auto now = std::chrono::steady_clock::now();
   for (auto& client : connections_) {
-    if (client.at == stage::working && client.answered) client.resume();
+    const bool awaits_job = client.at == stage::working || client.at == stage::scraping;
+    if (awaits_job && client.work->is_done) client.resume();
     if (client.at == stage::delayed && to_base_time(now) >= client.access.not_before)
       client.resume();
     if (client.at == stage::downloading && now - client.used > download_time_max) client.close();
@@ -356,9 +358,8 @@ std::chrono::milliseconds server::resume_followers() {
 /// without blocking; the response to the POST /leave that ends the process is one of them. It also
 /// resumes every connection, because MHD_stop_daemon() requires that none is suspended.
 void server::finish_requests() {
-  if (metrics_thread_.joinable()) finish_scrape();
   for (auto& client : connections_) {
-    if (client.worker.joinable()) client.worker.join();
+    if (client.work && client.work->worker.joinable()) client.work->worker.join();
     if (const auto more = std::exchange(client.answer.more, nullptr))
       client.answer.body += more({});
     client.resume();
@@ -436,59 +437,53 @@ MHD_Result server::on_request(connection& client) {
   if (client.asked.path == "/ring/table" && is_read(client.asked)) return follow(client);
   if (count(stage::working) >= workers_max)
     return refuse(503, std::to_string(workers_max) + " requests are under way; try again");
-  client.answered = false;
-  client.worker = base::start_thread("lifering-http", [this, &client] {
-    client.answer = handler_(client.asked);
-    client.answered = true;
-    wake();
-  });
+  client.work = start_job([this, asked = client.asked] { return handler_(asked); });
   client.at = stage::working;
   client.suspend();
   return MHD_YES;
 }
 
+std::shared_ptr<job> server::start_job(std::function<response()> make_answer) {
+  auto made = std::make_shared<job>();
+  made->worker = base::start_thread("lifering-http", [this, &running = *made, make_answer] {
+    running.answer = make_answer();
+    running.is_done = true;
+    wake();
+  });
+  return made;
+}
+
 /// Collectors are the application's code, and may be slow. All clients that ask meanwhile share one
 /// answer, so that a flood of them, which needs no token, costs one thread.
 MHD_Result server::await_metrics(connection& client) {
-  if (!metrics_thread_.joinable()) {
+  if (!scrape_) {
     const metric wrong_tokens{"control_wrong_tokens",
                               "Control requests with a wrong token.",
                               {},
                               true,
                               static_cast<double>(access_.wrong_tokens())};
-    metrics_thread_ = base::start_thread("lifering-http", [this, wrong_tokens] {
-      metrics_ = handler_({"GET", "/metrics"});
-      if (metrics_.status == 200) metrics_.body += to_prometheus({&wrong_tokens, 1});
-      has_metrics_ = true;
-      wake();
+    scrape_ = start_job([this, wrong_tokens] {
+      response answer = handler_({"GET", "/metrics"});
+      if (answer.status == 200) answer.body += to_prometheus({&wrong_tokens, 1});
+      return answer;
     });
   }
+  client.work = scrape_;
   client.at = stage::scraping;
   client.suspend();
   return MHD_YES;
 }
 
-void server::finish_scrape() {
-  metrics_thread_.join();
-  has_metrics_ = false;
-  const auto answer = std::make_shared<const response>(std::move(metrics_));
-  for (auto& client : connections_) {
-    if (client.at != stage::scraping) continue;
-    client.metrics = answer;
-    client.resume();
-  }
-}
-
 MHD_Result server::send_metrics(connection& client) {
-  LIFERING_CHECK(client.metrics);
+  LIFERING_CHECK(client.work->is_done);
   client.at = stage::sending;
   client.used = std::chrono::steady_clock::now();
-  return send_in_place(client.handle, *client.metrics);
+  return send_in_place(client.handle, client.work->answer);
 }
 
 MHD_Result server::on_answer(connection& client) {
-  LIFERING_CHECK(client.answered);
-  if (client.worker.joinable()) client.worker.join();
+  LIFERING_CHECK(client.work->is_done);
+  client.answer = std::move(std::exchange(client.work, nullptr)->answer);
   client.used = std::chrono::steady_clock::now();
   if (client.answer.more && count(stage::streaming) >= streams_max)
     client.answer = error_reply(503, std::to_string(streams_max) + " streams are open; try again");
