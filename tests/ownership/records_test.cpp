@@ -13,7 +13,7 @@ using namespace lifering::ownership_detail;
 const std::string recorded_session =
     "format=1 member=app%20%c3%bc process=00000000000000ab lease_ms=4000 beat=7 age_ms=8000 "
     "shard_bits=4 reach=2 weight=1500 pins=a%3ab:9,c:0 segments=0,15 dedicated=1 claims_only=1 "
-    "cut_off=1 probation=1 claims=3008";
+    "cut_off=1 probation=1 claims=3C8";
 
 TEST_CASE("recorded records are read, and written again in the same way") {
   const auto session = decode_session(recorded_session + " later_field=1");
@@ -32,6 +32,23 @@ TEST_CASE("recorded records are read, and written again in the same way") {
   CHECK(encode(decode_announcement(announced + " z=1").value()) == announced);
 }
 
+TEST_CASE("a record grows with the shards that it claims, and never beyond a bit for each") {
+  session_record record = decode_session(recorded_session).value();
+  record.shard_bits = shard_bits_max;
+  const auto claims_of_every = [&](shard_id step) {
+    record.claims = shard_set(shard_bits_max);
+    for (shard_id id = step - 1; id < 65536; id += step)
+      record.claims.insert(id);
+    const std::string text = encode(record);
+    CHECK(decode_session(text).value().claims == record.claims);
+    return text.substr(text.find("claims=") + 7);
+  };
+  CHECK(claims_of_every(65536) == "YGD8");
+  CHECK(claims_of_every(1000).size() == 3 * 65);
+  for (const shard_id step : {1U, 3U, 7U, 8U, 9U, 108U})
+    CHECK(claims_of_every(step).size() <= 65536 / 4);
+}
+
 // With another name for the group, two versions would not see each other's leases. With another
 // digest, they would overwrite each other's head for as long as both run.
 TEST_CASE("the name of a group, the key of a session and the digest are as recorded") {
@@ -46,8 +63,8 @@ TEST_CASE("the name of a group, the key of a session and the digest are as recor
 TEST_CASE("a record that is malformed or out of range is not read") {
   for (const char* field :
        {"format=2", "member=", "member=%4", "lease_ms=60001", "lease_ms=0", "shard_bits=17",
-        "shard_bits=3", "weight=5", "pins=a", "pins=:1", "segments=2,1", "segments=16",
-        "claims=00001", "claims=g", "beat=-1", "cut_off=2"}) {
+        "shard_bits=3", "weight=5", "pins=a", "pins=:1", "segments=2,1", "segments=16", "claims=E1",
+        "claims=1B", "claims=ZZZZZZZZ1", "claims=g", "beat=-1", "cut_off=2"}) {
     CAPTURE(field);
     CHECK(!decode_session(field + (' ' + recorded_session)));  // The first of two fields counts.
   }
